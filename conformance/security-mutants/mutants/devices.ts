@@ -68,8 +68,8 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/filesystem/mod.rs",
-        find: "let nodev = if context.nodev { mount::ATTR_NODEV } else { 0 };",
-        replace: "let nodev = if context.nodev { 0 } else { 0 };",
+        find: "            libc::MOUNT_ATTR_NODEV\n",
+        replace: "            0\n",
       },
     ],
     test: places("without_device_rules_no_node_of_the_image_or_the_container_opens"),
@@ -81,7 +81,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/fs_mount.rs",
-        find: "                options.set |= mount::ATTR_NODEV;\n",
+        find: "                options.set |= libc::MOUNT_ATTR_NODEV;\n",
         replace: "",
       },
     ],
@@ -107,8 +107,8 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/devices.rs",
-        find: "            if found.is(node.kind) && (device || node.kind == libc::S_IFIFO) {",
-        replace: "            if found.is(node.kind) || device {",
+        find: "if found.is(node.kind) && (same || node.kind == libc::S_IFIFO) {",
+        replace: "if found.is(node.kind) || same {",
       },
     ],
     test: runtime("filesystem::tests::devices_of_the_configuration_have_their_owners_and_parents"),

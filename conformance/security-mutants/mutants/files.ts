@@ -185,27 +185,14 @@ const masks: readonly SecurityMutant[] = [
     test: around("no_mount_of_a_container_is_a_peer_of_the_hosts"),
   },
   {
-    name: "shared-with-administrators",
-    item: "CVE-2025-31133 masked paths",
-    what: "a container that may change file systems writes what others see under their masks",
-    removals: [
-      {
-        file: "runtime/src/shared_tmpfs.rs",
-        find: "    TREES.get().filter(|_| !administers)\n",
-        replace: "    TREES.get().filter(|_| administers | !administers)\n",
-      },
-    ],
-    test: around("cap_sys_admin_gets_private_mounts"),
-  },
-  {
     name: "nothing-masked",
     item: "CVE-2025-31133 masked paths",
     what: "masked paths show what they hold",
     removals: [
       {
         file: "runtime/src/filesystem/mod.rs",
-        find: "        masks::mask(self.calls, self.root.as_fd(), &self.plan.masked, covers)?;\n",
-        replace: "        drop(covers);\n",
+        find: "        masks::mask(self.dir(), &self.plan.masked, null)?;\n",
+        replace: "        drop(null);\n",
       },
     ],
     test: security("masked_paths_show_nothing_and_read_only_paths_take_nothing"),
@@ -249,8 +236,8 @@ const masks: readonly SecurityMutant[] = [
       },
       {
         file: "runtime/src/masks.rs",
-        find: "    draft.mount(mount::ATTR_RDONLY | mount::ATTR_NOSUID | mount::ATTR_NODEV | mount::ATTR_NOEXEC)",
-        replace: "    draft.mount(mount::ATTR_NOSUID | mount::ATTR_NODEV | mount::ATTR_NOEXEC)",
+        find: "        libc::MOUNT_ATTR_RDONLY\n            | libc::MOUNT_ATTR_NOSUID",
+        replace: "        libc::MOUNT_ATTR_NOSUID",
       },
     ],
     because: "it is read-only, and has room for itself alone",
@@ -304,9 +291,9 @@ const console: readonly SecurityMutant[] = [
     what: "/dev/console of the image leads the terminal's bind elsewhere",
     removals: [
       {
-        file: "runtime/src/filesystem/mod.rs",
-        find: '                self.calls\n                    .openat(dev.as_fd(), "console", libc::O_PATH | libc::O_NOFOLLOW, 0)?;',
-        replace: '                self.calls.openat(dev.as_fd(), "console", libc::O_PATH, 0)?;',
+        file: "runtime/src/devices.rs",
+        find: "let target = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;",
+        replace: "let target = calls.openat(fd, name, libc::O_PATH, 0)?;",
       },
     ],
     test: containers("a_console_that_is_a_link_is_refused"),
@@ -481,9 +468,8 @@ const links: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/rootfs_path.rs",
-        find: "            libc::O_PATH | libc::O_DIRECTORY,\n            libc::RESOLVE_BENEATH | file::NO_SYMLINKS,\n        )\n    };",
-        replace:
-          "            libc::O_PATH | libc::O_DIRECTORY,\n            file::IN_ROOT,\n        )\n    };",
+        find: "let resolve = libc::RESOLVE_BENEATH | file::NO_SYMLINKS;",
+        replace: "let resolve = file::IN_ROOT;",
       },
     ],
     test: security("the_places_of_kernel_file_systems_must_be_real_directories"),
@@ -508,8 +494,8 @@ const links: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/rootfs_path.rs",
-        find: "calls.openat2(root, &relative(parts), libc::O_PATH, file::IN_ROOT)",
-        replace: "calls.openat2(root, &relative(parts), libc::O_PATH, 0)",
+        find: "(self.fd, &path, libc::O_PATH, file::IN_ROOT)",
+        replace: "(self.fd, &path, libc::O_PATH, 0)",
       },
     ],
     test: runtime("rootfs_path::tests::make_stays_inside_the_root_through_links"),

@@ -1,10 +1,9 @@
-/** Security measures of system call filters: what they let through, how they are loaded and cached. */
+/** Security measures of system call filters: what they let through, and how they are loaded. */
 import { type SecurityMutant, testsOf } from "../mutant.ts";
 
 const hostile = testsOf("shoal-core", "hostile");
 const containers = testsOf("shoal-runtime", "containers");
 const seccomp = testsOf("shoal-seccomp", "kernel");
-const cache = testsOf("shoal-seccomp", "cache");
 
 export const filterMutants: readonly SecurityMutant[] = [
   {
@@ -119,9 +118,9 @@ export const filterMutants: readonly SecurityMutant[] = [
     what: "a program makes itself a user namespace and is root in it",
     removals: [
       {
-        file: "seccomp/src/default.rs",
-        find: "const CLONE_NAMESPACES: u64 = 0x7e02_0000;",
-        replace: "const CLONE_NAMESPACES: u64 = 0;",
+        file: "seccomp/src/default.json",
+        find: '"value": 2114060288',
+        replace: '"value": 0',
       },
     ],
     test: seccomp("the_kernel_takes_the_default_profile_and_answers_as_docker_does"),
@@ -132,10 +131,9 @@ export const filterMutants: readonly SecurityMutant[] = [
     what: "clone3, whose flags no filter sees, makes what clone may not",
     removals: [
       {
-        file: "seccomp/src/default.rs",
-        find: '            names: vec!["clone3".to_owned()],\n            action: "SCMP_ACT_ERRNO".to_owned(),\n            errno_ret: Some(ENOSYS),',
-        replace:
-          '            names: vec!["clone3".to_owned()],\n            action: "SCMP_ACT_ALLOW".to_owned(),\n            errno_ret: None,',
+        file: "seccomp/src/default.json",
+        find: '"action": "SCMP_ACT_ERRNO",\n      "errnoRet": 38,',
+        replace: '"action": "SCMP_ACT_ALLOW",',
       },
     ],
     test: seccomp("the_kernel_takes_the_default_profile_and_answers_as_docker_does"),
@@ -146,24 +144,11 @@ export const filterMutants: readonly SecurityMutant[] = [
     what: "calls that come with a capability are open to who has it not",
     removals: [
       {
-        file: "seccomp/src/default.rs",
-        find: "            .filter(|(capability, _)| has(*capability))\n",
-        replace: "",
+        file: "seccomp/src/docker.rs",
+        find: "if included && !excluded {",
+        replace: "if !excluded {",
       },
     ],
     test: seccomp("the_kernel_takes_the_default_profile_and_answers_as_docker_does"),
-  },
-  {
-    name: "filter-of-a-stranger",
-    item: "seccomp",
-    what: "a compiled filter is taken from a directory that others may write to",
-    removals: [
-      {
-        file: "seccomp/src/cache.rs",
-        find: "is.is_dir() && is.uid() == user && is.mode() & 0o022 == 0",
-        replace: "is.is_dir() && is.uid() == user",
-      },
-    ],
-    test: cache("a_directory_that_others_may_write_to_or_that_is_a_link_is_not_used"),
   },
 ];

@@ -16,8 +16,8 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/program.rs",
-        find: "caps::drop_bounding(&program.caps),",
-        replace: "Ok(()),",
+        find: '    caps::drop_bounding(&program.caps).doing("dropping the bounding set")?;\n',
+        replace: "",
       },
     ],
     test: security("a_setuid_program_gains_no_more_than_it_may"),
@@ -69,7 +69,7 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/program.rs",
-        find: 'doing("setting no_new_privs", process::no_new_privileges())?;',
+        find: 'rustix::thread::set_no_new_privs(true).doing("setting no_new_privs")?;',
         replace: "",
       },
     ],
@@ -215,8 +215,8 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/init.rs",
-        find: '    doing(\n        "hiding init from the container",\n        process::set_dumpable(false),\n    )?;\n    doing("making a session", process::new_session())?;',
-        replace: '    doing("making a session", process::new_session())?;',
+        find: '    process::set_dumpable(false).doing("hiding init from the container")?;\n    rustix::process::setsid()',
+        replace: "    rustix::process::setsid()",
       },
     ],
     test: security("a_parked_init_cannot_be_looked_into_and_its_binary_cannot_be_written"),
@@ -228,7 +228,7 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/exec.rs",
-        find: '    doing(\n        "hiding the process from the container",\n        process::set_dumpable(false),\n    )?;\n    let pid = args.options.pid;',
+        find: '    process::set_dumpable(false).doing("hiding the process from the container")?;\n    let pid = args.options.pid;',
         replace: "    let pid = args.options.pid;",
       },
     ],
@@ -436,7 +436,7 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/labels.rs",
-        find: 'written.map_err(|error| Failure::io(format!("setting {}", wish.label), &error))?;',
+        find: 'written.doing(format_args!("setting {}", wish.label))?;',
         replace: "drop(written);",
       },
     ],

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Writes src/syscalls.rs: node generate.mjs DIR >src/syscalls.rs, where DIR is the src directory of the crate linux-raw-sys (0.12.1 holds Linux 6.17's headers).
+// Writes src/syscalls.txt: node generate.mjs DIR >src/syscalls.txt, where DIR is the src directory of the crate linux-raw-sys (0.12.1 holds Linux 6.17's headers).
 import { readFileSync } from "node:fs";
 
 const architectures = ["x86_64", "x86", "x32", "aarch64", "arm", "riscv64", "loongarch64"];
@@ -24,17 +24,7 @@ for (const [column, architecture] of architectures.entries()) {
   }
 }
 const rows = [...names].sort(([left], [right]) => (left < right ? -1 : 1));
-const written = (number) => (number === null ? "NO" : number > 0x40000000 ? `X | ${number - 0x40000000}` : number === 0x40000000 ? "X" : String(number));
-process.stdout.write(`//! Numbers of Linux's system calls (6.18), one row a name; written by generate.mjs, not by hand.
-
-/// The call does not exist on that architecture.
-pub const NO: u32 = u32::MAX;
-/// The bit that tells x32's calls from x86_64's.
-const X: u32 = 0x4000_0000;
-
-/// Name, and numbers in the order of \`Arch::column\`: ${architectures.join(", ")}. Sorted by name.
-#[rustfmt::skip]
-pub static SYSCALLS: [(&str, [u32; ${architectures.length}]); ${rows.length}] = [
-${rows.map(([name, row]) => `    ("${name}", [${row.map(written).join(", ")}]),`).join("\n")}
-];
+process.stdout.write(`# Numbers of Linux's system calls (6.18), one name a line, sorted; written by generate.mjs, not by hand.
+# name ${architectures.join(" ")}
+${rows.map(([name, row]) => [name, ...row.map((number) => number ?? "-")].join(" ")).join("\n")}
 `);

@@ -1,7 +1,8 @@
 //! Sends each event to every connection that said hello.
 
+use serde_json::Value;
 use shoal_protocol::calls::Event;
-use shoal_protocol::{calls, write_frame};
+use shoal_protocol::{Failure, calls, write_frame};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -27,6 +28,11 @@ impl FrameWriter {
         self.stream.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Answers the request `id`.
+    pub fn answer(&self, id: u64, answer: &Result<Value, Failure>) {
+        self.send(&calls::reply(id, answer));
+    }
+
     /// Sends one frame. A client that cannot take it is disconnected, and will say hello again.
     pub fn send(&self, body: &[u8]) {
         send_locked(&mut self.lock(), body);
@@ -47,13 +53,16 @@ pub struct EventBus {
 }
 
 impl EventBus {
+    fn subscribers(&self) -> MutexGuard<'_, Vec<Weak<FrameWriter>>> {
+        self.subscribers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Answers a hello and lets events follow it, none before and none lost after.
     pub fn join(&self, subscriber: &Arc<FrameWriter>, reply: &[u8]) {
         let mut stream = subscriber.lock();
-        let mut subscribers = self
-            .subscribers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut subscribers = self.subscribers();
         subscribers.retain(|known| {
             known
                 .upgrade()
@@ -68,9 +77,7 @@ impl EventBus {
     pub fn send(&self, event: &Event) {
         let body = encode(event);
         let subscribers: Vec<Arc<FrameWriter>> = self
-            .subscribers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+            .subscribers()
             .iter()
             .filter_map(Weak::upgrade)
             .collect();

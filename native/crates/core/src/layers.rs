@@ -5,8 +5,7 @@
 
 use crate::event_bus::FrameWriter;
 use serde_json::{Value, json};
-use shoal_protocol::calls;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode};
 use shoal_runtime::sys::process;
 use std::cell::Cell;
 use std::io::{self, Read, Write};
@@ -60,18 +59,16 @@ pub fn unpack(
     stream: &UnixStream,
 ) -> Result<(), Failure> {
     if !shoal_layers::is_streamed(body) {
-        return Err(Failure::new(
-            FailureCode::Conflict,
+        return Err(Failure::conflict(
             "reading a request",
             "unpack with an archive file is called on a connection that said hello",
         ));
     }
     let _turn = Turn::take()?;
-    let failed = |error: io::Error| Failure::io("preparing a stream", &error);
-    let (stopped, stop) = io::pipe().map_err(failed)?;
+    let (stopped, stop) = io::pipe().doing("preparing a stream")?;
     let stop = Mutex::new(Some(stop));
     let mut source = Stoppable {
-        stream: stream.try_clone().map_err(failed)?,
+        stream: stream.try_clone().doing("preparing a stream")?,
         stopped: stopped.into(),
     };
     let ready = Cell::new(false);
@@ -79,7 +76,7 @@ pub fn unpack(
         body,
         &mut source,
         &|| {
-            writer.send(&calls::reply(id, &Ok(json!({}))));
+            writer.answer(id, &Ok(json!({})));
             ready.set(true);
         },
         // Its end wakes the reader.
@@ -88,7 +85,7 @@ pub fn unpack(
     if !ready.get() {
         return answer.map(drop);
     }
-    writer.send(&calls::reply(id, &answer));
+    writer.answer(id, &answer);
     if answer.is_err() {
         discard(stream);
     }
@@ -105,10 +102,10 @@ pub fn send(
     let _turn = Turn::take()?;
     stream
         .set_write_timeout(Some(SEND_TIMEOUT))
-        .map_err(|error| Failure::io("preparing a stream", &error))?;
+        .doing("preparing a stream")?;
     let ready = Cell::new(false);
     let begin = || {
-        writer.send(&calls::reply(id, &Ok(json!({}))));
+        writer.answer(id, &Ok(json!({})));
         ready.set(true);
     };
     let answer = write(&begin, &mut Pieces(stream));
@@ -118,7 +115,7 @@ pub fn send(
     // A client that has gone needs no end.
     let mut out = stream;
     if out.write_all(&0u32.to_be_bytes()).is_ok() {
-        writer.send(&calls::reply(id, &answer));
+        writer.answer(id, &answer);
     }
     Ok(())
 }

@@ -4,7 +4,6 @@ mod cleanup;
 mod containers;
 mod event_bus;
 mod init_command;
-mod inline_call;
 mod layers;
 mod logs;
 mod monitor;
@@ -150,47 +149,4 @@ fn parse_init(args: &[String]) -> Result<init_command::Options, String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn words(text: &str) -> Vec<String> {
-        text.split_whitespace().map(str::to_owned).collect()
-    }
-
-    #[test]
-    fn parse_reads_every_command() {
-        assert_eq!(
-            parse(&words(
-                "serve --root /r --socket=/s --cgroup-parent /p/ --pool 3"
-            )),
-            Ok(Job::Serve(serve::Options {
-                root: "/r".into(),
-                socket: "/s".into(),
-                cgroup_parent: "/p".into()
-            }))
-        );
-        assert_eq!(
-            parse(&words("init --keep --restart -- sh -c x")),
-            Ok(Job::Init(init_command::Options {
-                keep: true,
-                restart: true,
-                command: words("sh -c x")
-            }))
-        );
-        for bad in [
-            "",
-            "serve",
-            "serve --root",
-            "serve --nope x",
-            "init",
-            "init --",
-            "init --x -- y",
-            "nope",
-            "serve --root /r --socket /s --pool 1000",
-            "serve --root /r --socket /s --pool x",
-            "serve --root /r --socket /s --cgroup-parent ../x",
-        ] {
-            assert!(parse(&words(bad)).is_err(), "{bad}");
-        }
-    }
-}
+mod tests;

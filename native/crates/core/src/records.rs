@@ -23,7 +23,7 @@ pub const EXIT_RECORD_BYTES_MAX: usize = 512;
 pub const MONITOR_SOCKET: &str = "mon.sock";
 /// A directory of this prefix is a creation under way (or its leftover); no container id can begin with a dot.
 pub const CREATING: &str = ".creating-";
-/// A directory of this prefix is a prewarmed sandbox of a former version's core, with its `Parked` in a file of that name.
+/// A directory of this prefix is a prewarmed sandbox of a former version's core, with its `PrewarmRecord` in a file of that name.
 pub const PARKED: &str = ".parked-";
 pub const PARKED_FILE: &str = "parked.json";
 /// A directory of this prefix belongs to a deleted container whose remains are being removed.
@@ -54,7 +54,7 @@ pub struct ExitRecord {
 
 /// The control group and the root of a prewarmed sandbox, which are removed with it.
 #[derive(Debug, Deserialize)]
-pub struct Parked {
+pub struct PrewarmRecord {
     pub cgroup: String,
     #[serde(default)]
     pub root: Option<Rootfs>,
@@ -186,43 +186,4 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn exit_record_survives_the_way_to_disk() {
-        let record = ExitRecord {
-            exit: Exit {
-                exit_code: 3,
-                exit_code_known: true,
-                signal: None,
-                oom_killed: false,
-                finished_at_ms: 9,
-            },
-            started_at_ms: Some(4),
-            lost_log_records: 0,
-        };
-        let back: Message = serde_json::from_slice(&encode(&Message::Exit {
-            record: record.clone(),
-            unwritten: None,
-        }))
-        .expect("json");
-        let unwritten = None;
-        assert_eq!(back, Message::Exit { record, unwritten });
-    }
-    #[test]
-    fn the_longest_exit_record_fits_what_is_set_aside() {
-        let record = ExitRecord {
-            exit: Exit {
-                exit_code: i32::MIN,
-                exit_code_known: false,
-                signal: Some("SIGRTMAX-15".into()),
-                oom_killed: false,
-                finished_at_ms: u64::MAX,
-            },
-            started_at_ms: Some(u64::MAX),
-            lost_log_records: u64::MAX,
-        };
-        assert!(encode(&record).len() <= EXIT_RECORD_BYTES_MAX);
-    }
-}
+mod tests;

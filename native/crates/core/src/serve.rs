@@ -2,22 +2,21 @@
 
 use crate::containers::Containers;
 use crate::event_bus::FrameWriter;
-use crate::inline_call::{Client, RequestingClient};
 use crate::store::Store;
 use crate::streaming;
-use crate::thread_pool::{Job, ThreadPool};
+use crate::thread_pool::ThreadPool;
 use crate::zygote::Zygote;
 use serde_json::{Value, json};
 use shoal_net::{NetConfig, NetHandler};
 use shoal_protocol::calls::{
     self, CallName, ContainerRef, Delete, Exec, Hello, Kill, RequestHeader, parse,
 };
-use shoal_protocol::{Failure, FailureCode, VERSION, read_frame};
+use shoal_protocol::{Doing, Failure, FailureCode, VERSION, read_frame};
 use shoal_runtime::cgroup::{self, detect};
 use shoal_runtime::rlimits;
 use shoal_runtime::sys::{affinity, file, process, socket};
 use std::io::BufReader;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -29,8 +28,6 @@ const CONNECTIONS_MAX: usize = 512;
 /// Containers are made and ended by at most this many threads at once, with as many more calls waiting.
 const CONTAINER_THREADS_MAX: usize = 32;
 const CONTAINER_CALLS_MAX: usize = 4096;
-/// Besides these, so many run on the threads that have read the calls.
-const INLINE_CALLS_MAX: usize = 16;
 /// Network calls keep their order: one thread.
 const NETWORK_CALLS_MAX: usize = 4096;
 /// Each has threads for its stages; more at once than there are cores would only take memory.
@@ -49,16 +46,13 @@ pub struct Options {
 /// Serves until `shutdown` or a signal; returns only with the reason why it could not start or go on.
 pub fn run(options: &Options) -> Result<(), Failure> {
     let store = Store::open(&options.root)?;
-    let doing = |what: &str, error: std::io::Error| Failure::io(what, &error);
-    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")
-        .map_err(|error| doing("reading mountinfo", error))?;
+    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").doing("reading mountinfo")?;
     let layout = detect::layout(&mountinfo);
-    let open_files =
-        rlimits::open_files().map_err(|error| doing("reading RLIMIT_NOFILE", error))?;
+    let open_files = rlimits::open_files().doing("reading RLIMIT_NOFILE")?;
     affinity::remember_home();
     // Before any thread, though it is another program: the first container should not wait for it.
     let zygote = Zygote::start(open_files)?;
-    rlimits::raise_open_files().map_err(|error| doing("raising RLIMIT_NOFILE", error))?;
+    rlimits::raise_open_files().doing("raising RLIMIT_NOFILE")?;
     let containers = Containers::new(
         store,
         zygote,
@@ -85,22 +79,16 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         container_threads: ThreadPool::new("container", CONTAINER_THREADS_MAX, CONTAINER_CALLS_MAX),
         network_threads: ThreadPool::new("network", 1, NETWORK_CALLS_MAX),
         unpack_threads: ThreadPool::new("unpack", unpack_threads(), UNPACK_CALLS_MAX),
-        connection_threads: ThreadPool::new(
-            "connection",
-            CONNECTIONS_MAX + INLINE_CALLS_MAX,
-            CONNECTIONS_MAX,
-        ),
+        connection_threads: ThreadPool::new("connection", CONNECTIONS_MAX, CONNECTIONS_MAX),
         connections: AtomicUsize::new(0),
-        inline_calls: AtomicUsize::new(0),
     });
     loop {
-        let (stream, _) = listener
-            .accept()
-            .map_err(|error| doing("accepting a connection", error))?;
+        let (stream, _) = listener.accept().doing("accepting a connection")?;
         // Closing tells a client beyond the limit; it may try again.
         if let Some(connection) = Connection::begin(&server, stream) {
-            let listen = |connection: Connection| -> Job { Box::new(|| connection.go_on()) };
-            drop(server.connection_threads.push_made(connection, listen));
+            server
+                .connection_threads
+                .push(Box::new(|| connection.go_on()));
         }
     }
 }
@@ -140,9 +128,7 @@ fn listen(path: &Path) -> Result<UnixListener, Failure> {
         process::set_umask(before);
         socket
     };
-    bind()
-        .map(UnixListener::from)
-        .map_err(|error| Failure::io(&task, &error))
+    bind().map(UnixListener::from).doing(task)
 }
 
 fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
@@ -157,9 +143,7 @@ fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
             eprintln!("shoal-core: watching monitors: {ended:?}; ending");
             std::process::exit(1);
         });
-    spawned
-        .map(drop)
-        .map_err(|error| Failure::io("starting the watcher", &error))
+    spawned.map(drop).doing("starting the watcher")
 }
 
 struct Server {
@@ -169,14 +153,12 @@ struct Server {
     container_threads: ThreadPool,
     network_threads: ThreadPool,
     unpack_threads: ThreadPool,
-    /// A thread for each connection, and one more for each call that its reader carries out itself.
+    /// A thread for each connection.
     connection_threads: ThreadPool,
     connections: AtomicUsize,
-    /// Calls that run on the threads that have read them.
-    inline_calls: AtomicUsize,
 }
 
-/// A client's connection; the thread that owns it reads the next request.
+/// A client's connection.
 struct Connection {
     server: Arc<Server>,
     reader: BufReader<UnixStream>,
@@ -208,7 +190,7 @@ impl Connection {
         (before < CONNECTIONS_MAX).then_some(connection)
     }
 
-    /// Until the connection closes or sends what is not a frame, or another thread goes on.
+    /// Until the connection closes, sends what is not a frame, or becomes a stream.
     fn go_on(mut self) {
         while let Ok(Some(body)) = read_frame(&mut self.reader) {
             let writer = &self.writer;
@@ -217,10 +199,8 @@ impl Connection {
                 Err(error) => {
                     // Without an id there is nobody to answer.
                     let Some(id) = id_of(&body) else { return };
-                    writer.send(&calls::reply(
-                        id,
-                        &Err(Failure::invalid("reading a request", error.to_string())),
-                    ));
+                    let failure = Failure::invalid("reading a request", error.to_string());
+                    writer.answer(id, &Err(failure));
                     continue;
                 }
             };
@@ -230,36 +210,13 @@ impl Connection {
                 }
                 call if call.is_stream() && !self.greeted => return self.stream(&head, &body),
                 _ if !self.greeted => {
-                    let failure = Failure::new(
-                        FailureCode::Conflict,
+                    let failure = Failure::conflict(
                         "reading a request",
                         "the first call of a connection is hello",
                     );
-                    writer.send(&calls::reply(head.id, &Err(failure)));
+                    writer.answer(head.id, &Err(failure));
                 }
-                call => {
-                    let (server, writer) = (Arc::clone(&self.server), Arc::clone(writer));
-                    let somebody_waits = matches!(call, CallName::Create | CallName::Run);
-                    let inline = somebody_waits
-                        .then(|| InlineCallGuard::enter(&server))
-                        .flatten();
-                    let Some(_guard) = inline else {
-                        server.queue(&writer, head, body);
-                        continue;
-                    };
-                    let mut borrowed = BorrowedConnection::of(self);
-                    server.carry_out(
-                        &writer,
-                        head,
-                        &body,
-                        &mut RequestingClient::unread(&mut borrowed),
-                    );
-                    match borrowed.connection {
-                        Some(connection) => self = connection,
-                        // Another thread goes on.
-                        None => return,
-                    }
-                }
+                _ => self.server.queue(writer, head, body),
             }
         }
     }
@@ -281,67 +238,12 @@ impl Connection {
     }
 }
 
-/// The connection while its own thread carries out a call: another thread reads on only if the client says more before the answer.
-struct BorrowedConnection {
-    connection: Option<Connection>,
-    /// There was no other thread.
-    is_alone: bool,
-}
-
-impl BorrowedConnection {
-    fn of(connection: Connection) -> Self {
-        let has_said_more = !connection.reader.buffer().is_empty();
-        let mut borrowed = Self {
-            connection: Some(connection),
-            is_alone: false,
-        };
-        if has_said_more {
-            borrowed.read_on();
-        }
-        borrowed
-    }
-}
-
-impl Client for BorrowedConnection {
-    fn unread(&self) -> Option<BorrowedFd<'_>> {
-        let connection = self.connection.as_ref().filter(|_| !self.is_alone)?;
-        Some(connection.reader.get_ref().as_fd())
-    }
-
-    fn read_on(&mut self) {
-        let Some(connection) = self.connection.take() else {
-            return;
-        };
-        let server = Arc::clone(&connection.server);
-        let listen = |connection: Connection| -> Job { Box::new(|| connection.go_on()) };
-        self.connection = server.connection_threads.push_made(connection, listen);
-        self.is_alone = self.connection.is_some();
-    }
-}
-
-/// Counts a call that runs on the thread that has read it; there are at most `INLINE_CALLS_MAX` at once.
-struct InlineCallGuard(Arc<Server>);
-
-impl InlineCallGuard {
-    fn enter(server: &Arc<Server>) -> Option<Self> {
-        let before = server.inline_calls.fetch_add(1, Ordering::Relaxed);
-        let turn = Self(Arc::clone(server));
-        (before < INLINE_CALLS_MAX).then_some(turn)
-    }
-}
-
-impl Drop for InlineCallGuard {
-    fn drop(&mut self) {
-        self.0.inline_calls.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 impl Server {
     fn hello(&self, writer: &Arc<FrameWriter>, id: u64, body: &[u8]) -> bool {
         let hello: Hello = match parse("hello", body) {
             Ok(hello) => hello,
             Err(failure) => {
-                writer.send(&calls::reply(id, &Err(failure)));
+                writer.answer(id, &Err(failure));
                 return false;
             }
         };
@@ -352,7 +254,7 @@ impl Server {
                     "this shoal-core speaks version {VERSION}; install shoald and shoal-core of one release"
                 ),
             );
-            writer.send(&calls::reply(id, &Err(failure)));
+            writer.answer(id, &Err(failure));
             return false;
         }
         let value = json!({"version": VERSION, "pid": std::process::id(), "binary": crate::BINARY, "cgroup": self.cgroup});
@@ -374,7 +276,7 @@ impl Server {
         let (this, answered) = (Arc::clone(self), Arc::clone(writer));
         let id = head.id;
         let queued = threads.push(Box::new(move || {
-            this.carry_out(&answered, head, &body, &mut RequestingClient::default());
+            this.carry_out(&answered, head, &body);
         }));
         if !queued {
             let failure = Failure::new(
@@ -382,22 +284,16 @@ impl Server {
                 "queueing a request",
                 "too many calls of this kind are waiting; try again later",
             );
-            writer.send(&calls::reply(id, &Err(failure)));
+            writer.answer(id, &Err(failure));
         }
     }
 
-    fn carry_out(
-        &self,
-        writer: &FrameWriter,
-        head: RequestHeader,
-        body: &[u8],
-        caller: &mut RequestingClient<'_>,
-    ) {
+    fn carry_out(&self, writer: &FrameWriter, head: RequestHeader, body: &[u8]) {
         let RequestHeader { id, call } = head;
         let _until_answered = matches!(call, CallName::Create | CallName::Run | CallName::Start)
             .then(|| self.containers.put_off_cleanup());
-        let answer = self.answer(call, body, caller);
-        writer.send(&calls::reply(id, &answer));
+        let answer = self.answer(call, body);
+        writer.answer(id, &answer);
         if call == CallName::Shutdown {
             // Containers, monitors and networks stay; a new core finds them. A socket left behind is replaced.
             self.containers.close();
@@ -406,20 +302,17 @@ impl Server {
         }
     }
 
-    fn answer(&self, call: CallName, body: &[u8], caller: &mut RequestingClient<'_>) -> Answer {
+    fn answer(&self, call: CallName, body: &[u8]) -> Answer {
         let containers = &self.containers;
         let done = |()| json!({});
+        let id = |name: &str| parse::<ContainerRef>(name, body).map(|named| named.container_id);
         match call {
             CallName::Hello | CallName::Shutdown => Ok(json!({})),
-            CallName::Create => containers
-                .create(body, caller)
-                .map(|pid| json!({"pid": pid})),
+            CallName::Create => containers.create(body).map(|pid| json!({"pid": pid})),
             CallName::Run => containers
-                .run(body, caller)
+                .run(body)
                 .map(|(pid, started_at_ms)| json!({"pid": pid, "startedAtMs": started_at_ms})),
-            CallName::Start => containers
-                .start(&parse::<ContainerRef>("start", body)?.container_id)
-                .map(done),
+            CallName::Start => containers.start(&id("start")?).map(done),
             CallName::Kill => {
                 let kill: Kill = parse("kill", body)?;
                 containers
@@ -432,15 +325,9 @@ impl Server {
                     .delete(&delete.container_id, delete.force)
                     .map(done)
             }
-            CallName::State => {
-                let state =
-                    containers.state(&parse::<ContainerRef>("state", body)?.container_id)?;
-                Ok(serde_json::to_value(state).expect("plain data"))
-            }
+            CallName::State => Ok(json!(containers.state(&id("state")?)?)),
             CallName::List => Ok(json!({"containers": containers.list()})),
-            CallName::Pids => containers
-                .pids(&parse::<ContainerRef>("pids", body)?.container_id)
-                .map(|pids| json!({"pids": pids})),
+            CallName::Pids => Ok(json!({"pids": containers.pids(&id("pids")?)?})),
             CallName::Exec => {
                 let exec: Exec = parse("exec", body)?;
                 if exec.attached() {
@@ -448,25 +335,19 @@ impl Server {
                 }
                 containers.exec(&exec, None).map(|pid| json!({"pid": pid}))
             }
-            CallName::Execs => containers
-                .execs(&parse::<ContainerRef>("execs", body)?.container_id)
-                .map(|execs| json!({"execs": execs})),
+            CallName::Execs => Ok(json!({"execs": containers.execs(&id("execs")?)?})),
             CallName::Resize => containers.resize(parse("resize", body)?).map(done),
-            CallName::Pause => containers
-                .pause(&parse::<ContainerRef>("pause", body)?.container_id)
-                .map(done),
-            CallName::Resume => containers
-                .resume(&parse::<ContainerRef>("resume", body)?.container_id)
-                .map(done),
+            CallName::Pause => containers.pause(&id("pause")?).map(done),
+            CallName::Resume => containers.resume(&id("resume")?).map(done),
             CallName::Update => containers.update(&parse("update", body)?).map(done),
-            CallName::Stats => {
-                let stats =
-                    containers.stats(&parse::<ContainerRef>("stats", body)?.container_id)?;
-                Ok(serde_json::to_value(stats).expect("plain data"))
-            }
+            CallName::Stats => Ok(json!(containers.stats(&id("stats")?)?)),
             CallName::Attach => Err(streaming::misplaced("attach")),
             CallName::Network => containers.net().network(&parse("network", body)?),
             CallName::NetworkDump => containers.net().network_dump(),
+            CallName::NetworkFeatures => Ok(containers.net().network_features()),
+            CallName::NetworkProbe => containers
+                .net()
+                .network_probe(&parse("network-probe", body)?),
             CallName::Resolver => containers.net().resolver(&parse("resolver", body)?),
             CallName::Unpack => shoal_layers::unpack(&parse("unpack", body)?),
             CallName::Diff => Err(streaming::misplaced("diff")),

@@ -7,7 +7,8 @@ use std::fs;
 
 /// Columns of /proc/stat's first line that are time of their own: user, nice, system, idle, iowait, irq, softirq, steal (as docker counts).
 const SYSTEM_COLUMNS: usize = 8;
-const NS_PER_SECOND: u64 = 1_000_000_000;
+/// The unit of times in /proc, a hundredth of a second on every architecture that the core runs on (USER_HZ).
+const NS_PER_TICK: u64 = 10_000_000;
 
 /// All figures of a container whose first process is `pid`. What cannot be read is 0 or missing.
 pub fn gather(group: &Group, pid: i32) -> Stats {
@@ -23,7 +24,7 @@ pub fn gather(group: &Group, pid: i32) -> Stats {
             periods: group.cpu.throttling.periods,
             throttled_periods: group.cpu.throttling.throttled_periods,
         },
-        system_cpu_ns: system_cpu_ns(&machine, process::clock_ticks()),
+        system_cpu_ns: system_cpu_ns(&machine),
         online_cpus: online_cpus(&machine),
         memory: memory(group, memory_total(&read("/proc/meminfo"))),
         pids: Pids {
@@ -50,6 +51,7 @@ fn memory(group: &Group, machine_bytes: u64) -> Memory {
         } else {
             limit
         },
+        details: raw.clone(),
     }
 }
 
@@ -71,7 +73,7 @@ fn block(group: &Group) -> Block {
 }
 
 /// Nanoseconds of all processors together since the boot.
-fn system_cpu_ns(stat: &str, ticks_per_second: u64) -> u64 {
+fn system_cpu_ns(stat: &str) -> u64 {
     let total = stat
         .lines()
         .find_map(|line| line.strip_prefix("cpu "))
@@ -81,7 +83,7 @@ fn system_cpu_ns(stat: &str, ticks_per_second: u64) -> u64 {
         .take(SYSTEM_COLUMNS)
         .filter_map(|text| text.parse::<u64>().ok())
         .sum();
-    ticks.saturating_mul(NS_PER_SECOND / ticks_per_second.max(1))
+    ticks.saturating_mul(NS_PER_TICK)
 }
 
 fn online_cpus(stat: &str) -> u32 {
@@ -111,33 +113,17 @@ fn networks(text: &str) -> Vec<Network> {
                 .filter_map(|text| text.parse().ok())
                 .collect();
             // bytes packets errs drop fifo frame compressed multicast, then the same for sending.
-            let [
-                rx_bytes,
-                rx_packets,
-                rx_errors,
-                rx_dropped,
-                _,
-                _,
-                _,
-                _,
-                rest @ ..,
-            ] = counters.as_slice()
-            else {
-                return None;
-            };
-            let [tx_bytes, tx_packets, tx_errors, tx_dropped, ..] = rest else {
-                return None;
-            };
+            let of = |column: usize| counters.get(column).copied();
             Some(Network {
                 name: name.trim().to_owned(),
-                rx_bytes: *rx_bytes,
-                rx_packets: *rx_packets,
-                rx_errors: *rx_errors,
-                rx_dropped: *rx_dropped,
-                tx_bytes: *tx_bytes,
-                tx_packets: *tx_packets,
-                tx_errors: *tx_errors,
-                tx_dropped: *tx_dropped,
+                rx_bytes: of(0)?,
+                rx_packets: of(1)?,
+                rx_errors: of(2)?,
+                rx_dropped: of(3)?,
+                tx_bytes: of(8)?,
+                tx_packets: of(9)?,
+                tx_errors: of(10)?,
+                tx_dropped: of(11)?,
             })
         })
         .filter(|network| network.name != "lo")
@@ -145,32 +131,4 @@ fn networks(text: &str) -> Vec<Network> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn gather_reads_the_kernels_tables() {
-        let stat = "cpu  1 2 3 4 5 6 7 8 900 900\ncpu0 1 2 3\ncpu1 1 2 3\nintr 5\n";
-        assert_eq!(
-            (system_cpu_ns(stat, 100), online_cpus(stat)),
-            (360_000_000, 2)
-        );
-        assert_eq!(
-            memory_total("MemTotal:       24 kB\nMemFree: 1 kB\n"),
-            24_576
-        );
-        let dev = "Inter-|   Receive                                                |  Transmit\n face |bytes    packets errs drop fifo frame compressed multicast|bytes\n    lo:       1 1 0 0 0 0 0 0 1 1 0 0 0 0 0 0\n  eth0: 1500 10 1 2 0 0 0 0 700 7 3 4 0 0 0 0\n";
-        let eth0 = Network {
-            name: "eth0".into(),
-            rx_bytes: 1500,
-            rx_packets: 10,
-            rx_errors: 1,
-            rx_dropped: 2,
-            tx_bytes: 700,
-            tx_packets: 7,
-            tx_errors: 3,
-            tx_dropped: 4,
-        };
-        assert_eq!(networks(dev), [eth0]);
-    }
-}
+mod tests;

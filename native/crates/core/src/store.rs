@@ -1,10 +1,10 @@
 //! The core's directory: the journal of creations, the records of containers, and the remains of deleted ones.
 
 use crate::cleanup;
-use crate::records::{self, ExitRecord, Parked, State};
+use crate::records::{self, ExitRecord, PrewarmRecord, State};
 use shoal_protocol::calls::Create;
-use shoal_protocol::{Failure, FailureCode};
-use shoal_runtime::cgroup::{self, Driver};
+use shoal_protocol::{Doing, Failure};
+use shoal_runtime::cgroup::Driver;
 use shoal_runtime::root;
 use shoal_runtime::sys::file;
 use std::fs;
@@ -37,20 +37,16 @@ impl Store {
         let task = format!("taking the core's directory {}", root.display());
         let mut builder = fs::DirBuilder::new();
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder
-            .recursive(true)
-            .create(root)
-            .map_err(|error| Failure::io(&task, &error))?;
-        let lock = file::open(&root.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY)
-            .map_err(|error| Failure::io(&task, &error))?;
+        builder.recursive(true).create(root).doing(&task)?;
+        let lock =
+            file::open(&root.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY).doing(&task)?;
         let deadline = Instant::now() + FORMER_CORE_MAX;
-        while !file::try_lock(lock.as_fd()).map_err(|error| Failure::io(&task, &error))? {
+        while !file::try_lock(lock.as_fd()).doing(&task)? {
             if Instant::now() < deadline {
                 std::thread::sleep(FORMER_CORE_LOOK);
                 continue;
             }
-            return Err(Failure::new(
-                FailureCode::Conflict,
+            return Err(Failure::conflict(
                 task,
                 "another shoal-core serves it; stop that one or choose another --root",
             ));
@@ -81,38 +77,31 @@ impl Store {
     ) -> Result<OwnedFd, Failure> {
         let path = self.creating(&create.container_id);
         let task = format!("beginning the creation of {}", path.display());
-        let doing = |error: io::Error| Failure::io(&task, &error);
         if path.exists() {
             self.roll_back(driver, &path)?;
         }
-        fs::create_dir(&path).map_err(doing)?;
-        let dir = file::open(&path.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY)
-            .map_err(doing)?;
-        if !file::try_lock(dir.as_fd()).map_err(doing)? {
-            return Err(Failure::new(
-                FailureCode::Conflict,
-                &task,
-                "somebody else works on it",
-            ));
+        fs::create_dir(&path).doing(&task)?;
+        let dir =
+            file::open(&path.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY).doing(&task)?;
+        if !file::try_lock(dir.as_fd()).doing(&task)? {
+            return Err(Failure::conflict(&task, "somebody else works on it"));
         }
-        file::write_at(dir.as_fd(), records::CREATE_FILE, journal).map_err(doing)?;
+        file::write_at(dir.as_fd(), records::CREATE_FILE, journal).doing(&task)?;
         Ok(dir)
     }
 
     /// Undoes a creation that was not committed: waits until nobody works on it, then removes processes, groups and files.
     pub fn roll_back(&self, driver: &dyn Driver, path: &Path) -> Result<(), Failure> {
         let task = format!("rolling back {}", path.display());
-        let doing = |error: io::Error| Failure::io(&task, &error);
         let dir = match file::open(&path.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY) {
             // It was committed, or rolled back, meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            other => other.map_err(doing)?,
+            other => other.doing(&task)?,
         };
         let deadline = Instant::now() + Duration::from_millis(LOCK_TIMEOUT_MS);
-        while !file::try_lock(dir.as_fd()).map_err(doing)? {
+        while !file::try_lock(dir.as_fd()).doing(&task)? {
             if Instant::now() > deadline {
-                return Err(Failure::new(
-                    FailureCode::Conflict,
+                return Err(Failure::conflict(
                     &task,
                     format!("a monitor has held it for {LOCK_TIMEOUT_MS} ms; kill it"),
                 ));
@@ -123,18 +112,18 @@ impl Store {
         if !path.exists() {
             return Ok(());
         }
-        if let Some(parked) = read::<Parked>(path, records::PARKED_FILE) {
-            cgroup::destroy(driver, &parked.cgroup)?;
+        if let Some(parked) = read::<PrewarmRecord>(path, records::PARKED_FILE) {
+            driver.remove(&parked.cgroup)?;
             if let Some(root) = parked.root {
-                cleanup::remove(Path::new(&root.directory)).map_err(doing)?;
+                cleanup::remove(Path::new(&root.directory)).doing(&task)?;
             }
         }
         // Without a readable journal nothing else had been begun.
         if let Some(create) = read::<Create>(path, records::CREATE_FILE) {
-            cgroup::destroy(driver, &create.spec.linux.cgroups_path)?;
-            cleanup::remove(&root::disposable(&create.rootfs)).map_err(doing)?;
+            driver.remove(&create.spec.linux.cgroups_path)?;
+            cleanup::remove(&root::disposable(&create.rootfs)).doing(&task)?;
         }
-        cleanup::remove(path).map_err(doing)
+        cleanup::remove(path).doing(task)
     }
 
     /// Gives a container's id and the `disposable` directory of its root free at once; returns what is left to remove, the journal last.
@@ -147,12 +136,12 @@ impl Store {
         };
         let task = format!("retiring container {id}");
         let journal = self.retired(number, id);
-        fs::rename(self.container(id), &journal).map_err(|error| Failure::io(&task, &error))?;
+        fs::rename(self.container(id), &journal).doing(&task)?;
         let trash = trash(directory, number);
         match fs::rename(directory, &trash) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 // It cannot be moved away (a mount point, say): then the caller waits for its removal.
-                cleanup::remove(directory).map_err(|error| Failure::io(&task, &error))?;
+                cleanup::remove(directory).doing(&task)?;
             }
             _ => {}
         }
@@ -161,7 +150,7 @@ impl Store {
             journal.join(records::CREATE_FILE),
             journal.join(records::RETIRED_FILE),
         )
-        .map_err(|error| Failure::io(&task, &error))?;
+        .doing(task)?;
         Ok(vec![trash, journal])
     }
 
@@ -236,47 +225,4 @@ pub fn write_exit(dir: &Path, record: &ExitRecord) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A deletion stopped at each of its steps: what a later start may remove.
-    #[test]
-    fn remains_never_names_a_directory_that_has_been_given_free() {
-        let dir = std::env::temp_dir().join(format!("shoal-store-{}", std::process::id()));
-        let journal = dir.join(format!("{}7-a", records::DELETING));
-        let root = dir.join("root");
-        fs::create_dir_all(&journal).expect("dir");
-        fs::create_dir_all(&root).expect("dir");
-        let create = serde_json::json!({"containerId": "a", "spec": {}, "rootfs": {"layers": [], "directory": root}, "log": null});
-        fs::write(journal.join(records::CREATE_FILE), create.to_string()).expect("journal");
-        let trash = dir.join("root.deleted-7");
-        // Died before the root was moved away.
-        assert_eq!(
-            remains(&journal),
-            [root.clone(), trash.clone(), journal.clone()]
-        );
-        // Died after it was moved; somebody may have made a new one since.
-        fs::rename(&root, &trash).expect("moved");
-        fs::create_dir(&root).expect("a new one");
-        assert_eq!(remains(&journal), [trash.clone(), journal.clone()]);
-        // Died after the trash was removed.
-        fs::rename(
-            journal.join(records::CREATE_FILE),
-            journal.join(records::RETIRED_FILE),
-        )
-        .expect("marked");
-        fs::remove_dir_all(&trash).expect("removed");
-        assert_eq!(remains(&journal), [trash, journal.clone()]);
-        fs::remove_dir_all(&dir).expect("clean");
-    }
-
-    #[test]
-    fn open_refuses_a_second_holder() {
-        let dir = std::env::temp_dir().join(format!("shoal-store-lock-{}", std::process::id()));
-        let first = Store::open(&dir).expect("first");
-        assert!(Store::open(&dir).is_err());
-        drop(first);
-        assert!(Store::open(&dir).is_ok());
-        fs::remove_dir_all(&dir).expect("clean");
-    }
-}
+mod tests;

@@ -3,8 +3,8 @@
 use crate::containers::Containers;
 use crate::event_bus::FrameWriter;
 use crate::layers;
-use shoal_protocol::calls::{self, Attach, CallName, Exec, RequestHeader, parse};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::Failure;
+use shoal_protocol::calls::{Attach, CallName, Exec, RequestHeader, parse};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub fn begin(
         hand_over(containers, writer, head, body, &stream)
     };
     if let Err(failure) = begun {
-        writer.send(&calls::reply(head.id, &Err(failure)));
+        writer.answer(head.id, &Err(failure));
     }
 }
 
@@ -69,8 +69,7 @@ fn hand_over(
 
 /// The refusal of a call that needs a connection of its own.
 pub fn misplaced(call: &str) -> Failure {
-    Failure::new(
-        FailureCode::Conflict,
+    Failure::conflict(
         "reading a request",
         format!("{call} makes a stream of its connection; open one for it and say nothing before"),
     )

@@ -2,7 +2,7 @@
 
 use shoal_runtime::sys::affinity;
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 /// Work for a thread of the pool.
 pub type Job = Box<dyn FnOnce() + Send>;
@@ -44,18 +44,9 @@ impl ThreadPool {
 
     /// Queues a job; false when the queue is full (or no thread can be had), and the job will not run.
     pub fn push(&self, job: Job) -> bool {
-        self.push_made(job, |job| job).is_none()
-    }
-
-    /// Queues the job that `make` makes of `of`, which is given back when the queue is full or no thread can be had.
-    pub fn push_made<T>(&self, of: T, make: impl FnOnce(T) -> Job) -> Option<T> {
-        let mut state = self
-            .shared
-            .state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.shared.lock();
         if state.jobs.len() >= self.waiting_max {
-            return Some(of);
+            return false;
         }
         if state.idle <= state.jobs.len() && state.threads < self.threads_max {
             let shared = Arc::clone(&self.shared);
@@ -67,26 +58,30 @@ impl ThreadPool {
                     shared.run();
                 }) {
                 Ok(_) => state.threads += 1,
-                Err(_) if state.threads == 0 => return Some(of),
+                Err(_) if state.threads == 0 => return false,
                 // The threads there are will come to it.
                 Err(_) => {}
             }
         }
-        state.jobs.push_back(make(of));
+        state.jobs.push_back(job);
         drop(state);
         self.shared.work.notify_one();
-        None
+        true
     }
 }
 
 impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn run(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
         loop {
             if let Some(job) = state.jobs.pop_front() {
                 drop(state);
                 job();
-                state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+                state = self.lock();
             } else {
                 state.idle += 1;
                 state = self
@@ -100,27 +95,4 @@ impl Shared {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::mpsc::channel;
-
-    #[test]
-    fn push_refuses_beyond_the_limit_and_keeps_order_with_one_thread() {
-        let pool = ThreadPool::new("test", 1, 2);
-        let (release, gate) = channel::<()>();
-        let (said, heard) = channel::<u32>();
-        let (entered, inside) = channel::<()>();
-        assert!(pool.push(Box::new(move || {
-            entered.send(()).expect("test listens");
-            gate.recv().expect("test releases");
-        })));
-        inside.recv().expect("first job runs");
-        for number in [1, 2] {
-            let said = said.clone();
-            assert!(pool.push(Box::new(move || said.send(number).expect("test listens"))));
-        }
-        assert!(!pool.push(Box::new(|| {})));
-        release.send(()).expect("job waits");
-        assert_eq!([heard.recv(), heard.recv()], [Ok(1), Ok(2)]);
-    }
-}
+mod tests;

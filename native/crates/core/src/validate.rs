@@ -43,7 +43,10 @@ pub fn read<'a>(
 /// Checks and reads a create call, whose configuration is the plan's afterwards. Every refusal names field and value.
 pub fn plan(create: &mut Create) -> Result<Plan, Failure> {
     id::check(&create.container_id)?;
-    check_process(create)?;
+    if create.spec.process.args.is_empty() {
+        let why = "args is empty; give the command to run";
+        return Err(Failure::invalid("reading process", why));
+    }
     check_log(create)?;
     create.health.as_ref().map(health_command).transpose()?;
     let mut spec = std::mem::take(&mut create.spec);
@@ -73,15 +76,6 @@ pub fn plan(create: &mut Create) -> Result<Plan, Failure> {
         ));
     }
     Ok(plan)
-}
-
-fn check_process(create: &Create) -> Result<(), Failure> {
-    let process = &create.spec.process;
-    let refuse = |message: &str| Err(Failure::invalid("reading process", message));
-    if process.args.is_empty() {
-        return refuse("args is empty; give the command to run");
-    }
-    Ok(())
 }
 
 fn check_log(create: &Create) -> Result<(), Failure> {
@@ -123,57 +117,4 @@ pub fn health_command(check: &Healthcheck) -> Result<Option<Vec<String>>, Failur
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-    use shoal_protocol::FailureCode;
-
-    fn read(change: impl FnOnce(&mut Value)) -> Result<Plan, Failure> {
-        let mut value = json!({
-            "containerId": "a",
-            "spec": {
-                "process": {"args": ["true"], "cwd": "/"},
-                "linux": {"cgroupsPath": "/t/a", "namespaces": [{"type": "mount"}, {"type": "pid"}]}
-            },
-            "rootfs": {"layers": ["/l"], "directory": "/d"},
-            "log": null
-        });
-        change(&mut value);
-        plan(&mut serde_json::from_value(value).expect("a create call"))
-    }
-
-    #[test]
-    fn plan_refuses_bad_fields_by_name() {
-        read(|_| {}).expect("a good call");
-        type Case = (fn(&mut Value), &'static str);
-        let cases: [Case; 7] = [
-            (|v| v["containerId"] = json!("../x"), "containerId"),
-            (|v| v["spec"]["process"]["args"] = json!([]), "args"),
-            (
-                |v| v["health"] = json!({"test": ["CMD"], "intervalMs": 0, "timeoutMs": 0, "startPeriodMs": 0, "startIntervalMs": 0, "retries": 0}),
-                "health.test",
-            ),
-            (
-                |v| v["log"] = json!({"path": "/x", "maxSizeBytes": null, "maxFiles": 1, "mode": "non-blocking", "maxBufferBytes": 0}),
-                "log.maxBufferBytes",
-            ),
-            (
-                |v| v["spec"]["linux"]["namespaces"] = json!([{"type": "pid"}]),
-                "mount",
-            ),
-            (|v| v["rootfs"]["directory"] = json!("/"), "rootfs"),
-            (
-                |v| v["log"] = json!({"path": "x", "maxSizeBytes": null, "maxFiles": 1}),
-                "log.path",
-            ),
-        ];
-        for (change, word) in cases {
-            let failure = read(change).expect_err(word);
-            assert!(
-                failure.to_string().contains(word),
-                "{failure} should name {word}"
-            );
-            assert_eq!(failure.code, FailureCode::Invalid);
-        }
-    }
-}
+mod tests;

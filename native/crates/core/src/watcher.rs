@@ -8,7 +8,7 @@ use shoal_runtime::sys::socket;
 use std::collections::HashMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Tells one connection to a monitor from every other, also from one of the same container id later.
 pub type Token = u64;
@@ -16,13 +16,15 @@ pub type Token = u64;
 /// A message of a monitor, or None when its connection has closed.
 pub type Heard = Option<Message>;
 
+type Connections = HashMap<Token, Arc<OwnedFd>>;
+
 /// Most messages heard of at once.
 const EVENTS_MAX: usize = 64;
 
 /// The connections being listened to.
 pub struct Watcher {
     epoll: OwnedFd,
-    state: Mutex<(Token, HashMap<Token, Arc<OwnedFd>>)>,
+    state: Mutex<(Token, Connections)>,
 }
 
 impl Watcher {
@@ -34,9 +36,13 @@ impl Watcher {
         })
     }
 
+    fn lock(&self) -> MutexGuard<'_, (Token, Connections)> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// A token for a connection that is about to be added.
     pub fn token(&self) -> Token {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
         state.0 += 1;
         state.0
     }
@@ -44,11 +50,7 @@ impl Watcher {
     /// Listens to a monitor under `token`.
     pub fn add(&self, token: Token, socket: OwnedFd) -> io::Result<()> {
         let socket = Arc::new(socket);
-        self.state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .1
-            .insert(token, Arc::clone(&socket));
+        self.lock().1.insert(token, Arc::clone(&socket));
         let data = EventData::new_u64(token);
         let added = epoll::add(&self.epoll, &socket, data, EventFlags::IN);
         Ok(added.inspect_err(|_| self.remove(token))?)
@@ -56,15 +58,11 @@ impl Watcher {
 
     fn remove(&self, token: Token) {
         // Closing the descriptor takes it out of the epoll set.
-        self.state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .1
-            .remove(&token);
+        self.lock().1.remove(&token);
     }
 
-    /// Calls `hear` with every message, and once with None when a connection has closed. Never returns but by a failing epoll.
-    pub fn run(&self, hear: &dyn Fn(Token, Heard)) -> io::Result<()> {
+    /// Calls `on_message` with every message, and once with None when a connection has closed. Never returns but by a failing epoll.
+    pub fn run(&self, on_message: &dyn Fn(Token, Heard)) -> io::Result<()> {
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS_MAX);
         let mut buffer = vec![0u8; socket::MESSAGE_BYTES_MAX];
         loop {
@@ -76,20 +74,14 @@ impl Watcher {
             for event in &events {
                 let data = event.data;
                 let token = data.u64();
-                let socket = self
-                    .state
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .1
-                    .get(&token)
-                    .cloned();
+                let socket = self.lock().1.get(&token).cloned();
                 let Some(socket) = socket else { continue };
                 let length = socket::receive(socket.as_fd(), &mut buffer).unwrap_or(0);
                 if length == 0 {
                     self.remove(token);
-                    hear(token, None);
+                    on_message(token, None);
                 } else if let Ok(message) = serde_json::from_slice(&buffer[..length]) {
-                    hear(token, Some(message));
+                    on_message(token, Some(message));
                 }
             }
         }

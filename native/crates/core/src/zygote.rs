@@ -4,13 +4,12 @@
 
 use crate::monitor;
 use crate::records::Handoff;
-use shoal_protocol::Failure;
-use shoal_protocol::oci::Resources;
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::detect::{self, Layout};
 use shoal_runtime::sys::{
     affinity, arena, cloned_binary, file, hugepage_text, memory, process, socket,
 };
-use shoal_runtime::{cgroup, empty_mount_ns, proc, rlimits, shared_tmpfs};
+use shoal_runtime::{empty_mount_ns, proc, rlimits};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
@@ -44,10 +43,9 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
         rlimits::set_open_files(soft)?;
     }
     affinity::remember_home();
-    process::new_session()?;
-    process::set_name(c"shoal-zygote")?;
-    process::change_dir("/")?;
-    // Reset here, so that forks undo only the changes of their parent.
+    rustix::process::setsid()?;
+    rustix::thread::set_name(c"shoal-zygote")?;
+    rustix::process::chdir("/")?;
     process::reset_signals()?;
     process::ignore_signal(libc::SIGPIPE);
     // The kernel reaps monitors, so that each costs one fork and nobody waits for it. They do not inherit this.
@@ -65,9 +63,6 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
     drop(arena::outside(proc::boot_id));
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")?;
     let layout = arena::outside(|| detect::layout(&mountinfo));
-    let views = arena::outside(|| cgroup::driver(&layout).cgroup_mounts(&Resources::default()));
-    // Without these each container gets its own.
-    drop(shared_tmpfs::open(views));
     drop(mountinfo);
     // Less memory here means less that each monitor copies when it writes.
     arena::release();
@@ -177,8 +172,8 @@ struct Running {
 impl Zygote {
     /// Seals a copy of this binary and starts the first zygote; containers get `open_files` as their soft limit.
     pub fn start(open_files: u64) -> Result<Self, Failure> {
-        let binary = cloned_binary::own_program()
-            .map_err(|error| Failure::io("sealing a copy of shoal-core in memory", &error))?;
+        let binary =
+            cloned_binary::own_program().doing("sealing a copy of shoal-core in memory")?;
         let zygote = Self {
             binary,
             open_files,
@@ -212,7 +207,7 @@ impl Zygote {
             drop(child.wait());
         }
         let running = held.insert(self.spawn()?);
-        ask(running).map_err(|error| Failure::io("asking the zygote for a monitor", &error))
+        ask(running).doing("asking the zygote for a monitor")
     }
 
     fn spawn(&self) -> Result<Running, Failure> {
@@ -231,6 +226,6 @@ impl Zygote {
                 socket: ours,
             })
         };
-        start().map_err(|error| Failure::io("starting the zygote", &error))
+        start().doing("starting the zygote")
     }
 }

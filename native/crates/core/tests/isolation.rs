@@ -168,33 +168,6 @@ fn a_user_of_the_container_can_make_a_user_namespace_with_mounts_of_its_own() {
     core.expect_clean();
 }
 
-/// Else it could write what the others see: empty directories are shared by containers that may not change a file system.
-#[test]
-fn cap_sys_admin_gets_private_mounts() {
-    if !requires_root() {
-        return;
-    }
-    let core = Core::start();
-    let script = "stat -c %d /sys/firmware /sys/fs/cgroup";
-    let devices = |id: &str, capability: &str| {
-        let (exit, text) = core.run_script(id, script, |create| {
-            let capabilities = &mut create["spec"]["process"]["capabilities"];
-            for set in ["bounding", "effective", "permitted"] {
-                capabilities[set] = json!([capability]);
-            }
-        });
-        assert_eq!(exit["exitCode"], 0, "{text}");
-        text.lines().map(str::to_owned).collect::<Vec<_>>()
-    };
-    let usual = devices("usual", "CAP_CHOWN");
-    for id in ["a", "b"] {
-        let own = devices(id, "CAP_SYS_ADMIN");
-        let shared = own.iter().filter(|device| usual.contains(device));
-        assert_eq!((own.len(), shared.count()), (2, 0), "{own:?} {usual:?}");
-    }
-    core.expect_clean();
-}
-
 /// systemd makes the machine's mounts shared: what a container mounted below one of its own that is their peer would be mounted on the host, too.
 #[test]
 fn no_mount_of_a_container_is_a_peer_of_the_hosts() {

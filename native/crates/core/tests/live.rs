@@ -29,7 +29,8 @@ fn rotated_files_are_compressed_and_nothing_is_lost() {
     assert_eq!(client.run(create)["exitCode"], 0);
     let name = |ending: &str| format!("{}{ending}", core.log_path("a").display());
     until("the rotated files are packed", || {
-        fs::metadata(name(".1.gz")).is_ok() && fs::metadata(name(".1")).is_err()
+        fs::metadata(name(".1.gz")).is_ok()
+            && (1..50).all(|number| fs::metadata(name(&format!(".{number}"))).is_err())
     });
     assert!(fs::metadata(name("")).is_ok());
     // Oldest first.

@@ -1,11 +1,18 @@
 //! The OCI command line: each claim of `features` is tried on a container, so that nothing is claimed that does not work here.
 
 mod bundle;
+#[allow(dead_code, reason = "the runtime's own tests use the rest")]
+#[path = "../../runtime/src/systemd/tests/mock_bus.rs"]
+mod mock_bus;
 
 use bundle::{Bundle, requires_root};
+use mock_bus::{Answer, MockBus};
 use serde_json::{Value, json};
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The document that `features` prints.
 fn features(bundle: &Bundle) -> Value {
@@ -254,18 +261,15 @@ fn what_is_claimed_of_control_groups_and_annotations_is_so() {
     if !requires_root() {
         return;
     }
-    let mut bundle = Bundle::script("true");
+    let bundle = Bundle::script("true");
     let features = features(&bundle);
     let groups = &features["linux"]["cgroup"];
     assert_eq!(
         (&groups["v1"], &groups["v2"], &groups["systemd"]),
         (&json!(true), &json!(true), &json!(true))
     );
-    // A group by systemd's path; systemd itself is asked for nothing, and its user instances have no paths of their own.
+    // Its user instances are asked for nothing.
     assert_eq!(groups["systemdUser"], json!(false));
-    bundle.config["linux"]["cgroupsPath"] = json!(format!("system.slice:gaps:{}", bundle.id));
-    bundle.write();
-    bundle.ok(&["--systemd-cgroup", "run", &bundle.id]);
     for (name, value) in features["annotations"].as_object().expect("annotations") {
         if name.ends_with("checkpoint.enabled") {
             assert_eq!(value, "false", "{name}");
@@ -274,4 +278,89 @@ fn what_is_claimed_of_control_groups_and_annotations_is_so() {
     }
     assert_eq!(features["ociVersionMin"], "1.0.0");
     bundle.assert_nothing_left(&bundle.id);
+}
+
+/// Has the bundle's commands run where /run is their own, so that they reach no systemd but the test's bus, and where systemd runs or not.
+fn move_to_own_run(bundle: &mut Bundle, bus: &MockBus, booted: bool) {
+    let script = bundle.dir.join(format!("runtime-{booted}"));
+    let made = if booted {
+        "/run/systemd/system"
+    } else {
+        "/run/none"
+    };
+    let text = format!(
+        "#!/bin/sh\nexport DBUS_SYSTEM_BUS_ADDRESS='{}'\nexec unshare --mount sh -ec 'mount -t tmpfs tmpfs /run; mkdir -p {made}; exec \"$0\" \"$@\"' {} \"$@\"\n",
+        bus.address,
+        bundle::binary(),
+    );
+    fs::write(&script, text).expect("script");
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("executable");
+    bundle.binary = script.display().to_string();
+}
+
+#[test]
+fn a_group_by_systemds_path_is_a_scope_where_systemd_runs() {
+    if !requires_root() {
+        return;
+    }
+    let mut bundle = Bundle::new();
+    let id = bundle.id.clone();
+    let refuses = Arc::new(AtomicBool::new(false));
+    let refused = refuses.clone();
+    let bus = MockBus::start(&bundle.dir, move |member| match member {
+        "StartTransientUnit" if refused.load(Ordering::Relaxed) => Answer::Refuse(
+            "org.freedesktop.DBus.Error.AccessDenied",
+            "Permission denied",
+        ),
+        "StartTransientUnit" | "StopUnit" => Answer::Job("done"),
+        _ => Answer::Nothing,
+    });
+    let systemds = || -> Vec<String> {
+        let mut calls = bus.calls();
+        calls.retain(|call| !call.starts_with("Hello") && !call.starts_with("AddMatch"));
+        calls
+    };
+    bundle.config["linux"]["cgroupsPath"] = json!(format!("system.slice:gaps:{id}"));
+    bundle.config["linux"]["resources"] = json!({"pids": {"limit": 20}});
+    bundle.write();
+
+    move_to_own_run(&mut bundle, &bus, false);
+    let created = bundle.leave(&["--systemd-cgroup", "create", &id]);
+    assert_eq!(created.code, 0, "{created:?}");
+    bundle.ok(&["delete", "--force", &id]);
+    assert_eq!(
+        systemds(),
+        Vec::<String>::new(),
+        "nobody is asked where systemd does not run"
+    );
+
+    move_to_own_run(&mut bundle, &bus, true);
+    let created = bundle.leave(&["--systemd-cgroup", "create", &id]);
+    assert_eq!(created.code, 0, "{created:?}");
+    let pid = bundle.state(&id).expect("state")["pid"].to_string();
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).expect("groups");
+    let path = format!("/system.slice/gaps-{id}.scope\n");
+    assert!(groups.contains(&path), "{groups}");
+    bundle.ok(&["update", "--pids-limit", "30", &id]);
+    bundle.ok(&["delete", "--force", &id]);
+    let calls = systemds();
+    let unit = format!("\"gaps-{id}.scope\"");
+    let start = format!(
+        "StartTransientUnit {unit} \"replace\" [\"Description\"=\"shoal-core container\", \"Slice\"=\"system.slice\", \"Delegate\"=true, \"PIDs\"=[{pid}], \"DefaultDependencies\"=false, \"TasksMax\"=20"
+    );
+    assert!(calls[0].starts_with(&start), "{calls:?}");
+    assert_eq!(
+        calls[1..],
+        [
+            format!("SetUnitProperties {unit} true [\"TasksMax\"=30]"),
+            format!("StopUnit {unit} \"replace\""),
+            format!("ResetFailedUnit {unit}"),
+        ]
+    );
+
+    refuses.store(true, Ordering::Relaxed);
+    let said = bundle.say(&["--systemd-cgroup", "create", &id]);
+    let want = format!("asking systemd for scope gaps-{id}.scope: Permission denied");
+    assert!(said.code == 1 && said.err.contains(&want), "{said:?}");
+    bundle.assert_nothing_left(&id);
 }

@@ -258,10 +258,11 @@ fn every_answer_has_the_shape_of_the_shared_fixture() {
         let (mut got, mut want) = (Vec::new(), Vec::new());
         shape(&value, "", &mut got);
         shape(&wanted(id), "", &mut want);
-        // A value that is null or empty here has no fields to compare below it.
+        // A value that is null or empty here has no fields to compare below it, and only encrypted networks have encryption.
         let missing: Vec<&String> = want
             .iter()
             .filter(|field| !got.contains(field) && field.matches(['.', '[']).count() == 1)
+            .filter(|field| *field != ".encryption")
             .collect();
         let unknown: Vec<&String> = got.iter().filter(|field| !want.contains(field)).collect();
         let exit = |field: &&String| !field.contains(".exit.");

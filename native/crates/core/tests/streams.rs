@@ -42,7 +42,7 @@ fn several_clients_get_all_output_and_the_log_has_it_too() {
     assert_eq!(first.rest(), ("out\n".into(), "err\n".into()));
     assert_eq!(second.rest(), ("out\n".into(), "err\n".into()));
     assert_eq!(third.rest(), (String::new(), "err\n".into()));
-    assert_eq!(core.log_text("a").len(), "out\nerr\n".len());
+    assert_eq!(core.log_text("a"), "out\nerr\n");
     let (refused, _) = Stream::ask(&core, attach("a"));
     assert_eq!(
         (&refused["ok"], &refused["code"]),

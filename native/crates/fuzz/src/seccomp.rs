@@ -2,9 +2,9 @@
 
 use crate::is_one_line;
 use shoal_protocol::oci::{Seccomp, Syscall, SyscallArg, parse};
-use shoal_seccomp::arch::{Numbers, names};
+use shoal_seccomp::arch::{names, number};
 use shoal_seccomp::names::{ACTIONS, OPERATORS};
-use shoal_seccomp::oracle::{Call, check, judge, run};
+use shoal_seccomp::oracle::{Call, check, run, verdict};
 use shoal_seccomp::{Arch, compile_for};
 
 /// Few rules and numbers: what they do to each other shows in a handful, and the plain evaluator is slow.
@@ -44,7 +44,7 @@ pub fn seccomp_rules(bytes: &[u8]) {
             .map(|_| known[usize::from(from.byte()) * 2 % known.len()].to_owned())
             .collect();
         for name in &some {
-            let of = |arch| Numbers::of(name).and_then(|numbers| numbers.on(arch));
+            let of = |arch| number(name, arch);
             numbers.extend(
                 Arch::ALL
                     .into_iter()
@@ -104,7 +104,7 @@ fn compare(profile: &Seccomp, numbers: &[u32], arguments: [u64; 6]) {
                 let (got, _) = run(&program.instructions, &call);
                 assert_eq!(
                     got,
-                    judge(profile, native, &call),
+                    verdict(profile, native, &call),
                     "{call:x?} of {profile:?}"
                 );
             }

@@ -95,6 +95,10 @@ impl<R: Read> Archive<R> {
         }
     }
 
+    pub fn source(&mut self) -> &mut R {
+        self.source.get_mut()
+    }
+
     pub fn into_source(self) -> R {
         self.source.into_inner()
     }

@@ -29,6 +29,7 @@ pub struct HashingReader<S> {
     inner: S,
     sum: Sha256Digest,
     bytes: u64,
+    only_counts: bool,
 }
 
 impl<S> HashingReader<S> {
@@ -37,7 +38,13 @@ impl<S> HashingReader<S> {
             inner,
             sum: Sha256Digest::default(),
             bytes: 0,
+            only_counts: false,
         }
+    }
+
+    /// Hashes no more, because nobody will ask for the digest.
+    pub fn only_count(&mut self) {
+        self.only_counts = true;
     }
 
     pub fn digest(self) -> String {
@@ -58,7 +65,9 @@ impl<S> HashingReader<S> {
 impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
-        self.sum.update(&buffer[..count]);
+        if !self.only_counts {
+            self.sum.update(&buffer[..count]);
+        }
         self.bytes += count as u64;
         Ok(count)
     }

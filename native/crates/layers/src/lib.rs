@@ -88,6 +88,7 @@ pub fn unpack_stream(
         ready();
         return pipeline::run(
             source,
+            false,
             |stream| extract::extract(Tree::joining(directory), stream, true, request.devices),
             give_up,
         )
@@ -144,6 +145,7 @@ fn unpack_into(
     let open_end = request.diff_id.is_some();
     let (files, measures) = pipeline::run(
         source,
+        true,
         |stream| extract::extract(Tree::new(root)?, stream, open_end, request.devices),
         give_up,
     )?;

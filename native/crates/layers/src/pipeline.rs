@@ -16,7 +16,7 @@ use std::thread::{self, Builder, ScopedJoinHandle};
 /// How many blocks go round: two for each stage, and some for their unevenness.
 const BLOCKS: usize = 8;
 
-/// Digests and length of all that was read.
+/// Digests and length of all that was read; the digests are empty where nobody wants them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LayerDigests {
     /// `sha256:…` of the archive as it came.
@@ -42,14 +42,20 @@ struct Block {
 
 /// Gives the uncompressed bytes of `source` to `write`, which runs on a thread of its own, reads what it leaves, and measures all.
 ///
+/// `with_digests`: hashing takes longer than all the rest, so files that become no layer are not hashed.
 /// `give_up` is called when `write` fails, so that a `source` that is waited for can be ended.
 pub fn run<R: Read + Send, T: Send>(
     source: R,
+    with_digests: bool,
     write: impl FnOnce(&mut Stream) -> Result<T, LayerError> + Send,
     give_up: &(dyn Fn() + Sync),
 ) -> Result<(T, LayerDigests), LayerError> {
-    let archive = Archive::new(HashingReader::new(source))?;
+    let mut archive = Archive::new(HashingReader::new(source))?;
     let compressed = archive.is_compressed();
+    if !with_digests || !compressed {
+        // The archive is the tar, which the next stage hashes.
+        archive.source().only_count();
+    }
     let (filled, to_hash) = sync_channel(BLOCKS);
     let (hashed, to_write) = sync_channel(BLOCKS);
     let (recycled, empty) = sync_channel(BLOCKS);
@@ -65,7 +71,7 @@ pub fn run<R: Read + Send, T: Send>(
             .spawn_scoped(scope, move || fill(archive, &empty, &filled))
             .map_err(failed)?;
         let hashing = start("layer-hash")
-            .spawn_scoped(scope, move || hash(&to_hash, &hashed))
+            .spawn_scoped(scope, move || hash(&to_hash, &hashed, with_digests))
             .map_err(failed)?;
         let writing = start("layer-write")
             .spawn_scoped(scope, move || {
@@ -90,7 +96,11 @@ pub fn run<R: Read + Send, T: Send>(
         let digest = joined(reading);
         let (diff_id, bytes) = joined(hashing);
         let value = written?;
-        let digest = if compressed { digest } else { diff_id.clone() };
+        let digest = if compressed && with_digests {
+            digest
+        } else {
+            diff_id.clone()
+        };
         Ok((
             value,
             LayerDigests {
@@ -137,12 +147,15 @@ fn fill<R: Read>(
 fn hash(
     to_hash: &Receiver<io::Result<Block>>,
     hashed: &SyncSender<io::Result<Block>>,
+    with_digest: bool,
 ) -> (String, u64) {
-    let mut sum = Sha256Digest::default();
+    let mut sum = with_digest.then(Sha256Digest::default);
     let mut bytes = 0;
     for block in to_hash {
         let block = block.and_then(|block| {
-            sum.update(&block.buffer[..block.length]);
+            if let Some(sum) = &mut sum {
+                sum.update(&block.buffer[..block.length]);
+            }
             bytes += block.length as u64;
             if bytes > TAR_BYTES_MAX {
                 return Err(io::Error::new(
@@ -159,7 +172,7 @@ fn hash(
             break;
         }
     }
-    (sum.finish(), bytes)
+    (sum.map(Sha256Digest::finish).unwrap_or_default(), bytes)
 }
 
 /// The uncompressed bytes, for the third stage.

@@ -1,6 +1,6 @@
 //! Cuts one output stream into records: a line each, or 16 KiB pieces of a longer line.
 
-use shoal_runtime::sys::memory;
+use memchr::memchr;
 
 /// Longest piece of one record, in bytes of the program's output; docker's figure.
 pub const PIECE_BYTES_MAX: usize = 16 * 1024;
@@ -17,7 +17,7 @@ impl Framer {
         let mut first = Vec::new();
         if !self.held.is_empty() {
             // Only what completes the held line is copied to it.
-            let newline = memory::find(b'\n', bytes);
+            let newline = memchr(b'\n', bytes);
             let end = newline.map_or(bytes.len(), |at| at + 1);
             self.held.extend_from_slice(&bytes[..end]);
             if newline.is_none() && self.held.len() < PIECE_BYTES_MAX {
@@ -54,7 +54,7 @@ impl Framer {
 fn cut<'a>(mut rest: &'a [u8], pieces: &mut Vec<&'a [u8]>) -> &'a [u8] {
     loop {
         let window = &rest[..rest.len().min(PIECE_BYTES_MAX)];
-        let end = match memory::find(b'\n', window) {
+        let end = match memchr(b'\n', window) {
             Some(at) => at + 1,
             None if rest.len() >= PIECE_BYTES_MAX => whole_characters(window),
             None => return rest,
@@ -85,50 +85,4 @@ fn whole_characters(piece: &[u8]) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn frame(parts: &[&[u8]]) -> Vec<Vec<u8>> {
-        let mut framer = Framer::default();
-        let mut got = Vec::new();
-        let mut write = |pieces: &[&[u8]]| got.extend(pieces.iter().map(|piece| piece.to_vec()));
-        for part in parts {
-            framer.push(part, &mut write);
-        }
-        framer.finish(&mut write);
-        got
-    }
-
-    #[test]
-    fn framer_gives_lines_and_pieces_and_loses_nothing() {
-        assert_eq!(
-            frame(&[b"a\nb", b"c\n", b"tail"]),
-            [b"a\n".to_vec(), b"bc\n".to_vec(), b"tail".to_vec()]
-        );
-        let long = vec![b'x'; PIECE_BYTES_MAX * 2 + 5];
-        let pieces = frame(&[&long, b"\n"]);
-        assert_eq!(
-            pieces.iter().map(Vec::len).collect::<Vec<_>>(),
-            [PIECE_BYTES_MAX, PIECE_BYTES_MAX, 6]
-        );
-        let mut euro = vec![b'x'; PIECE_BYTES_MAX - 1];
-        euro.extend_from_slice("€\n".as_bytes());
-        let pieces = frame(&[&euro]);
-        assert_eq!(pieces[0].len(), PIECE_BYTES_MAX - 1);
-        assert_eq!(pieces.concat(), euro);
-    }
-
-    /// The same bytes in parts of every size give the same records.
-    #[test]
-    fn framer_does_not_depend_on_how_the_bytes_come() {
-        let mut text = b"one\n\ntwo\n".to_vec();
-        text.extend_from_slice(&vec![b'y'; PIECE_BYTES_MAX + 100]);
-        text.extend_from_slice("\n€€€\nend".as_bytes());
-        let whole = frame(&[&text]);
-        assert_eq!(whole.concat(), text);
-        for size in [1, 2, 3, 7, 1000, PIECE_BYTES_MAX - 1, PIECE_BYTES_MAX + 1] {
-            let parts: Vec<&[u8]> = text.chunks(size).collect();
-            assert_eq!(frame(&parts), whole, "parts of {size}");
-        }
-    }
-}
+mod tests;

@@ -1,7 +1,10 @@
 //! The node's networks: sandboxes of bridge, VXLAN and veth by rtnetlink, and the resolver that containers ask at 127.0.0.11.
 
+pub mod encryption;
 mod error;
+pub mod ipv6;
 pub mod link;
+pub mod macvlan;
 pub mod named_netns;
 pub mod namespace;
 pub mod netfilter;
@@ -12,12 +15,15 @@ pub mod peer_run;
 pub mod peers;
 mod port;
 pub mod ports;
+pub mod ports_ipv6;
+pub mod probe;
 pub mod reservation;
 pub mod resolver;
 pub mod route;
 pub mod sandbox;
 pub mod sandboxes;
 pub mod services;
+pub mod services_ipv6;
 pub mod settings;
 pub mod snapshot;
 pub mod stale;
@@ -26,7 +32,9 @@ pub mod uplink;
 pub mod vni;
 
 use networks::{Networks, OPERATIONS_MAX};
+use probe::Probe;
 use resolver::Resolver;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use shoal_protocol::{Failure, FailureCode};
 use std::path::PathBuf;
@@ -88,8 +96,36 @@ impl NetHandler {
     /// Reads all sandboxes back from the kernel: `{sandboxes}`.
     pub fn network_dump(&self) -> Result<Value, Failure> {
         let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
-        let (sandboxes, ports) = networks.dump()?;
-        Ok(json!({ "sandboxes": sandboxes, "ports": ports }))
+        let (sandboxes, ports) = networks.dump(&|id| (self.container_netns)(id))?;
+        let mut answer = json!({ "sandboxes": sandboxes, "ports": ports });
+        if let Some(encryption) = networks.dump_encryption()? {
+            answer["encryption"] = json!(encryption);
+        }
+        Ok(answer)
+    }
+
+    /// Tells what this machine's kernel can do for networks: `{encryption}`, null or why it cannot encrypt.
+    pub fn network_features(&self) -> Value {
+        json!({ "encryption": encryption::problem() })
+    }
+
+    /// Pings `{targets}` out of a sandbox or of this machine, and answers `{answered}`, true or false for each.
+    pub fn network_probe(&self, body: &Value) -> Result<Value, Failure> {
+        let doing = "pinging";
+        let invalid = |why: String| Failure::invalid(doing, why);
+        let probe = Probe::deserialize(body).map_err(|error| invalid(error.to_string()))?;
+        let timeout = probe.timeout().map_err(invalid)?;
+        let namespace = match &probe.sandbox {
+            Some(name) => {
+                // Let go before the packets are waited for.
+                let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
+                Some(networks.namespace_of(name)?)
+            }
+            None => None,
+        };
+        let answered = probe::ping(namespace.as_ref(), &probe.targets, timeout)
+            .map_err(|error| Failure::io(doing, &error))?;
+        Ok(json!({ "answered": answered }))
     }
 
     /// Applies `{zones, clients, removeZones, removeClients}`: upserts, then removals. An older revision of a zone is ignored.

@@ -31,6 +31,8 @@ pub struct Link {
     pub vxlan: Option<Vxlan>,
     /// A text that whoever made it left on it.
     pub alias: Option<String>,
+    /// A number by which the packet filter knows links of one kind.
+    pub group: u32,
 }
 
 /// Properties by which a VXLAN device is the one that is wanted.
@@ -215,6 +217,7 @@ fn parse(body: &[u8]) -> Option<Link> {
         kind,
         vxlan,
         alias: attributes.string(nl::IFLA_IFALIAS).map(str::to_owned),
+        group: attributes.u32(nl::IFLA_GROUP).unwrap_or(0),
     })
 }
 

@@ -1,5 +1,6 @@
 //! Network operations as they come in frames (NetworkOp of src/wire/native.ts).
 
+use crate::macvlan::Macvlan;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -25,12 +26,20 @@ pub enum Operation {
         mac: Option<String>,
         mtu: u32,
     },
+    /// The bridge's IPv6 address, once its bridge and its uplink are there.
+    Ipv6Add {
+        sandbox: String,
+        address: String,
+    },
     UplinkAdd {
         sandbox: String,
         device: String,
         address: String,
         subnet: String,
         masquerade: bool,
+        /// Containers leave this machine with their own addresses.
+        #[serde(default)]
+        routed: bool,
     },
     UplinkRemove {
         sandbox: String,
@@ -53,6 +62,9 @@ pub enum Operation {
         /// None: told from the targets' addresses.
         sandbox: Option<String>,
         targets: Vec<Target>,
+        /// The targets see the client's address also where it is masqueraded otherwise.
+        #[serde(default)]
+        keeps_client: bool,
     },
     PortRemove {
         protocol: Protocol,
@@ -65,7 +77,20 @@ pub enum Operation {
         local: String,
         port: u16,
         mtu: u32,
+        /// Packets to the port leave and arrive encrypted, or not at all.
+        #[serde(default)]
+        encrypted: bool,
     },
+    /// The keys for encrypted networks, for all nodes that this one has such a network in common with.
+    EncryptionPut {
+        port: u16,
+        local: String,
+        remotes: Vec<String>,
+        secrets: Vec<EncryptionSecret>,
+        sending: u32,
+    },
+    /// No network here is encrypted any more.
+    EncryptionRemove {},
     EndpointAdd {
         sandbox: String,
         port: String,
@@ -77,6 +102,12 @@ pub enum Operation {
         gateway: Option<String>,
         #[serde(default)]
         isolated: bool,
+        /// None: it has no IPv6.
+        #[serde(default)]
+        ipv6: Option<EndpointIpv6>,
+        /// None: its other end is a port of the sandbox's bridge.
+        #[serde(default)]
+        macvlan: Option<Macvlan>,
     },
     EndpointRemove {
         sandbox: String,
@@ -139,6 +170,30 @@ impl fmt::Display for Protocol {
     }
 }
 
+/// A container's IPv6 on a network.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EndpointIpv6 {
+    /// With its prefix length.
+    pub address: String,
+    pub gateway: Option<String>,
+}
+
+/// A secret that keys are derived from.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EncryptionSecret {
+    pub number: u32,
+    /// 64 hexadecimal digits. They are never printed.
+    pub secret: String,
+}
+
+impl fmt::Debug for EncryptionSecret {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "EncryptionSecret({})", self.number)
+    }
+}
+
 /// Where a published port leads.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Target {
@@ -147,13 +202,17 @@ pub struct Target {
 }
 
 impl Operation {
-    /// The sandbox that it is about; empty when it is about a port of this machine.
+    /// The sandbox that it is about; empty when it is about this machine.
     pub fn sandbox(&self) -> &str {
         match self {
-            Self::PortPut { .. } | Self::PortRemove { .. } => "",
+            Self::PortPut { .. }
+            | Self::PortRemove { .. }
+            | Self::EncryptionPut { .. }
+            | Self::EncryptionRemove {} => "",
             Self::SandboxAdd { sandbox }
             | Self::SandboxRemove { sandbox }
             | Self::BridgeAdd { sandbox, .. }
+            | Self::Ipv6Add { sandbox, .. }
             | Self::UplinkAdd { sandbox, .. }
             | Self::UplinkRemove { sandbox, .. }
             | Self::ServicePut { sandbox, .. }
@@ -187,6 +246,9 @@ impl Operation {
         match self {
             Self::SandboxAdd { sandbox } => format!("adding sandbox {sandbox:?}"),
             Self::SandboxRemove { sandbox } => format!("removing sandbox {sandbox:?}"),
+            Self::Ipv6Add { sandbox, address } => {
+                format!("giving the bridge of sandbox {sandbox:?} the address {address}")
+            }
             Self::BridgeAdd {
                 sandbox, address, ..
             } => format!("adding the bridge with {address} to sandbox {sandbox:?}"),
@@ -240,6 +302,18 @@ impl Operation {
             } => format!(
                 "adding the VXLAN device of VNI {vni} ({local} port {port}) to sandbox {sandbox:?}"
             ),
+            Self::EncryptionPut {
+                local,
+                remotes,
+                secrets,
+                sending,
+                ..
+            } => format!(
+                "encrypting between {local} and {} nodes with secret {sending} of {}",
+                remotes.len(),
+                secrets.len()
+            ),
+            Self::EncryptionRemove {} => "ending the encryption between nodes".into(),
             Self::EndpointAdd {
                 sandbox,
                 port,
@@ -315,7 +389,7 @@ mod tests {
             .find(|frame| frame["call"] == "network")
             .expect("frame");
         let operations = frame["ops"].as_array().expect("ops");
-        assert_eq!(operations.len(), 16, "one of each kind");
+        assert_eq!(operations.len(), 19, "one of each kind");
         for operation in operations {
             let read = Operation::deserialize(operation);
             assert!(read.is_ok(), "{operation}: {read:?}");

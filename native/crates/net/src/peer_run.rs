@@ -9,6 +9,7 @@ use crate::sandboxes::Sandboxes;
 use crate::stale::Stale;
 use crate::types;
 use shoal_protocol::{Failure, FailureCode};
+use std::net::IpAddr;
 
 /// The operations at the front that change peers of the same sandbox.
 pub fn front(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
@@ -93,7 +94,9 @@ pub fn apply(
     stale.addresses(
         run[0].sandbox(),
         changes.iter().filter_map(|change| match change {
-            Ok(PeerChange::RemoveNeighbour { address }) => Some(*address),
+            Ok(PeerChange::RemoveNeighbour {
+                address: IpAddr::V4(address),
+            }) => Some(*address),
             _ => None,
         }),
     );
@@ -121,11 +124,11 @@ fn peer_change(operation: &Operation) -> Result<PeerChange, String> {
             remote: types::ipv4(remote)?,
         },
         Operation::NeighbourPut { address, mac, .. } => PeerChange::PutNeighbour {
-            address: types::ipv4(address)?,
+            address: types::address(address)?,
             mac: mac.parse()?,
         },
         Operation::NeighbourRemove { address, .. } => PeerChange::RemoveNeighbour {
-            address: types::ipv4(address)?,
+            address: types::address(address)?,
         },
         _ => unreachable!("a run holds changes of peers only"),
     })

@@ -1,19 +1,19 @@
-//! Containers of other nodes in a sandbox: where a MAC is (forwarding entries) and which MAC an address has (neighbours, answered by the VXLAN device's ARP proxy).
+//! Containers of other nodes in a sandbox: where a MAC is (forwarding entries) and which MAC an address has (neighbours, answered by the VXLAN device's proxy).
 
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
 use crate::netlink::message::{Message, neighbour_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::types::Mac;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// One change of a table of the VXLAN device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerChange {
     PutForward { mac: Mac, remote: Ipv4Addr },
     RemoveForward { mac: Mac, remote: Ipv4Addr },
-    PutNeighbour { address: Ipv4Addr, mac: Mac },
-    RemoveNeighbour { address: Ipv4Addr },
+    PutNeighbour { address: IpAddr, mac: Mac },
+    RemoveNeighbour { address: IpAddr },
 }
 
 impl PeerChange {
@@ -39,16 +39,16 @@ impl PeerChange {
             Self::PutNeighbour { address, mac } => Message::new(
                 nl::RTM_NEWNEIGH,
                 replace,
-                &neighbour_fixed(nl::AF_INET, vxlan, nl::NUD_PERMANENT, 0),
+                &neighbour_fixed(family_of(address), vxlan, nl::NUD_PERMANENT, 0),
             )
-            .attribute(nl::NDA_DST, &address.octets())
+            .attribute(nl::NDA_DST, &octets_of(address))
             .attribute(nl::NDA_LLADDR, &mac.0),
             Self::RemoveNeighbour { address } => Message::new(
                 nl::RTM_DELNEIGH,
                 0,
-                &neighbour_fixed(nl::AF_INET, vxlan, 0, 0),
+                &neighbour_fixed(family_of(address), vxlan, 0, 0),
             )
-            .attribute(nl::NDA_DST, &address.octets()),
+            .attribute(nl::NDA_DST, &octets_of(address)),
         }
     }
 
@@ -62,6 +62,21 @@ impl PeerChange {
     /// Whether this refusal of a removal says that there was nothing to remove.
     pub fn is_done(self, error: &NetlinkError) -> bool {
         self.removes() && error.is(libc::ENOENT)
+    }
+}
+
+fn family_of(address: IpAddr) -> u8 {
+    if address.is_ipv4() {
+        nl::AF_INET
+    } else {
+        nl::AF_INET6
+    }
+}
+
+fn octets_of(address: IpAddr) -> Vec<u8> {
+    match address {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
     }
 }
 
@@ -80,7 +95,10 @@ pub fn forwards(
         .filter_map(|body| entry(body, nl::AF_BRIDGE, vxlan))
         // Entries without NTF_SELF are the bridge's own; one without a destination is the device's own.
         .filter(|entry| entry.flags & nl::NTF_SELF != 0)
-        .filter_map(|entry| Some((entry.mac?, entry.destination?)))
+        .filter_map(|entry| match entry.destination? {
+            IpAddr::V4(remote) => Some((entry.mac?, remote)),
+            IpAddr::V6(_) => None,
+        })
         .filter(|(mac, _)| mac.0 != [0; 6])
         .collect();
     found.sort_unstable();
@@ -91,17 +109,18 @@ pub fn forwards(
 pub fn neighbours(
     socket: &mut NetlinkSocket,
     vxlan: u32,
-) -> Result<Vec<(Ipv4Addr, Mac)>, NetlinkError> {
-    let bodies = socket.dump(&Message::new(
-        nl::RTM_GETNEIGH,
-        0,
-        &neighbour_fixed(nl::AF_INET, 0, 0, 0),
-    ))?;
-    let mut found: Vec<_> = bodies
-        .iter()
-        .filter_map(|body| entry(body, nl::AF_INET, vxlan))
-        .filter_map(|entry| Some((entry.destination?, entry.mac?)))
-        .collect();
+) -> Result<Vec<(IpAddr, Mac)>, NetlinkError> {
+    let mut found = Vec::new();
+    for family in [nl::AF_INET, nl::AF_INET6] {
+        let request = Message::new(nl::RTM_GETNEIGH, 0, &neighbour_fixed(family, 0, 0, 0));
+        found.extend(
+            socket
+                .dump(&request)?
+                .iter()
+                .filter_map(|body| entry(body, family, vxlan))
+                .filter_map(|entry| Some((entry.destination?, entry.mac?))),
+        );
+    }
     found.sort_unstable();
     Ok(found)
 }
@@ -109,7 +128,7 @@ pub fn neighbours(
 struct Entry {
     flags: u8,
     mac: Option<Mac>,
-    destination: Option<Ipv4Addr>,
+    destination: Option<IpAddr>,
 }
 
 /// A permanent entry of one device and family; None for every other.
@@ -127,6 +146,11 @@ fn entry(body: &[u8], family: u8, index: u32) -> Option<Entry> {
             .get(nl::NDA_LLADDR)
             .and_then(|bytes| bytes.try_into().ok())
             .map(Mac),
-        destination: attributes.ipv4(nl::NDA_DST),
+        destination: attributes.get(nl::NDA_DST).and_then(|bytes| {
+            let ipv4 = |bytes: [u8; 4]| IpAddr::from(Ipv4Addr::from(bytes));
+            let ipv6 = |bytes: [u8; 16]| IpAddr::from(Ipv6Addr::from(bytes));
+            let four = bytes.try_into().map(ipv4);
+            four.or_else(|_| bytes.try_into().map(ipv6)).ok()
+        }),
     })
 }

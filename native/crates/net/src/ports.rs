@@ -6,37 +6,50 @@ use crate::namespace;
 use crate::netfilter::expressions::Meta;
 use crate::netfilter::read;
 use crate::netfilter::transaction::{ADDRESS_PORT, Data, Element, Transaction};
-use crate::netlink::socket::NetlinkError;
+use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::operations::{Protocol, Target};
 use crate::port::{Port, inner_key};
 use crate::reservation::{self, Reservation};
 use crate::sandboxes::Sandboxes;
-use crate::services::{self, PORTS, address_of, leads_to, numbered};
+use crate::services::{self, KEPT, PORTS, address_of, leads_to, numbered, single};
 use crate::stale::Stale;
 use crate::types;
 use crate::uplink::{self, Host, PUBLISHED, Way};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 /// The published ports of this machine.
 pub struct Ports {
     reserved: BTreeMap<Port, Reservation>,
 }
 
+/// Wanted properties of a published port.
+pub struct Publication<'a> {
+    pub port: Port,
+    /// The sandbox that has the targets; None: told from their addresses.
+    pub sandbox: Option<&'a str>,
+    pub targets: &'a [Target],
+    /// The targets see the client's address also where it is masqueraded otherwise.
+    pub keeps_client: bool,
+}
+
 /// A published port and where it leads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct PortSnapshot {
     pub protocol: Protocol,
     pub port: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub address: Option<Ipv4Addr>,
+    pub address: Option<IpAddr>,
     pub targets: Vec<TargetSnapshot>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_client: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct TargetSnapshot {
-    pub address: Ipv4Addr,
+    pub address: IpAddr,
     pub port: u16,
 }
 
@@ -61,15 +74,15 @@ impl Ports {
         &mut self,
         host: &mut Host,
         sandboxes: &mut Sandboxes,
-        port: Port,
-        sandbox: Option<&str>,
-        targets: &[Target],
+        wanted: Publication<'_>,
         stale: &mut Stale,
     ) -> Result<(), SandboxError> {
+        let port = wanted.port;
         if port.number == 0 {
             return Err(SandboxError::Invalid("there is no port 0".into()));
         }
-        let targets = targets
+        let targets = wanted
+            .targets
             .iter()
             .map(|target| {
                 Ok(SocketAddrV4::new(
@@ -79,7 +92,7 @@ impl Ports {
             })
             .collect::<Result<Vec<_>, String>>()?;
         let ways = uplink::all(host)?;
-        let way = way_to(&ways, sandbox, &targets)?;
+        let way = way_to(&ways, wanted.sandbox, &targets)?;
         self.reserve(host, port)?;
         let before = published(host)?;
         let after = way.map(|way| {
@@ -88,7 +101,8 @@ impl Ports {
         });
         if let Some((way, inner)) = after {
             let sandbox = sandboxes.require(&way.sandbox)?;
-            put_targets(sandbox, port.protocol, inner.port(), &targets)?;
+            let at = (port.protocol, inner.port());
+            put_targets(sandbox, at, &targets, wanted.keeps_client)?;
             if port.protocol == Protocol::Udp {
                 stale.port(&way.sandbox, inner, &targets);
             }
@@ -102,6 +116,15 @@ impl Ports {
             remove_targets(sandboxes, &ways, port.protocol, led)?;
         }
         Ok(())
+    }
+
+    /// Whether this port of every address is reserved.
+    pub fn has_all(&self, protocol: Protocol, number: u16) -> bool {
+        self.reserved.contains_key(&Port {
+            protocol,
+            number,
+            address: None,
+        })
     }
 
     /// Has no process of this machine, and no other published port, take its connections.
@@ -169,47 +192,69 @@ impl Ports {
         sandboxes: &mut Sandboxes,
         ways: &[Way],
     ) -> Result<Vec<PortSnapshot>, SandboxError> {
-        let mut found: BTreeMap<Port, Vec<TargetSnapshot>> = self
+        let mut found: BTreeMap<Port, (Vec<TargetSnapshot>, bool)> = self
             .reserved
             .keys()
-            .map(|port| (*port, Vec::new()))
+            .map(|port| (*port, Default::default()))
             .collect();
-        let mut maps: HashMap<&str, HashMap<String, String>> = HashMap::new();
+        let mut known: HashMap<&str, InSandbox> = HashMap::new();
         for (port, inner) in published(host)? {
             let way = ways.iter().find(|way| way.address == *inner.ip());
             let mut targets = Vec::new();
+            let mut keeps_client = false;
             if let Some(way) = way
                 && let Some(sandbox) = sandboxes.get(&way.sandbox)?
             {
                 let filter = sandbox.filter.socket()?;
-                if !maps.contains_key(way.sandbox.as_str()) {
-                    maps.insert(&way.sandbox, read::lookups(filter)?.into_iter().collect());
+                if !known.contains_key(way.sandbox.as_str()) {
+                    known.insert(&way.sandbox, InSandbox::read(filter)?);
                 }
-                if let Some(map) =
-                    maps[way.sandbox.as_str()].get(&chain_of(port.protocol, inner.port()))
-                {
+                let there = &known[way.sandbox.as_str()];
+                keeps_client = there.kept.contains(&inner_key(port.protocol, inner.port()));
+                if let Some(map) = there.maps.get(&chain_of(port.protocol, inner.port())) {
                     targets = read::elements(filter, map)?
                         .iter()
                         .filter_map(|element| socket_address_of(&element.data))
                         .map(|target| TargetSnapshot {
-                            address: *target.ip(),
+                            address: (*target.ip()).into(),
                             port: target.port(),
                         })
                         .collect();
                     targets.sort_unstable();
                 }
             }
-            found.insert(port, targets);
+            found.insert(port, (targets, keeps_client));
         }
         Ok(found
             .into_iter()
-            .map(|(port, targets)| PortSnapshot {
+            .map(|(port, (targets, keeps_client))| PortSnapshot {
                 protocol: port.protocol,
                 port: port.number,
-                address: port.address,
+                address: port.address.map(IpAddr::from),
                 targets,
+                keeps_client,
             })
             .collect())
+    }
+}
+
+/// The published ports in a sandbox's nftables maps.
+struct InSandbox {
+    /// The map of targets that each chain looks into.
+    maps: HashMap<String, String>,
+    /// Keys of the ports whose clients keep their addresses.
+    kept: HashSet<Vec<u8>>,
+}
+
+impl InSandbox {
+    fn read(filter: &mut NetlinkSocket) -> Result<Self, NetlinkError> {
+        Ok(Self {
+            maps: read::lookups(filter)?.into_iter().collect(),
+            kept: read::elements(filter, KEPT)?
+                .into_iter()
+                .map(|element| element.key)
+                .collect(),
+        })
     }
 }
 
@@ -288,12 +333,14 @@ fn way_to<'a>(
 
 fn put_targets(
     sandbox: &mut NamedNetns,
-    protocol: Protocol,
-    inner: u16,
+    (protocol, inner): (Protocol, u16),
     targets: &[SocketAddrV4],
+    keeps_client: bool,
 ) -> Result<(), SandboxError> {
     services::prepare(sandbox)?;
     let chain = chain_of(protocol, inner);
+    let before = kept(sandbox.filter.socket()?, protocol, inner)?;
+    let after = [single(inner_key(protocol, inner))];
     let count = u32::try_from(targets.len()).expect("a request has a limit");
     Ok(sandbox.filter.change(services::structure, |transaction| {
         transaction.chain(&chain);
@@ -318,7 +365,24 @@ fn put_targets(
             });
         }
         transaction.put(PORTS, &[leads_to(&inner_key(protocol, inner), &chain)]);
+        if keeps_client {
+            transaction.put(KEPT, &after);
+        } else {
+            transaction.remove(KEPT, &before);
+        }
     })?)
+}
+
+/// The port's element among those whose clients keep their addresses, when it is there.
+fn kept(
+    filter: &mut NetlinkSocket,
+    protocol: Protocol,
+    inner: u16,
+) -> Result<Vec<Element>, NetlinkError> {
+    let key = inner_key(protocol, inner);
+    let mut found = read::elements(filter, KEPT)?;
+    found.retain(|element| element.key == key);
+    Ok(found)
 }
 
 /// Removes the targets of a port that a sandbox had at this address.
@@ -342,7 +406,9 @@ fn remove_targets(
     if gone.is_empty() {
         return Ok(());
     }
+    let kept = kept(filter, protocol, inner.port())?;
     let mut transaction = Transaction::begin();
+    transaction.remove(KEPT, &kept);
     transaction.remove(PORTS, &gone);
     transaction.remove_chain(&chain_of(protocol, inner.port()));
     Ok(transaction.commit(filter)?)

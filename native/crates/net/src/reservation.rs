@@ -31,6 +31,12 @@ pub fn reserve(port: Port) -> io::Result<Reservation> {
     Ok(Reservation { _socket: socket })
 }
 
+/// Reserves a port of one IPv6 address, or of all.
+pub fn reserve_ipv6(protocol: Protocol, address: Ipv6Addr, port: u16) -> io::Result<Reservation> {
+    let socket = bind_to(protocol, (address, port).into(), false, true)?;
+    Ok(Reservation { _socket: socket })
+}
+
 fn in_use(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::EADDRINUSE)
 }
@@ -39,10 +45,10 @@ fn in_use(error: &io::Error) -> bool {
 fn bind(port: Port, reuse: bool) -> io::Result<Option<OwnedFd>> {
     let of_four = |address: Ipv4Addr| (address, port.number).into();
     if let Some(address) = port.address {
-        return bind_to(port.protocol, of_four(address), reuse);
+        return bind_to(port.protocol, of_four(address), reuse, false);
     }
     let all = (Ipv6Addr::UNSPECIFIED, port.number).into();
-    match bind_to(port.protocol, all, reuse) {
+    match bind_to(port.protocol, all, reuse, false) {
         Err(error)
             if matches!(
                 error.raw_os_error(),
@@ -50,10 +56,15 @@ fn bind(port: Port, reuse: bool) -> io::Result<Option<OwnedFd>> {
             ) => {}
         other => return other,
     }
-    bind_to(port.protocol, of_four(Ipv4Addr::UNSPECIFIED), reuse)
+    bind_to(port.protocol, of_four(Ipv4Addr::UNSPECIFIED), reuse, false)
 }
 
-fn bind_to(protocol: Protocol, address: SocketAddr, reuse: bool) -> io::Result<Option<OwnedFd>> {
+fn bind_to(
+    protocol: Protocol,
+    address: SocketAddr,
+    reuse: bool,
+    only_ipv6: bool,
+) -> io::Result<Option<OwnedFd>> {
     let family = match address {
         SocketAddr::V4(_) => AddressFamily::INET,
         SocketAddr::V6(_) => AddressFamily::INET6,
@@ -71,7 +82,7 @@ fn bind_to(protocol: Protocol, address: SocketAddr, reuse: bool) -> io::Result<O
     // The least there is: nobody reads what arrives.
     set_socket_recv_buffer_size(&socket, 0)?;
     if address.is_ipv6() {
-        set_ipv6_v6only(&socket, false)?;
+        set_ipv6_v6only(&socket, only_ipv6)?;
     }
     net::bind(&socket, &address)?;
     Ok(Some(socket))

@@ -4,16 +4,21 @@
 //! others are static entries of the VXLAN device, so a late frame or a forged one cannot redirect traffic.
 
 use crate::error::SandboxError;
+use crate::ipv6;
 use crate::link::{self, BRIDGE, Link, VXLAN, Vxlan, require};
+use crate::macvlan;
 use crate::named_netns::NamedNetns;
 use crate::namespace;
 use crate::netlink::constants as nl;
 use crate::netlink::message::{Message, link_fixed, neighbour_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use crate::networks::ContainerNamespace;
 use crate::route;
 use crate::services;
-use crate::types::{Cidr, Mac};
-use std::net::Ipv4Addr;
+use crate::services_ipv6;
+use crate::settings;
+use crate::types::{Cidr, Cidr6, Mac};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 /// Hops that a packet between nodes may take.
@@ -30,6 +35,8 @@ pub struct Endpoint<'a> {
     pub gateway: Option<Ipv4Addr>,
     /// It reaches no other such port of the bridge.
     pub isolated: bool,
+    /// Its IPv6 address and way to everywhere else.
+    pub ipv6: Option<(Cidr6, Option<Ipv6Addr>)>,
 }
 
 /// Makes the bridge with this MAC and exactly this address, up.
@@ -129,7 +136,6 @@ pub fn add_endpoint(
     endpoint: &Endpoint<'_>,
 ) -> Result<Vec<Ipv4Addr>, SandboxError> {
     let bridge = require(&mut sandbox.socket, BRIDGE)?;
-    let name = endpoint.name.to_owned();
     let mut inner = namespace::inside(container, NetlinkSocket::open)?;
     if let Some(port) = link::find(&mut sandbox.socket, endpoint.port)? {
         let other_end = link::find(&mut inner, endpoint.name)?;
@@ -163,15 +169,9 @@ pub fn add_endpoint(
         )
         .attribute(nl::NDA_LLADDR, &endpoint.mac.0),
     )?;
-    // Before the interface is up, so that it never has a link-local address.
-    namespace::inside(container, || namespace::disable_ipv6(&name))?;
-    let end = require(&mut inner, endpoint.name)?;
-    if !end.up || end.mtu != endpoint.mtu {
-        inner.request(&link::change(end.index).u32(nl::IFLA_MTU, endpoint.mtu))?;
-    }
-    link::set_address(&mut inner, end.index, endpoint.address)?;
-    if let Some(gateway) = endpoint.gateway {
-        route::set_default(&mut inner, gateway, end.index)?;
+    address_interface(container, &mut inner, endpoint, endpoint.mtu)?;
+    if let Some((address, _)) = endpoint.ipv6 {
+        services_ipv6::add_container(sandbox, address.address)?;
     }
     services::prepare(sandbox)?;
     Ok(services::add_container(
@@ -181,10 +181,37 @@ pub fn add_endpoint(
     )?)
 }
 
+/// Brings a container's interface up, with its addresses and its way to everywhere else. `inner` is of the container's namespace.
+pub fn address_interface(
+    container: &OwnedFd,
+    inner: &mut NetlinkSocket,
+    endpoint: &Endpoint<'_>,
+    mtu: u32,
+) -> Result<(), SandboxError> {
+    // Before the interface is up, so that it never has a link-local address.
+    namespace::inside(container, || match endpoint.ipv6 {
+        Some(_) => settings::of_ipv6(&[endpoint.name]),
+        None => namespace::disable_ipv6(endpoint.name),
+    })?;
+    let end = require(inner, endpoint.name)?;
+    if !end.up || end.mtu != mtu {
+        inner.request(&link::change(end.index).u32(nl::IFLA_MTU, mtu))?;
+    }
+    link::set_address(inner, end.index, endpoint.address)?;
+    if let Some(gateway) = endpoint.gateway {
+        route::set_default(inner, gateway, end.index)?;
+    }
+    if let Some((address, gateway)) = endpoint.ipv6 {
+        ipv6::add_endpoint(inner, end.index, address, gateway)?;
+    }
+    Ok(())
+}
+
 /// Removes a port of the bridge, and with it the interface in the container; nothing to do when it is gone. Gives the addresses it had.
 pub fn remove_endpoint(
     sandbox: &mut NamedNetns,
     port: &str,
+    container: ContainerNamespace<'_>,
 ) -> Result<Vec<Ipv4Addr>, SandboxError> {
     match link::find(&mut sandbox.socket, port)? {
         Some(found) if found.kind == "veth" => link::remove(&mut sandbox.socket, found.index)?,
@@ -193,6 +220,9 @@ pub fn remove_endpoint(
                 "{port} is a {} and no port of a container",
                 found.kind
             )));
+        }
+        None if link::find(&mut sandbox.socket, BRIDGE)?.is_none() => {
+            macvlan::remove_endpoint(sandbox, port, container)?;
         }
         None => {}
     }

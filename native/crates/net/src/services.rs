@@ -5,11 +5,15 @@ use crate::error::SandboxError;
 use crate::link::{self, BRIDGE, GATEWAY, require};
 use crate::named_netns::NamedNetns;
 use crate::namespace;
-use crate::netfilter::expressions::{Expressions, IP_DESTINATION, IP_PROTOCOL, IP_SOURCE, Meta};
+use crate::netfilter::constants::NF_ACCEPT;
+use crate::netfilter::expressions::{
+    Connection, Direction, Expressions, FRAME_DESTINATION, FRAME_SOURCE, IP_DESTINATION,
+    IP_PROTOCOL, IP_SOURCE, Meta,
+};
 use crate::netfilter::read;
 use crate::netfilter::transaction::{
-    ADDRESS, ADDRESS_PAIR, AFTER_ROUTING, BEFORE_ROUTING, CHAIN, Data, Element, PROTOCOL_PORT,
-    Transaction,
+    ADDRESS, ADDRESS_PAIR, AFTER_ROUTING, ARRIVED_ON_CONNECTION, BEFORE_ROUTING, CHAIN, Data,
+    Element, PROTOCOL_PORT, Transaction,
 };
 use crate::netlink::socket::NetlinkError;
 use crate::settings;
@@ -21,17 +25,26 @@ use std::net::Ipv4Addr;
 const SERVICES: &str = "services";
 /// Maps protocol and port, as published by this machine, to the chain of its targets.
 pub const PORTS: &str = "ports";
+/// Protocols and ports whose clients keep their addresses, although what comes in by the uplink is masqueraded.
+pub const KEPT: &str = "kept";
 /// Pairs of each local container's address with itself.
-const CONTAINERS: &str = "containers";
+pub const CONTAINERS: &str = "containers";
 /// The sandbox's own address on its uplink, when what comes in there is masqueraded.
 pub const MASQUERADED: &str = "masqueraded";
+/// Leads to the rules of a sandbox whose containers leave this machine with their own addresses.
+pub const ROUTED: &str = "routed";
+/// Addresses of this machine, for those rules.
+const MACHINE: &str = "machine";
 const PROTOCOL_ICMP: u8 = 1;
+
+const EVERY_ADDRESS: [u8; 4] = [0; 4];
 
 /// Our table in a sandbox, without services and ports.
 pub fn structure(transaction: &mut Transaction) {
     transaction.table();
     transaction.set(SERVICES, ADDRESS, Some(CHAIN));
     transaction.set(PORTS, PROTOCOL_PORT, Some(CHAIN));
+    transaction.set(KEPT, PROTOCOL_PORT, None);
     transaction.set(CONTAINERS, ADDRESS_PAIR, None);
     transaction.set(MASQUERADED, ADDRESS, None);
     transaction.hooked_chain("arriving", BEFORE_ROUTING);
@@ -44,9 +57,27 @@ pub fn structure(transaction: &mut Transaction) {
             .protocol_and_port()
             .follow(PORTS, 0)
     });
+    answers(transaction);
+    transaction.set(ROUTED, ADDRESS, Some(CHAIN));
+    transaction.set(MACHINE, ADDRESS, None);
     transaction.hooked_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| {
+        rule.put(0, &EVERY_ADDRESS).follow(ROUTED, 0)
+    });
+    transaction.rule("leaving", |rule| {
         by_name(rule, Meta::OutputName, GATEWAY).masquerade()
+    });
+    // Every machine has the same link-local address, so that one never goes to another machine.
+    transaction.rule("leaving", |rule| {
+        rule.load(0, IP_SOURCE)
+            .mask(0, &[255, 255, 0, 0])
+            .differs(0, &[169, 254, 0, 0])
+            .original_destination(0)
+            .is_in(MASQUERADED, 0)
+            .meta(0, Meta::Protocol)
+            .original_port(1)
+            .is_in(KEPT, 0)
+            .verdict(NF_ACCEPT)
     });
     transaction.rule("leaving", |rule| {
         rule.original_destination(0)
@@ -62,10 +93,37 @@ pub fn structure(transaction: &mut Transaction) {
     });
 }
 
+/// Sends answers to clients outside the network back through the node that let the request in: it alone knows the address that the client asked.
+/// The connection's mark remembers that node's bridge, and becomes the target address of the answer's frame.
+fn answers(transaction: &mut Transaction) {
+    const CHAIN: &str = "answers";
+    transaction.hooked_chain(CHAIN, ARRIVED_ON_CONNECTION);
+    transaction.rule(CHAIN, |rule| {
+        by_name(rule, Meta::InputName, BRIDGE)
+            .direction(Direction::FromClient)
+            .way_back()
+            .equals(0, &whole_name(GATEWAY))
+            .load(0, FRAME_SOURCE)
+            .set_mark(0)
+    });
+    transaction.rule(CHAIN, |rule| {
+        by_name(rule, Meta::InputName, BRIDGE)
+            .direction(Direction::ToClient)
+            .connection(0, Connection::Mark)
+            .differs(0, &[0; 4])
+            .set_frame(FRAME_DESTINATION, 0)
+    });
+}
+
 fn by_name(rule: Expressions, key: Meta, name: &str) -> Expressions {
+    rule.meta(0, key).equals(0, &whole_name(name))
+}
+
+/// The name of a device as the packet filter compares it.
+pub fn whole_name(name: &str) -> Vec<u8> {
     let mut whole = name.as_bytes().to_vec();
     whole.resize(16, 0);
-    rule.meta(0, key).equals(0, &whole)
+    whole
 }
 
 /// Makes the sandbox ready to route and to change addresses, once for each time that it is opened.
@@ -75,6 +133,46 @@ pub fn prepare(sandbox: &mut NamedNetns) -> Result<(), SandboxError> {
         namespace::inside(&sandbox.namespace, settings::of_sandbox)?;
     }
     Ok(())
+}
+
+/// Has containers keep their own addresses when they leave by the uplink, but for those who ask this machine, whose addresses these are: its
+/// ports may lead back here, and the answer has to take the way of the question. None: they have the uplink's.
+pub fn set_routed(
+    sandbox: &mut NamedNetns,
+    machine: Option<&[Ipv4Addr]>,
+) -> Result<(), NetlinkError> {
+    let filter = sandbox.filter.socket()?;
+    let (switch, before) = (
+        read::elements(filter, ROUTED)?,
+        read::elements(filter, MACHINE)?,
+    );
+    if switch.is_empty() && machine.is_none() {
+        return Ok(());
+    }
+    sandbox.filter.change(structure, |transaction| {
+        transaction.remove(ROUTED, &switch);
+        transaction.remove(MACHINE, &before);
+        let Some(machine) = machine else {
+            return;
+        };
+        let addresses: Vec<Element> = machine
+            .iter()
+            .map(|address| single(address.octets().to_vec()))
+            .collect();
+        transaction.put(MACHINE, &addresses);
+        transaction.chain(ROUTED);
+        transaction.clear_chain(ROUTED);
+        transaction.rule(ROUTED, |rule| {
+            by_name(rule, Meta::OutputName, GATEWAY)
+                .load(0, IP_DESTINATION)
+                .is_in(MACHINE, 0)
+                .masquerade()
+        });
+        transaction.rule(ROUTED, |rule| {
+            by_name(rule, Meta::OutputName, GATEWAY).verdict(NF_ACCEPT)
+        });
+        transaction.put(ROUTED, &[leads_to(&EVERY_ADDRESS, ROUTED)]);
+    })
 }
 
 /// Sends new connections to `address` to the backends in turn; without any they are refused.
@@ -209,14 +307,19 @@ pub fn remove_container(
 ) -> Result<Vec<Ipv4Addr>, NetlinkError> {
     let filter = sandbox.filter.socket()?;
     let mut gone = read::elements(filter, CONTAINERS)?;
-    gone.retain(|element| element.comment.as_deref() == Some(port));
+    gone.retain(|element| port_of(element) == Some(port));
     let mut transaction = Transaction::begin();
     transaction.remove(CONTAINERS, &gone);
     transaction.commit(filter)?;
     Ok(addresses_of(&gone))
 }
 
-fn addresses_of(containers: &[Element]) -> Vec<Ipv4Addr> {
+/// The port that a container was remembered with; other words may follow it.
+pub fn port_of(container: &Element) -> Option<&str> {
+    container.comment.as_deref()?.split(' ').next()
+}
+
+pub fn addresses_of(containers: &[Element]) -> Vec<Ipv4Addr> {
     containers
         .iter()
         .filter_map(|element| address_of(&element.key))
@@ -233,6 +336,15 @@ pub fn numbered(backends: impl IntoIterator<Item = Vec<u8>>) -> Vec<Element> {
             comment: None,
         })
         .collect()
+}
+
+/// An element of a set.
+pub fn single(key: Vec<u8>) -> Element {
+    Element {
+        key,
+        data: Data::None,
+        comment: None,
+    }
 }
 
 pub fn leads_to(key: &[u8], chain: &str) -> Element {

@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 const DIRECTORY: &str = "/proc/sys/net";
 /// Lets the packet filter see what a bridge passes on.
 const BRIDGED: &str = "bridge/bridge-nf-call-iptables";
+const BRIDGED_IPV6: &str = "bridge/bridge-nf-call-ip6tables";
 
 /// Gives a setting its value, unless it has it. False when the kernel has no such setting.
 pub fn set(name: &str, value: &str) -> io::Result<bool> {
@@ -45,6 +46,43 @@ pub fn of_host(device: &str) -> io::Result<()> {
     of_connections()
 }
 
+/// Switches IPv6 on for interfaces whose addresses nobody else gives: they are used at once and no router changes them. A kernel without IPv6 is told.
+pub fn of_ipv6(interfaces: &[&str]) -> io::Result<()> {
+    for interface in interfaces {
+        for (setting, value) in [
+            ("accept_dad", "0"),
+            ("accept_ra", "0"),
+            ("disable_ipv6", "0"),
+        ] {
+            let there = set(&format!("ipv6/conf/{interface}/{setting}"), value)?;
+            // `lo` is made without some of them.
+            if !there && setting == "disable_ipv6" {
+                return Err(io::Error::new(
+                    io::ErrorKind::Unsupported,
+                    "this kernel has no IPv6 (CONFIG_IPV6, or it was booted with ipv6.disable=1)",
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The calling thread's namespace passes IPv6 packets on. Interfaces that learn their routes from a router go on doing so, which the kernel would end.
+pub fn route_ipv6() -> io::Result<()> {
+    const FORWARDING: &str = "ipv6/conf/all/forwarding";
+    if fs::read_to_string(Path::new(DIRECTORY).join(FORWARDING)).is_ok_and(|on| on.trim() == "1") {
+        return Ok(());
+    }
+    for interface in fs::read_dir(Path::new(DIRECTORY).join("ipv6/conf"))? {
+        let path = interface?.path().join("accept_ra");
+        if fs::read_to_string(&path).is_ok_and(|now| now.trim() == "1") {
+            fs::write(&path, "2")?;
+        }
+    }
+    set(FORWARDING, "1")?;
+    Ok(())
+}
+
 fn of_connections() -> io::Result<()> {
     const CLOSE_WAIT_SECONDS: &str = "3600";
     set(
@@ -56,7 +94,8 @@ fn of_connections() -> io::Result<()> {
 
 /// Has the packet filter see bridged packets, loading the kernel's module for it when need be. False when there is none.
 pub fn filter_bridged() -> io::Result<bool> {
-    if set(BRIDGED, "1")? {
+    let set_both = || Ok::<_, io::Error>(set(BRIDGED, "1")? && set(BRIDGED_IPV6, "1")?);
+    if set_both()? {
         return Ok(true);
     }
     let loaded = Command::new("modprobe")
@@ -65,5 +104,5 @@ pub fn filter_bridged() -> io::Result<bool> {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    Ok(loaded.is_ok_and(|status| status.success()) && set(BRIDGED, "1")?)
+    Ok(loaded.is_ok_and(|status| status.success()) && set_both()?)
 }

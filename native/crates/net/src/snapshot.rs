@@ -1,13 +1,17 @@
 //! The state of one sandbox in the kernel, in the words of the operations (NativeSandbox of src/wire/native.ts).
 
 use crate::error::SandboxError;
+use crate::ipv6;
 use crate::link::{self, BRIDGE, Link, VXLAN};
+use crate::macvlan;
 use crate::named_netns::NamedNetns;
+use crate::networks::ContainerNamespace;
 use crate::peers;
 use crate::services;
-use crate::uplink::{self, Way};
+use crate::services_ipv6;
+use crate::uplink::{self, Host, Way};
 use serde::Serialize;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// One sandbox. A bridge or VXLAN device that is down, or no port of the bridge, is told as absent, so that whoever compares adds it again and mends it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -21,6 +25,9 @@ pub struct Snapshot {
     pub neighbours: Vec<Neighbour>,
     pub uplink: Option<UplinkSnapshot>,
     pub services: Vec<ServiceSnapshot>,
+    /// The bridge's IPv6 address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -35,6 +42,8 @@ pub struct UplinkSnapshot {
     pub address: String,
     pub subnet: String,
     pub masquerade: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub routed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -64,7 +73,13 @@ pub struct Neighbour {
 }
 
 /// Reads a sandbox back.
-pub fn read(name: &str, ways: &[Way], sandbox: &mut NamedNetns) -> Result<Snapshot, SandboxError> {
+pub fn read(
+    name: &str,
+    host: &mut Host,
+    ways: &[Way],
+    sandbox: &mut NamedNetns,
+    container: ContainerNamespace<'_>,
+) -> Result<Snapshot, SandboxError> {
     let links = link::all(&mut sandbox.socket)?;
     let named = |wanted: &str| links.iter().find(|link| link.name == wanted);
     let mut snapshot = Snapshot {
@@ -76,13 +91,22 @@ pub fn read(name: &str, ways: &[Way], sandbox: &mut NamedNetns) -> Result<Snapsh
         neighbours: Vec::new(),
         uplink: None,
         services: Vec::new(),
+        ipv6: None,
     };
-    snapshot.uplink = uplink::read(ways, name, sandbox)?.map(|(way, masquerade)| UplinkSnapshot {
-        device: way.device,
-        address: way.address.to_string(),
-        subnet: way.subnet.to_string(),
-        masquerade,
-    });
+    snapshot.uplink =
+        uplink::read(ways, name, sandbox)?.map(|(way, masquerade, routed)| UplinkSnapshot {
+            device: way.device,
+            address: way.address.to_string(),
+            subnet: way.subnet.to_string(),
+            masquerade,
+            routed,
+        });
+    let device = snapshot
+        .uplink
+        .as_ref()
+        .map(|uplink| uplink.device.as_str());
+    let of_bridge = ipv6::of_bridge(sandbox)?;
+    snapshot.ipv6 = ipv6::read(host, device, &of_bridge)?.map(|address| address.to_string());
     snapshot.services = services::all(sandbox)?
         .into_iter()
         .map(|(address, backends)| ServiceSnapshot {
@@ -90,10 +114,17 @@ pub fn read(name: &str, ways: &[Way], sandbox: &mut NamedNetns) -> Result<Snapsh
             backends: backends.iter().map(Ipv4Addr::to_string).collect(),
         })
         .collect();
-    let socket = &mut sandbox.socket;
+    for (address, backends) in services_ipv6::all(sandbox, &of_bridge)? {
+        snapshot.services.push(ServiceSnapshot {
+            address: address.to_string(),
+            backends: backends.iter().map(Ipv6Addr::to_string).collect(),
+        });
+    }
     let Some(bridge) = named(BRIDGE) else {
+        snapshot.ports = macvlan::ports(sandbox, container)?;
         return Ok(snapshot);
     };
+    let socket = &mut sandbox.socket;
     let on_bridge = |link: &Link| link.up && link.master == Some(bridge.index);
     if let Some(address) = link::addresses(socket, bridge.index)?
         .iter()
@@ -176,11 +207,13 @@ mod tests {
                 address: "169.254.128.1".into(),
                 subnet: "10.0.1.0/24".into(),
                 masquerade: true,
+                routed: false,
             }),
             services: vec![ServiceSnapshot {
                 address: "10.0.1.9".into(),
                 backends: vec!["10.0.1.5".into(), "10.0.1.6".into()],
             }],
+            ipv6: Some("fd00::1/64".into()),
         };
         let empty = Snapshot {
             sandbox: "n2".into(),
@@ -191,6 +224,7 @@ mod tests {
             neighbours: vec![],
             uplink: None,
             services: vec![],
+            ipv6: None,
         };
         let written = serde_json::to_value([whole, empty]).expect("plain data");
         assert_eq!(written, frame["value"]["sandboxes"]);

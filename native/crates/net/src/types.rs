@@ -1,7 +1,7 @@
 //! The words of network operations: MAC addresses, addresses with a prefix, interface names.
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 /// Longest name of an interface (IFNAMSIZ without its NUL).
@@ -100,6 +100,63 @@ impl fmt::Display for Cidr {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}/{}", self.address, self.prefix_length)
     }
+}
+
+/// An IPv6 address and the length of its network's prefix: `fd00::2/64`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cidr6 {
+    pub address: Ipv6Addr,
+    pub prefix_length: u8,
+}
+
+impl Cidr6 {
+    /// One address by itself, of no network.
+    pub fn single(address: Ipv6Addr) -> Self {
+        Self {
+            address,
+            prefix_length: 128,
+        }
+    }
+
+    pub fn is_single(self) -> bool {
+        self.prefix_length == 128
+    }
+}
+
+impl FromStr for Cidr6 {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parsed = text.split_once('/').and_then(|(address, length)| {
+            Some(Self {
+                address: address.parse().ok()?,
+                prefix_length: length.parse().ok().filter(|length| *length <= 128)?,
+            })
+        });
+        parsed.ok_or_else(|| {
+            format!("{text:?} is not an IPv6 address with a prefix length (write it as fd00::2/64)")
+        })
+    }
+}
+
+impl fmt::Display for Cidr6 {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.address, self.prefix_length)
+    }
+}
+
+/// Reads an address of either family.
+pub fn address(text: &str) -> Result<IpAddr, String> {
+    if text.contains(':') {
+        ipv6(text).map(IpAddr::from)
+    } else {
+        ipv4(text).map(IpAddr::from)
+    }
+}
+
+/// Reads an IPv6 address.
+pub fn ipv6(text: &str) -> Result<Ipv6Addr, String> {
+    text.parse()
+        .map_err(|_| format!("{text:?} is not an IPv6 address"))
 }
 
 /// Reads an IPv4 address.

@@ -4,7 +4,7 @@
 //! the containers' network for it, so a network of the same addresses beside the machine stays reachable.
 
 use crate::error::SandboxError;
-use crate::link::{self, GATEWAY, require};
+use crate::link::{self, GATEWAY, Link, require};
 use crate::named_netns::NamedNetns;
 use crate::namespace;
 use crate::netfilter::Filter;
@@ -24,16 +24,18 @@ use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::route;
 use crate::services;
 use crate::settings;
-use crate::types::{self, Cidr};
+use crate::types::Cidr;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
-/// Names of our devices in the host's namespace begin so.
+/// Names of our devices in the host's namespace begin so, unless a user chose them.
 pub const DEVICE_PREFIX: &str = "shoal";
+/// Group of our devices, whatever their names: `shoa` as a number.
+const GROUP: u32 = u32::from_be_bytes(*b"shoa");
 /// This machine's address on every such link.
-const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 127, 1);
+pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 127, 1);
 /// No packet is too long for the link itself; the networks at both ends have their own limits.
 const MTU: u32 = 65_535;
 /// Maps protocol, port and address (0.0.0.0: every one) to an address and port of the sandbox whose containers have it.
@@ -54,6 +56,8 @@ pub struct Uplink<'a> {
     pub address: Ipv4Addr,
     pub subnet: Cidr,
     pub masquerade: bool,
+    /// Containers leave this machine with their own addresses.
+    pub routed: bool,
 }
 
 impl Host {
@@ -97,13 +101,33 @@ pub fn structure(transaction: &mut Transaction) {
             publish(rule.put(2, &Ipv4Addr::UNSPECIFIED.octets()))
         });
     }
+    forwarded(transaction);
+    transaction.hooked_chain("leaving", AFTER_ROUTING);
+    transaction.rule("leaving", |rule| link_local(rule).masquerade());
+    for device in [Meta::OutputName, Meta::OutputGroup] {
+        transaction.rule("leaving", |rule| {
+            ours(rule, device)
+                .load(0, IP_SOURCE)
+                .equals(0, &[127])
+                .masquerade()
+        });
+    }
+}
+
+/// Packets between this machine's other networks and the sandboxes.
+pub fn forwarded(transaction: &mut Transaction) {
     transaction.hooked_chain("forwarded", FORWARDED);
-    for direction in [Meta::InputName, Meta::OutputName] {
+    for device in [
+        Meta::InputName,
+        Meta::InputGroup,
+        Meta::OutputName,
+        Meta::OutputGroup,
+    ] {
         transaction.rule("forwarded", |rule| {
             const PROTOCOL_TCP: u8 = 6;
             const SYN: u8 = 2;
             const SYN_AND_RESET: u8 = 6;
-            ours(rule, direction)
+            ours(rule, device)
                 .meta(0, Meta::Protocol)
                 .equals(0, &[PROTOCOL_TCP])
                 .load(0, TCP_FLAGS)
@@ -113,45 +137,34 @@ pub fn structure(transaction: &mut Transaction) {
         });
     }
     // Into a sandbox comes what a published port sent there, and answers.
-    for (key, bits) in [
-        (Connection::State, STATE_KNOWN),
-        (Connection::Status, STATUS_REDIRECTED),
-    ] {
-        transaction.rule("forwarded", |rule| {
-            ours(rule, Meta::OutputName)
-                .connection(0, key)
-                .mask(0, &bits.to_ne_bytes())
-                .differs(0, &[0; 4])
-                .verdict(NF_ACCEPT)
-        });
+    for device in [Meta::OutputName, Meta::OutputGroup] {
+        for (key, bits) in [
+            (Connection::State, STATE_KNOWN),
+            (Connection::Status, STATUS_REDIRECTED),
+        ] {
+            transaction.rule("forwarded", |rule| {
+                ours(rule, device)
+                    .connection(0, key)
+                    .mask(0, &bits.to_ne_bytes())
+                    .differs(0, &[0; 4])
+                    .verdict(NF_ACCEPT)
+            });
+        }
+        transaction.rule("forwarded", |rule| ours(rule, device).verdict(NF_DROP));
     }
-    transaction.rule("forwarded", |rule| {
-        ours(rule, Meta::OutputName).verdict(NF_DROP)
-    });
-    transaction.hooked_chain("leaving", AFTER_ROUTING);
-    transaction.rule("leaving", |rule| link_local(rule).masquerade());
-    transaction.rule("leaving", |rule| {
-        ours(rule, Meta::OutputName)
-            .load(0, IP_SOURCE)
-            .equals(0, &[127])
-            .masquerade()
-    });
 }
 
+/// Matches our devices by group or by prefix: earlier releases set no group, and names that users chose have no prefix.
 fn ours(rule: Expressions, key: Meta) -> Expressions {
-    rule.meta(0, key).equals(0, DEVICE_PREFIX.as_bytes())
+    let rule = rule.meta(0, key);
+    match key {
+        Meta::InputGroup | Meta::OutputGroup => rule.equals(0, &GROUP.to_ne_bytes()),
+        _ => rule.equals(0, DEVICE_PREFIX.as_bytes()),
+    }
 }
 
-/// Checks the name of an uplink's device: the rules of the packet filter know it by its beginning.
-pub fn device_name(text: &str) -> Result<&str, String> {
-    let name = types::interface_name(text)?;
-    if name.starts_with(DEVICE_PREFIX) {
-        Ok(name)
-    } else {
-        Err(format!(
-            "{text:?} cannot name a link to a sandbox (it begins with {DEVICE_PREFIX:?})"
-        ))
-    }
+fn is_ours(link: &Link) -> bool {
+    link.kind == "veth" && (link.group == GROUP || link.name.starts_with(DEVICE_PREFIX))
 }
 
 /// Connects a sandbox with this machine.
@@ -175,6 +188,7 @@ pub fn add(
             link::remove(&mut sandbox.socket, inner.index)?;
         }
         if let Some(there) = link::find(&mut host.socket, wanted.device)? {
+            require_ours(&there)?;
             link::remove(&mut host.socket, there.index)?;
         }
         host.socket.request(&veth_pair(sandbox, wanted.device))?;
@@ -187,6 +201,10 @@ pub fn add(
     connect(&mut host.socket, outer, HOST_ADDRESS, wanted.address)?;
     route::set_default(&mut sandbox.socket, HOST_ADDRESS, inner)?;
     set_masquerade(sandbox, wanted)?;
+    let mut machine = link::own_addresses(&mut host.socket)?;
+    machine.sort_unstable();
+    machine.dedup();
+    services::set_routed(sandbox, wanted.routed.then_some(machine.as_slice()))?;
     // This machine reaches containers by their own addresses too, where that takes no other network's place.
     let taken = route::all(&mut host.socket)?.into_iter().any(|route| {
         route.to.prefix_length != 0 && route.device != outer && route.to.overlaps(wanted.subnet)
@@ -195,22 +213,31 @@ pub fn add(
         route::put(&mut host.socket, wanted.subnet, wanted.address, outer)?;
     }
     // Last, as it tells that all is there.
-    Ok(host.socket.request(&link::change(outer).string(
-        nl::IFLA_IFALIAS,
-        &format!("{} {}", wanted.sandbox, wanted.subnet),
-    ))?)
+    let alias = format!("{} {}", wanted.sandbox, wanted.subnet);
+    Ok(host
+        .socket
+        .request(&link::change(outer).string(nl::IFLA_IFALIAS, &alias))?)
 }
 
 /// Removes the link; nothing to do when it is gone.
 pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     match link::find(&mut host.socket, device)? {
-        Some(found) if found.kind == "veth" => Ok(link::remove(&mut host.socket, found.index)?),
-        Some(found) => Err(SandboxError::Conflict(format!(
-            "{device} is a {} and no link to a sandbox",
-            found.kind
-        ))),
+        Some(found) => {
+            require_ours(&found)?;
+            Ok(link::remove(&mut host.socket, found.index)?)
+        }
         None => Ok(()),
     }
+}
+
+fn require_ours(link: &Link) -> Result<(), SandboxError> {
+    if is_ours(link) {
+        return Ok(());
+    }
+    Err(SandboxError::Conflict(format!(
+        "this machine has another interface named {}; remove that, or choose another name",
+        link.name
+    )))
 }
 
 /// This machine's end of an uplink, as the kernel has it.
@@ -233,7 +260,7 @@ pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
     let peers = link::peers(&mut host.socket)?;
     Ok(links
         .into_iter()
-        .filter(|link| link.up && link.name.starts_with(DEVICE_PREFIX))
+        .filter(|link| link.up && is_ours(link))
         .filter_map(|link| {
             let alias = link.alias?;
             let (sandbox, subnet) = alias.split_once(' ')?;
@@ -247,12 +274,12 @@ pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
         .collect())
 }
 
-/// An uplink as the kernel has it, and whether it masquerades. None unless it is whole.
+/// An uplink as the kernel has it, whether it masquerades, and whether containers leave with their own addresses. None unless it is whole.
 pub fn read(
     ways: &[Way],
     name: &str,
     sandbox: &mut NamedNetns,
-) -> Result<Option<(Way, bool)>, SandboxError> {
+) -> Result<Option<(Way, bool, bool)>, SandboxError> {
     let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
         return Ok(None);
     };
@@ -266,7 +293,8 @@ pub fn read(
         return Ok(None);
     }
     let masquerade = !read::elements(sandbox.filter.socket()?, services::MASQUERADED)?.is_empty();
-    Ok(Some((way.clone(), masquerade)))
+    let routed = !read::elements(sandbox.filter.socket()?, services::ROUTED)?.is_empty();
+    Ok(Some((way.clone(), masquerade, routed)))
 }
 
 /// Gives one end its only address, and tells it who is at the other.
@@ -310,6 +338,7 @@ fn veth_pair(sandbox: &NamedNetns, device: &str) -> Message {
         &link_fixed(nl::AF_UNSPEC, 0, 0, 0),
     )
     .string(nl::IFLA_IFNAME, device)
+    .u32(nl::IFLA_GROUP, GROUP)
     .u32(nl::IFLA_MTU, MTU)
     .nest(nl::IFLA_LINKINFO, |info| {
         info.string(nl::IFLA_INFO_KIND, "veth")

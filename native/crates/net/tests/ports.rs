@@ -56,6 +56,77 @@ fn every_host_leads_to_every_task() {
 }
 
 #[test]
+fn every_host_leads_to_every_task_with_the_client_s_address() {
+    if !can_run("every_host_leads_to_every_task_with_the_client_s_address") {
+        return;
+    }
+    let network = Network::new(true);
+    let _servers =
+        [2, 4].map(|number| Server::start(network.container(number), &format!("c{number}"), 80));
+    let datagrams = udp(network.container(4), "0.0.0.0:53");
+    let publish = |keeps_client: bool| {
+        network.both(json!([
+            {"op": "port-put", "protocol": "tcp", "port": 8080, "targets": [{"address": "10.0.9.2", "port": 80}, {"address": "10.0.9.4", "port": 80}], "keepsClient": keeps_client},
+            {"op": "port-put", "protocol": "udp", "port": 5300, "targets": [{"address": "10.0.9.4", "port": 53}], "keepsClient": keeps_client},
+        ]));
+    };
+    // As the ingress network has it: its services have addresses, which need bridged packets filtered.
+    network.serve(&[]);
+    publish(true);
+    let [h1, h2] = &network.hosts;
+    let clients = [
+        ("another machine", h2.as_path(), "10.77.0.1", "10.77.0.2"),
+        ("the other way", h1, "10.77.0.2", "10.77.0.1"),
+        ("the machine itself", h1, "10.77.0.1", "10.77.0.1"),
+        // Loopback and containers have no address outside: the task sees the node's.
+        ("its loopback address", h1, "127.0.0.1", "10.0.9.241"),
+        (
+            "a task itself",
+            network.container(2),
+            "10.77.0.1",
+            "10.0.9.241",
+        ),
+        (
+            "a container elsewhere",
+            network.container(5),
+            "10.77.0.1",
+            "10.77.0.2",
+        ),
+    ];
+    for (who, client, host, seen) in clients {
+        let mut answers: Vec<String> = (0..2)
+            .map(|_| {
+                ask(client, &format!("{host}:8080"))
+                    .unwrap_or_else(|error| panic!("{who}: {error}"))
+            })
+            .collect();
+        answers.sort();
+        assert_eq!(
+            answers,
+            [2, 4].map(|task| format!("c{task} {seen}")),
+            "{who}"
+        );
+    }
+    // A flow of UDP from one port finds its way back by whichever host it came last.
+    let client = udp(h2, "10.77.0.2:5353");
+    let mut buffer = [0; 8];
+    for host in ["10.77.0.1:5300", "10.77.0.1:5300"] {
+        client.send_to(b"hello", host).unwrap();
+        let (_, from) = datagrams.recv_from(&mut buffer).unwrap();
+        assert_eq!(from.to_string(), "10.77.0.2:5353");
+        datagrams.send_to(b"answer", from).unwrap();
+        let (_, from) = client.recv_from(&mut buffer).unwrap();
+        assert_eq!(from.to_string(), host);
+    }
+    let kept = |port: &Value| port["keepsClient"] == json!(true);
+    let dump = || network.handlers[0].network_dump().unwrap()["ports"].clone();
+    assert!(dump().as_array().unwrap().iter().all(kept));
+    publish(false);
+    assert!(!dump().as_array().unwrap().iter().any(kept));
+    assert!(ask(h2, "10.77.0.1:8080").unwrap().ends_with("10.0.9.241"));
+}
+
+#[test]
 fn a_task_on_this_machine_sees_the_client() {
     if !can_run("a_task_on_this_machine_sees_the_client") {
         return;

@@ -20,34 +20,30 @@ pub struct Flag {
     pub help: &'static str,
 }
 
-/// A flag without a value.
-pub const fn switch(long: &'static str, short: Option<char>, help: &'static str) -> Flag {
-    Flag {
-        long,
-        short,
-        kind: Kind::Switch,
-        help,
-    }
-}
-
-/// A flag with one value.
-pub const fn text(long: &'static str, short: Option<char>, help: &'static str) -> Flag {
-    Flag {
-        long,
-        short,
-        kind: Kind::Text,
-        help,
-    }
-}
-
-/// A flag that may be given again and again.
-pub const fn many(long: &'static str, short: Option<char>, help: &'static str) -> Flag {
-    Flag {
-        long,
-        short,
-        kind: Kind::Many,
-        help,
-    }
+/// Reads flags of a table: `LONG[,SHORT][ value| values]`, two blanks and the help, a line each. Every command has `--help`.
+pub fn flags(table: &[&'static str]) -> Vec<Flag> {
+    let help = "help,h  print this help";
+    let read = |line: &'static str| {
+        let (spelling, help) = line.split_once("  ").unwrap_or((line, ""));
+        let (names, kind) = match spelling.split_once(' ') {
+            None => (spelling, Kind::Switch),
+            Some((names, "values")) => (names, Kind::Many),
+            Some((names, _)) => (names, Kind::Text),
+        };
+        let (long, short) = names.split_once(',').unwrap_or((names, ""));
+        Flag {
+            long,
+            short: short.chars().next(),
+            kind,
+            help,
+        }
+    };
+    table
+        .iter()
+        .flat_map(|lines| lines.lines())
+        .chain([help])
+        .map(read)
+        .collect()
 }
 
 /// Flags with their values, and the operands that are left.
@@ -65,6 +61,11 @@ impl Parsed {
             .rev()
             .find(|(name, _)| *name == long)
             .map(|(_, value)| value.as_str())
+    }
+
+    /// The last value of a flag, unless that is empty.
+    pub fn given(&self, long: &str) -> Option<&str> {
+        self.text(long).filter(|value| !value.is_empty())
     }
 
     /// Every value of a flag, in order.
@@ -93,7 +94,8 @@ impl Parsed {
 
 /// Reads `args` by a table. `in_order` ends the flags at the first operand; otherwise they may stand anywhere before `--`.
 /// `-x`, `--x`, `-long`, `--long=value`, `--long value`, `-xvalue` and clusters of short switches are all read.
-pub fn parse(flags: &'static [Flag], args: &[String], in_order: bool) -> Result<Parsed, String> {
+pub fn parse(table: &[&'static str], args: &[String], in_order: bool) -> Result<Parsed, String> {
+    let flags = flags(table);
     let mut parsed = Parsed::default();
     let mut rest = args.iter();
     while let Some(arg) = rest.next() {
@@ -117,7 +119,7 @@ pub fn parse(flags: &'static [Flag], args: &[String], in_order: bool) -> Result<
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
         };
-        if let Some(flag) = find(flags, name) {
+        if let Some(flag) = find(&flags, name) {
             let value = match (flag.kind, inline) {
                 (Kind::Switch, None) => "true".to_owned(),
                 (Kind::Switch, Some(value)) => truth(flag.long, &value)?,
@@ -128,14 +130,14 @@ pub fn parse(flags: &'static [Flag], args: &[String], in_order: bool) -> Result<
                     .ok_or_else(|| format!("flag needs an argument: --{}", flag.long))?,
             };
             parsed.values.push((flag.long, value));
-        } else if arg.starts_with("--") || !cluster(flags, body, &mut rest, &mut parsed)? {
+        } else if arg.starts_with("--") || !cluster(&flags, body, &mut rest, &mut parsed)? {
             return Err(format!("flag provided but not defined: {arg}"));
         }
     }
     Ok(parsed)
 }
 
-fn find(flags: &'static [Flag], name: &str) -> Option<&'static Flag> {
+fn find<'a>(flags: &'a [Flag], name: &str) -> Option<&'a Flag> {
     flags.iter().find(|flag| {
         flag.long == name
             || flag
@@ -146,7 +148,7 @@ fn find(flags: &'static [Flag], name: &str) -> Option<&'static Flag> {
 
 /// `-itu0`: short switches, of which the last may be a flag with its value. `false` when it is no such thing.
 fn cluster<'a>(
-    flags: &'static [Flag],
+    flags: &[Flag],
     body: &str,
     rest: &mut impl Iterator<Item = &'a String>,
     parsed: &mut Parsed,
@@ -186,72 +188,4 @@ fn truth(long: &str, value: &str) -> Result<String, String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FLAGS: &[Flag] = &[
-        switch("detach", Some('d'), ""),
-        switch("tty", Some('t'), ""),
-        text("user", Some('u'), ""),
-        many("env", Some('e'), ""),
-        text("pids-limit", None, ""),
-    ];
-
-    fn read(line: &str, in_order: bool) -> Result<Parsed, String> {
-        let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        parse(FLAGS, &args, in_order)
-    }
-
-    #[test]
-    fn parse_takes_every_spelling() {
-        for line in [
-            "--detach --user=7 --env A=1 -e B=2 id",
-            "-d -user 7 -e A=1 -env=B=2 id",
-            "-detach=true -u=7 -eA=1 --env=B=2 -- id",
-            "id --detach -u 7 --env A=1 --env B=2",
-        ] {
-            let got = read(line, false).expect(line);
-            assert!(got.on("detach"), "{line}");
-            assert!(!got.on("tty"), "{line}");
-            assert_eq!(got.text("user"), Some("7"), "{line}");
-            assert_eq!(got.all("env").collect::<Vec<_>>(), ["A=1", "B=2"], "{line}");
-            assert_eq!(got.operands, ["id"], "{line}");
-        }
-    }
-
-    #[test]
-    fn parse_reads_clusters_and_negative_values() {
-        let got = read("-tdu 5 --pids-limit -1 id", false).expect("a cluster");
-        assert!(got.on("tty") && got.on("detach"));
-        assert_eq!(got.text("user"), Some("5"));
-        assert_eq!(got.number::<i64>("pids-limit"), Ok(Some(-1)));
-        assert!(!read("--detach=false id", false).expect("off").on("detach"));
-    }
-
-    #[test]
-    fn parse_in_order_leaves_the_programs_flags_alone() {
-        let got = read("-t id ls -d --nope", true).expect("in order");
-        assert_eq!(got.operands, ["id", "ls", "-d", "--nope"]);
-        assert!(!got.on("detach"));
-    }
-
-    #[test]
-    fn parse_names_what_it_refuses() {
-        for (line, want) in [
-            ("--nope id", "flag provided but not defined: --nope"),
-            ("-dz id", "flag provided but not defined: -dz"),
-            ("id --user", "flag needs an argument: --user"),
-            (
-                "--detach=maybe id",
-                "invalid boolean value \"maybe\" for --detach: say true or false",
-            ),
-        ] {
-            assert_eq!(read(line, false), Err(want.to_owned()));
-        }
-        let bad = read("--pids-limit 9x id", false).expect("text");
-        assert!(
-            bad.number::<i64>("pids-limit")
-                .is_err_and(|text| text.contains("9x"))
-        );
-    }
-}
+mod tests;

@@ -27,18 +27,13 @@ impl Bundle {
     pub fn read(dir: Option<&str>, config: Option<&str>) -> Result<Self, CliError> {
         let path = absolute(dir.filter(|dir| !dir.is_empty()).unwrap_or("."))?;
         if !path.is_dir() {
-            return Err(CliError::new(format!(
-                "opening --bundle {}: no such directory",
-                path.display()
-            )));
+            return Err(format!("opening --bundle {}: no such directory", path.display()).into());
         }
         let file = path.join(config.unwrap_or(CONFIG));
         let bytes = read(&file)?;
         let mut spec = Spec::parse(&bytes)?;
         if spec.root.path.is_empty() {
-            return Err(CliError::new(
-                "reading config.json: root.path is missing; name the directory of the container's root",
-            ));
+            return Err("reading config.json: root.path is missing; name the directory of the container's root".into());
         }
         let rootfs = absolute(&path.join(&spec.root.path).to_string_lossy())?;
         filesystem::resolve_sources(&mut spec, &path)?;
@@ -71,10 +66,7 @@ fn read_as(path: &Path, good: impl Fn(std::fs::FileType) -> bool) -> Result<Vec<
     let file = std::fs::File::open(path).map_err(failed)?;
     let meta = file.metadata().map_err(failed)?;
     if !good(meta.file_type()) {
-        return Err(CliError::new(format!(
-            "reading {}: it is no regular file",
-            path.display()
-        )));
+        return Err(format!("reading {}: it is no regular file", path.display()).into());
     }
     let mut bytes =
         Vec::with_capacity(usize::try_from(meta.len().min(CONFIG_BYTES_MAX)).unwrap_or(0) + 1);
@@ -82,10 +74,11 @@ fn read_as(path: &Path, good: impl Fn(std::fs::FileType) -> bool) -> Result<Vec<
         .read_to_end(&mut bytes)
         .map_err(failed)?;
     if bytes.len() as u64 > CONFIG_BYTES_MAX {
-        return Err(CliError::new(format!(
+        return Err(format!(
             "reading {}: it is over the limit of {CONFIG_BYTES_MAX} bytes",
             path.display()
-        )));
+        )
+        .into());
     }
     Ok(bytes)
 }

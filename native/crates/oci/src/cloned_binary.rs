@@ -5,12 +5,12 @@
 //! own file, or where mounts are forbidden from a sealed copy in memory.
 
 use crate::context::Context;
-use shoal_protocol::{Failure, FailureCode};
-use shoal_runtime::sys::{Kernel, Syscall, c_string, cloned_binary, file, mount};
-use std::ffi::{CString, OsStr};
+use shoal_protocol::Failure;
+use shoal_runtime::sys::{Kernel, MountAttr, Syscall, cloned_binary, file};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 const SELF: &str = "/proc/self/exe";
 /// Set for the second execution, so that a protection that does not hold is an error and no endless loop.
@@ -30,8 +30,7 @@ pub fn ensure() -> Result<(), Failure> {
         return Ok(());
     }
     if second {
-        return Err(Failure::new(
-            FailureCode::System,
+        return Err(Failure::system(
             doing,
             "it can still be written to after it was executed again",
         ));
@@ -44,8 +43,7 @@ pub fn ensure() -> Result<(), Failure> {
     };
     // No privilege to mount, a kernel without detached mounts, or a file system that executes nothing.
     let copy = cloned_binary::own_program().map_err(|copying| {
-        Failure::new(
-            FailureCode::System,
+        Failure::system(
             doing,
             format!("a read-only mount: {error}; a copy in memory: {copying}"),
         )
@@ -75,9 +73,9 @@ fn is_protected() -> io::Result<bool> {
 fn read_only_mount() -> io::Result<OwnedFd> {
     let own = file::open(SELF, libc::O_PATH)?;
     let tree = Kernel.open_tree(own.as_fd(), false)?;
-    let read_only = mount::MountAttr {
-        set: mount::ATTR_RDONLY,
-        ..mount::MountAttr::default()
+    let read_only = MountAttr {
+        set: libc::MOUNT_ATTR_RDONLY,
+        ..MountAttr::default()
     };
     Kernel.mount_setattr(tree.as_fd(), &read_only, false)?;
     Ok(tree)
@@ -85,36 +83,10 @@ fn read_only_mount() -> io::Result<OwnedFd> {
 
 /// Executes an open program with this process's own arguments and environment; returns only on failure.
 fn execute(program: BorrowedFd<'_>) -> io::Error {
-    let words = |texts: &mut dyn Iterator<Item = Vec<u8>>| -> io::Result<Vec<CString>> {
-        texts.map(c_string).collect()
-    };
-    let bytes = |text: &OsStr| text.as_bytes().to_vec();
-    let args = words(&mut std::env::args_os().map(|arg| bytes(&arg)));
-    let env = words(
-        &mut std::env::vars_os()
-            .map(|(key, value)| [bytes(&key), b"=".to_vec(), bytes(&value)].concat()),
-    );
-    let (args, env) = match (args, env) {
-        (Ok(args), Ok(env)) => (args, env),
-        (Err(error), _) | (_, Err(error)) => return error,
-    };
-    let pointers = |of: &[CString]| -> Vec<*const libc::c_char> {
-        of.iter()
-            .map(|text| text.as_ptr())
-            .chain([std::ptr::null()])
-            .collect()
-    };
-    let (args, env) = (pointers(&args), pointers(&env));
-    // SAFETY: both null-terminated arrays of C strings live over the call; the empty path with AT_EMPTY_PATH means the descriptor.
-    unsafe {
-        libc::syscall(
-            libc::SYS_execveat,
-            program.as_raw_fd(),
-            c"".as_ptr(),
-            args.as_ptr(),
-            env.as_ptr(),
-            libc::AT_EMPTY_PATH,
-        )
-    };
-    io::Error::last_os_error()
+    let mut args = std::env::args_os();
+    let name = args.next().unwrap_or_default();
+    Command::new(file::proc_path(program))
+        .arg0(name)
+        .args(args)
+        .exec()
 }

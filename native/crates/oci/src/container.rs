@@ -1,15 +1,14 @@
 //! One container as a command sees it: its record, where it is in its life, and its control group.
 
-use crate::cli_cgroup_driver::CliCgroupDriver;
 use crate::context::Context;
 use crate::error::CliError;
 use crate::store::{ContainerDir, Identity, Record};
 use serde::Serialize;
 use shoal_protocol::Failure;
 use shoal_protocol::oci::Status;
-use shoal_runtime::cgroup::detect::Layout;
-use shoal_runtime::cgroup::{Access, Driver};
+use shoal_runtime::cgroup::{self, Driver, Existing};
 use shoal_runtime::sys::{self, process};
+use shoal_runtime::systemd::Scope;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
@@ -17,9 +16,9 @@ use std::os::unix::fs::MetadataExt;
 
 /// A container that exists.
 pub struct Container {
-    pub home: ContainerDir,
+    pub state_dir: ContainerDir,
     pub record: Record,
-    driver: OnceCell<CliCgroupDriver>,
+    driver: OnceCell<Box<dyn Driver>>,
 }
 
 /// Output of `state` and `list`: the specification's state and the fields that runc adds to it.
@@ -42,20 +41,20 @@ pub struct Report {
 impl Container {
     /// Finds a container; its lock is not taken, as a hook of a command that holds it may ask.
     pub fn find(context: &Context<'_>, id: &str) -> Result<Self, CliError> {
-        let (home, record) = context.root.find(id)?;
-        Ok(Self::new(home, record))
+        let (state_dir, record) = context.root.find(id)?;
+        Ok(Self::new(state_dir, record))
     }
 
     /// Finds a container and keeps other commands from changing it.
     pub fn find_locked(context: &Context<'_>, id: &str) -> Result<Self, CliError> {
-        let (home, record) = context.root.find_locked(id)?;
-        Ok(Self::new(home, record))
+        let (state_dir, record) = context.root.find_locked(id)?;
+        Ok(Self::new(state_dir, record))
     }
 
     /// A container whose record is in hand.
-    pub fn new(home: ContainerDir, record: Record) -> Self {
+    pub fn new(state_dir: ContainerDir, record: Record) -> Self {
         Self {
-            home,
+            state_dir,
             record,
             driver: OnceCell::new(),
         }
@@ -71,7 +70,7 @@ impl Container {
         if self.record.living_init().is_none() {
             return Status::Stopped;
         }
-        if self.home.is_parked() {
+        if self.state_dir.awaits_start() {
             return Status::Created;
         }
         if self.is_frozen() {
@@ -113,10 +112,15 @@ impl Container {
         if self.record.cgroup.is_empty() {
             return None;
         }
-        let driver = self.driver.get_or_init(|| {
-            CliCgroupDriver::of(&Layout::from(&self.record.groups), Access::Required)
-        });
-        Some((driver, self.record.cgroup.as_str()))
+        let driver = self
+            .driver
+            .get_or_init(|| cgroup::driver_for_callers(&self.record.groups, Existing::Keep));
+        Some((driver.as_ref(), self.record.cgroup.as_str()))
+    }
+
+    /// The scope of the group, when systemd has made it.
+    pub fn scope(&self) -> Option<Scope> {
+        self.record.scope.then(|| Scope::new(&self.record.cgroup))
     }
 
     /// The state as it is printed.
@@ -127,7 +131,7 @@ impl Container {
             (Status::Stopped, _) | (_, None) => 0,
             (_, Some(init)) => init.pid,
         };
-        let uid = std::fs::metadata(&self.home.path).map_or(0, |meta| meta.uid());
+        let uid = std::fs::metadata(&self.state_dir.path).map_or(0, |meta| meta.uid());
         Report {
             oci_version: record.oci_version.clone(),
             id: record.id.clone(),

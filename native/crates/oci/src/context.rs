@@ -5,14 +5,14 @@ use crate::error::CliError;
 use crate::log::Log;
 use crate::resctrl::{self, Assignment};
 use crate::store::Root;
-use shoal_protocol::Failure;
-use shoal_protocol::oci::{IntelRdt, Seccomp};
+use rustix::process::geteuid;
+use shoal_protocol::oci::IntelRdt;
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::detect::{self, Layout};
 use shoal_runtime::proc;
 use shoal_runtime::streams::FIRST_FD;
 use shoal_runtime::sys::process;
-use shoal_seccomp::Program;
-use shoal_seccomp::cache::compile_on_disk;
+use shoal_runtime::systemd::{self, Scope};
 use std::path::{Path, PathBuf};
 
 /// Where containers' states are, when `--root` does not say.
@@ -44,15 +44,13 @@ impl<'a> Context<'a> {
         log: &'a Log,
         inherited: u32,
     ) -> Result<Self, CliError> {
-        let given = global.text("root").filter(|path| !path.is_empty());
+        let given = global.given("root");
         let root = match given {
             Some(path) => absolute(path)?,
             None => default_root(),
         };
         if root == Path::new("/") {
-            return Err(CliError::new(
-                "--root must not be the root of the file system",
-            ));
+            return Err("--root must not be the root of the file system".into());
         }
         let (mut systemd, mut cgroups_disabled) = (global.on("systemd-cgroup"), false);
         match global.text("cgroup-manager") {
@@ -60,19 +58,20 @@ impl<'a> Context<'a> {
             Some("systemd") => systemd = true,
             Some("disabled") => cgroups_disabled = true,
             Some(other) => {
-                return Err(CliError::new(format!(
+                return Err(format!(
                     "invalid --cgroup-manager {other:?}: it is cgroupfs, systemd or disabled"
-                )));
+                )
+                .into());
             }
         }
         let rootless = match global.text("rootless").unwrap_or("auto") {
-            "" | "auto" => !is_root(),
+            "" | "auto" => !geteuid().is_root(),
             "true" | "1" | "t" => true,
             "false" | "0" | "f" => false,
             other => {
-                return Err(CliError::new(format!(
-                    "invalid --rootless {other:?}: it is true, false or auto"
-                )));
+                return Err(
+                    format!("invalid --rootless {other:?}: it is true, false or auto").into(),
+                );
             }
         };
         Ok(Self {
@@ -97,20 +96,19 @@ impl<'a> Context<'a> {
         }
         let all = passed.saturating_add(asked);
         if asked > 0 && all > self.inherited {
-            return Err(CliError::new(format!(
+            return Err(format!(
                 "invalid value {asked} for --preserve-fds: descriptor {} is not open",
                 FIRST_FD + self.inherited
-            )));
+            )
+            .into());
         }
         Ok(all)
     }
 
-    /// The compiled filter of a configuration, from the cache in the state directory where it can be.
-    pub fn filter(&self, profile: Option<&Seccomp>) -> Result<Option<Program>, Failure> {
-        let cache = self.root.path.join(".cache/seccomp");
-        profile
-            .map(|profile| compile_on_disk(&cache, profile))
-            .transpose()
+    /// The scope for a group, where systemd is asked for one: it runs the machine, and takes requests of root.
+    pub fn scope(&self, group: &str) -> Option<Scope> {
+        let asked = self.systemd && !self.cgroups_disabled;
+        (asked && geteuid().is_root() && systemd::is_running()).then(|| Scope::new(group))
     }
 
     /// The machine's layout of control groups.
@@ -131,8 +129,7 @@ impl<'a> Context<'a> {
 }
 
 fn mounts() -> Result<String, Failure> {
-    proc::read("/proc/self/mountinfo")
-        .map_err(|error| Failure::io("reading /proc/self/mountinfo", &error))
+    proc::read("/proc/self/mountinfo").doing("reading /proc/self/mountinfo")
 }
 
 /// Descriptors of socket activation (sd_listen_fds(3)), when they are meant for this process or for nobody by name.
@@ -154,15 +151,11 @@ pub fn inherited() -> u32 {
         .unwrap_or(0)
 }
 
-/// Whether this process has root's user id.
-pub fn is_root() -> bool {
-    // SAFETY: geteuid takes nothing and cannot fail.
-    unsafe { libc::geteuid() == 0 }
-}
-
 fn default_root() -> PathBuf {
     match std::env::var_os("XDG_RUNTIME_DIR") {
-        Some(dir) if !is_root() && !dir.is_empty() => PathBuf::from(dir).join("shoal-core"),
+        Some(dir) if !geteuid().is_root() && !dir.is_empty() => {
+            PathBuf::from(dir).join("shoal-core")
+        }
         _ => PathBuf::from(ROOT),
     }
 }
@@ -185,15 +178,4 @@ pub fn absolute(path: &str) -> Result<PathBuf, CliError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn absolute_cleans_paths() {
-        for (path, want) in [("/a/../b/./c/", "/b/c"), ("/..", "/"), ("/", "/")] {
-            assert_eq!(absolute(path).expect(path), PathBuf::from(want));
-        }
-        let here = std::env::current_dir().expect("cwd");
-        assert_eq!(absolute("x").expect("relative"), here.join("x"));
-    }
-}
+mod tests;

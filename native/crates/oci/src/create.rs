@@ -1,24 +1,23 @@
-//! Making a container: from a bundle to a parked init and a record, or to nothing at all.
+//! Making a container: from a bundle to a waiting init and a record, or to nothing at all.
 
 use crate::args::Parsed;
 use crate::bundle::Bundle;
-use crate::cli_cgroup_driver::CliCgroupDriver;
 use crate::context::{Context, absolute};
 use crate::error::CliError;
 use crate::foreground::write_pid_file;
 use crate::resctrl::Assignment;
-use crate::saved_state::CgroupLayout;
 use crate::store::{ContainerDir, Identity, Record, START_SOCKET, check_id};
 use shoal_logs::record::Timestamp;
-use shoal_protocol::Failure;
 use shoal_protocol::oci::{Process, Seccomp, Status};
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::detect::Layout;
-use shoal_runtime::cgroup::{self, Access, Driver};
+use shoal_runtime::cgroup::{self, Access, Driver, Existing};
 use shoal_runtime::create::{self, CreatedInit, Options, StartGate};
 use shoal_runtime::plan::{self, Input, Plan, RootSource};
 use shoal_runtime::streams::Stdio;
 use shoal_runtime::sys::{process, socket};
-use shoal_seccomp::Program;
+use shoal_runtime::systemd::{self, Scope};
+use shoal_seccomp::{Program, compile};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -37,19 +36,13 @@ pub struct Request {
     /// The container goes on without this command: `create`, or `run --detach`.
     pub detach: bool,
     /// The container waits for `start`.
-    pub parks: bool,
+    pub waits: bool,
 }
 
 impl Request {
     /// Reads the flags; paths are from the working directory of now.
-    pub fn read(parsed: &Parsed, parks: bool) -> Result<Self, CliError> {
-        let path = |long: &str| -> Result<Option<PathBuf>, CliError> {
-            parsed
-                .text(long)
-                .filter(|path| !path.is_empty())
-                .map(absolute)
-                .transpose()
-        };
+    pub fn read(parsed: &Parsed, waits: bool) -> Result<Self, CliError> {
+        let path = |long: &str| parsed.given(long).map(absolute).transpose();
         Ok(Self {
             id: parsed.operands[0].clone(),
             bundle: parsed.text("bundle").map(str::to_owned),
@@ -60,17 +53,17 @@ impl Request {
             preserve_fds: parsed.number("preserve-fds")?.unwrap_or(0),
             no_pivot: parsed.on("no-pivot"),
             no_new_keyring: parsed.on("no-new-keyring"),
-            detach: parks || parsed.on("detach"),
-            parks,
+            detach: waits || parsed.on("detach"),
+            waits,
         })
     }
 }
 
 /// A container that has been made; its lock is held.
 pub struct Made {
-    pub home: ContainerDir,
+    pub state_dir: ContainerDir,
     pub record: Record,
-    pub parked: CreatedInit,
+    pub init: CreatedInit,
     /// Where the master of a foreground terminal arrives.
     pub console: Option<OwnedFd>,
     /// The filter's section, when it notifies an agent.
@@ -91,17 +84,24 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
     check_id(&request.id)?;
     let linux = &bundle.spec.linux;
     let group = cgroup::paths::resolve(&linux.cgroups_path, context.systemd, &request.id)?;
-    let seccomp = context.filter(linux.seccomp.as_ref())?;
+    let seccomp = linux.seccomp.as_ref().map(compile).transpose()?;
     let access = if linux.cgroups_path.is_empty() && context.rootless {
         Access::Optional
     } else {
         Access::Required
     };
     let layout = context.layout()?;
-    let mut driver = CliCgroupDriver::of(&layout, access);
-    if context.cgroups_disabled {
-        driver.inner = None;
-    }
+    let scope = context.scope(&group);
+    let driver: Box<dyn Driver> = if context.cgroups_disabled {
+        Box::new(cgroup::Disabled)
+    } else {
+        let existing = if scope.is_some() {
+            Existing::Join
+        } else {
+            Existing::Keep
+        };
+        cgroup::driver_for_callers(&layout, existing)
+    };
     let mut plan = Plan::new(Input {
         container_id: request.id.clone(),
         spec: std::mem::take(&mut bundle.spec),
@@ -114,23 +114,24 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
         context.log.warning(&warning);
     }
     // Hooks and relative paths of the configuration start from the bundle.
-    process::change_dir(&bundle.path)
-        .map_err(|error| Failure::io(format!("entering bundle {}", bundle.path), &error))?;
+    rustix::process::chdir(&bundle.path).doing(format_args!("entering bundle {}", bundle.path))?;
 
-    let home = context.root.reserve(&request.id)?;
+    let state_dir = context.root.reserve(&request.id)?;
     let mut draft = Draft {
         request,
         plan: &plan,
-        home,
+        state_dir,
         driver,
+        access,
+        scope,
         resctrl,
         init: None,
     };
     match draft.build(context, &layout, &bundle, preserve_fds, seccomp.as_ref()) {
-        Ok((record, parked, console)) => Ok(Made {
-            home: draft.home,
+        Ok((record, init, console)) => Ok(Made {
+            state_dir: draft.state_dir,
             record,
-            parked,
+            init,
             console,
             notifying: seccomp
                 .as_ref()
@@ -148,8 +149,10 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
 struct Draft<'a> {
     request: &'a Request,
     plan: &'a Plan,
-    home: ContainerDir,
-    driver: CliCgroupDriver,
+    state_dir: ContainerDir,
+    driver: Box<dyn Driver>,
+    access: Access,
+    scope: Option<Scope>,
     resctrl: Option<Assignment>,
     init: Option<i32>,
 }
@@ -173,42 +176,55 @@ impl Draft<'_> {
             annotations: spec.annotations.clone(),
             init: None,
             creator: Identity::of(i32::try_from(std::process::id()).unwrap_or(0))?,
-            boot_id: self.home.boot_id()?,
+            boot_id: self.state_dir.boot_id()?,
             cgroup: if context.cgroups_disabled {
                 String::new()
             } else {
                 self.plan.cgroup.clone()
             },
-            groups: CgroupLayout::from(layout),
+            scope: self.scope.is_some(),
+            groups: layout.clone(),
             filtered: seccomp.is_some(),
             own_pid_namespace: self.plan.makes(libc::CLONE_NEWPID),
             resctrl: self.resctrl.clone(),
             poststart: spec.hooks.poststart.clone(),
             poststop: spec.hooks.poststop.clone(),
         };
-        self.home.write(&record)?;
+        self.state_dir.write(&record)?;
         let (stdio, console) = stdio(
             spec.process.terminal,
             request.detach,
             request.console_socket.as_deref(),
         )?;
-        let start_gate = if request.parks {
+        let start_gate = if request.waits {
             StartGate::Socket {
-                dir: self.home.dir(),
+                dir: self.state_dir.dir(),
                 name: START_SOCKET,
             }
         } else {
             StartGate::Channel
         };
+        let scope = self
+            .scope
+            .as_ref()
+            .map(|scope| -> Result<_, Failure> {
+                let resources = &spec.linux.resources;
+                Ok((
+                    scope,
+                    systemd::initial(layout, &self.plan.cgroup, resources)?,
+                ))
+            })
+            .transpose()?;
         let log = context.log;
         log.debug(|| format!("nsexec container setup: cloning init of {}", record.id));
         if let Some(filter) = seccomp {
             log.debug(|| format!("seccomp filter flags: {}", filter.flags));
         }
-        let parked = create::create(
+        let init = create::create(
             self.plan,
             &Options {
-                driver: &self.driver,
+                driver: self.driver.as_ref(),
+                access: self.access,
                 stdio,
                 preserve_fds,
                 start_gate,
@@ -217,53 +233,48 @@ impl Draft<'_> {
                 held: &[],
                 no_pivot: request.no_pivot,
                 no_new_keyring: request.no_new_keyring,
+                scope,
                 meanwhile: &|pid| {
                     if let Some(resctrl) = &self.resctrl {
                         resctrl.enter(pid)?;
                     }
-                    self.home.write_for_exec(spec, seccomp)
+                    self.state_dir.write_for_exec(spec, seccomp)
                 },
                 root: None,
                 network: None,
             },
         )?;
-        self.init = Some(parked.pid);
+        self.init = Some(init.pid);
         log.debug(|| {
             format!(
                 "child process in init(): process {} has built its root",
-                parked.pid
+                init.pid
             )
         });
-        record.init = Some(Identity::of(parked.pid)?);
-        self.home.write(&record)?;
+        record.init = Some(Identity::of(init.pid)?);
+        self.state_dir.write(&record)?;
         if let Some(path) = &request.pidfd_socket {
-            send_pidfd(path, parked.pidfd.as_fd())?;
+            send_pidfd(path, init.pidfd.as_fd())?;
         }
         if let Some(path) = &request.pid_file {
-            write_pid_file(path, parked.pid)?;
+            write_pid_file(path, init.pid)?;
         }
-        Ok((record, parked, console))
+        Ok((record, init, console))
     }
 
     /// Takes back whatever was made so far; what cannot be taken back is told.
     fn undo(self, context: &Context<'_>) {
+        let mut undone = Vec::new();
         if let Some(pid) = self.init {
-            // It is our child and not waited for yet, so that the number is its own.
-            drop(process::signal(pid, libc::SIGKILL));
-            drop(process::wait(pid, 0));
+            // Not waited for yet, so that the number is its own.
+            process::end_child(pid);
+            // Only a group that the creation has made is this container's to remove.
+            undone.push(self.driver.remove(&self.plan.cgroup));
+            undone.extend(self.scope.as_ref().map(Scope::stop));
         }
-        // Only a group that the creation has made is this container's to remove.
-        if self.init.is_some()
-            && let Err(failure) = self.driver.remove(&self.plan.cgroup)
-        {
-            context.log.warning(&failure.to_string());
-        }
-        if let Some(resctrl) = &self.resctrl
-            && let Err(failure) = resctrl.remove()
-        {
-            context.log.warning(&failure.to_string());
-        }
-        if let Err(failure) = self.home.remove() {
+        undone.extend(self.resctrl.as_ref().map(Assignment::remove));
+        undone.push(self.state_dir.remove());
+        for failure in undone.into_iter().filter_map(Result::err) {
             context.log.warning(&failure.to_string());
         }
     }
@@ -272,14 +283,12 @@ impl Draft<'_> {
 /// Checks of a process before anything is made of it, as runc, crun and the specification ask.
 pub fn check_process(process: &Process) -> Result<(), CliError> {
     if process.cwd.is_empty() {
-        return Err(CliError::new(
-            "reading process.cwd: Cwd property must not be empty; name an absolute path",
-        ));
+        return Err(
+            "reading process.cwd: Cwd property must not be empty; name an absolute path".into(),
+        );
     }
     if process.args.is_empty() {
-        return Err(CliError::new(
-            "reading process.args: args must not be empty; give the command to run",
-        ));
+        return Err("reading process.args: args must not be empty; give the command to run".into());
     }
     Ok(())
 }
@@ -287,13 +296,11 @@ pub fn check_process(process: &Process) -> Result<(), CliError> {
 /// Refuses a terminal that nobody would get, and a socket that nothing would come to, in the words that runc's callers know.
 pub fn check_terminal(terminal: bool, detach: bool, socket: Option<&Path>) -> Result<(), CliError> {
     match (detach && terminal, socket) {
-        (true, None) => Err(CliError::new(
-            "cannot allocate tty if runc will detach without setting console socket; name one by --console-socket",
-        )),
-        (false, Some(path)) => Err(CliError::new(format!(
+        (true, None) => Err("cannot allocate tty if runc will detach without setting console socket; name one by --console-socket".into()),
+        (false, Some(path)) => Err(format!(
             "cannot use console socket if runc will not detach or allocate tty; leave out --console-socket {}",
             path.display()
-        ))),
+        ).into()),
         _ => Ok(()),
     }
 }
@@ -312,8 +319,7 @@ pub fn stdio(
         let console_socket = connect("--console-socket", path)?;
         return Ok((Stdio::Terminal { console_socket }, None));
     }
-    let (ours, theirs) =
-        socket::pair().map_err(|error| Failure::io("making a socket for the terminal", &error))?;
+    let (ours, theirs) = socket::pair().doing("making a socket for the terminal")?;
     let stdio = Stdio::Terminal {
         console_socket: theirs,
     };
@@ -323,19 +329,11 @@ pub fn stdio(
 /// Sends a descriptor of the new process to whoever listens at `path`.
 pub fn send_pidfd(path: &Path, pidfd: BorrowedFd<'_>) -> Result<(), CliError> {
     let socket = connect("--pidfd-socket", path)?;
-    socket::send_with_fds(socket.as_fd(), b"pidfd", &[pidfd]).map_err(|error| {
-        Failure::io(
-            format!("sending to --pidfd-socket {}", path.display()),
-            &error,
-        )
-        .into()
-    })
+    let sent = socket::send_with_fds(socket.as_fd(), b"pidfd", &[pidfd]);
+    Ok(sent.doing(format_args!("sending to --pidfd-socket {}", path.display()))?)
 }
 
 fn connect(flag: &str, path: &Path) -> Result<OwnedFd, CliError> {
-    UnixStream::connect(path)
-        .map(OwnedFd::from)
-        .map_err(|error| {
-            Failure::io(format!("connecting to {flag} {}", path.display()), &error).into()
-        })
+    let connected = UnixStream::connect(path).map(OwnedFd::from);
+    Ok(connected.doing(format_args!("connecting to {flag} {}", path.display()))?)
 }

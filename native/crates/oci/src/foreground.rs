@@ -1,7 +1,7 @@
 //! Waiting for a program in the foreground: signals go on to it, its terminal is carried, what it leaves behind is reaped.
 
 use crate::terminal::Terminal;
-use shoal_protocol::Failure;
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::signals;
 use shoal_runtime::sys::{file, process};
 use std::io;
@@ -30,7 +30,7 @@ impl ForegroundWait {
         };
         begin()
             .map(|signals| Self { signals })
-            .map_err(|error| Failure::io("watching signals", &error))
+            .doing("watching signals")
     }
 
     /// Waits until the child `pid` has ended; gives its exit code, 128+signal when one killed it.
@@ -41,23 +41,18 @@ impl ForegroundWait {
         mut terminal: Option<&mut Terminal>,
     ) -> Result<i32, Failure> {
         let doing = "waiting for the container's program";
-        let failed = |error: io::Error| Failure::io(doing, &error);
         loop {
-            if let Some(code) = reap(pid).map_err(failed)? {
+            if let Some(code) = reap(pid).doing(doing)? {
                 if let Some(terminal) = terminal {
                     terminal.drain();
                 }
                 return Ok(code);
             }
-            let none = libc::pollfd {
-                fd: -1,
-                events: 0,
-                revents: 0,
-            };
+            let none = process::poll_entry(-1, 0);
             let [master, stdin] = terminal.as_deref().map_or([none; 2], Terminal::polled);
             let own = process::watch(&self.signals, libc::POLLIN);
             let mut fds = [own, master, stdin];
-            process::poll(&mut fds, -1).map_err(failed)?;
+            process::poll(&mut fds, -1).doing(doing)?;
             if let Some(terminal) = terminal.as_deref_mut() {
                 terminal.carry(&fds[1..]);
             }
@@ -90,14 +85,13 @@ fn reap(pid: i32) -> io::Result<Option<i32>> {
 
 /// Writes a process id so that it is read whole or not at all.
 pub fn write_pid_file(path: &std::path::Path, pid: i32) -> Result<(), Failure> {
-    let doing = || format!("writing --pid-file {}", path.display());
-    let failed = |error: io::Error| Failure::io(doing(), &error);
+    let writing = format!("writing --pid-file {}", path.display());
     let name = path
         .file_name()
         .and_then(|name| name.to_str())
-        .ok_or_else(|| Failure::invalid(doing(), "it names no file"))?;
+        .ok_or_else(|| Failure::invalid(&writing, "it names no file"))?;
     let dir = path.parent().and_then(|dir| dir.to_str()).unwrap_or("/");
-    let dir = file::open(dir, libc::O_RDONLY | libc::O_DIRECTORY).map_err(failed)?;
+    let dir = file::open(dir, libc::O_RDONLY | libc::O_DIRECTORY).doing(&writing)?;
     let draft = format!(".{name}");
     let fd = file::openat(
         dir.as_fd(),
@@ -105,8 +99,8 @@ pub fn write_pid_file(path: &std::path::Path, pid: i32) -> Result<(), Failure> {
         libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC | libc::O_NOFOLLOW,
         0o644,
     )
-    .map_err(failed)?;
+    .doing(&writing)?;
     io::Write::write_all(&mut std::fs::File::from(fd), pid.to_string().as_bytes())
-        .map_err(failed)?;
-    file::rename(dir.as_fd(), &draft, name).map_err(failed)
+        .doing(&writing)?;
+    file::rename(dir.as_fd(), &draft, name).doing(writing)
 }

@@ -1,6 +1,6 @@
 //! Help and version texts, made from the table of commands.
 
-use crate::args::{Flag, Kind};
+use crate::args::{self, Kind};
 use crate::command_table::{COMMANDS, Command, GLOBAL};
 use std::fmt::Write;
 
@@ -56,8 +56,8 @@ pub fn version(name: &str) -> String {
 /// The commit that the build was told of.
 pub const COMMIT: Option<&str> = option_env!("SHOAL_COMMIT");
 
-fn flags(text: &mut String, flags: &[Flag]) {
-    for flag in flags {
+fn flags(text: &mut String, table: &[&'static str]) {
+    for flag in args::flags(table) {
         let value = if flag.kind == Kind::Switch {
             ""
         } else {
@@ -76,39 +76,4 @@ fn push(text: &mut String, left: &str, right: &str) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn help_names_every_command_and_flag() {
-        let whole = program("x");
-        for entry in COMMANDS {
-            assert!(whole.contains(entry.name));
-            let own = command("x", entry);
-            assert!(own.starts_with("NAME:\n"), "{}", entry.name);
-            assert_eq!(
-                own.lines()
-                    .nth(1)
-                    .map(|line| line.trim().starts_with(&format!("x {}", entry.name))),
-                Some(true)
-            );
-            for flag in entry.flags {
-                assert!(
-                    own.contains(&format!("--{}", flag.long)),
-                    "{} {}",
-                    entry.name,
-                    flag.long
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn version_is_read_like_runcs() {
-        let text = version("runc");
-        let lines: Vec<&str> = text.lines().collect();
-        assert!(lines[0].starts_with("runc version 0."));
-        assert!(lines[1].starts_with("commit: "));
-        assert!(lines[2].starts_with("spec: 1."));
-    }
-}
+mod tests;

@@ -2,7 +2,6 @@
 
 mod args;
 mod bundle;
-mod cli_cgroup_driver;
 mod cloned_binary;
 mod command_table;
 mod commands;
@@ -14,7 +13,6 @@ mod foreground;
 mod help;
 mod log;
 mod resctrl;
-mod saved_state;
 mod store;
 mod terminal;
 
@@ -30,69 +28,56 @@ const EXIT_USAGE: u8 = 1;
 
 /// Runs one command; `args` begins with the program's own name. Errors go to the log and standard error, one line each.
 pub fn main(args: impl Iterator<Item = OsString>) -> ExitCode {
-    let mut words = Vec::new();
-    for arg in args {
-        match arg.into_string() {
-            Ok(word) => words.push(word),
-            Err(arg) => {
-                Log::stderr().error(&format!("argument {arg:?} is not valid UTF-8"));
-                return ExitCode::from(EXIT_USAGE);
-            }
-        }
-    }
+    let words = args
+        .map(OsString::into_string)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|arg| format!("argument {arg:?} is not valid UTF-8"));
+    let code = words.and_then(|words| run(&words));
+    ExitCode::from(code.unwrap_or_else(|complaint| {
+        Log::stderr().error(&complaint);
+        EXIT_USAGE
+    }))
+}
+
+/// Fails while there is no log yet.
+fn run(words: &[String]) -> Result<u8, String> {
     let name = words
         .first()
         .and_then(|path| path.rsplit('/').next())
         .filter(|name| !name.is_empty())
-        .unwrap_or("shoal-core")
-        .to_owned();
-    let rest = words.get(1..).unwrap_or_default();
+        .unwrap_or("shoal-core");
+    let args = words.get(1..).unwrap_or_default();
     // Before anything is opened.
-    let wanted = rest.iter().any(|word| word.contains("-preserve-fds"))
+    let wanted = args.iter().any(|word| word.contains("-preserve-fds"))
         || std::env::var_os("LISTEN_FDS").is_some();
     let inherited = if wanted { context::inherited() } else { 0 };
-    ExitCode::from(run(&name, rest, inherited))
-}
-
-fn run(name: &str, args: &[String], inherited: u32) -> u8 {
-    let global = match args::parse(command_table::GLOBAL, args, true) {
-        Ok(global) => global,
-        Err(complaint) => {
-            Log::stderr().error(&complaint);
-            return EXIT_USAGE;
-        }
-    };
+    let global = args::parse(command_table::GLOBAL, args, true)?;
     if global.on("version") {
-        return print(&help::version(name));
+        return Ok(print(&help::version(name)));
     }
     let Some((word, rest)) = global.operands.split_first() else {
-        return print(&help::program(name));
+        return Ok(print(&help::program(name)));
     };
     if global.on("help") || word == "help" {
-        return match rest.first().and_then(|word| command_table::find(word)) {
-            Some(command) => print(&help::command(name, command)),
-            None => print(&help::program(name)),
-        };
+        let command = rest.first().and_then(|word| command_table::find(word));
+        let program = || help::program(name);
+        return Ok(print(
+            &command.map_or_else(program, |command| help::command(name, command)),
+        ));
     }
-    let log = match Log::open(
+    let log = Log::open(
         global.text("log"),
         global.text("log-format"),
         global.on("debug"),
-    ) {
-        Ok(log) => log,
-        Err(complaint) => {
-            Log::stderr().error(&complaint);
-            return EXIT_USAGE;
-        }
-    };
+    )?;
     let done = (|| -> Result<u8, CliError> {
         if word == "version" {
             return Ok(print(&help::version(name)));
         }
         let Some(command) = command_table::find(word) else {
-            return Err(CliError::new(format!(
-                "No help topic for '{word}': it is no command; see {name} --help"
-            )));
+            return Err(
+                format!("No help topic for '{word}': it is no command; see {name} --help").into(),
+            );
         };
         let parsed = args::parse(command.flags, rest, command.in_order)?;
         if parsed.on("help") {
@@ -102,13 +87,10 @@ fn run(name: &str, args: &[String], inherited: u32) -> u8 {
         let context = Context::new(name, &global, &log, inherited)?;
         commands::run(&context, command.name, &parsed)
     })();
-    match done {
-        Ok(code) => code,
-        Err(stop) => {
-            log.error(&stop.message);
-            stop.exit_code
-        }
-    }
+    Ok(done.unwrap_or_else(|stop| {
+        log.error(&stop.message);
+        stop.exit_code
+    }))
 }
 
 fn print(text: &str) -> u8 {

@@ -3,10 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use shoal_protocol::Failure;
 use shoal_protocol::oci::IntelRdt;
-use shoal_protocol::{Failure, FailureCode};
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Files that resctrl itself has in each directory of a group.
@@ -275,15 +275,7 @@ impl Assignment {
 
     fn write(&self, path: &Path, text: &str) -> Result<(), Failure> {
         // One write: the kernel takes it as a whole. It makes no files here, so that only the known ones can be opened.
-        let write = || {
-            fs::OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .open(path)?
-                .write_all(text.as_bytes())
-        };
-        write().map_err(|error| {
+        fs::write(path, text).map_err(|error| {
             let line = text.trim().replace('\n', ", ");
             self.complain(format!("writing {line:?} to {}", path.display()), &error)
         })
@@ -337,8 +329,7 @@ fn check_machine(root: &Path, wanted: &IntelRdt) -> Result<(), Failure> {
         ("enableMBM", wanted.enable_mbm, counts("mbm_"), "RDT/MBM"),
     ] {
         if asked && !there {
-            return Err(Failure::new(
-                FailureCode::Invalid,
+            return Err(Failure::invalid(
                 format!("reading linux.intelRdt.{field}"),
                 format!("intelRdt.{field} is specified in config, but Intel {what} is not enabled"),
             ));
@@ -413,5 +404,4 @@ fn number(text: &str, radix: u32) -> String {
 }
 
 #[cfg(test)]
-#[path = "resctrl_tests.rs"]
 mod tests;

@@ -4,12 +4,12 @@
 //! it is written beside and renamed, so that nobody reads half of it. A directory without it is the remains of a killed creator.
 
 use crate::resctrl::Assignment;
-use crate::saved_state::{self, CgroupLayout};
 use serde::{Deserialize, Serialize};
-use shoal_protocol::oci::{Hook, Spec, State, Status};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::oci::{self, Hook, Linux, Spec, State, Status};
+use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_runtime::cgroup::detect::Layout;
 use shoal_runtime::sys::file;
-use shoal_runtime::{proc, sys};
+use shoal_runtime::{id, proc, sys};
 use shoal_seccomp::Program;
 use std::collections::BTreeMap;
 use std::io;
@@ -48,8 +48,7 @@ pub struct Identity {
 impl Identity {
     /// The identity of a process that is alive.
     pub fn of(pid: i32) -> Result<Self, Failure> {
-        let start_time = proc::start_time(pid)
-            .map_err(|error| Failure::io(format!("looking at process {pid}"), &error))?;
+        let start_time = proc::start_time(pid).doing(format_args!("looking at process {pid}"))?;
         Ok(Self { pid, start_time })
     }
 
@@ -80,8 +79,11 @@ pub struct Record {
     pub boot_id: Option<String>,
     /// The group's path below each hierarchy's mount; empty when the container has none.
     pub cgroup: String,
+    /// Whether systemd has made the group, as a scope.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scope: bool,
     /// Where groups are on this machine.
-    pub groups: CgroupLayout,
+    pub groups: Layout,
     /// Whether every process of the container is under a filter.
     pub filtered: bool,
     /// Whether the end of init ends everything in the container.
@@ -134,8 +136,7 @@ pub struct ContainerDir {
 
 /// `container "x" does not exist`, the words that podman and containerd look for.
 pub fn missing(id: &str) -> Failure {
-    Failure::new(
-        FailureCode::NotFound,
+    Failure::not_found(
         "looking the container up",
         format!("container {id:?} does not exist"),
     )
@@ -143,16 +144,7 @@ pub fn missing(id: &str) -> Failure {
 
 /// Refuses an id that is not `[A-Za-z0-9_+-][A-Za-z0-9_+.-]*`.
 pub fn check_id(id: &str) -> Result<(), Failure> {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'+' | b'-');
-    let good = match id.as_bytes().split_first() {
-        Some((first, rest)) => {
-            id.len() <= ID_BYTES_MAX
-                && allowed(*first)
-                && rest.iter().all(|byte| allowed(*byte) || *byte == b'.')
-        }
-        None => false,
-    };
-    if good {
+    if id::is_name(id, ID_BYTES_MAX) {
         return Ok(());
     }
     /// As much of a refused id as is worth showing.
@@ -178,19 +170,16 @@ impl Root {
             )
         };
         let path = self.path.join(id);
-        let doing = |error: &io::Error| {
-            Failure::io(format!("making state directory {}", path.display()), error)
-        };
+        let making = format!("making state directory {}", path.display());
         // Once more for a creator or remover that was killed, or came between two of the steps.
         for _ in 0..3 {
             match make_dir(&path, 0o711) {
-                Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     std::fs::DirBuilder::new()
                         .recursive(true)
                         .mode(0o700)
                         .create(&self.path)
-                        .map_err(|error| doing(&error))?;
+                        .doing(&making)?;
                     continue;
                 }
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -198,28 +187,27 @@ impl Root {
                         return Err(taken());
                     }
                 }
-                Err(error) => return Err(doing(&error)),
+                other => other.doing(&making)?,
             }
             let dir = match open_dir(&path) {
-                Ok(dir) => dir,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(doing(&error)),
+                other => other.doing(&making)?,
             };
-            if !file::try_lock(dir.as_fd()).map_err(|error| doing(&error))? {
+            if !file::try_lock(dir.as_fd()).doing(&making)? {
                 return Err(taken());
             }
-            let home = ContainerDir {
+            let state_dir = ContainerDir {
                 id: id.to_owned(),
                 path: path.clone(),
                 dir,
             };
-            if home.is_removed() {
+            if state_dir.is_removed() {
                 continue;
             }
             if path.join(STATE_FILE).exists() {
                 return Err(taken());
             }
-            return Ok(home);
+            return Ok(state_dir);
         }
         Err(taken())
     }
@@ -235,22 +223,22 @@ impl Root {
                 &error,
             ),
         })?;
-        let home = ContainerDir {
+        let state_dir = ContainerDir {
             id: id.to_owned(),
             path,
             dir,
         };
-        let record = home.record()?;
-        Ok((home, record))
+        let record = state_dir.record()?;
+        Ok((state_dir, record))
     }
 
     /// As `find`, with the lock held.
     pub fn find_locked(&self, id: &str) -> Result<(ContainerDir, Record), Failure> {
-        let (home, _) = self.find(id)?;
-        home.lock()?;
+        let (state_dir, _) = self.find(id)?;
+        state_dir.lock()?;
         // A record that was read before the lock may have changed, or gone.
-        let record = home.record()?;
-        Ok((home, record))
+        let record = state_dir.record()?;
+        Ok((state_dir, record))
     }
 
     /// Ids of everything in the directory, in order; none when it is not there and need not be.
@@ -287,13 +275,13 @@ impl ContainerDir {
     /// The id of this boot, where the directory can outlive one.
     pub fn boot_id(&self) -> Result<Option<String>, Failure> {
         let magic = file::file_system(self.dir())
-            .map_err(|error| Failure::io(format!("looking at {}", self.path.display()), &error))?;
+            .doing(format_args!("looking at {}", self.path.display()))?;
         if matches!(magic, TMPFS_MAGIC | RAMFS_MAGIC) {
             return Ok(None);
         }
         proc::boot_id()
             .map(|known| Some(known.to_owned()))
-            .map_err(|error| Failure::io("reading the boot's id", &error))
+            .doing("reading the boot's id")
     }
 
     /// Waits for the lock; fails when another command holds it for long.
@@ -301,15 +289,11 @@ impl ContainerDir {
         let deadline = Instant::now() + LOCK_TIMEOUT;
         let doing = format!("locking container {:?}", self.id);
         loop {
-            if file::try_lock(self.dir()).map_err(|error| Failure::io(&doing, &error))? {
+            if file::try_lock(self.dir()).doing(&doing)? {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(Failure::new(
-                    FailureCode::Conflict,
-                    doing,
-                    "another command is working on it",
-                ));
+                return Err(Failure::conflict(doing, "another command is working on it"));
             }
             std::thread::sleep(LOCK_POLL);
         }
@@ -347,49 +331,39 @@ impl ContainerDir {
         let bytes = serde_json::to_vec(record).expect("a record is plain data");
         file::write_at(self.dir(), DRAFT, &bytes)
             .and_then(|()| file::rename(self.dir(), DRAFT, STATE_FILE))
-            .map_err(|error| {
-                Failure::io(
-                    format!("writing {}", self.path.join(STATE_FILE).display()),
-                    &error,
-                )
-            })
+            .doing(format_args!(
+                "writing {}",
+                self.path.join(STATE_FILE).display()
+            ))
     }
 
     /// Keeps what an exec process needs, as the bundle may be changed or gone later.
     pub fn write_for_exec(&self, spec: &Spec, filter: Option<&Program>) -> Result<(), Failure> {
-        let bytes = serde_json::to_vec(&saved_state::for_exec(spec))
-            .expect("a configuration is plain data");
+        let bytes =
+            serde_json::to_vec(&spec_for_exec(spec)).expect("a configuration is plain data");
         self.keep(EXEC_FILE, &bytes)?;
         match filter {
-            Some(filter) => self.keep(FILTER_FILE, &saved_state::filter_bytes(filter)),
+            Some(filter) => self.keep(FILTER_FILE, &filter.to_bytes()),
             None => Ok(()),
         }
     }
 
     fn keep(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        file::write_at(self.dir(), name, bytes).map_err(|error| {
-            Failure::io(
-                format!("writing {}", self.path.join(name).display()),
-                &error,
-            )
-        })
+        file::write_at(self.dir(), name, bytes)
+            .doing(format_args!("writing {}", self.path.join(name).display()))
     }
 
     /// The files of `write_for_exec`. A filter that cannot be read is an error: nothing runs without it.
     pub fn for_exec(&self, filtered: bool) -> Result<(Spec, Option<Program>), Failure> {
         let read = |name: &str| {
-            file::read_at(self.dir(), name).map_err(|error| {
-                Failure::io(
-                    format!("reading {}", self.path.join(name).display()),
-                    &error,
-                )
-            })
+            file::read_at(self.dir(), name)
+                .doing(format_args!("reading {}", self.path.join(name).display()))
         };
         let spec = Spec::parse(&read(EXEC_FILE)?)?;
         if !filtered {
             return Ok((spec, None));
         }
-        let filter = saved_state::filter(&read(FILTER_FILE)?).ok_or_else(|| {
+        let filter = Program::from_bytes(&read(FILTER_FILE)?).ok_or_else(|| {
             Failure::invalid(
                 format!("reading {}", self.path.join(FILTER_FILE).display()),
                 "it is no filter of this version",
@@ -404,32 +378,27 @@ impl ContainerDir {
     }
 
     /// Whether the container still waits for `start`.
-    pub fn is_parked(&self) -> bool {
+    pub fn awaits_start(&self) -> bool {
         self.path.join(START_SOCKET).exists()
     }
 
     /// Removes the directory; the record goes first, so that the container is gone whole.
     pub fn remove(&self) -> Result<(), Failure> {
-        let doing = |error: &io::Error| {
-            Failure::io(
-                format!("removing state directory {}", self.path.display()),
-                error,
-            )
-        };
+        let removing = format!("removing state directory {}", self.path.display());
         for name in [STATE_FILE, EXEC_FILE, FILTER_FILE] {
             match std::fs::remove_file(self.path.join(name)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(doing(&error)),
-                _ => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                other => other.doing(&removing)?,
             }
         }
         match std::fs::remove_dir(&self.path) {
             Err(error) if sys::is(&error, libc::ENOTEMPTY) => {}
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(doing(&error)),
-            _ => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            other => return other.doing(removing),
         }
         match std::fs::remove_dir_all(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(doing(&error)),
-            _ => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other.doing(removing),
         }
     }
 
@@ -440,6 +409,33 @@ impl ContainerDir {
             (Ok(now), Ok(ours)) => (now.dev(), now.ino()) != (ours.dev(), ours.ino()),
             _ => true,
         }
+    }
+}
+
+/// The configuration without what only the creation reads.
+fn spec_for_exec(spec: &Spec) -> Spec {
+    let linux = &spec.linux;
+    Spec {
+        oci_version: spec.oci_version.clone(),
+        process: spec.process.clone(),
+        annotations: spec.annotations.clone(),
+        linux: Linux {
+            namespaces: linux.namespaces.clone(),
+            uid_mappings: linux.uid_mappings.clone(),
+            gid_mappings: linux.gid_mappings.clone(),
+            cgroups_path: linux.cgroups_path.clone(),
+            personality: linux.personality.clone(),
+            memory_policy: linux.memory_policy.clone(),
+            mount_label: linux.mount_label.clone(),
+            // The listener's address; the rules are in the compiled filter.
+            seccomp: linux.seccomp.as_ref().map(|seccomp| oci::Seccomp {
+                syscalls: Vec::new(),
+                architectures: Vec::new(),
+                ..seccomp.clone()
+            }),
+            ..Linux::default()
+        },
+        ..Spec::default()
     }
 }
 
@@ -455,114 +451,4 @@ fn open_dir(path: &Path) -> io::Result<OwnedFd> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct Scratch(Root);
-
-    impl Scratch {
-        fn new(name: &str) -> Self {
-            let path =
-                std::env::temp_dir().join(format!("shoal-store-{name}-{}", std::process::id()));
-            drop(std::fs::remove_dir_all(&path));
-            Self(Root { path })
-        }
-    }
-
-    impl Drop for Scratch {
-        fn drop(&mut self) {
-            drop(std::fs::remove_dir_all(&self.0.path));
-        }
-    }
-
-    fn record(id: &str) -> Record {
-        let creator = Identity::of(i32::try_from(std::process::id()).expect("pid")).expect("self");
-        Record {
-            oci_version: "1.2.1".into(),
-            id: id.into(),
-            bundle: "/b".into(),
-            rootfs: "/b/rootfs".into(),
-            created: "now".into(),
-            annotations: BTreeMap::new(),
-            init: Some(creator),
-            creator,
-            boot_id: None,
-            cgroup: String::new(),
-            groups: CgroupLayout::from(&shoal_runtime::cgroup::detect::layout("")),
-            filtered: false,
-            own_pid_namespace: true,
-            resctrl: None,
-            poststart: Vec::new(),
-            poststop: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn ids_are_names_and_no_paths() {
-        for good in ["a", "web.1", "_x", "+", "-a", &"x".repeat(ID_BYTES_MAX)] {
-            check_id(good).expect(good);
-        }
-        for bad in [
-            "",
-            ".",
-            "..",
-            ".a",
-            "a/b",
-            "a b",
-            "ä",
-            "a\n",
-            &"x".repeat(ID_BYTES_MAX + 1),
-        ] {
-            assert!(check_id(bad).is_err(), "{bad:?}");
-        }
-    }
-
-    #[test]
-    fn an_id_is_reserved_once_and_found_when_it_has_a_record() {
-        let scratch = Scratch::new("once");
-        let root = &scratch.0;
-        assert!(root.ids(false).expect("absent").is_empty());
-        assert!(root.ids(true).is_err());
-        let home = root.reserve("a").expect("reserved");
-        assert!(
-            root.reserve("a")
-                .is_err_and(|failure| failure.code == FailureCode::AlreadyExists)
-        );
-        assert!(
-            root.find("a")
-                .is_err_and(|failure| failure.message == "container \"a\" does not exist")
-        );
-        home.write(&record("a")).expect("written");
-        drop(home);
-        let (home, found) = root.find_locked("a").expect("found");
-        assert!(found.living_init().is_some());
-        assert_eq!(root.ids(true).expect("ids"), ["a"]);
-        assert!(
-            root.reserve("a")
-                .is_err_and(|failure| failure.code == FailureCode::AlreadyExists)
-        );
-        home.remove().expect("removed");
-        assert!(root.find("a").is_err());
-    }
-
-    #[test]
-    fn the_remains_of_a_killed_creator_are_taken_over() {
-        let scratch = Scratch::new("remains");
-        drop(scratch.0.reserve("a").expect("reserved"));
-        let home = scratch.0.reserve("a").expect("taken over");
-        home.remove().expect("removed");
-    }
-
-    #[test]
-    fn a_process_of_another_start_time_or_boot_is_not_init() {
-        let mut other = record("a");
-        other.init = other.init.map(|init| Identity {
-            start_time: init.start_time + 1,
-            ..init
-        });
-        assert!(other.living_init().is_none());
-        let mut elsewhere = record("a");
-        elsewhere.boot_id = Some("another boot".into());
-        assert!(elsewhere.living_init().is_none());
-    }
-}
+mod tests;

@@ -5,7 +5,7 @@ use rustix::stdio::{stderr, stdin, stdout};
 use rustix::termios::{
     OptionalActions, OutputModes, Termios, isatty, tcgetattr, tcgetwinsize, tcsetattr, tcsetwinsize,
 };
-use shoal_protocol::Failure;
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::sys::{file, process, socket};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -33,12 +33,11 @@ impl Terminal {
     pub fn receive(from: BorrowedFd<'_>) -> Result<Self, Failure> {
         let doing = "receiving the container's terminal";
         let mut name = [0u8; NAME_BYTES];
-        let (_, mut fds) = socket::receive_with_fds(from, &mut name)
-            .map_err(|error| Failure::io(doing, &error))?;
+        let (_, mut fds) = socket::receive_with_fds(from, &mut name).doing(doing)?;
         let master = fds
             .pop()
             .ok_or_else(|| Failure::io(doing, &io::Error::from_raw_os_error(libc::EPROTO)))?;
-        file::set_nonblocking(master.as_fd()).map_err(|error| Failure::io(doing, &error))?;
+        file::set_nonblocking(master.as_fd()).doing(doing)?;
         let mut terminal = Self {
             master,
             changed: None,
@@ -61,7 +60,7 @@ impl Terminal {
             .iter()
             .find_map(|stream| tcgetwinsize(stream()).ok());
         if let Some(size) = size {
-            // That it may fail changes nothing but the looks.
+            // A failure changes nothing but the looks.
             tcsetwinsize(&self.master, size).ok();
         }
     }
@@ -94,11 +93,6 @@ impl Terminal {
 
     /// Entries to poll: the master, and the caller's input while the master takes it.
     pub fn polled(&self) -> [libc::pollfd; 2] {
-        let entry = |fd: i32, events: i16| libc::pollfd {
-            fd,
-            events,
-            revents: 0,
-        };
         let writing = if self.pending.is_empty() {
             0
         } else {
@@ -115,7 +109,10 @@ impl Terminal {
         } else {
             -1
         };
-        [entry(master, reading | writing), entry(stdin, libc::POLLIN)]
+        [
+            process::poll_entry(master, reading | writing),
+            process::poll_entry(stdin, libc::POLLIN),
+        ]
     }
 
     /// Carries what `polled` said is there.

@@ -33,18 +33,40 @@ pub struct Failure {
     pub doing: String,
 }
 
-/// The result of a system call or file operation, whose failure tells what was being done.
-///
-/// # Errors
-/// The error of `result`, with `what`.
-pub fn doing<T>(what: &str, result: io::Result<T>) -> Result<T, Failure> {
-    result.map_err(|error| Failure::io(what, &error))
+/// Results of system calls and file operations, whose failure is to tell what was being done.
+pub trait Doing<T> {
+    /// `what` is written out for a failure only.
+    ///
+    /// # Errors
+    /// The error of the result, with `what`.
+    fn doing(self, what: impl std::fmt::Display) -> Result<T, Failure>;
+}
+
+impl<T, E: Into<io::Error>> Doing<T> for Result<T, E> {
+    fn doing(self, what: impl std::fmt::Display) -> Result<T, Failure> {
+        self.map_err(|error| Failure::io(what.to_string(), &error.into()))
+    }
 }
 
 impl Failure {
     /// A failure that the caller's value caused.
     pub fn invalid(doing: impl Into<String>, message: impl Into<String>) -> Self {
         Self::new(FailureCode::Invalid, doing, message)
+    }
+
+    /// A failure of a value that is not there.
+    pub fn not_found(doing: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(FailureCode::NotFound, doing, message)
+    }
+
+    /// A failure of a call that does not fit the state of things.
+    pub fn conflict(doing: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(FailureCode::Conflict, doing, message)
+    }
+
+    /// A failure of the machine.
+    pub fn system(doing: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(FailureCode::System, doing, message)
     }
 
     /// A failure with a code and no errno.

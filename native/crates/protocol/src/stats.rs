@@ -1,6 +1,7 @@
 //! Resource usage of a container at one moment, for `docker stats`. Counters count from the container's start.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The answer of `stats`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +39,9 @@ pub struct Memory {
     pub inactive_file_bytes: u64,
     /// The container's limit, or the machine's memory where that is less.
     pub limit_bytes: u64,
+    /// The kernel's `memory.stat`.
+    #[serde(default)]
+    pub details: BTreeMap<String, u64>,
 }
 
 /// Tasks; no limit is None.

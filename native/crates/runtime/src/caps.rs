@@ -3,6 +3,7 @@
 use rustix::io::Errno;
 use rustix::thread::{self, CapabilitySet, CapabilitySets};
 use shoal_protocol::oci::Capabilities;
+use std::collections::BTreeSet;
 use std::io;
 
 /// The names of all capabilities, without `CAP_`, by number.
@@ -10,9 +11,6 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     let all = CapabilitySet::all().iter_names();
     all.map(|(name, _)| name)
 }
-
-/// The bit of the capability to change file systems.
-pub(crate) const SYS_ADMIN: u64 = 1 << 21;
 
 /// Optional prefix of the names.
 const PREFIX: &str = "CAP_";
@@ -30,26 +28,15 @@ pub struct Masks {
 /// Reads the names. One that does not exist is left out, as runc and crun do: a configuration for a newer kernel must still run.
 pub fn masks(sets: &Capabilities) -> Masks {
     let mask = |names: &[String]| {
-        names
-            .iter()
-            .filter_map(|name| bit(name))
-            .fold(0, |mask, bit| mask | bit)
-    };
-    let bounding = mask(&sets.bounding);
-    // Most configurations name the same in several sets.
-    let other = |names: &Vec<String>| {
-        if *names == sets.bounding {
-            bounding
-        } else {
-            mask(names)
-        }
+        let bits = names.iter().filter_map(|name| bit(name));
+        bits.fold(0, |mask, bit| mask | bit)
     };
     Masks {
-        bounding,
-        effective: other(&sets.effective),
-        permitted: other(&sets.permitted),
-        inheritable: other(&sets.inheritable),
-        ambient: other(&sets.ambient),
+        bounding: mask(&sets.bounding),
+        effective: mask(&sets.effective),
+        permitted: mask(&sets.permitted),
+        inheritable: mask(&sets.inheritable),
+        ambient: mask(&sets.ambient),
     }
 }
 
@@ -62,15 +49,9 @@ pub fn unknown(sets: &Capabilities) -> Vec<String> {
         &sets.inheritable,
         &sets.ambient,
     ];
-    let mut names: Vec<String> = all
-        .into_iter()
-        .flatten()
-        .filter(|name| bit(name).is_none())
-        .cloned()
-        .collect();
-    names.sort_unstable();
-    names.dedup();
-    names
+    let names = all.into_iter().flatten().filter(|name| bit(name).is_none());
+    let each: BTreeSet<String> = names.cloned().collect();
+    each.into_iter().collect()
 }
 
 /// Parts of the sets that will not hold: names that do not exist, and ambient ones that are not inheritable or permitted
@@ -153,49 +134,4 @@ pub fn set(masks: &Masks) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use shoal_seccomp::default::DOCKERS_CAPABILITIES;
-
-    #[test]
-    fn masks_of_dockers_fourteen_is_known() {
-        let read = masks(&Capabilities {
-            bounding: DOCKERS_CAPABILITIES.map(str::to_owned).to_vec(),
-            ..Capabilities::default()
-        });
-        assert_eq!(read.bounding, 0xa804_25fb);
-    }
-
-    #[test]
-    fn masks_leaves_unknown_names_out_and_unknown_tells_them() {
-        let sets = Capabilities {
-            permitted: vec!["CAP_NOPE".into(), "cap_kill".into()],
-            effective: vec!["CAP_NOPE".into()],
-            ..Capabilities::default()
-        };
-        assert_eq!(masks(&sets).permitted, 1 << 5);
-        assert_eq!(masks(&sets).effective, 0);
-        assert_eq!(unknown(&sets), ["CAP_NOPE"]);
-    }
-
-    #[test]
-    fn warnings_tell_what_will_not_be_held() {
-        let named = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let sets = Capabilities {
-            permitted: named(&["CAP_KILL", "CAP_CHOWN", "CAP_NOPE"]),
-            inheritable: named(&["CAP_KILL"]),
-            ambient: named(&["CAP_KILL", "CAP_CHOWN"]),
-            ..Capabilities::default()
-        };
-        let lines = warnings(&sets);
-        assert_eq!(
-            lines[0],
-            "ignoring unknown or unavailable capabilities: [CAP_NOPE]"
-        );
-        assert!(
-            lines.len() == 2 && lines[1].starts_with("can't raise ambient capability CAP_CHOWN: "),
-            "{lines:?}"
-        );
-        assert!(warnings(&Capabilities::default()).is_empty());
-    }
-}
+mod tests;

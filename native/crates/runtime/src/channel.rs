@@ -5,15 +5,15 @@ use crate::cgroup::self_attach;
 use crate::lookup::StartError;
 use crate::sys::{process, socket};
 use serde::{Deserialize, Serialize};
-use shoal_protocol::oci::State;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::oci::{Seccomp, State};
+use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 /// Longest report.
 pub const REPORT_BYTES_MAX: usize = 16 * 1024;
 
-/// Longest that a process that has failed waits for the end of the one between it and the maker, in ms: it has one message to send.
+/// Longest that a process that has failed waits for the end of the one between it and the parent, in ms: it has one message to send.
 const TELL_TIMEOUT_MS: i32 = 10_000;
 
 /// Messages of init to its parent.
@@ -34,7 +34,7 @@ pub enum InitMessage {
     Failed { failure: Failure, exit_code: i32 },
 }
 
-/// Longest that building a container's root may take, without the host's hooks.
+/// Longest that building a container's root may take, without the host's hooks, and entering a container.
 pub const CREATE_TIMEOUT_MS: i32 = 30_000;
 
 /// Messages of the parent to init, one byte each, in this order.
@@ -83,14 +83,19 @@ impl ParentMessage {
 /// Written by init to the `exec` pipe of `create::StartGate::Immediately` when there will be no program.
 pub(crate) const NO_PROGRAM: &[u8] = b"x";
 
-/// The agent that answers notifications of a seccomp filter (linux.seccomp.listenerPath), and the process that has the filter.
+/// The agent that answers notifications of a filter, and what it is told of the container.
+#[derive(Clone, Copy)]
+pub struct Agent<'a> {
+    /// Names its socket and the metadata for it.
+    pub seccomp: &'a Seccomp,
+    pub state: &'a State,
+}
+
+/// The agent of a process that has such a filter.
 pub struct Listener<'a> {
     pub pid: i32,
     pub pidfd: BorrowedFd<'a>,
-    pub path: &'a str,
-    pub metadata: &'a str,
-    /// With pid and status as they are to be told.
-    pub state: &'a State,
+    pub agent: Agent<'a>,
 }
 
 /// Sends a message to the parent; ends this process when that is gone.
@@ -128,8 +133,8 @@ pub(crate) fn expect(channel: BorrowedFd<'_>, message: ParentMessage) {
     }
 }
 
-/// Waits for the maker's `Attached`, and does what is left of it for this process to do: it puts itself into the groups that came with
-/// the word (`cgroup::self_attach`). Gives the view of them if one came too. Ends this process when there is no maker any more.
+/// Waits for the parent's `Attached`, and does what is left of it for this process to do: it puts itself into the groups that came with
+/// the word (`cgroup::self_attach`). Gives the view of them if one came too. Ends this process when there is no parent any more.
 pub(crate) fn join_groups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, Failure> {
     let mut buffer = [0u8; 8];
     let Ok((length, mut attach_fds)) = socket::receive_with_fds(channel, &mut buffer) else {
@@ -144,7 +149,7 @@ pub(crate) fn join_groups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, Fa
     Ok(view)
 }
 
-/// Has the maker make the tree of a bind. Ends this process when there is no maker any more.
+/// Has the parent make the tree of a bind. Ends this process when there is no parent any more.
 pub(crate) fn ask_source(channel: BorrowedFd<'_>, index: usize) -> Result<OwnedFd, Failure> {
     send(channel, &InitMessage::Source { index });
     let mut buffer = [0u8; 8];
@@ -172,17 +177,24 @@ pub(crate) fn tell_attached(
     message.send_with(channel, &fds)
 }
 
+/// Stands for this process, which is about to clone the one that goes on. Ends it where that cannot be had.
+pub(crate) fn pin_between(channel: BorrowedFd<'_>) -> OwnedFd {
+    process::own_pidfd().unwrap_or_else(|error| {
+        exit_with_error(channel, Failure::io("pinning the process between", &error))
+    })
+}
+
 /// Waits until the process that made this one, and tells of it, has ended. What this one says of itself must come after that:
 /// who hears first that it has failed would not know whom to wait for.
-pub(crate) fn await_told(maker: BorrowedFd<'_>) {
-    let mut fds = [process::watch(&maker, libc::POLLIN)];
-    // A maker that does not end is ended by whoever waits for its report.
+pub(crate) fn await_told(parent: BorrowedFd<'_>) {
+    let mut fds = [process::watch(&parent, libc::POLLIN)];
+    // A parent that does not end is ended by whoever waits for its report.
     drop(process::poll(&mut fds, TELL_TIMEOUT_MS));
 }
 
 /// Says why there will be no program, and ends this process.
-pub(crate) fn exit_with_error(channel: BorrowedFd<'_>, failed: StartError) -> ! {
-    let StartError { failure, exit_code } = failed;
+pub(crate) fn exit_with_error(channel: BorrowedFd<'_>, failed: impl Into<StartError>) -> ! {
+    let StartError { failure, exit_code } = failed.into();
     send(channel, &InitMessage::Failed { failure, exit_code });
     process::exit_now(exit_code)
 }
@@ -204,6 +216,25 @@ pub fn next_report(channel: BorrowedFd<'_>, timeout_ms: i32) -> io::Result<Optio
     }
 }
 
+/// Hears of the process that `first` has made, and waits for the end of `first`. None when that ends without a word.
+pub(crate) fn await_born(
+    channel: &OwnedFd,
+    first: i32,
+    task: &str,
+) -> Result<Option<i32>, Failure> {
+    let report = next_report(channel.as_fd(), CREATE_TIMEOUT_MS);
+    // It ends right after its report; a late one is ended.
+    if report.is_err() {
+        drop(process::signal(first, libc::SIGKILL));
+    }
+    drop(process::wait(first, 0));
+    match report.doing(task)? {
+        Some(InitMessage::Born { pid }) => Ok(Some(pid)),
+        Some(InitMessage::Failed { failure, .. }) => Err(failure),
+        _ => Ok(None),
+    }
+}
+
 /// Waits until the program runs, or gives the reason why it never will. A filter's listener is handed on, which kills the process where
 /// that does not work: nobody would ever answer it.
 pub fn await_exec(
@@ -211,10 +242,6 @@ pub fn await_exec(
     listener: Option<&Listener<'_>>,
 ) -> Result<(), StartError> {
     let task = "starting the program";
-    let plain = |failure| StartError {
-        failure,
-        exit_code: 1,
-    };
     loop {
         match next_report(channel, -1) {
             Ok(None) => return Ok(()),
@@ -222,16 +249,14 @@ pub fn await_exec(
                 return Err(StartError { failure, exit_code });
             }
             Ok(Some(InitMessage::Listening { number })) => {
-                hand_on(channel, listener, number).map_err(plain)?;
+                hand_on(channel, listener, number)?;
             }
             Ok(Some(other)) => {
-                return Err(plain(Failure::new(
-                    FailureCode::System,
-                    task,
-                    format!("init said {other:?} out of turn"),
-                )));
+                return Err(
+                    Failure::system(task, format!("init said {other:?} out of turn")).into(),
+                );
             }
-            Err(error) => return Err(plain(Failure::io(task, &error))),
+            Err(error) => return Err(Failure::io(task, &error).into()),
         }
     }
 }
@@ -253,9 +278,9 @@ pub fn hand_on(
         listener.pidfd,
         number,
         listener.pid,
-        listener.path,
-        listener.metadata,
-        listener.state,
+        &listener.agent.seccomp.listener_path,
+        &listener.agent.seccomp.listener_metadata,
+        listener.agent.state,
     );
     if forwarded.is_err() {
         drop(process::signal_pidfd(listener.pidfd, libc::SIGKILL));
@@ -263,5 +288,5 @@ pub fn hand_on(
     forwarded?;
     ParentMessage::Notified
         .send(channel)
-        .map_err(|error| Failure::io("telling the process of its listener", &error))
+        .doing("telling the process of its listener")
 }

@@ -44,7 +44,7 @@ pub(crate) fn open(
         if let Some(size) = size.filter(|size| (size.height, size.width) != (0, 0)) {
             process::set_terminal_size(master.as_fd(), size.height, size.width)?;
         }
-        process::set_controlling_terminal(slave.as_fd())?;
+        rustix::process::ioctl_tiocsctty(slave.as_fd())?;
         for number in 0..=2 {
             process::duplicate_to(slave.as_fd(), number)?;
         }

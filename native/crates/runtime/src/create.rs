@@ -1,7 +1,7 @@
 //! Creates a container: the parent's side of its first process (init), from the clone over control groups and hooks to the start.
 
-use crate::cgroup::Driver;
-use crate::channel::{self, CREATE_TIMEOUT_MS, InitMessage, Listener, ParentMessage};
+use crate::cgroup::{Access, Driver};
+use crate::channel::{self, Agent, CREATE_TIMEOUT_MS, InitMessage, Listener, ParentMessage};
 use crate::init::{self, InitArgs, NamespaceFd};
 use crate::labels::{Labels, Modules};
 use crate::lookup::StartError;
@@ -10,10 +10,10 @@ use crate::net_devices::{self, Moved};
 use crate::plan::Plan;
 use crate::streams::Stdio;
 use crate::sys::{Kernel, affinity, file, process, socket};
-use crate::{empty_mount_ns, hooks, namespaces, other_mount_ns, rlimits, shared_tmpfs, userns};
-use shoal_protocol::doing;
+use crate::systemd::{Property, Scope};
+use crate::{empty_mount_ns, hooks, namespaces, other_mount_ns, rlimits, userns};
 use shoal_protocol::oci::{Hooks, Process, State, Status};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode};
 use shoal_seccomp::Program as Filter;
 use std::cell::Cell;
 use std::io;
@@ -34,8 +34,9 @@ pub enum StartGate<'a> {
 /// Arguments of `create` besides the plan.
 pub struct Options<'a> {
     pub driver: &'a dyn Driver,
+    pub access: Access,
     pub stdio: Stdio,
-    /// Descriptors 3 to 3+N, which stay open in the program. The caller has seen that they are (`streams::check_preserved`).
+    /// Descriptors 3 to 3+N, which stay open in the program. The caller has seen that they are.
     pub preserve_fds: u32,
     pub start_gate: StartGate<'a>,
     /// The state that hooks get on stdin; pid and status are filled in. Without it no hook runs.
@@ -45,6 +46,8 @@ pub struct Options<'a> {
     pub held: &'a [BorrowedFd<'a>],
     pub no_pivot: bool,
     pub no_new_keyring: bool,
+    /// The scope in which systemd makes the control group, with the properties for its start. The driver then joins (`Existing::Join`).
+    pub scope: Option<(&'a Scope, Vec<Property>)>,
     /// Called while init (the pid) mounts, for work of the caller; its failure is the creation's.
     pub meanwhile: &'a dyn Fn(i32) -> Result<(), Failure>,
     /// The container's root, if it is mounted already (`root::detached`). Only for a container with a new mount namespace and no user namespace.
@@ -56,7 +59,7 @@ pub struct Options<'a> {
 
 /// A container whose init waits for the start.
 pub struct CreatedInit {
-    /// In the maker's pid namespace.
+    /// In the parent's pid namespace.
     pub pid: i32,
     pub pidfd: OwnedFd,
     /// Without `StartGate::Socket`: takes `ParentMessage::Start`, then gives the reason of a failed start or end of file.
@@ -70,44 +73,25 @@ impl CreatedInit {
     }
 
     /// As `start`, for a filter that notifies.
-    pub fn start_with(mut self, agent: Option<&Agent<'_>>) -> Result<(), StartError> {
-        let channel = self.channel.take().ok_or_else(|| StartError {
-            failure: Failure::new(
-                FailureCode::Conflict,
-                "starting the program",
-                "it waits for a start by socket",
-            ),
-            exit_code: 1,
+    pub fn start_with(mut self, agent: Option<Agent<'_>>) -> Result<(), StartError> {
+        let channel = self.channel.take().ok_or_else(|| {
+            Failure::conflict("starting the program", "it waits for a start by socket")
         })?;
         let listener = agent.map(|agent| Listener {
             pid: self.pid,
             pidfd: self.pidfd.as_fd(),
-            path: agent.path,
-            metadata: agent.metadata,
-            state: agent.state,
+            agent,
         });
         say_start(channel, listener.as_ref())
     }
 }
 
-/// The agent that answers notifications of the filter: linux.seccomp.listenerPath and listenerMetadata, and the container's state.
-pub struct Agent<'a> {
-    pub path: &'a str,
-    pub metadata: &'a str,
-    pub state: &'a State,
-}
-
 /// Starts the container whose init listens at the socket `name` in `dir`, and waits until the program runs. The name is gone afterwards.
-/// NotFound when there is no such socket, Conflict when nobody listens at it.
-pub fn start_by_socket(dir: BorrowedFd<'_>, name: &str) -> Result<(), StartError> {
-    start_by_socket_with(dir, name, None)
-}
-
-/// As `start_by_socket`, for the process (pid and pidfd) of a filter that notifies.
-pub fn start_by_socket_with(
+/// NotFound when there is no such socket, Conflict when nobody listens at it. `listener` is for a filter that notifies.
+pub fn start_by_socket(
     dir: BorrowedFd<'_>,
     name: &str,
-    agent: Option<(i32, BorrowedFd<'_>, &Agent<'_>)>,
+    listener: Option<&Listener<'_>>,
 ) -> Result<(), StartError> {
     let connected = socket::connect(dir, name).map_err(|error| {
         let mut failure = Failure::io("reaching the container's init", &error);
@@ -116,19 +100,9 @@ pub fn start_by_socket_with(
             Some(libc::ECONNREFUSED) => failure.code = FailureCode::Conflict,
             _ => {}
         }
-        StartError {
-            failure,
-            exit_code: 1,
-        }
+        failure
     })?;
-    let listener = agent.map(|(pid, pidfd, agent)| Listener {
-        pid,
-        pidfd,
-        path: agent.path,
-        metadata: agent.metadata,
-        state: agent.state,
-    });
-    let outcome = say_start(connected, listener.as_ref());
+    let outcome = say_start(connected, listener);
     // Init does not wait any more, even if the start has failed.
     drop(file::remove_at(dir, name));
     outcome
@@ -137,10 +111,7 @@ pub fn start_by_socket_with(
 fn say_start(channel: OwnedFd, listener: Option<&Listener<'_>>) -> Result<(), StartError> {
     ParentMessage::Start
         .send(channel.as_fd())
-        .map_err(|error| StartError {
-            failure: Failure::io("starting the program", &error),
-            exit_code: 1,
-        })?;
+        .doing("starting the program")?;
     channel::await_exec(channel.as_fd(), listener)
 }
 
@@ -162,17 +133,16 @@ pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure
     let mut made = Made::default();
     let init = make(plan, options, &mut made);
     if init.is_err() {
-        for pid in made.children {
-            // It may have ended by itself; either way it is waited for.
-            drop(process::signal(pid, libc::SIGKILL));
-            drop(process::wait(pid, 0));
-        }
+        made.children.into_iter().for_each(process::end_child);
         if let Some(moved) = made.moved {
             moved.back();
         }
         if made.group {
             // The first failure is the one to tell.
             drop(options.driver.remove(&plan.cgroup));
+            if let Some((scope, _)) = &options.scope {
+                drop(scope.stop());
+            }
         } else if made.place {
             options.driver.remove_empty(&plan.cgroup);
         }
@@ -188,13 +158,8 @@ pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure
 fn make(plan: &Plan, options: &Options<'_>, made: &mut Made) -> Result<CreatedInit, Failure> {
     let driver = options.driver;
     let resources = &plan.spec.linux.resources;
-    let cgroups = driver.cgroup_mounts(resources);
-    let shares = !plan.namespaces.has(libc::CLONE_NEWUSER);
-    let caps = Some(&plan.caps).filter(|_| shares);
     let context = MountContext {
-        cover: caps.and_then(shared_tmpfs::cover),
-        places: caps.and_then(|caps| shared_tmpfs::places(caps, cgroups.as_deref()?)),
-        cgroups,
+        cgroups: driver.cgroup_mounts(resources),
         groups: driver.directories(&plan.cgroup),
         group: plan.cgroup.clone(),
         nodev: !driver.limits_devices(),
@@ -216,20 +181,23 @@ fn make(plan: &Plan, options: &Options<'_>, made: &mut Made) -> Result<CreatedIn
     // Init closes its own when they have served: the program's directory must not be found through them.
     let own = |given: Option<&OwnedFd>| {
         let copy = given.map(OwnedFd::try_clone).transpose();
-        doing("giving init what was made for it", copy).map(Cell::new)
+        copy.doing("giving init what was made for it")
+            .map(Cell::new)
     };
     let listener = match &options.start_gate {
         StartGate::Channel | StartGate::Immediately { .. } => None,
         StartGate::Socket { dir, name } => {
             let listening = socket::listen(*dir, name, libc::SOCK_SEQPACKET, 1);
-            let listener = doing("making the socket for the start", listening)?;
+            let listener = listening.doing("making the socket for the start")?;
             made.socket = true;
             Some(listener)
         }
     };
-    // Only v2 clones into its group and needs it first; groups of v1 are made while init mounts.
-    let cgroup = if driver.clones_into(resources) {
-        driver.create(&plan.cgroup, resources)?;
+    // Only v2 clones into its group and needs it first; groups of v1 are made while init mounts, and systemd needs init for one.
+    let cgroup = if options.scope.is_some() {
+        None
+    } else if driver.clones_into(resources) {
+        driver.create_with(&plan.cgroup, resources, options.access)?;
         made.group = true;
         driver.clone_target(&plan.cgroup)?
     } else {
@@ -237,7 +205,7 @@ fn make(plan: &Plan, options: &Options<'_>, made: &mut Made) -> Result<CreatedIn
         made.place = place.is_some();
         place
     };
-    let (channel, theirs) = doing("making init's channel", socket::pair())?;
+    let (channel, theirs) = socket::pair().doing("making init's channel")?;
     let args = InitArgs {
         plan,
         context: &context,
@@ -265,7 +233,7 @@ fn make(plan: &Plan, options: &Options<'_>, made: &mut Made) -> Result<CreatedIn
         _ => None,
     };
     let pid = clone_init(args, exec, &channel, &mut made.children)?;
-    let pidfd = doing("pinning init", process::pidfd(pid))?;
+    let pidfd = process::pidfd(pid).doing("pinning init")?;
     if let Err(failure) = settle(plan, options, &context, pid, &channel, &mut made.group) {
         // Init that has ended meanwhile cannot be attached: its own word tells why.
         return Err(early_failure(&channel).unwrap_or(failure));
@@ -296,10 +264,8 @@ fn open_joins(plan: &Plan) -> Result<Vec<NamespaceFd>, Failure> {
         .iter()
         .map(|join| {
             let kind = namespaces::name(join.kind);
-            let fd = doing(
-                &format!("opening {kind} namespace {:?}", join.path),
-                file::open(&join.path, libc::O_RDONLY),
-            )?;
+            let fd = file::open(&join.path, libc::O_RDONLY)
+                .doing(format_args!("opening {kind} namespace {:?}", join.path))?;
             Ok(NamespaceFd {
                 kind: join.kind,
                 path: join.path.clone(),
@@ -326,7 +292,7 @@ fn clone_init(
     .map_err(|error| userns::cloning_failed(kinds, &error))?;
     let first = match side {
         process::Side::Parent(pid) => {
-            // Its maker goes on with the groups.
+            // Its parent goes on with the groups.
             affinity::move_child_off_cpu(pid);
             pid
         }
@@ -338,20 +304,9 @@ fn clone_init(
         born.push(first);
         return Ok(first);
     }
-    let report = channel::next_report(channel.as_fd(), CREATE_TIMEOUT_MS);
-    // It ends right after its report; a late one is ended.
-    if report.is_err() {
-        drop(process::signal(first, libc::SIGKILL));
-    }
-    drop(process::wait(first, 0));
-    match doing("cloning init", report)? {
-        Some(InitMessage::Born { pid }) => {
-            born.push(pid);
-            Ok(pid)
-        }
-        Some(InitMessage::Failed { failure, .. }) => Err(failure),
-        _ => Err(wordless()),
-    }
+    let pid = channel::await_born(channel, first, "cloning init")?.ok_or_else(wordless)?;
+    born.push(pid);
+    Ok(pid)
 }
 
 /// Sets what init may not set itself: ids, OOM score and control groups.
@@ -369,14 +324,18 @@ fn settle(
     if plan.makes(libc::CLONE_NEWUSER) {
         let linux = &plan.spec.linux;
         userns::write_maps(pid, &linux.uid_mappings, &linux.gid_mappings)?;
-        doing(
-            "telling init its ids",
-            ParentMessage::Mapped.send(channel.as_fd()),
-        )?;
+        ParentMessage::Mapped
+            .send(channel.as_fd())
+            .doing("telling init its ids")?;
     }
     let driver = options.driver;
     if !*has_group {
-        driver.create(&plan.cgroup, &plan.spec.linux.resources)?;
+        if let Some((scope, properties)) = &options.scope {
+            expect_empty(driver, &plan.cgroup)?;
+            scope.start(pid, properties)?;
+            *has_group = true;
+        }
+        driver.create_with(&plan.cgroup, &plan.spec.linux.resources, options.access)?;
         *has_group = true;
     }
     let attach_fds = driver.attach_fds(&plan.cgroup, pid)?;
@@ -394,12 +353,23 @@ fn settle(
     Ok(())
 }
 
+/// Refuses a group that somebody uses; systemd would put init beside.
+fn expect_empty(driver: &dyn Driver, path: &str) -> Result<(), Failure> {
+    match driver.pids(path).len() {
+        0 => Ok(()),
+        count => Err(Failure::conflict(
+            format!("making cgroup {path}"),
+            format!("container's cgroup is not empty: {count} process(es) found"),
+        )),
+    }
+}
+
 /// Sets how likely the kernel is to kill a process for memory. A score below ours needs CAP_SYS_RESOURCE; where the machine forbids it,
 /// ours stays.
 pub fn set_oom_score(pid: i32, score: i32) -> Result<(), Failure> {
     match std::fs::write(format!("/proc/{pid}/oom_score_adj"), score.to_string()) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        other => doing(&format!("setting process.oomScoreAdj to {score}"), other),
+        other => other.doing(format_args!("setting process.oomScoreAdj to {score}")),
     }
 }
 
@@ -416,8 +386,7 @@ fn early_failure(channel: &OwnedFd) -> Option<Failure> {
 }
 
 fn wordless() -> Failure {
-    Failure::new(
-        FailureCode::System,
+    Failure::system(
         "building the container",
         "init ended without a word; was it killed for memory?",
     )
@@ -435,8 +404,7 @@ fn await_ready(
         let report = channel::next_report(channel.as_fd(), CREATE_TIMEOUT_MS);
         match report {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-                return Err(Failure::new(
-                    FailureCode::System,
+                return Err(Failure::system(
                     task,
                     format!(
                         "it took longer than {CREATE_TIMEOUT_MS} ms; look at the mounts' sources"
@@ -452,14 +420,13 @@ fn await_ready(
                     *moved = Some(net_devices::move_in(pid, devices)?);
                 }
                 run_host_hooks(plan, options, pid)?;
-                doing(task, ParentMessage::Hooked.send(channel.as_fd()))?;
+                ParentMessage::Hooked.send(channel.as_fd()).doing(task)?;
             }
             Ok(Some(InitMessage::Source { index })) => {
                 let tree = other_mount_ns::idmapped(&plan.files, index, pid)?;
-                doing(
-                    task,
-                    ParentMessage::Source.send_with(channel.as_fd(), &[tree.as_fd()]),
-                )?;
+                ParentMessage::Source
+                    .send_with(channel.as_fd(), &[tree.as_fd()])
+                    .doing(task)?;
             }
             Ok(Some(InitMessage::Born { .. } | InitMessage::Listening { .. }) | None) => {
                 return Err(wordless());

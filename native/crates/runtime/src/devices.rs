@@ -1,8 +1,9 @@
 //! The device nodes and links of a container's /dev: those of runtime-spec's "Default Devices", and those that the configuration names.
 
-use crate::rootfs_path::{self, Kind};
+use crate::rootfs_path::{self, Dir, Kind};
 use crate::sys::{Kernel, Syscall, is};
-use shoal_protocol::{Failure, oci};
+use rustix::io::Errno;
+use shoal_protocol::{Doing, Failure, oci};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -126,27 +127,22 @@ pub(crate) fn has_kcore(calls: &dyn Syscall) -> bool {
 
 /// Makes the nodes and links, that of /dev/core only with `kcore`. With `bind`, nodes are the host's, bound one by one (for a /dev that is mounted
 /// nodev).
-pub fn fill(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    nodes: &[Node],
-    bind: bool,
-    kcore: bool,
-) -> Result<(), Failure> {
-    let doing = |what: &str| format!("making {what}");
-    let dev = rootfs_path::make_real_directory(calls, root, &["dev".to_owned()])
-        .map_err(|error| not_real(&doing("/dev"), &error))?;
+pub fn fill(root: Dir<'_>, nodes: &[Node], bind: bool, kcore: bool) -> Result<(), Failure> {
+    let dev = root
+        .make_real_directory(&["dev".to_owned()])
+        .map_err(|error| not_real("making /dev", &error))?;
+    let dev = Dir {
+        fd: dev.as_fd(),
+        ..root
+    };
     for node in nodes {
-        make(calls, root, dev.as_fd(), node, bind)
-            .map_err(|error| Failure::io(doing(&format!("/{}", node.path.join("/"))), &error))?;
+        make(root, dev, node, bind).doing(format_args!("making /{}", node.path.join("/")))?;
     }
-    for (name, target) in LINKS {
-        link(calls, dev.as_fd(), name, target)?;
-    }
-    if kcore {
-        link(calls, dev.as_fd(), "core", "/proc/kcore")?;
-    }
-    Ok(())
+    let kcore = kcore.then_some(("core", "/proc/kcore"));
+    LINKS
+        .into_iter()
+        .chain(kcore)
+        .try_for_each(|(name, target)| link(dev, name, target))
 }
 
 /// The refusal of an image that has a link or a file where a directory of its own must be.
@@ -160,16 +156,16 @@ pub fn not_real(doing: &str, error: &io::Error) -> Failure {
     Failure::io(doing, error)
 }
 
-fn link(calls: &dyn Syscall, dev: BorrowedFd<'_>, name: &str, target: &str) -> Result<(), Failure> {
-    let made = match calls.symlinkat(target, dev, name) {
+fn link(Dir { calls, fd }: Dir<'_>, name: &str, target: &str) -> Result<(), Failure> {
+    let made = match calls.symlinkat(target, fd, name) {
         // The image's own /dev/ptmx would open the host's terminals: ours replaces it. Others may stay.
         Err(error) if is(&error, libc::EEXIST) && name == "ptmx" => calls
-            .unlinkat(dev, name)
-            .and_then(|()| calls.symlinkat(target, dev, name)),
+            .unlinkat(fd, name)
+            .and_then(|()| calls.symlinkat(target, fd, name)),
         Err(error) if is(&error, libc::EEXIST) => Ok(()),
         other => other,
     };
-    made.map_err(|error| Failure::io(format!("linking /dev/{name} to {target}"), &error))
+    made.doing(format_args!("linking /dev/{name} to {target}"))
 }
 
 /// The host's /dev/null, proven to be it, for what reads and writes nothing.
@@ -200,127 +196,73 @@ fn prove(
     }
 }
 
-fn make(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    dev: BorrowedFd<'_>,
-    node: &Node,
-    bind: bool,
-) -> io::Result<()> {
-    let Some((name, above)) = node.path.split_last() else {
-        return Err(io::Error::from_raw_os_error(libc::EINVAL));
-    };
+fn make(root: Dir<'_>, dev: Dir<'_>, node: &Node, bind: bool) -> io::Result<()> {
+    let (name, above) = node.path.split_last().ok_or(Errno::INVAL)?;
     if above == ["dev"] {
-        return make_in(calls, dev, name, node, bind);
+        return make_in(dev, name, node, bind);
     }
-    let parent = rootfs_path::make(calls, root, above, Kind::Directory)?;
-    make_in(calls, parent.as_fd(), name, node, bind)
+    let parent = root.make(above, Kind::Directory)?;
+    let parent = Dir {
+        fd: parent.as_fd(),
+        ..root
+    };
+    make_in(parent, name, node, bind)
 }
 
-fn make_in(
-    calls: &dyn Syscall,
-    parent: BorrowedFd<'_>,
-    name: &str,
-    node: &Node,
-    bind: bool,
-) -> io::Result<()> {
+fn make_in(parent: Dir<'_>, name: &str, node: &Node, bind: bool) -> io::Result<()> {
     if bind && node.kind != libc::S_IFIFO {
-        return bind_node(calls, parent, name, node);
+        return bind_node(parent, name, node);
     }
-    match calls.mknodat(
-        parent,
-        name,
-        node.kind | node.mode,
-        (node.major, node.minor),
-    ) {
+    let Dir { calls, fd } = parent;
+    let device = (node.major, node.minor);
+    match calls.mknodat(fd, name, node.kind | node.mode, device) {
         // Not allowed in a user namespace.
         Err(error) if is(&error, libc::EPERM) && node.kind != libc::S_IFIFO => {
-            bind_node(calls, parent, name, node)
+            bind_node(parent, name, node)
         }
         // The image's own, or one that is named twice: good when it is that device.
         Err(error) if is(&error, libc::EEXIST) => {
-            let there = calls.openat(parent, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
+            let there = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
             let found = calls.stat(there.as_fd())?;
-            let device = (found.major, found.minor) == (node.major, node.minor);
-            if found.is(node.kind) && (device || node.kind == libc::S_IFIFO) {
+            let same = (found.major, found.minor) == device;
+            if found.is(node.kind) && (same || node.kind == libc::S_IFIFO) {
                 Ok(())
             } else {
                 Err(error)
             }
         }
         Err(error) => Err(error),
-        Ok(()) if (node.uid, node.gid) != (0, 0) => {
-            calls.fchownat(parent, name, node.uid, node.gid)
-        }
+        Ok(()) if (node.uid, node.gid) != (0, 0) => calls.fchownat(fd, name, node.uid, node.gid),
         Ok(()) => Ok(()),
     }
 }
 
 /// The host's device of the same path, proven to be the one that was asked for, over an empty file.
-fn bind_node(
-    calls: &dyn Syscall,
-    parent: BorrowedFd<'_>,
-    name: &str,
-    node: &Node,
-) -> io::Result<()> {
+fn bind_node(Dir { calls, fd }: Dir<'_>, name: &str, node: &Node) -> io::Result<()> {
     let host = calls.open(&format!("/{}", node.path.join("/")), libc::O_PATH)?;
     prove(calls, host.as_fd(), node.kind, node.major, node.minor)?;
+    bind_to_file(Dir { calls, fd }, name, host.as_fd(), 0o666)
+}
+
+/// Binds an open file to a name, onto a file of its own and never through a link.
+pub(crate) fn bind_to_file(
+    Dir { calls, fd }: Dir<'_>,
+    name: &str,
+    source: BorrowedFd<'_>,
+    mode: u32,
+) -> io::Result<()> {
     let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
-    match calls.openat(parent, name, flags, 0o666) {
+    match calls.openat(fd, name, flags, mode) {
         Err(error) if !is(&error, libc::EEXIST) => return Err(error),
         made => drop(made),
     }
-    let target = calls.openat(parent, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
+    let target = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
     if calls.stat(target.as_fd())?.is(libc::S_IFLNK) {
-        return Err(io::Error::from_raw_os_error(libc::ELOOP));
+        return Err(Errno::LOOP.into());
     }
-    let tree = calls.open_tree(host.as_fd(), false)?;
+    let tree = calls.open_tree(source, false)?;
     calls.move_mount(tree.as_fd(), target.as_fd())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn device(path: &str, kind: &str, major: i64, minor: i64) -> oci::Device {
-        oci::Device {
-            path: path.into(),
-            kind: kind.into(),
-            major,
-            minor,
-            ..oci::Device::default()
-        }
-    }
-
-    #[test]
-    fn the_defaults_that_are_not_named_are_added() {
-        let own = oci::Device {
-            file_mode: Some(0o600),
-            uid: Some(7),
-            ..device("/dev/null", "c", 1, 3)
-        };
-        let planned = plan(&[own, device("/dev/fuse", "c", 10, 229)]).expect("nodes");
-        let nodes = with_defaults(&planned);
-        assert_eq!(nodes.len(), 7);
-        assert_eq!((nodes[0].mode, nodes[0].uid), (0o600, 7));
-        assert_eq!(nodes[1].path, ["dev", "fuse"]);
-        let names = nodes.iter().filter(|node| node.path == ["dev", "null"]);
-        assert_eq!(names.count(), 1);
-    }
-
-    #[test]
-    fn plan_refuses_what_is_no_device() {
-        for (bad, word) in [
-            (device("", "c", 1, 1), "path"),
-            (device("/", "c", 1, 1), "path"),
-            (device("/dev/../x", "c", 1, 1), "/dev/../x"),
-            (device("/dev/x", "q", 1, 1), "\"q\""),
-            (device("/dev/x", "c", -1, 1), "major -1"),
-            (device("/dev/x", "b", 1, 1 << 40), "minor"),
-        ] {
-            let failure = plan(&[bad]).expect_err(word);
-            assert!(failure.to_string().contains(word), "{failure}");
-        }
-        plan(&[device("/run/pipe", "p", -1, -1)]).expect("a fifo has no number");
-    }
-}
+mod tests;

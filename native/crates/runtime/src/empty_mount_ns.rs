@@ -1,7 +1,7 @@
 //! A mount namespace that holds an empty directory and nothing else. Whoever copies it instead of the host's copies no mounts, and has none to
 //! leave behind: detaching the host's from a new namespace waits for an RCU grace period of the kernel.
 
-use crate::sys::{FsContext, Kernel, MountAttr, Syscall, file, mount, process, socket};
+use crate::sys::{FsContext, Kernel, MountAttr, Syscall, file, process, socket};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
@@ -53,7 +53,7 @@ fn make() -> io::Result<OwnedFd> {
     calls.pivot_root()?;
     calls.unmount(c".", libc::MNT_DETACH)?;
     let readonly = MountAttr {
-        set: mount::ATTR_RDONLY,
+        set: libc::MOUNT_ATTR_RDONLY,
         ..MountAttr::default()
     };
     calls.mount_setattr(tree.as_fd(), &readonly, false)?;
@@ -67,5 +67,5 @@ fn empty() -> io::Result<OwnedFd> {
     draft.set("mode", "755")?;
     draft.set("size", "0")?;
     draft.set("nr_inodes", "3")?;
-    draft.mount(mount::ATTR_NOSUID | mount::ATTR_NODEV | mount::ATTR_NOEXEC)
+    draft.mount(libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC)
 }

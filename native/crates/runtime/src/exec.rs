@@ -2,8 +2,8 @@
 //! namespace, then the same last steps as the first process.
 
 use crate::caps::{self, Masks};
-use crate::cgroup::Driver;
-use crate::channel::{self, InitMessage, Listener, ParentMessage};
+use crate::cgroup::{Driver, SubCgroup};
+use crate::channel::{self, Agent, InitMessage, Listener, ParentMessage};
 use crate::labels::Labels;
 use crate::lookup::StartError;
 use crate::namespaces::Namespaces;
@@ -12,14 +12,10 @@ use crate::program::{self, Program};
 use crate::streams::{self, Stdio, Streams};
 use crate::sys::{affinity, file, process, socket};
 use crate::{console, create, devices, rlimits, scheduling, userns};
-use shoal_protocol::doing;
 use shoal_protocol::oci;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure};
 use shoal_seccomp::Program as Filter;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
-
-/// Longest that entering a container may take: the kernel's part, without the program.
-const JOIN_TIMEOUT_MS: i32 = 30_000;
 
 /// Options of an exec process.
 pub struct ExecOptions<'a> {
@@ -30,8 +26,9 @@ pub struct ExecOptions<'a> {
     pub spec: &'a oci::Spec,
     pub process: &'a oci::Process,
     pub driver: &'a dyn Driver,
-    /// The container's group; the driver may place the process below it.
     pub cgroup: &'a str,
+    /// Groups below the container's own that the process goes to.
+    pub below: &'a [SubCgroup],
     /// The container's id, by which its keyring is found.
     pub container_id: &'a str,
     pub stdio: &'a Stdio,
@@ -74,14 +71,12 @@ pub fn remembered(spec: &oci::Spec) -> oci::Spec {
 
 /// Starts the process and waits until its program runs. A process that could not become its program is waited for here.
 pub fn exec(options: &ExecOptions<'_>) -> Result<ExecProcess, StartError> {
-    let process = begin(options).map_err(plain)?;
+    let process = begin(options)?;
     let wanted = options.spec.linux.seccomp.as_ref();
     let listener = wanted.zip(options.state).map(|(seccomp, state)| Listener {
         pid: process.pid,
         pidfd: process.pidfd.as_fd(),
-        path: &seccomp.listener_path,
-        metadata: &seccomp.listener_metadata,
-        state,
+        agent: Agent { seccomp, state },
     });
     match channel::await_exec(process.channel.as_fd(), listener.as_ref()) {
         Ok(()) => Ok(process),
@@ -97,20 +92,9 @@ pub fn begin(options: &ExecOptions<'_>) -> Result<ExecProcess, Failure> {
     let mut born = Vec::new();
     let begun = enter(options, &mut born);
     if begun.is_err() {
-        for pid in born {
-            // It may have ended by itself; either way it is waited for.
-            drop(process::signal(pid, libc::SIGKILL));
-            drop(process::wait(pid, 0));
-        }
+        born.into_iter().for_each(process::end_child);
     }
     begun
-}
-
-fn plain(failure: Failure) -> StartError {
-    StartError {
-        failure,
-        exit_code: 1,
-    }
 }
 
 /// Arguments of the new process, which it has as a copy of its parent.
@@ -142,26 +126,30 @@ impl ExecArgs<'_> {
 fn enter(options: &ExecOptions<'_>, born: &mut Vec<i32>) -> Result<ExecProcess, Failure> {
     plan::check_process(options.process)?;
     scheduling::validate(options.process, None)?;
-    let (channel, theirs) = doing("making the process's channel", socket::pair())?;
+    let (channel, theirs) = socket::pair().doing("making the process's channel")?;
     let kinds = kinds(options)?;
     let root = if kinds & libc::CLONE_NEWNS == 0 {
         let path = format!("/proc/{}/root", options.pid);
-        Some(doing(
-            "opening the container's root",
-            file::open(&path, libc::O_PATH | libc::O_DIRECTORY),
-        )?)
+        Some(
+            file::open(&path, libc::O_PATH | libc::O_DIRECTORY)
+                .doing("opening the container's root")?,
+        )
     } else {
         None
     };
     let null = match options.stdio {
-        Stdio::Fds(Streams { stdin: None, .. }) => Some(doing(
-            "opening /dev/null for stdin",
-            devices::null(libc::O_RDONLY),
-        )?),
+        Stdio::Fds(Streams { stdin: None, .. }) => {
+            Some(devices::null(libc::O_RDONLY).doing("opening /dev/null for stdin")?)
+        }
         _ => None,
     };
     // Only v2 clones into a group.
-    let cgroup = options.driver.join_target(options.cgroup, options.pid)?;
+    let cgroup = match options.below {
+        [] => options.driver.join_target(options.cgroup, options.pid),
+        [below, ..] => options
+            .driver
+            .clone_target(&format!("{}/{}", options.cgroup, below.path)),
+    }?;
     let labels = create::labels_of(options.process)?;
     let args = ExecArgs {
         options,
@@ -172,13 +160,11 @@ fn enter(options: &ExecOptions<'_>, born: &mut Vec<i32>) -> Result<ExecProcess, 
         labels,
         channel: theirs,
     };
-    let side = doing(
-        "cloning a process for the container",
-        process::clone(&process::Clone {
-            cgroup: cgroup.as_ref().map(AsFd::as_fd),
-            ..process::Clone::default()
-        }),
-    )?;
+    let side = process::clone(&process::Clone {
+        cgroup: cgroup.as_ref().map(AsFd::as_fd),
+        ..process::Clone::default()
+    })
+    .doing("cloning a process for the container")?;
     let first = match side {
         process::Side::Parent(pid) => pid,
         process::Side::Child => run(&args),
@@ -188,14 +174,18 @@ fn enter(options: &ExecOptions<'_>, born: &mut Vec<i32>) -> Result<ExecProcess, 
     drop(args);
     settle(options, first, &channel)?;
     let pid = if between {
-        let pid = await_born(first, &channel, born)?;
         born.clear();
+        let task = "entering the container";
+        let pid = channel::await_born(&channel, first, task)?.ok_or_else(|| {
+            let why = "the process ended without a word; was it killed for memory?";
+            Failure::system(task, why)
+        })?;
         born.push(pid);
         pid
     } else {
         first
     };
-    let pidfd = doing("pinning the process", process::pidfd(pid))?;
+    let pidfd = process::pidfd(pid).doing("pinning the process")?;
     if limited_outside {
         rlimits::apply_to(pid, &options.process.rlimits)?;
         // A process that has failed has closed its end; its report is still to be read.
@@ -214,7 +204,7 @@ fn kinds(options: &ExecOptions<'_>) -> Result<i32, Failure> {
     if kinds & libc::CLONE_NEWUSER != 0 {
         let look = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/user"));
         let same = look("self").and_then(|ours| Ok(ours == look(&options.pid.to_string())?));
-        if doing("looking at the container's user namespace", same)? {
+        if same.doing("looking at the container's user namespace")? {
             kinds &= !libc::CLONE_NEWUSER;
         }
     }
@@ -230,32 +220,17 @@ fn settle(options: &ExecOptions<'_>, pid: i32, channel: &OwnedFd) -> Result<(), 
     if let Some(score) = score {
         create::set_oom_score(pid, score)?;
     }
-    let attach_fds = options.driver.attach_fds(options.cgroup, pid)?;
+    let attach_fds = if options.below.is_empty() {
+        options.driver.attach_fds(options.cgroup, pid)?
+    } else {
+        options
+            .driver
+            .attach_below(options.cgroup, options.below, pid)?;
+        Vec::new()
+    };
     // A process that has failed has closed its end; its report is still to be read.
     drop(channel::tell_attached(channel.as_fd(), &attach_fds, None));
     Ok(())
-}
-
-/// Hears of the second process; the first is waited for.
-fn await_born(first: i32, channel: &OwnedFd, born: &mut Vec<i32>) -> Result<i32, Failure> {
-    let report = channel::next_report(channel.as_fd(), JOIN_TIMEOUT_MS);
-    if report.is_err() {
-        drop(process::signal(first, libc::SIGKILL));
-    }
-    drop(process::wait(first, 0));
-    born.clear();
-    match doing("entering the container", report)? {
-        Some(InitMessage::Born { pid }) => {
-            born.push(pid);
-            Ok(pid)
-        }
-        Some(InitMessage::Failed { failure, .. }) => Err(failure),
-        _ => Err(Failure::new(
-            FailureCode::System,
-            "entering the container",
-            "the process ended without a word; was it killed for memory?",
-        )),
-    }
 }
 
 /// Runs as the new process; never returns.
@@ -264,18 +239,9 @@ fn run(args: &ExecArgs<'_>) -> ! {
     let mut kept: Vec<RawFd> = args.options.stdio.fds();
     kept.extend([args.channel.as_raw_fd(), args.options.pidfd.as_raw_fd()]);
     kept.extend(args.root.iter().chain(&args.null).map(AsRawFd::as_raw_fd));
-    kept.extend(
-        (0..args.options.preserve_fds)
-            .filter_map(|index| RawFd::try_from(streams::FIRST_FD + index).ok()),
-    );
+    kept.extend(streams::preserved(args.options.preserve_fds));
     streams::close_all_but(&mut kept);
-    let first = match args.between().then(process::own_pidfd).transpose() {
-        Ok(first) => first,
-        Err(error) => channel::exit_with_error(
-            channel,
-            plain(Failure::io("pinning the process between", &error)),
-        ),
-    };
+    let first = args.between().then(|| channel::pin_between(channel));
     match go_in(args) {
         Ok(process::Side::Parent(pid)) => {
             channel::send(channel, &InitMessage::Born { pid });
@@ -288,38 +254,29 @@ fn run(args: &ExecArgs<'_>) -> ! {
             }
             channel::exit_with_error(channel, failed)
         }
-        Err(failure) => channel::exit_with_error(channel, plain(failure)),
+        Err(failure) => channel::exit_with_error(channel, failure),
     }
 }
 
 /// Enters the namespaces; the child goes on as the program, and the parent, where there is one, has only to end.
 fn go_in(args: &ExecArgs<'_>) -> Result<process::Side<i32>, Failure> {
     let affinity = args.options.process.exec_cpu_affinity.as_ref();
-    // Without one it has the CPUs of its groups, and not those that its maker happens to be bound to.
+    // Without one it has the CPUs of its groups, and not those that its parent happens to be bound to.
     affinity::reset();
     if let Some(affinity) = affinity {
         scheduling::apply_affinity("initial", &affinity.initial)?;
     }
-    doing(
-        "binding the process to its maker",
-        process::die_with_parent(libc::SIGKILL),
-    )?;
+    process::die_with_parent(libc::SIGKILL).doing("binding the process to its parent")?;
     // From here the container may see this process, and its memory and descriptors are the host's (CVE-2016-9962).
-    doing(
-        "hiding the process from the container",
-        process::set_dumpable(false),
-    )?;
+    process::set_dumpable(false).doing("hiding the process from the container")?;
     let pid = args.options.pid;
-    doing(
-        &format!("entering the namespaces of process {pid}"),
-        process::join_namespace(args.options.pidfd, args.kinds),
-    )?;
+    process::join_namespace(args.options.pidfd, args.kinds)
+        .doing(format_args!("entering the namespaces of process {pid}"))?;
     if let Some(root) = &args.root {
-        doing(
-            "entering the container's root",
-            process::change_dir_to(root.as_fd())
-                .and_then(|()| process::change_root_to_working_directory()),
-        )?;
+        rustix::process::fchdir(root.as_fd())
+            .map_err(std::io::Error::from)
+            .and_then(|()| process::change_root_to_working_directory())
+            .doing("entering the container's root")?;
     }
     channel::join_groups(args.channel.as_fd())?;
     if let Some(affinity) = affinity {
@@ -328,19 +285,17 @@ fn go_in(args: &ExecArgs<'_>) -> Result<process::Side<i32>, Failure> {
     if !args.between() {
         return Ok(process::Side::Child);
     }
-    doing(
-        "cloning the process into the container",
-        process::clone(&process::Clone {
-            sibling: true,
-            ..process::Clone::default()
-        }),
-    )
+    process::clone(&process::Clone {
+        sibling: true,
+        ..process::Clone::default()
+    })
+    .doing("cloning the process into the container")
 }
 
 fn become_program(args: &ExecArgs<'_>) -> StartError {
     let null = match surround(args) {
         Ok(null) => null,
-        Err(failure) => return plain(failure),
+        Err(failure) => return failure.into(),
     };
     let options = args.options;
     let program = Program {
@@ -364,24 +319,16 @@ fn become_program(args: &ExecArgs<'_>) -> StartError {
 /// Steps between the namespaces and the program; gives a stdin for programs that have none, if the container can.
 fn surround(args: &ExecArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let options = args.options;
-    doing(
-        "binding the process to its maker",
-        process::die_with_parent(libc::SIGKILL),
-    )?;
+    process::die_with_parent(libc::SIGKILL).doing("binding the process to its parent")?;
     if args.limited_outside() {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
         userns::become_root(&options.process.user)?;
-        doing(
-            "hiding the process from the container",
-            process::set_dumpable(false),
-        )?;
+        process::set_dumpable(false).doing("hiding the process from the container")?;
     }
-    doing("making a session", process::new_session())?;
+    rustix::process::setsid().doing("making a session")?;
     if let Stdio::Terminal { console_socket } = options.stdio {
-        let root = doing(
-            "opening the container's root",
-            file::open("/", libc::O_PATH | libc::O_DIRECTORY),
-        )?;
+        let root = file::open("/", libc::O_PATH | libc::O_DIRECTORY)
+            .doing("opening the container's root")?;
         let size = options.process.console_size.as_ref();
         console::open(root.as_fd(), size, console_socket.as_fd())?;
     }

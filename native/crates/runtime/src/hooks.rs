@@ -1,7 +1,7 @@
 //! Hooks of a configuration (config.md "POSIX-platform Hooks"): programs run one after the other with the container's state on stdin.
 
 use crate::sys::{file, process as sys};
-use shoal_protocol::{Failure, FailureCode, oci};
+use shoal_protocol::{Doing, Failure, oci};
 use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -82,8 +82,7 @@ impl<'a> Prepared<'a> {
         if !hooks.is_empty() {
             let json = serde_json::to_vec(state).expect("a state is plain data");
             for hook in hooks {
-                let files = Files::new(&json)
-                    .map_err(|error| Failure::io(format!("preparing {name} hooks"), &error))?;
+                let files = Files::new(&json).doing(format_args!("preparing {name} hooks"))?;
                 prepared.push((hook, files));
             }
         }
@@ -102,7 +101,7 @@ impl<'a> Prepared<'a> {
                 .map_err(|reason| {
                     // The words are runc's, which callers look for.
                     let message = format!("{}: {reason}", hook.path);
-                    Failure::new(FailureCode::System, &doing, message)
+                    Failure::system(&doing, message)
                 })?;
         }
         Ok(())
@@ -129,7 +128,7 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
     if let Some((first, rest)) = hook.args.split_first() {
         command.arg0(first).args(rest);
     }
-    // As with runc and crun, a hook that names no environment has its maker's.
+    // As with runc and crun, a hook that names no environment has its parent's.
     if !hook.env.is_empty() {
         command.env_clear();
     }
@@ -157,11 +156,10 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
     if status.success() && !late {
         return Ok(Ok(()));
     }
-    let mut said = String::new();
     output.rewind()?;
     let mut bytes = Vec::new();
     output.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
-    said.push_str(&String::from_utf8_lossy(&bytes).trim().replace('\n', "; "));
+    let said = String::from_utf8_lossy(&bytes).trim().replace('\n', "; ");
     let reason = match (late, status.code(), status.signal()) {
         (true, _, _) => format!(
             "it took longer than its timeout of {} s and was killed",
@@ -198,104 +196,4 @@ fn ended_within(pidfd: &OwnedFd, seconds: i64) -> io::Result<bool> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeMap;
-    use std::time::{Duration, Instant};
-
-    fn hook(script: &str) -> oci::Hook {
-        oci::Hook {
-            path: "/bin/sh".into(),
-            args: vec!["sh".into(), "-c".into(), script.into()],
-            env: vec!["ONLY=this".into()],
-            timeout: None,
-        }
-    }
-
-    fn state() -> State {
-        State {
-            oci_version: "1.2.0".into(),
-            id: "a".into(),
-            status: oci::Status::Creating,
-            pid: 7,
-            bundle: "/b".into(),
-            annotations: BTreeMap::new(),
-        }
-    }
-
-    #[test]
-    fn run_gives_state_and_exactly_the_environment() {
-        let path = std::env::temp_dir().join(format!("shoal-hook-{}", std::process::id()));
-        let script = format!("{{ cat; echo; /usr/bin/env; }} > {}", path.display());
-        run("prestart", &[hook(&script)], &state()).expect("a hook that works");
-        let text = std::fs::read_to_string(&path).expect("written");
-        assert!(text.contains(r#""status":"creating","pid":7"#), "{text}");
-        assert!(
-            text.contains("ONLY=this") && !text.contains("HOME="),
-            "{text}"
-        );
-        std::fs::remove_file(path).expect("clean");
-    }
-
-    #[test]
-    fn run_stops_at_the_first_failure_and_tells_its_words() {
-        let failure = run(
-            "poststop",
-            &[
-                hook("true"),
-                hook("echo why >&2; exit 3"),
-                hook("kill -9 1"),
-            ],
-            &state(),
-        )
-        .expect_err("the second fails");
-        assert_eq!(
-            failure.to_string(),
-            "error running poststop hook #1: /bin/sh: exit status 3: why"
-        );
-    }
-
-    #[test]
-    fn run_kills_a_hook_that_is_late_and_leaves_its_daemon() {
-        let mut slow = hook("exec sleep 60");
-        slow.timeout = Some(1);
-        let before = Instant::now();
-        let failure = run("prestart", &[slow], &state()).expect_err("late");
-        assert!(failure.message.contains("timeout of 1 s"), "{failure}");
-        assert!(before.elapsed() < Duration::from_secs(30));
-        run("prestart", &[hook("sleep 1 &")], &state()).expect("not held by a daemon");
-    }
-
-    #[test]
-    fn run_gives_the_makers_environment_where_the_hook_names_none() {
-        let mut plain = hook("test -n \"$PATH\" && /usr/bin/env | grep -q ^CARGO_PKG_NAME=");
-        plain.env = Vec::new();
-        run("prestart", &[plain], &state()).expect("cargo's own variable is there");
-    }
-
-    #[test]
-    fn run_tells_the_signal_in_words() {
-        let failure = run("prestart", &[hook("kill -SYS $$")], &state()).expect_err("killed");
-        assert!(
-            failure
-                .message
-                .ends_with("killed by signal 31 (bad system call)"),
-            "{failure}"
-        );
-    }
-
-    #[test]
-    fn validate_names_the_hook() {
-        let mut hooks = oci::Hooks {
-            poststart: vec![hook("true"), hook("true")],
-            ..oci::Hooks::default()
-        };
-        validate(&hooks).expect("good hooks");
-        hooks.poststart[1].path = "sh".into();
-        let failure = validate(&hooks).expect_err("relative");
-        assert!(failure.doing.contains("hooks.poststart[1]"), "{failure}");
-        hooks.poststart[1].path = "/bin/sh".into();
-        hooks.poststart[1].timeout = Some(0);
-        assert!(validate(&hooks).is_err());
-    }
-}
+mod tests;

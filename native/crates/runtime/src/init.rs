@@ -14,9 +14,8 @@ use crate::program::{self, Program};
 use crate::streams::{self, Stdio, Streams};
 use crate::sys::{Kernel, affinity, file, process, socket};
 use crate::{console, devices, empty_mount_ns, environment, hooks, userns};
-use shoal_protocol::Failure;
-use shoal_protocol::doing;
 use shoal_protocol::oci::{State, Status};
+use shoal_protocol::{Doing, Failure};
 use shoal_seccomp::Program as Filter;
 use std::cell::Cell;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -62,23 +61,10 @@ pub(crate) struct InitArgs<'a> {
     pub labels: &'a Labels,
 }
 
-fn plain(failure: Failure) -> StartError {
-    StartError {
-        failure,
-        exit_code: 1,
-    }
-}
-
-/// Runs as the process between maker and init: enters what holds only for children, clones init as its sibling, and ends.
+/// Runs as the process between parent and init: enters what holds only for children, clones init as its sibling, and ends.
 pub(crate) fn run_between(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> ! {
     let channel = args.channel.as_fd();
-    let first = match process::own_pidfd() {
-        Ok(first) => first,
-        Err(error) => channel::exit_with_error(
-            channel,
-            plain(Failure::io("pinning the process between", &error)),
-        ),
-    };
+    let first = channel::pin_between(channel);
     match enter_and_clone(args) {
         Ok(process::Side::Child) => {
             channel::await_told(first.as_fd());
@@ -89,15 +75,12 @@ pub(crate) fn run_between(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> 
             channel::send(channel, &InitMessage::Born { pid });
             process::exit_now(0)
         }
-        Err(failure) => channel::exit_with_error(channel, plain(failure)),
+        Err(failure) => channel::exit_with_error(channel, failure),
     }
 }
 
 fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side<i32>, Failure> {
-    doing(
-        "hiding init from the container",
-        process::set_dumpable(false),
-    )?;
+    process::set_dumpable(false).doing("hiding init from the container")?;
     let kinds = &args.plan.namespaces;
     join(args, |kind| {
         !matches!(kind, libc::CLONE_NEWNS | libc::CLONE_NEWCGROUP)
@@ -105,7 +88,7 @@ fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side<i32>, Failure> {
     let mut new = args.cloned;
     if kinds.makes(NEWTIME) {
         new &= !NEWTIME;
-        doing("making a time namespace", process::unshare(NEWTIME))?;
+        process::unshare(NEWTIME).doing("making a time namespace")?;
         userns::set_time_offsets(&args.plan.spec.linux.time_offsets)?;
     }
     process::clone(&process::Clone {
@@ -119,14 +102,11 @@ fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side<i32>, Failure> {
 /// Joins the wanted kinds. The host's privilege may be needed for some, that of a joined user namespace for others.
 fn join(args: &InitArgs<'_>, wanted: impl Fn(i32) -> bool) -> Result<(), Failure> {
     let enter = |opened: &NamespaceFd| {
-        doing(
-            &format!(
-                "joining {} namespace {:?}",
-                namespaces::name(opened.kind),
-                opened.path
-            ),
-            process::join_namespace(opened.fd.as_fd(), opened.kind),
-        )
+        process::join_namespace(opened.fd.as_fd(), opened.kind).doing(format_args!(
+            "joining {} namespace {:?}",
+            namespaces::name(opened.kind),
+            opened.path
+        ))
     };
     let is_user = |opened: &&NamespaceFd| opened.kind == libc::CLONE_NEWUSER;
     let user = args
@@ -157,7 +137,7 @@ pub(crate) fn run(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> ! {
     close_others(args);
     let null = match setup(args) {
         Ok(null) => null,
-        Err(failure) => channel::exit_with_error(channel, plain(failure)),
+        Err(failure) => channel::exit_with_error(channel, failure),
     };
     if args.listener.is_some()
         && let Err(failed) = look_up(args.plan)
@@ -167,10 +147,10 @@ pub(crate) fn run(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> ! {
     if args.listener.is_some()
         && let Err(error) = process::die_with_parent(0)
     {
-        // Its maker ends before the start.
+        // Its parent ends before the start.
         channel::exit_with_error(
             channel,
-            plain(Failure::io("unbinding init from its maker", &error)),
+            Failure::io("unbinding init from its parent", &error),
         );
     }
     if args.listener.is_some() {
@@ -178,7 +158,11 @@ pub(crate) fn run(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> ! {
         process::end_on_signals();
     }
     channel::send(channel, &InitMessage::Ready);
-    let starter = if args.at_once { None } else { park(args) };
+    let starter = if args.at_once {
+        None
+    } else {
+        await_start(args)
+    };
     let starter = starter.as_ref().map_or(channel, AsFd::as_fd);
     let failed = start(args, null.as_ref(), starter);
     if let Some(exec) = exec {
@@ -188,7 +172,7 @@ pub(crate) fn run(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> ! {
     channel::exit_with_error(starter, failed)
 }
 
-/// Forgets everything of the maker's that is not init's.
+/// Forgets everything of the parent's that is not init's.
 fn close_others(args: &InitArgs<'_>) {
     let mut kept: Vec<RawFd> = args.stdio.fds();
     kept.push(args.channel.as_raw_fd());
@@ -200,11 +184,8 @@ fn close_others(args: &InitArgs<'_>) {
         given.set(fd);
     }
     kept.extend(args.empty_mounts.iter().map(AsRawFd::as_raw_fd));
-    kept.extend(args.context.cover.iter().map(AsRawFd::as_raw_fd));
     kept.extend(args.joins.iter().map(|opened| opened.fd.as_raw_fd()));
-    kept.extend(
-        (0..args.preserve_fds).filter_map(|index| RawFd::try_from(streams::FIRST_FD + index).ok()),
-    );
+    kept.extend(streams::preserved(args.preserve_fds));
     let sources = args.sources.take();
     kept.extend(sources.fds());
     args.sources.set(sources);
@@ -212,7 +193,7 @@ fn close_others(args: &InitArgs<'_>) {
 }
 
 /// Waits for the start; gives whom to answer when that is not the channel.
-fn park(args: &InitArgs<'_>) -> Option<OwnedFd> {
+fn await_start(args: &InitArgs<'_>) -> Option<OwnedFd> {
     let Some(listener) = &args.listener else {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
         return None;
@@ -241,15 +222,9 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     if plan.namespaces.has(libc::CLONE_NEWUSER) {
         userns::become_root(&spec.process.user)?;
     }
-    doing(
-        "binding init to its maker",
-        process::die_with_parent(libc::SIGKILL),
-    )?;
-    doing(
-        "hiding init from the container",
-        process::set_dumpable(false),
-    )?;
-    doing("making a session", process::new_session())?;
+    process::die_with_parent(libc::SIGKILL).doing("binding init to its parent")?;
+    process::set_dumpable(false).doing("hiding init from the container")?;
+    rustix::process::setsid().doing("making a session")?;
     process::set_umask(0);
     let between = plan.namespaces.need_two_steps();
     join(args, |kind| match kind {
@@ -259,7 +234,7 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     })?;
     let wanted = matches!(args.stdio, Stdio::Fds(Streams { stdin: None, .. }));
     let stdin = wanted
-        .then(|| doing("opening /dev/null for stdin", devices::null(libc::O_RDONLY)))
+        .then(|| devices::null(libc::O_RDONLY).doing("opening /dev/null for stdin"))
         .transpose()?;
     files(args)?;
     // The container's own /dev/null, where it has a real one, so that the program finds stdin by a path that it has.
@@ -274,10 +249,7 @@ fn files(args: &InitArgs<'_>) -> Result<(), Failure> {
     let mut files = match (root, args.empty_mounts) {
         (Some(root), Some(empty_mounts)) => {
             let host_fds = plan.files.host_fds(&Kernel, sources)?;
-            doing(
-                "leaving the host's mounts",
-                empty_mount_ns::enter(empty_mounts),
-            )?;
+            empty_mount_ns::enter(empty_mounts).doing("leaving the host's mounts")?;
             Filesystem::begin_detached(&Kernel, &plan.files, args.context, host_fds, root)?
         }
         (root, _) => Filesystem::begin(&Kernel, &plan.files, args.context, sources, root)?,
@@ -301,16 +273,12 @@ fn files(args: &InitArgs<'_>) -> Result<(), Failure> {
 fn set_names(plan: &Plan) -> Result<(), Failure> {
     let spec = &plan.spec;
     if !spec.hostname.is_empty() {
-        doing(
-            &format!("setting hostname {:?}", spec.hostname),
-            process::set_hostname(&spec.hostname),
-        )?;
+        rustix::system::sethostname(spec.hostname.as_bytes())
+            .doing(format_args!("setting hostname {:?}", spec.hostname))?;
     }
     if !spec.domainname.is_empty() {
-        doing(
-            &format!("setting domainname {:?}", spec.domainname),
-            process::set_domainname(&spec.domainname),
-        )?;
+        rustix::system::setdomainname(spec.domainname.as_bytes())
+            .doing(format_args!("setting domainname {:?}", spec.domainname))?;
     }
     Ok(())
 }
@@ -322,28 +290,20 @@ fn enter_network(args: &InitArgs<'_>) -> Result<(), Failure> {
     }
     if let Some(giver) = args.network.take() {
         if let Some(network) = socket::receive_fd(giver.as_fd()) {
-            return doing(
-                "entering the network namespace",
-                process::join_namespace(network.as_fd(), libc::CLONE_NEWNET),
-            );
+            return process::join_namespace(network.as_fd(), libc::CLONE_NEWNET)
+                .doing("entering the network namespace");
         }
-        doing(
-            "making a network namespace",
-            process::unshare(libc::CLONE_NEWNET),
-        )?;
+        process::unshare(libc::CLONE_NEWNET).doing("making a network namespace")?;
     }
-    doing("bringing lo up", process::loopback_up())
+    process::loopback_up().doing("bringing lo up")
 }
 
 fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let view = channel::join_groups(args.channel.as_fd())?;
-    // Here the maker has done what it does to this process from outside.
+    // Here the parent has done what it does to this process from outside.
     affinity::reset();
     if args.plan.makes(libc::CLONE_NEWCGROUP) {
-        doing(
-            "making a cgroup namespace",
-            process::unshare(libc::CLONE_NEWCGROUP),
-        )?;
+        process::unshare(libc::CLONE_NEWCGROUP).doing("making a cgroup namespace")?;
     }
     join(args, |kind| kind == libc::CLONE_NEWCGROUP)?;
     Ok(view)
@@ -351,10 +311,10 @@ fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
 
 /// Whether somebody sees the container before it is finished: hooks, and who moves network devices in.
 fn is_shown(args: &InitArgs<'_>) -> bool {
-    is_shown_to_maker(args) || !args.plan.spec.hooks.create_container.is_empty()
+    is_shown_to_parent(args) || !args.plan.spec.hooks.create_container.is_empty()
 }
 
-fn is_shown_to_maker(args: &InitArgs<'_>) -> bool {
+fn is_shown_to_parent(args: &InitArgs<'_>) -> bool {
     let spec = &args.plan.spec;
     let hooks = &spec.hooks;
     !hooks.prestart.is_empty()
@@ -362,10 +322,10 @@ fn is_shown_to_maker(args: &InitArgs<'_>) -> bool {
         || !spec.linux.net_devices.is_empty()
 }
 
-/// The host's hooks are run by the maker, those of the container's namespaces here, while the host's programs can still be reached.
+/// The host's hooks are run by the parent, those of the container's namespaces here, while the host's programs can still be reached.
 fn run_creation_hooks(args: &InitArgs<'_>, root: BorrowedFd<'_>) -> Result<(), Failure> {
     let wanted = &args.plan.spec.hooks;
-    if is_shown_to_maker(args) {
+    if is_shown_to_parent(args) {
         channel::send(args.channel.as_fd(), &InitMessage::Mounted);
         channel::expect(args.channel.as_fd(), ParentMessage::Hooked);
     }
@@ -376,10 +336,7 @@ fn run_creation_hooks(args: &InitArgs<'_>, root: BorrowedFd<'_>) -> Result<(), F
         return Ok(());
     }
     // Where runc has them begin, so that a hook can say `./lib` for the container's /lib.
-    doing(
-        "entering the container's root",
-        process::change_dir_to(root),
-    )?;
+    rustix::process::fchdir(root).doing("entering the container's root")?;
     let state = inside(state, Status::Creating);
     hooks::run("createContainer", &wanted.create_container, &state)
 }
@@ -417,7 +374,7 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
         Some(state) => {
             match Prepared::new("startContainer", &wanted, &inside(state, Status::Created)) {
                 Ok(hooks) => Some(hooks),
-                Err(failure) => return plain(failure),
+                Err(failure) => return failure.into(),
             }
         }
     };
@@ -441,7 +398,7 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
         Err(failed) => return failed,
     };
     if args.at_once {
-        // Until here it was done while the maker commits. Who waits longer for its start keeps the host's privilege, and fails at the start only.
+        // Until here it was done while the parent commits. Who waits longer for its start keeps the host's privilege, and fails at the start only.
         channel::expect(channel, ParentMessage::Start);
     }
     program::execute(&program, &ready, hooks)

@@ -28,11 +28,11 @@ pub mod rlimits;
 pub mod root;
 pub mod rootfs_path;
 pub mod scheduling;
-pub mod shared_tmpfs;
 pub mod signals;
 pub mod streams;
 pub mod sys;
 pub mod sysctl;
+pub mod systemd;
 pub mod user;
 pub mod userns;
 

@@ -1,33 +1,47 @@
 //! Paths that a container may not see (masked) or may not write (read-only).
 
-use crate::sys::{FsContext, MountAttr, Syscall, mount};
-use crate::{devices, rootfs_path};
-use shoal_protocol::Failure;
+use crate::devices;
+use crate::rootfs_path::Dir;
+use crate::sys::{FsContext, MountAttr, Syscall};
+use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 /// Covers each path: a directory by an empty read-only one, anything else by /dev/null. What is not there is left so. `null` is a tree of
-/// `null_tree`, for a process that does not see the host's /dev; `empty` one of `empty_directory`, if that can be copied.
+/// `null_tree`, for a process that does not see the host's /dev.
 pub fn mask(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
+    root: Dir<'_>,
     paths: &[Vec<String>],
-    (null, empty): (Option<OwnedFd>, Option<BorrowedFd<'_>>),
+    mut null: Option<OwnedFd>,
 ) -> Result<(), Failure> {
-    let mut cover = Cover {
-        calls,
-        empty,
-        directory: None,
-        file: None,
-        null,
-    };
-    each(calls, root, paths, "masking", |target| {
+    let calls = root.calls;
+    let (mut directory, mut file) = (None, None);
+    each(root, paths, "masking", |target| {
         if calls.stat(target)?.is_dir() {
-            cover.directory(target)
-        } else {
-            cover.file(target)
+            return cover(calls, &mut directory, target, || empty_directory(calls));
         }
+        cover(calls, &mut file, target, || {
+            null.take().map_or_else(|| null_tree(calls), Ok)
+        })
     })
+}
+
+/// Puts a cover on a target. The first one is `fresh`, each other a copy of it: one that was only copied would have to be taken apart, for
+/// which the kernel waits for an RCU grace period.
+fn cover(
+    calls: &dyn Syscall,
+    first: &mut Option<OwnedFd>,
+    target: BorrowedFd<'_>,
+    fresh: impl FnOnce() -> io::Result<OwnedFd>,
+) -> io::Result<()> {
+    if let Some(first) = first {
+        let copy = calls.open_tree(first.as_fd(), false)?;
+        return calls.move_mount(copy.as_fd(), target);
+    }
+    let made = fresh()?;
+    calls.move_mount(made.as_fd(), target)?;
+    *first = Some(made);
+    Ok(())
 }
 
 /// The host's /dev/null, read-only and attached nowhere. It is no peer of the host's /dev, in whose mounts it may have been copied.
@@ -43,21 +57,23 @@ pub(crate) fn null_tree(calls: &dyn Syscall) -> io::Result<OwnedFd> {
 }
 
 /// A directory that nothing can be made in, attached nowhere.
-pub(crate) fn empty_directory(calls: &dyn Syscall) -> io::Result<OwnedFd> {
+fn empty_directory(calls: &dyn Syscall) -> io::Result<OwnedFd> {
     let draft = FsContext::new(calls, "tmpfs")?;
     draft.set("source", "tmpfs")?;
     draft.set("size", "0")?;
     draft.set("nr_inodes", "1")?;
-    draft.mount(mount::ATTR_RDONLY | mount::ATTR_NOSUID | mount::ATTR_NODEV | mount::ATTR_NOEXEC)
+    draft.mount(
+        libc::MOUNT_ATTR_RDONLY
+            | libc::MOUNT_ATTR_NOSUID
+            | libc::MOUNT_ATTR_NODEV
+            | libc::MOUNT_ATTR_NOEXEC,
+    )
 }
 
 /// Makes each path, with all below it, read-only. What is not there is left so.
-pub fn make_readonly(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    paths: &[Vec<String>],
-) -> Result<(), Failure> {
-    each(calls, root, paths, "making read-only", |target| {
+pub fn make_readonly(root: Dir<'_>, paths: &[Vec<String>]) -> Result<(), Failure> {
+    let calls = root.calls;
+    each(root, paths, "making read-only", |target| {
         let tree = calls.open_tree(target, true)?;
         calls.mount_setattr(tree.as_fd(), &READ_ONLY, true)?;
         calls.move_mount(tree.as_fd(), target)
@@ -65,70 +81,23 @@ pub fn make_readonly(
 }
 
 const READ_ONLY: MountAttr<'static> = MountAttr {
-    set: mount::ATTR_RDONLY,
+    set: libc::MOUNT_ATTR_RDONLY,
     clear: 0,
     propagation: 0,
     owners: None,
 };
 
 fn each(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
+    root: Dir<'_>,
     paths: &[Vec<String>],
     what: &str,
     mut act: impl FnMut(BorrowedFd<'_>) -> io::Result<()>,
 ) -> Result<(), Failure> {
     for parts in paths {
-        let done = rootfs_path::find(calls, root, parts)
+        let done = root
+            .find(parts)
             .and_then(|found| found.map_or(Ok(()), |target| act(target.as_fd())));
-        done.map_err(|error| Failure::io(format!("{what} /{}", parts.join("/")), &error))?;
+        done.doing(format_args!("{what} /{}", parts.join("/")))?;
     }
     Ok(())
-}
-
-/// One empty directory and one /dev/null for all covers of a container, made when first needed. The first cover is itself, each other one a
-/// copy of it: one that was only copied would have to be taken apart, for which the kernel waits for an RCU grace period.
-struct Cover<'c> {
-    calls: &'c dyn Syscall,
-    /// The mount that all covers of directories are copies of, if it is there already.
-    empty: Option<BorrowedFd<'c>>,
-    directory: Option<OwnedFd>,
-    file: Option<OwnedFd>,
-    /// Source of the first cover of a file.
-    null: Option<OwnedFd>,
-}
-
-impl Cover<'_> {
-    fn directory(&mut self, target: BorrowedFd<'_>) -> io::Result<()> {
-        let calls = self.calls;
-        if let Some(empty) = self.empty {
-            return calls.move_mount(calls.open_tree(empty, false)?.as_fd(), target);
-        }
-        Self::put(calls, &mut self.directory, target, || {
-            empty_directory(calls)
-        })
-    }
-
-    fn file(&mut self, target: BorrowedFd<'_>) -> io::Result<()> {
-        let (calls, null) = (self.calls, &mut self.null);
-        Self::put(calls, &mut self.file, target, || {
-            null.take().map_or_else(|| null_tree(calls), Ok)
-        })
-    }
-
-    fn put(
-        calls: &dyn Syscall,
-        held: &mut Option<OwnedFd>,
-        target: BorrowedFd<'_>,
-        fresh: impl FnOnce() -> io::Result<OwnedFd>,
-    ) -> io::Result<()> {
-        if let Some(first) = held {
-            let copy = calls.open_tree(first.as_fd(), false)?;
-            return calls.move_mount(copy.as_fd(), target);
-        }
-        let first = fresh()?;
-        calls.move_mount(first.as_fd(), target)?;
-        *held = Some(first);
-        Ok(())
-    }
 }

@@ -1,6 +1,5 @@
 //! Mount options in the words of mount(8) and of runtime-spec's table, told apart into attributes, propagation and file system data.
 
-use crate::sys::mount as sys;
 use shoal_protocol::Failure;
 
 /// Meaning of a list of options.
@@ -39,7 +38,7 @@ pub struct Options {
 impl Options {
     /// Whether the mount itself is made read-only.
     pub fn readonly(&self) -> bool {
-        (self.set | self.set_recursive) & sys::ATTR_RDONLY != 0
+        (self.set | self.set_recursive) & libc::MOUNT_ATTR_RDONLY != 0
     }
 
     /// Whether any attribute of the mount itself is asked for, to be set or cleared.
@@ -88,64 +87,64 @@ const TABLE: [(&str, Meaning); 67] = [
     ("copy-symlink", M::CopySymlink),
     ("defaults", M::Nothing),
     ("dest-nofollow", M::TargetNofollow),
-    ("dev", M::Clear(sys::ATTR_NODEV)),
-    ("diratime", M::Clear(sys::ATTR_NODIRATIME)),
+    ("dev", M::Clear(libc::MOUNT_ATTR_NODEV)),
+    ("diratime", M::Clear(libc::MOUNT_ATTR_NODIRATIME)),
     ("dirsync", M::Flag(libc::MS_DIRSYNC)),
-    ("exec", M::Clear(sys::ATTR_NOEXEC)),
+    ("exec", M::Clear(libc::MOUNT_ATTR_NOEXEC)),
     ("idmap", M::Idmap(false)),
     ("iversion", M::Flag(libc::MS_I_VERSION)),
     ("lazytime", M::Flag(MS_LAZYTIME)),
     ("loud", M::Unflag(libc::MS_SILENT)),
     ("mand", M::Flag(libc::MS_MANDLOCK)),
     ("noacl", M::Unflag(libc::MS_POSIXACL)),
-    ("noatime", M::Atime(sys::ATTR_NOATIME)),
-    ("nodev", M::Set(sys::ATTR_NODEV)),
-    ("nodiratime", M::Set(sys::ATTR_NODIRATIME)),
-    ("noexec", M::Set(sys::ATTR_NOEXEC)),
+    ("noatime", M::Atime(libc::MOUNT_ATTR_NOATIME)),
+    ("nodev", M::Set(libc::MOUNT_ATTR_NODEV)),
+    ("nodiratime", M::Set(libc::MOUNT_ATTR_NODIRATIME)),
+    ("noexec", M::Set(libc::MOUNT_ATTR_NOEXEC)),
     ("noiversion", M::Unflag(libc::MS_I_VERSION)),
     ("nolazytime", M::Unflag(MS_LAZYTIME)),
     ("nomand", M::Unflag(libc::MS_MANDLOCK)),
     // The kernel updates access times relatively unless told otherwise: there is nothing else to go back to.
     ("norelatime", M::Nothing),
     ("nostrictatime", M::Nothing),
-    ("nosuid", M::Set(sys::ATTR_NOSUID)),
-    ("nosymfollow", M::Set(sys::ATTR_NOSYMFOLLOW)),
+    ("nosuid", M::Set(libc::MOUNT_ATTR_NOSUID)),
+    ("nosymfollow", M::Set(libc::MOUNT_ATTR_NOSYMFOLLOW)),
     ("private", M::Propagation(libc::MS_PRIVATE, false)),
     ("ratime", M::AtimeAll(0)),
     ("rbind", M::Bind(true)),
-    ("rdev", M::ClearAll(sys::ATTR_NODEV)),
-    ("rdiratime", M::ClearAll(sys::ATTR_NODIRATIME)),
+    ("rdev", M::ClearAll(libc::MOUNT_ATTR_NODEV)),
+    ("rdiratime", M::ClearAll(libc::MOUNT_ATTR_NODIRATIME)),
     ("relatime", M::Atime(0)),
     ("remount", M::Remount),
-    ("rexec", M::ClearAll(sys::ATTR_NOEXEC)),
+    ("rexec", M::ClearAll(libc::MOUNT_ATTR_NOEXEC)),
     ("ridmap", M::Idmap(true)),
-    ("rnoatime", M::AtimeAll(sys::ATTR_NOATIME)),
-    ("rnodev", M::SetAll(sys::ATTR_NODEV)),
-    ("rnodiratime", M::SetAll(sys::ATTR_NODIRATIME)),
-    ("rnoexec", M::SetAll(sys::ATTR_NOEXEC)),
+    ("rnoatime", M::AtimeAll(libc::MOUNT_ATTR_NOATIME)),
+    ("rnodev", M::SetAll(libc::MOUNT_ATTR_NODEV)),
+    ("rnodiratime", M::SetAll(libc::MOUNT_ATTR_NODIRATIME)),
+    ("rnoexec", M::SetAll(libc::MOUNT_ATTR_NOEXEC)),
     ("rnorelatime", M::AtimeAll(0)),
     ("rnostrictatime", M::AtimeAll(0)),
-    ("rnosuid", M::SetAll(sys::ATTR_NOSUID)),
-    ("rnosymfollow", M::SetAll(sys::ATTR_NOSYMFOLLOW)),
-    ("ro", M::Set(sys::ATTR_RDONLY)),
+    ("rnosuid", M::SetAll(libc::MOUNT_ATTR_NOSUID)),
+    ("rnosymfollow", M::SetAll(libc::MOUNT_ATTR_NOSYMFOLLOW)),
+    ("ro", M::Set(libc::MOUNT_ATTR_RDONLY)),
     ("rprivate", M::Propagation(libc::MS_PRIVATE, true)),
     ("rrelatime", M::AtimeAll(0)),
-    ("rro", M::SetAll(sys::ATTR_RDONLY)),
-    ("rrw", M::ClearAll(sys::ATTR_RDONLY)),
+    ("rro", M::SetAll(libc::MOUNT_ATTR_RDONLY)),
+    ("rrw", M::ClearAll(libc::MOUNT_ATTR_RDONLY)),
     ("rshared", M::Propagation(libc::MS_SHARED, true)),
     ("rslave", M::Propagation(libc::MS_SLAVE, true)),
-    ("rstrictatime", M::AtimeAll(sys::ATTR_STRICTATIME)),
-    ("rsuid", M::ClearAll(sys::ATTR_NOSUID)),
-    ("rsymfollow", M::ClearAll(sys::ATTR_NOSYMFOLLOW)),
+    ("rstrictatime", M::AtimeAll(libc::MOUNT_ATTR_STRICTATIME)),
+    ("rsuid", M::ClearAll(libc::MOUNT_ATTR_NOSUID)),
+    ("rsymfollow", M::ClearAll(libc::MOUNT_ATTR_NOSYMFOLLOW)),
     ("runbindable", M::Propagation(libc::MS_UNBINDABLE, true)),
-    ("rw", M::Clear(sys::ATTR_RDONLY)),
+    ("rw", M::Clear(libc::MOUNT_ATTR_RDONLY)),
     ("shared", M::Propagation(libc::MS_SHARED, false)),
     ("silent", M::Flag(libc::MS_SILENT)),
     ("slave", M::Propagation(libc::MS_SLAVE, false)),
     ("src-nofollow", M::SourceNofollow),
-    ("strictatime", M::Atime(sys::ATTR_STRICTATIME)),
-    ("suid", M::Clear(sys::ATTR_NOSUID)),
-    ("symfollow", M::Clear(sys::ATTR_NOSYMFOLLOW)),
+    ("strictatime", M::Atime(libc::MOUNT_ATTR_STRICTATIME)),
+    ("suid", M::Clear(libc::MOUNT_ATTR_NOSUID)),
+    ("symfollow", M::Clear(libc::MOUNT_ATTR_NOSYMFOLLOW)),
     ("sync", M::Flag(libc::MS_SYNCHRONOUS)),
     ("tmpcopyup", M::CopyUp),
     ("unbindable", M::Propagation(libc::MS_UNBINDABLE, false)),
@@ -209,10 +208,15 @@ fn apply(read: &mut Options, meaning: Meaning) {
         M::Nothing => {}
         M::Set(bits) => change(&mut read.set, &mut read.clear, bits, 0),
         M::Clear(bits) => change(&mut read.set, &mut read.clear, 0, bits),
-        M::Atime(value) => change(&mut read.set, &mut read.clear, value, sys::ATTR_ATIME),
+        M::Atime(value) => change(
+            &mut read.set,
+            &mut read.clear,
+            value,
+            libc::MOUNT_ATTR__ATIME,
+        ),
         M::Unatime => {
-            if read.set & sys::ATTR_ATIME == sys::ATTR_NOATIME {
-                read.set &= !sys::ATTR_ATIME;
+            if read.set & libc::MOUNT_ATTR__ATIME == libc::MOUNT_ATTR_NOATIME {
+                read.set &= !libc::MOUNT_ATTR__ATIME;
             }
         }
         M::SetAll(bits) => change(&mut read.set_recursive, &mut read.clear_recursive, bits, 0),
@@ -221,7 +225,7 @@ fn apply(read: &mut Options, meaning: Meaning) {
             &mut read.set_recursive,
             &mut read.clear_recursive,
             value,
-            sys::ATTR_ATIME,
+            libc::MOUNT_ATTR__ATIME,
         ),
         M::Flag(flag) => read.flags |= flag,
         M::Unflag(flag) => read.flags &= !flag,
@@ -242,82 +246,8 @@ fn apply(read: &mut Options, meaning: Meaning) {
 /// The field of access times must be cleared to be set; every other bit is either set or cleared.
 fn change(set: &mut u64, clear: &mut u64, on: u64, off: u64) {
     *set = (*set & !off) | on;
-    *clear = (*clear & !(on & !sys::ATTR_ATIME)) | off;
+    *clear = (*clear & !(on & !libc::MOUNT_ATTR__ATIME)) | off;
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(options: &[&str]) -> Result<Options, Failure> {
-        let options: Vec<String> = options.iter().map(|option| (*option).to_owned()).collect();
-        parse("/x", &options)
-    }
-
-    #[test]
-    fn parse_tells_attributes_from_data() {
-        let options = read(&[
-            "nosuid",
-            "strictatime",
-            "mode=755",
-            "size=65536k",
-            "newinstance",
-        ])
-        .expect("options");
-        assert_eq!(options.set, sys::ATTR_NOSUID | sys::ATTR_STRICTATIME);
-        assert_eq!(
-            options.data,
-            [
-                ("mode".into(), Some("755".into())),
-                ("size".into(), Some("65536k".into())),
-                ("newinstance".into(), None)
-            ]
-        );
-    }
-
-    #[test]
-    fn parse_reads_binds() {
-        let options = read(&["rbind", "ro", "rprivate", "rslave", "sync"]).expect("options");
-        assert!(options.bind && options.recursive && options.readonly());
-        assert_eq!(
-            options.propagation,
-            [(libc::MS_PRIVATE, true), (libc::MS_SLAVE, true)]
-        );
-        assert_eq!(options.set_recursive, 0, "ro is of the mount itself");
-        let options = read(&["rbind", "size=3"]).expect("what crun and runc 1.1 take");
-        assert!(options.has_data("size"));
-        assert!(read(&["a\0b"]).is_err());
-    }
-
-    #[test]
-    fn the_later_option_wins() {
-        let options = read(&["ro", "rw", "noexec", "suid", "nosuid"]).expect("options");
-        assert_eq!(options.set, sys::ATTR_NOEXEC | sys::ATTR_NOSUID);
-        assert_eq!(options.clear, sys::ATTR_RDONLY);
-        let options = read(&["noatime", "strictatime"]).expect("options");
-        assert_eq!(options.set, sys::ATTR_STRICTATIME);
-        assert_eq!(options.clear, sys::ATTR_ATIME);
-        let options = read(&["rnoatime", "rro", "rrw"]).expect("options");
-        assert_eq!(options.set_recursive, sys::ATTR_NOATIME);
-        assert_eq!(options.clear_recursive, sys::ATTR_ATIME | sys::ATTR_RDONLY);
-    }
-
-    #[test]
-    fn every_option_is_found_in_the_table() {
-        assert!(TABLE.is_sorted_by(|(one, _), (next, _)| one < next));
-        for name in names().into_iter().chain(FOR_TOOLS) {
-            assert!(meaning(name).is_some(), "{name}");
-        }
-        for name in ["", "zz", "_", "siz", "ro "] {
-            assert!(meaning(name).is_none(), "{name}");
-        }
-    }
-
-    #[test]
-    fn propagation_knows_its_eight_words_only() {
-        assert_eq!(propagation("rshared"), Some((libc::MS_SHARED, true)));
-        for word in ["", "ro", "sharedd"] {
-            assert_eq!(propagation(word), None, "{word}");
-        }
-    }
-}
+mod tests;

@@ -1,4 +1,4 @@
-//! Which namespaces a container makes, which it joins, and which it shares with its maker (config-linux.md "Namespaces").
+//! Which namespaces a container makes, which it joins, and which it shares with its parent (config-linux.md "Namespaces").
 
 use shoal_protocol::{Failure, oci};
 
@@ -24,7 +24,7 @@ pub struct Join {
     pub path: String,
 }
 
-/// The namespaces of one container. A kind that is neither new nor joined is the maker's.
+/// The namespaces of one container. A kind that is neither new nor joined is the parent's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Namespaces {
     /// `CLONE_NEW*` flags of the new ones.
@@ -76,7 +76,7 @@ impl Namespaces {
         self.joins.iter().any(|join| join.kind == kind)
     }
 
-    /// Whether the container is in another one of this kind than its maker (as far as its configuration tells).
+    /// Whether the container is in another one of this kind than its parent (as far as its configuration tells).
     pub fn has(&self, kind: i32) -> bool {
         self.makes(kind) || self.joins(kind)
     }
@@ -88,7 +88,7 @@ impl Namespaces {
             .fold(self.new, |all, join| all | join.kind)
     }
 
-    /// Whether a process between maker and init is needed: pid and time namespaces hold only for children of who enters them, and
+    /// Whether a process between parent and init is needed: pid and time namespaces hold only for children of who enters them, and
     /// a user namespace that was joined must own what is made next.
     pub fn need_two_steps(&self) -> bool {
         self.makes(NEWTIME)
@@ -115,56 +115,4 @@ pub fn name(kind: i32) -> &'static str {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn list(entries: &[(&str, Option<&str>)]) -> Vec<oci::Namespace> {
-        entries
-            .iter()
-            .map(|(kind, path)| oci::Namespace {
-                kind: (*kind).into(),
-                path: path.map(Into::into),
-            })
-            .collect()
-    }
-
-    #[test]
-    fn read_tells_new_joined_and_shared_apart() {
-        let read = Namespaces::read(&list(&[
-            ("mount", None),
-            ("pid", Some("")),
-            ("network", Some("/proc/1/ns/net")),
-        ]))
-        .expect("namespaces");
-        assert!(read.makes(libc::CLONE_NEWNS) && read.makes(libc::CLONE_NEWPID));
-        assert!(read.joins(libc::CLONE_NEWNET) && !read.makes(libc::CLONE_NEWNET));
-        assert!(!read.has(libc::CLONE_NEWUTS) && !read.need_two_steps());
-    }
-
-    #[test]
-    fn need_two_steps_where_a_child_must_come_after_a_join() {
-        for (entries, two) in [
-            (vec![("user", None), ("pid", None)], false),
-            (vec![("user", None), ("network", Some("/n"))], true),
-            (vec![("user", Some("/u"))], true),
-            (vec![("pid", Some("/p"))], true),
-            (vec![("time", None)], true),
-            (vec![("time", Some("/t"))], false),
-        ] {
-            let read = Namespaces::read(&list(&entries)).expect("namespaces");
-            assert_eq!(read.need_two_steps(), two, "{entries:?}");
-        }
-    }
-
-    #[test]
-    fn read_refuses_by_name() {
-        for (entries, word) in [
-            (vec![("nope", None)], "nope"),
-            (vec![("pid", None), ("pid", Some("/p"))], "twice"),
-            (vec![("pid", Some("p"))], "\"p\""),
-        ] {
-            let failure = Namespaces::read(&list(&entries)).expect_err(word);
-            assert!(failure.to_string().contains(word), "{failure}");
-        }
-    }
-}
+mod tests;

@@ -1,6 +1,6 @@
 //! Network interfaces of the host that move into a container (runtime-spec 1.3, config-linux.md "Network Devices").
 //!
-//! The maker moves them before the host's hooks run, when init is in its network namespace, and sets them up there. What they are called
+//! The parent moves them before the host's hooks run, when init is in its network namespace, and sets them up there. What they are called
 //! inside, their MTU and hardware address, and their permanent addresses of global scope are kept; the kernel forgets the addresses of an
 //! interface that moves. A creation that fails later gives them back.
 
@@ -11,7 +11,7 @@ use shoal_net::netlink::constants as nl;
 use shoal_net::netlink::message::{Message, link_fixed};
 use shoal_net::netlink::socket::{NetlinkError, NetlinkSocket};
 use shoal_protocol::oci::NetDevice;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -168,41 +168,42 @@ pub(crate) fn move_in(pid: i32, devices: &BTreeMap<String, NetDevice>) -> Result
 
 impl Moved {
     fn open(pid: i32) -> Result<Self, Failure> {
-        let io =
-            |error: io::Error| Failure::io("moving linux.netDevices into the container", &error);
+        let task = "moving linux.netDevices into the container";
         let (own, theirs) = ("/proc/self/ns/net", format!("/proc/{pid}/ns/net"));
         let identity = |path: &str| fs::metadata(path).map(|at| (at.dev(), at.ino()));
-        if identity(own).map_err(io)? == identity(&theirs).map_err(io)? {
+        let same = || io::Result::Ok(identity(own)? == identity(&theirs)?);
+        if same().doing(task)? {
             return Err(Failure::invalid(
                 "reading linux.netDevices",
                 "unable to move network devices without a NET namespace of the container's own: it joins the host's; give linux.namespaces another",
             ));
         }
-        let home = file::open(own, libc::O_RDONLY).map_err(io)?;
-        let namespace = file::open(&theirs, libc::O_RDONLY).map_err(io)?;
-        let host = NetlinkSocket::open().map_err(io)?;
-        // A socket stays of the namespace that it was opened in.
-        process::join_namespace(namespace.as_fd(), libc::CLONE_NEWNET).map_err(io)?;
-        let inside = NetlinkSocket::open();
-        process::join_namespace(home.as_fd(), libc::CLONE_NEWNET).map_err(io)?;
-        Ok(Self {
-            host,
-            home,
-            inside: inside.map_err(io)?,
-            namespace,
-            devices: Vec::new(),
-        })
+        let open = || -> io::Result<Self> {
+            let home = file::open(own, libc::O_RDONLY)?;
+            let namespace = file::open(&theirs, libc::O_RDONLY)?;
+            let host = NetlinkSocket::open()?;
+            // A socket stays of the namespace that it was opened in.
+            process::join_namespace(namespace.as_fd(), libc::CLONE_NEWNET)?;
+            let inside = NetlinkSocket::open();
+            process::join_namespace(home.as_fd(), libc::CLONE_NEWNET)?;
+            Ok(Self {
+                host,
+                home,
+                inside: inside?,
+                namespace,
+                devices: Vec::new(),
+            })
+        };
+        open().doing(task)
     }
 
     fn one(&mut self, name: &str, wanted: &str) -> Result<(), Failure> {
         let doing = || format!("moving linux.netDevices {name:?} into the container");
-        let refused =
-            |error: NetlinkError| Failure::new(FailureCode::System, doing(), error.to_string());
+        let refused = |error: NetlinkError| Failure::system(doing(), error.to_string());
         let was = find(&mut self.host, name)
             .map_err(refused)?
             .ok_or_else(|| {
-                Failure::new(
-                    FailureCode::NotFound,
+                Failure::not_found(
                     doing(),
                     format!("link not found for interface {name} on the host"),
                 )
@@ -297,79 +298,4 @@ fn settle(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn devices(names: &[(&str, &str)]) -> BTreeMap<String, NetDevice> {
-        let device = |name: &str| NetDevice { name: name.into() };
-        names
-            .iter()
-            .map(|(host, inside)| ((*host).to_owned(), device(inside)))
-            .collect()
-    }
-
-    #[test]
-    fn validate_refuses_names_that_the_kernel_would_not_take() {
-        validate(&devices(&[
-            ("eth0", ""),
-            ("eth1", "net%d"),
-            ("eth2", "net%d"),
-            ("a-b.c@d", "exactly15bytes_"),
-        ]))
-        .expect("good names");
-        for (host, inside) in [
-            ("", ""),
-            ("sixteen_bytes_16", ""),
-            ("a/b", ""),
-            ("a:b", ""),
-            ("a b", ""),
-            ("a\u{b}b", ""),
-            (".", ""),
-            ("..", ""),
-            ("eth%d", ""),
-            ("eth0", "a/b"),
-            ("eth0", "a%"),
-            ("eth0", "%d%d"),
-            ("eth0", "%s"),
-            ("eth0", "a\0"),
-        ] {
-            let failure = validate(&devices(&[(host, inside)])).expect_err(inside);
-            assert!(failure.doing.contains("linux.netDevices"), "{failure}");
-            let told = if inside.is_empty() { host } else { inside };
-            assert!(failure.message.contains(&format!("{told:?}")), "{failure}");
-            assert_eq!(failure.to_string().lines().count(), 1, "{failure}");
-        }
-        let twice = devices(&[("eth0", "a"), ("eth1", "a")]);
-        assert!(validate(&twice).is_err());
-        assert!(validate(&devices(&[("a", ""), ("b", "a")])).is_err());
-    }
-
-    #[test]
-    fn a_template_takes_the_lowest_number_that_is_free() {
-        let there = ["lo", "eth0", "eth2"].map(str::to_owned).into();
-        assert_eq!(free_name("eth1", &there).as_deref(), Some("eth1"));
-        assert_eq!(free_name("eth%d", &there).as_deref(), Some("eth1"));
-        assert_eq!(free_name("x%dy", &there).as_deref(), Some("x0y"));
-        assert_eq!(free_name("eth0", &there), None);
-        let full = (0..10)
-            .map(|number| format!("fourteen_bytes{number}"))
-            .collect();
-        assert_eq!(free_name("fourteen_bytes%d", &full), None);
-    }
-
-    #[test]
-    fn only_permanent_addresses_of_global_scope_are_kept() {
-        let body = |scope: u8, flags: u8, index: u8| {
-            let mut body = vec![nl::AF_INET, 24, flags, scope, index, 0, 0, 0];
-            body.extend([8, 0, 2, 0, 10, 1, 2, 3]);
-            body
-        };
-        let read = Address::read(&body(0, 0x80, 7), 7).expect("an address");
-        assert_eq!(read.attributes, [(nl::IFA_LOCAL, vec![10, 1, 2, 3])]);
-        assert_eq!((read.prefix_length, read.flags), (24, 0));
-        for other in [body(254, 0x80, 7), body(0, 0, 7), body(0, 0x80, 8)] {
-            assert_eq!(Address::read(&other, 7), None);
-        }
-        assert_eq!(Address::read(&[2, 24, 0x80], 7), None);
-    }
-}
+mod tests;

@@ -1,11 +1,11 @@
-//! Sources of binds that only another mount namespace has, to which a process with the maker's rights goes for them: the container's own, where
+//! Sources of binds that only another mount namespace has, to which a process with the parent's rights goes for them: the container's own, where
 //! earlier mounts of it brought what has mapped owners, and that of a running process, whose files are called `/proc/PID/root/PATH`.
 
 use crate::channel::{CREATE_TIMEOUT_MS, ParentMessage};
 use crate::filesystem::Plan;
 use crate::mounts::{self, PlannedMount};
 use crate::sys::{Kernel, Syscall, file, process, socket};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -18,11 +18,11 @@ pub(crate) fn idmapped(plan: &Plan, index: usize, init: i32) -> Result<OwnedFd, 
     let planned = plan
         .mounts
         .get(index)
-        .ok_or_else(|| Failure::new(FailureCode::System, DOING, "there is no such mount"))?;
+        .ok_or_else(|| Failure::system(DOING, "there is no such mount"))?;
     let owners = planned
         .owners
         .as_ref()
-        .ok_or_else(|| Failure::new(FailureCode::System, DOING, "its owners are not mapped"))?
+        .ok_or_else(|| Failure::system(DOING, "its owners are not mapped"))?
         .namespace()?;
     taken(&init.to_string(), || {
         mounts::source_tree(&Kernel, planned, Some(owners.as_fd()))?
@@ -72,14 +72,13 @@ fn taken(pid: &str, make: impl FnOnce() -> Result<OwnedFd, Failure>) -> Result<O
         }
     };
     drop(theirs);
-    let told = hear(ours.as_fd());
+    let told = receive(ours.as_fd());
     // It has ended, or is waiting for a file system that does not answer.
-    drop(process::signal(pid, libc::SIGKILL));
-    drop(process::wait(pid, 0));
+    process::end_child(pid);
     told
 }
 
-fn hear(socket: BorrowedFd<'_>) -> Result<OwnedFd, Failure> {
+fn receive(socket: BorrowedFd<'_>) -> Result<OwnedFd, Failure> {
     let mut fds = [process::watch(&socket, libc::POLLIN)];
     if process::poll(&mut fds, CREATE_TIMEOUT_MS).map_err(io)? == 0 {
         return Err(io(io::ErrorKind::TimedOut.into()));
@@ -88,35 +87,10 @@ fn hear(socket: BorrowedFd<'_>) -> Result<OwnedFd, Failure> {
     let (length, mut trees) = socket::receive_with_fds(socket, &mut buffer).map_err(io)?;
     match trees.pop() {
         Some(tree) => Ok(tree),
-        None => Err(
-            serde_json::from_slice(&buffer[..length]).unwrap_or_else(|_| {
-                Failure::new(
-                    FailureCode::System,
-                    DOING,
-                    "the process ended without a word",
-                )
-            }),
-        ),
+        None => Err(serde_json::from_slice(&buffer[..length])
+            .unwrap_or_else(|_| Failure::system(DOING, "the process ended without a word"))),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn by_process_knows_the_files_of_processes_only() {
-        for (source, want) in [
-            ("/proc/17/root/dev/shm", Some(("17", "/dev/shm"))),
-            ("/proc/17/root/", Some(("17", "/"))),
-            ("/proc/17/root", None),
-            ("/proc/17/rootfs", None),
-            ("/proc/self/root/x", None),
-            ("/proc/1/2/root/x", None),
-            ("/proc//root/x", None),
-            ("/srv/17/root/x", None),
-        ] {
-            assert_eq!(by_process(source), want, "{source}");
-        }
-    }
-}
+mod tests;

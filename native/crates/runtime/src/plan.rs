@@ -61,7 +61,9 @@ impl Plan {
         scheduling::validate(&spec.process, spec.linux.personality.as_ref())?;
         hooks::validate(&spec.hooks)?;
         cgroup::check(&spec.linux.resources)?;
-        check_unsupported(&spec)?;
+        if let Some(policy) = &spec.linux.memory_policy {
+            scheduling::validate_memory_policy(policy)?;
+        }
         net_devices::validate(&spec.linux.net_devices)?;
         userns::validate("linux.uidMappings", &spec.linux.uid_mappings)?;
         userns::validate("linux.gidMappings", &spec.linux.gid_mappings)?;
@@ -146,14 +148,6 @@ pub fn check_process(process: &oci::Process) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Refuses parts of the specification that this runtime lacks: they must not be ignored silently.
-fn check_unsupported(spec: &Spec) -> Result<(), Failure> {
-    if let Some(policy) = &spec.linux.memory_policy {
-        scheduling::validate_memory_policy(policy)?;
-    }
-    Ok(())
-}
-
 fn check_names(spec: &Spec) -> Result<(), Failure> {
     for (field, value) in [
         ("hostname", &spec.hostname),
@@ -172,47 +166,37 @@ fn check_names(spec: &Spec) -> Result<(), Failure> {
 /// Refuses settings of namespaces that the container does not have for itself.
 fn check_namespaces(spec: &Spec, namespaces: &Namespaces) -> Result<(), Failure> {
     let linux = &spec.linux;
-    let needs = |kind: i32, field: &str, used: bool| {
-        if !used || namespaces.has(kind) {
-            return Ok(());
+    let is_mapped = !linux.uid_mappings.is_empty() || !linux.gid_mappings.is_empty();
+    let is_masked = !linux.masked_paths.is_empty();
+    let is_protected = !linux.readonly_paths.is_empty();
+    let is_spread = !linux.rootfs_propagation.is_empty();
+    let has_clocks = !linux.time_offsets.is_empty();
+    let has_domain = !spec.domainname.is_empty();
+    for (kind, field, is_used) in [
+        (libc::CLONE_NEWUTS, "hostname", !spec.hostname.is_empty()),
+        (libc::CLONE_NEWUTS, "domainname", has_domain),
+        (libc::CLONE_NEWNS, "linux.maskedPaths", is_masked),
+        (libc::CLONE_NEWNS, "linux.readonlyPaths", is_protected),
+        (libc::CLONE_NEWNS, "linux.rootfsPropagation", is_spread),
+        (libc::CLONE_NEWUSER, "linux.uidMappings", is_mapped),
+        (namespaces::NEWTIME, "linux.timeOffsets", has_clocks),
+    ] {
+        if is_used && !namespaces.has(kind) {
+            let name = namespaces::name(kind);
+            return Err(Failure::invalid(
+                format!("reading {field}"),
+                format!(
+                    "it needs a {name} namespace of the container's own; add {{\"type\":\"{name}\"}} to linux.namespaces"
+                ),
+            ));
         }
-        let name = namespaces::name(kind);
-        Err(Failure::invalid(
-            format!("reading {field}"),
-            format!(
-                "it needs a {name} namespace of the container's own; add {{\"type\":\"{name}\"}} to linux.namespaces"
-            ),
-        ))
-    };
-    needs(libc::CLONE_NEWUTS, "hostname", !spec.hostname.is_empty())?;
-    needs(
-        libc::CLONE_NEWUTS,
-        "domainname",
-        !spec.domainname.is_empty(),
-    )?;
-    needs(
-        libc::CLONE_NEWNS,
-        "linux.maskedPaths",
-        !linux.masked_paths.is_empty(),
-    )?;
-    needs(
-        libc::CLONE_NEWNS,
-        "linux.readonlyPaths",
-        !linux.readonly_paths.is_empty(),
-    )?;
-    needs(
-        libc::CLONE_NEWNS,
-        "linux.rootfsPropagation",
-        !linux.rootfs_propagation.is_empty(),
-    )?;
+    }
     if !linux.net_devices.is_empty() && !namespaces.has(libc::CLONE_NEWNET) {
         return Err(Failure::invalid(
             "reading linux.netDevices",
             "unable to move network devices without a NET namespace; add {\"type\":\"network\"} to linux.namespaces",
         ));
     }
-    let mapped = !linux.uid_mappings.is_empty() || !linux.gid_mappings.is_empty();
-    needs(libc::CLONE_NEWUSER, "linux.uidMappings", mapped)?;
     if namespaces.makes(libc::CLONE_NEWUSER)
         && (linux.uid_mappings.is_empty() || linux.gid_mappings.is_empty())
     {
@@ -221,12 +205,7 @@ fn check_namespaces(spec: &Spec, namespaces: &Namespaces) -> Result<(), Failure>
             "a new user namespace needs linux.uidMappings and linux.gidMappings",
         ));
     }
-    needs(
-        namespaces::NEWTIME,
-        "linux.timeOffsets",
-        !linux.time_offsets.is_empty(),
-    )?;
-    if namespaces.joins(namespaces::NEWTIME) && !linux.time_offsets.is_empty() {
+    if namespaces.joins(namespaces::NEWTIME) && has_clocks {
         return Err(Failure::invalid(
             "reading linux.timeOffsets",
             "offsets of a time namespace that is joined by path cannot be changed; leave them out",
@@ -236,114 +215,4 @@ fn check_namespaces(spec: &Spec, namespaces: &Namespaces) -> Result<(), Failure>
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-    use shoal_protocol::FailureCode;
-
-    fn base() -> Value {
-        json!({
-            "process": {"args": ["true"], "cwd": "/"},
-            "linux": {"namespaces": [{"type": "mount"}, {"type": "pid"}, {"type": "cgroup"}]}
-        })
-    }
-
-    fn plan(change: impl FnOnce(&mut Value)) -> Result<Plan, Failure> {
-        let mut value = base();
-        change(&mut value);
-        Plan::new(Input {
-            container_id: "a".into(),
-            cgroup: value["cgroup"].as_str().unwrap_or("/t/a").to_owned(),
-            root: RootSource::Directory(value["rootfs"].as_str().unwrap_or("/d").into()),
-            spec: serde_json::from_value(value).expect("a configuration"),
-        })
-    }
-
-    #[test]
-    fn new_reads_namespaces() {
-        let plan = plan(|_| {}).expect("plan");
-        assert!(plan.makes(libc::CLONE_NEWNS) && plan.makes(libc::CLONE_NEWPID));
-        assert!(plan.makes(libc::CLONE_NEWCGROUP) && !plan.makes(libc::CLONE_NEWNET));
-    }
-
-    #[test]
-    fn new_refuses_bad_fields_by_name() {
-        type Case = (fn(&mut Value), &'static str);
-        let cases: [Case; 22] = [
-            (|v| v["process"]["args"] = json!(["a\u{0}"]), "NUL"),
-            (|v| v["process"]["cwd"] = json!("x"), "cwd"),
-            (|v| v["process"]["oomScoreAdj"] = json!(1001), "1001"),
-            (|v| v["process"]["user"] = json!({"umask": 4096}), "umask"),
-            (
-                |v| v["process"]["user"] = json!({"uid": u32::MAX}),
-                "user.uid",
-            ),
-            (
-                |v| v["process"]["user"] = json!({"gid": u32::MAX}),
-                "user.gid",
-            ),
-            (
-                |v| v["process"]["user"] = json!({"additionalGids": [1, u32::MAX]}),
-                "additionalGids",
-            ),
-            (
-                |v| v["linux"]["netDevices"] = json!({"eth0": {}}),
-                "netDevices",
-            ),
-            (|v| v["cgroup"] = json!("/../x"), "cgroupsPath"),
-            (
-                |v| v["linux"]["namespaces"] = json!([{"type": "none"}]),
-                "none",
-            ),
-            (
-                |v| v["linux"]["namespaces"] = json!([{"type": "user"}]),
-                "uidMappings",
-            ),
-            (
-                |v| v["linux"]["uidMappings"] = json!([{"containerID": 0, "hostID": 1, "size": 1}]),
-                "user namespace",
-            ),
-            (|v| v["hostname"] = json!("x"), "uts"),
-            (|v| v["domainname"] = json!("x".repeat(65)), "domainname"),
-            (
-                |v| {
-                    v["linux"] = json!({"maskedPaths": ["/x"]});
-                },
-                "mount namespace",
-            ),
-            (
-                |v| v["linux"]["rootfsPropagation"] = json!("around"),
-                "around",
-            ),
-            (
-                |v| v["linux"]["timeOffsets"] = json!({"boottime": {"secs": 1}}),
-                "time namespace",
-            ),
-            (
-                |v| v["mounts"] = json!([{"destination": "/a/../../b", "type": "tmpfs"}]),
-                "destination",
-            ),
-            (
-                |v| v["mounts"] = json!([{"destination": "/a"}]),
-                "type is missing",
-            ),
-            (
-                |v| v["mounts"] = json!([{"destination": "/a", "type": "bind", "source": "x"}]),
-                "bind source",
-            ),
-            (
-                |v| v["linux"]["sysctl"] = json!({"kernel.core_pattern": "|x"}),
-                "core_pattern",
-            ),
-            (|v| v["rootfs"] = json!("/"), "root.path"),
-        ];
-        for (change, word) in cases {
-            let failure = plan(change).expect_err(word);
-            assert!(
-                failure.to_string().contains(word),
-                "{failure} should name {word}"
-            );
-            assert_eq!(failure.code, FailureCode::Invalid);
-        }
-    }
-}
+mod tests;

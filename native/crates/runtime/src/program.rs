@@ -8,8 +8,7 @@ use crate::lookup::{self, StartError};
 use crate::streams::{self, Stdio};
 use crate::sys::{self, Kernel, file, process};
 use crate::{environment, rlimits, scheduling};
-use shoal_protocol::doing;
-use shoal_protocol::{Failure, oci};
+use shoal_protocol::{Doing, Failure, oci};
 use shoal_seccomp::Program as Filter;
 use std::ffi::CString;
 use std::io;
@@ -27,16 +26,16 @@ pub(crate) struct Program<'a> {
     /// A stdin for streams that have none.
     pub null: Option<&'a OwnedFd>,
     pub preserve_fds: u32,
-    /// Limits are the maker's to set: in a user namespace nobody may raise them.
+    /// Limits are the parent's to set: in a user namespace nobody may raise them.
     pub limits_are_set: bool,
     pub seccomp: Option<&'a Filter>,
     /// The parent, which forwards the filter's listener.
     pub channel: BorrowedFd<'a>,
     pub labels: &'a Labels,
-    /// The name of the session keyring; None to keep the maker's.
+    /// The name of the session keyring; None to keep the parent's.
     pub keyring: Option<&'a str>,
     pub memory_policy: Option<&'a oci::MemoryPolicy>,
-    /// Further groups are those of its maker, and not the configuration's.
+    /// Further groups are those of its parent, and not the configuration's.
     pub keep_groups: bool,
 }
 
@@ -61,12 +60,13 @@ pub(crate) fn become_program(program: &Program<'_>, hooks: Option<Prepared<'_>>)
 pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<Ready<'a>, StartError> {
     let process = program.process;
     let Some(name) = process.args.first() else {
-        return Err(plain(Failure::invalid(
+        return Err(Failure::invalid(
             "reading process.args",
             "it is empty; give the command to run",
-        )));
+        )
+        .into());
     };
-    assume(program).map_err(plain)?;
+    assume(program)?;
     let path = lookup::find(name, &process.env)?;
     let env = environment::complete(&process.env, process.user.uid);
     let strings = |texts: &mut dyn Iterator<Item = &String>| {
@@ -102,19 +102,12 @@ pub(crate) fn execute(
         .and_then(|()| confine(program))
         .and_then(|()| hooks.map_or(Ok(()), Prepared::run));
     if let Err(failure) = done {
-        return plain(failure);
+        return failure.into();
     }
     lookup::refused(
         ready.name,
         &process::exec(&ready.path, &ready.args, &ready.env),
     )
-}
-
-fn plain(failure: Failure) -> StartError {
-    StartError {
-        failure,
-        exit_code: 1,
-    }
 }
 
 /// Becomes the user, with all that needs privilege done before.
@@ -145,26 +138,21 @@ fn assume(program: &Program<'_>) -> Result<(), Failure> {
     };
     let entering = format!("entering working directory {cwd:?}");
     // Root may enter what the user may not, and the other way round (a user's own directory on a network file system).
-    let entered = match process::change_dir(cwd) {
+    let entered = match rustix::process::chdir(cwd) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => false,
         other => {
-            doing(&entering, other)?;
+            other.doing(&entering)?;
             true
         }
     };
-    doing(
-        "dropping the bounding set",
-        caps::drop_bounding(&program.caps),
-    )?;
+    caps::drop_bounding(&program.caps).doing("dropping the bounding set")?;
     let groups = (!program.keep_groups).then_some(&user.additional_gids[..]);
-    doing(
-        &format!("becoming user {}:{}", user.uid, user.gid),
-        process::set_identity(user.uid, user.gid, groups),
-    )?;
+    process::set_identity(user.uid, user.gid, groups)
+        .doing(format_args!("becoming user {}:{}", user.uid, user.gid))?;
     if !entered {
-        doing(&entering, process::change_dir(cwd))?;
+        rustix::process::chdir(cwd).doing(&entering)?;
     }
-    let dir = doing("reading the working directory", process::working_dir())?;
+    let dir = process::working_dir().doing("reading the working directory")?;
     if !dir.starts_with(b"/") {
         return Err(Failure::invalid(
             entering,
@@ -178,11 +166,8 @@ fn assume(program: &Program<'_>) -> Result<(), Failure> {
 /// Lets go of everything that was only for the way here.
 fn release(program: &Program<'_>) -> Result<(), Failure> {
     streams::close_rest(program.preserve_fds)?;
-    doing(
-        "unbinding the process from its maker",
-        process::die_with_parent(0),
-    )?;
-    doing("resetting signals", process::reset_signals())
+    process::die_with_parent(0).doing("unbinding the process from its parent")?;
+    process::reset_signals().doing("resetting signals")
 }
 
 /// Gives up privilege. A filter comes as late as it can, so that it need allow little of ours: after everything with no_new_privs, else while
@@ -192,31 +177,31 @@ fn confine(program: &Program<'_>) -> Result<(), Failure> {
         let Some(filter) = program.seccomp else {
             return Ok(());
         };
-        match doing("loading linux.seccomp", shoal_seccomp::load(filter))? {
+        match shoal_seccomp::load(filter).doing("loading linux.seccomp")? {
             Some(listener) => tell_of(&listener, program.channel),
             None => Ok(()),
         }
     };
-    let set_caps = || doing("setting capabilities", caps::set(&program.caps));
+    let set_caps = || caps::set(&program.caps).doing("setting capabilities");
     if program.process.no_new_privileges {
         set_caps()?;
-        doing("setting no_new_privs", process::no_new_privileges())?;
+        rustix::thread::set_no_new_privs(true).doing("setting no_new_privs")?;
         return filter();
     }
     if program.seccomp.is_some() {
-        doing("setting capabilities", caps::raise())?;
+        caps::raise().doing("setting capabilities")?;
         filter()?;
     }
     set_caps()
 }
 
-/// Lets the maker take the filter's listener, before exec closes it. Only read(2) and write(2) from here: the filter judges already.
+/// Lets the parent take the filter's listener, before exec closes it. Only read(2) and write(2) from here: the filter judges already.
 fn tell_of(listener: &OwnedFd, channel: BorrowedFd<'_>) -> Result<(), Failure> {
     let number = listener.as_raw_fd();
     let report = channel::encode(&InitMessage::Listening { number });
     let mut answer = [0u8; 8];
     let told = file::write(channel, &report).and_then(|()| file::read(channel, &mut answer));
-    match doing("telling of the filter's listener", told)? {
+    match told.doing("telling of the filter's listener")? {
         0 => process::exit_now(1),
         _ => Ok(()),
     }

@@ -1,7 +1,7 @@
 //! Resource limits of the process, clamped to ours where the machine forbids more.
 
 use crate::sys::{check, is};
-use shoal_protocol::{Failure, oci::Rlimit};
+use shoal_protocol::{Doing, Failure, oci::Rlimit};
 use std::io;
 
 const KINDS: [(&str, u32); 16] = [
@@ -49,12 +49,10 @@ pub fn apply(limits: &[Rlimit]) -> Result<(), Failure> {
 pub fn apply_to(pid: i32, limits: &[Rlimit]) -> Result<(), Failure> {
     limits.iter().try_for_each(|limit| {
         let kind = kind(limit)?;
-        set_clamped(pid, kind, limit.soft, limit.hard).map_err(|error| {
-            Failure::io(
-                format!("setting {} to {}:{}", limit.kind, limit.soft, limit.hard),
-                &error,
-            )
-        })
+        set_clamped(pid, kind, limit.soft, limit.hard).doing(format_args!(
+            "setting {} to {}:{}",
+            limit.kind, limit.soft, limit.hard
+        ))
     })
 }
 
@@ -121,26 +119,4 @@ fn set_clamped(pid: i32, kind: u32, soft: u64, hard: u64) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn limit(kind: &str, soft: u64, hard: u64) -> Rlimit {
-        Rlimit {
-            kind: kind.into(),
-            soft,
-            hard,
-        }
-    }
-
-    #[test]
-    fn validate_names_what_is_wrong() {
-        assert!(validate(&[limit("RLIMIT_NOFILE", 1, 2)]).is_ok());
-        assert!(
-            validate(&[limit("RLIMIT_X", 1, 2)])
-                .expect_err("kind")
-                .message
-                .contains("RLIMIT_X")
-        );
-        assert!(validate(&[limit("RLIMIT_CORE", 3, 2)]).is_err());
-    }
-}
+mod tests;

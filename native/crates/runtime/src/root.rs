@@ -1,7 +1,7 @@
 //! The container's root: an overlay over its layers, or a directory, mounted inside the container's own mount namespace.
 
-use crate::sys::{FsContext, MountAttr, Syscall, is, mount};
-use shoal_protocol::{Failure, calls::Rootfs};
+use crate::sys::{FsContext, MountAttr, Syscall, is};
+use shoal_protocol::{Doing, Failure, calls::Rootfs};
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -19,6 +19,7 @@ pub const UPPER: &str = "upper";
 pub const WORK: &str = "work";
 /// The only lower directory of a root without layers.
 const EMPTY: &str = "empty";
+
 /// Where the root comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RootSource {
@@ -83,18 +84,17 @@ pub fn prepare(rootfs: &Rootfs) -> Result<(), Failure> {
     let dir = Path::new(&rootfs.directory);
     let make = |name: &str| match fs::create_dir(dir.join(name)) {
         Err(error) if rootfs.keep && error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        made => {
-            made.map_err(|error| Failure::io(format!("making {}/{name}", dir.display()), &error))
-        }
+        made => made.doing(format_args!("making {}/{name}", dir.display())),
     };
     let mut private = fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(&mut private, 0o700);
-    private.recursive(true).create(dir).map_err(|error| {
-        Failure::io(format!("making rootfs.directory {}", dir.display()), &error)
-    })?;
+    private
+        .recursive(true)
+        .create(dir)
+        .doing(format_args!("making rootfs.directory {}", dir.display()))?;
     if rootfs.keep {
         // Files of an earlier mount in `work` can make the next mount fail.
-        withdraw(rootfs)?;
+        remove_dirs(rootfs)?;
     }
     make(UPPER)?;
     make(WORK)?;
@@ -139,16 +139,16 @@ pub fn attach(
     source: &RootSource,
     tree: BorrowedFd<'_>,
 ) -> Result<(), Failure> {
-    let path = place(source).to_string_lossy();
+    let path = mount_point(source).to_string_lossy();
     let act = || -> io::Result<()> {
         let target = calls.open(&path, libc::O_PATH | libc::O_DIRECTORY)?;
         calls.move_mount(tree, target.as_fd())
     };
-    act().map_err(|error| Failure::io(format!("putting the root on {path:?}"), &error))
+    act().doing(format_args!("putting the root on {path:?}"))
 }
 
 /// Takes back what `prepare` made, as far as it is there; a kept `upper` stays.
-pub fn withdraw(rootfs: &Rootfs) -> Result<(), Failure> {
+pub fn remove_dirs(rootfs: &Rootfs) -> Result<(), Failure> {
     let gone: &[&str] = if rootfs.keep {
         &[WORK, EMPTY]
     } else {
@@ -177,7 +177,7 @@ fn lower<'a>(rootfs: &'a Rootfs, empty: &'a str) -> Vec<&'a str> {
 
 /// Makes the mount that holds the root private: else the root would appear on the host too, and pivot_root(2) refuses it.
 pub fn separate_parent(calls: &dyn Syscall, source: &RootSource) -> Result<(), Failure> {
-    let mut path = place(source);
+    let mut path = mount_point(source);
     loop {
         let text = path.to_str().unwrap_or("/");
         match calls.mount("", text, "", libc::MS_PRIVATE, "") {
@@ -187,15 +187,14 @@ pub fn separate_parent(calls: &dyn Syscall, source: &RootSource) -> Result<(), F
                 None => return Err(Failure::io("separating the root from the host's", &error)),
             },
             other => {
-                return other
-                    .map_err(|error| Failure::io("separating the root from the host's", &error));
+                return other.doing("separating the root from the host's");
             }
         }
     }
 }
 
 /// Where the root is mounted.
-pub fn place(source: &RootSource) -> &Path {
+pub fn mount_point(source: &RootSource) -> &Path {
     match source {
         RootSource::Overlay(rootfs) => Path::new(&rootfs.directory),
         RootSource::Directory(path) => path,
@@ -257,7 +256,7 @@ fn mount_overlay(
         Ok(root) => {
             let target = calls
                 .open(dir, libc::O_PATH | libc::O_DIRECTORY)
-                .map_err(|error| Failure::io(format!("opening {dir:?}"), &error))?;
+                .doing(format_args!("opening {dir:?}"))?;
             calls
                 .move_mount(root.as_fd(), target.as_fd())
                 .map_err(|error| Failure::io(doing(), &error))?;
@@ -353,7 +352,7 @@ fn overlay_by_data(
         escaped(&format!("{dir}/{UPPER}")),
         escaped(&format!("{dir}/{WORK}"))
     );
-    let flags = if attributes & mount::ATTR_NODEV != 0 {
+    let flags = if attributes & libc::MOUNT_ATTR_NODEV != 0 {
         libc::MS_NODEV
     } else {
         0

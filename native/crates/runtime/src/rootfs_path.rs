@@ -1,6 +1,7 @@
 //! Finding and making paths inside a container's root, always by descriptor, so that nothing in an image leads outside.
 
 use crate::sys::{self, Syscall, file};
+use rustix::io::Errno;
 use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -49,119 +50,102 @@ pub fn clean(path: &str) -> Vec<String> {
     behind_link(&[], path)
 }
 
-/// Opens what is there (O_PATH), following links inside the root only. None when nothing is.
-pub fn find(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    parts: &[String],
-) -> io::Result<Option<OwnedFd>> {
-    match calls.openat2(root, &relative(parts), libc::O_PATH, file::IN_ROOT) {
-        Ok(fd) => Ok(Some(fd)),
-        Err(error) if sys::is(&error, libc::ENOENT) || sys::is(&error, libc::ENOTDIR) => Ok(None),
-        Err(error) => Err(error),
-    }
+/// A directory, and the calls by which it is read and changed. Every path is followed inside it only.
+#[derive(Clone, Copy)]
+pub struct Dir<'a> {
+    pub calls: &'a dyn Syscall,
+    pub fd: BorrowedFd<'a>,
 }
 
-/// Opens a mount point (O_PATH), making it and the directories above it (0755, root's) where they are missing.
-/// A link that leads to nothing (images have them at /etc/resolv.conf) is followed inside the root and its target made.
-pub fn make(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    parts: &[String],
-    kind: Kind,
-) -> io::Result<OwnedFd> {
-    make_through(calls, root, parts, kind, LINKS_MAX)
-}
-
-/// As `make`; the second is whether it was there before.
-pub fn make_or_find(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    parts: &[String],
-    kind: Kind,
-) -> io::Result<(OwnedFd, bool)> {
-    if let Some(found) = find(calls, root, parts)? {
-        return Ok((found, true));
-    }
-    make_missing(calls, root, parts, kind, LINKS_MAX).map(|made| (made, false))
-}
-
-/// As `make_or_find`, but a link at the last component is itself the mount point.
-pub fn make_nofollow(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    parts: &[String],
-    kind: Kind,
-) -> io::Result<(OwnedFd, bool)> {
-    let Some((name, above)) = parts.split_last() else {
-        return Err(io::Error::from_raw_os_error(libc::ENOENT));
-    };
-    let parent = make(calls, root, above, Kind::Directory)?;
-    match calls.openat(parent.as_fd(), name, libc::O_PATH | libc::O_NOFOLLOW, 0) {
-        Ok(found) => Ok((found, true)),
-        Err(error) if sys::is(&error, libc::ENOENT) => {
-            make_at(calls, parent.as_fd(), name, kind).map(|made| (made, false))
-        }
-        Err(error) => Err(error),
-    }
-}
-
-fn make_through(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    parts: &[String],
-    kind: Kind,
-    links: u32,
-) -> io::Result<OwnedFd> {
-    match find(calls, root, parts)? {
-        Some(found) => Ok(found),
-        None => make_missing(calls, root, parts, kind, links),
-    }
-}
-
-fn make_missing(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    parts: &[String],
-    kind: Kind,
-    links: u32,
-) -> io::Result<OwnedFd> {
-    let Some((name, above)) = parts.split_last() else {
-        return Err(io::Error::from_raw_os_error(libc::ENOENT));
-    };
-    let parent = make_through(calls, root, above, Kind::Directory, links)?;
-    match make_at(calls, parent.as_fd(), name, kind) {
-        Err(error) if sys::is(&error, libc::EEXIST) => {
-            if links == 0 {
-                return Err(io::Error::from_raw_os_error(libc::ELOOP));
+impl Dir<'_> {
+    /// Opens what is there (O_PATH). None when nothing is.
+    pub fn find(self, parts: &[String]) -> io::Result<Option<OwnedFd>> {
+        let path = relative(parts);
+        match self
+            .calls
+            .openat2(self.fd, &path, libc::O_PATH, file::IN_ROOT)
+        {
+            Ok(fd) => Ok(Some(fd)),
+            Err(error) if sys::is(&error, libc::ENOENT) || sys::is(&error, libc::ENOTDIR) => {
+                Ok(None)
             }
-            let target = calls.readlinkat(parent.as_fd(), name)?;
-            make_through(calls, root, &behind_link(above, &target), kind, links - 1)
+            Err(error) => Err(error),
         }
-        other => other,
     }
-}
 
-fn make_at(
-    calls: &dyn Syscall,
-    parent: BorrowedFd<'_>,
-    name: &str,
-    kind: Kind,
-) -> io::Result<OwnedFd> {
-    match kind {
-        Kind::Directory => {
-            calls.mkdirat(parent, name, 0o755)?;
-            calls.openat(
-                parent,
-                name,
-                libc::O_PATH | libc::O_DIRECTORY | libc::O_NOFOLLOW,
-                0,
-            )
+    /// Opens a mount point (O_PATH), making it and the directories above it (0755, root's) where they are missing.
+    /// A link that leads to nothing (images have them at /etc/resolv.conf) is followed inside and its target made.
+    pub fn make(self, parts: &[String], kind: Kind) -> io::Result<OwnedFd> {
+        self.make_or_find(parts, kind).map(|(made, _)| made)
+    }
+
+    /// As `make`; the second is whether it was there before.
+    pub fn make_or_find(self, parts: &[String], kind: Kind) -> io::Result<(OwnedFd, bool)> {
+        self.make_through(parts, kind, LINKS_MAX)
+    }
+
+    /// As `make_or_find`, but a link at the last component is itself the mount point.
+    pub fn make_nofollow(self, parts: &[String], kind: Kind) -> io::Result<(OwnedFd, bool)> {
+        let (name, above) = parts.split_last().ok_or(Errno::NOENT)?;
+        let parent = self.make(above, Kind::Directory)?;
+        let flags = libc::O_PATH | libc::O_NOFOLLOW;
+        match self.calls.openat(parent.as_fd(), name, flags, 0) {
+            Err(error) if sys::is(&error, libc::ENOENT) => self
+                .make_at(parent.as_fd(), name, kind)
+                .map(|made| (made, false)),
+            found => found.map(|found| (found, true)),
         }
-        Kind::File => {
-            let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
-            drop(calls.openat(parent, name, flags, 0o755)?);
-            calls.openat(parent, name, libc::O_PATH | libc::O_NOFOLLOW, 0)
+    }
+
+    fn make_through(self, parts: &[String], kind: Kind, links: u32) -> io::Result<(OwnedFd, bool)> {
+        if let Some(found) = self.find(parts)? {
+            return Ok((found, true));
+        }
+        let (name, above) = parts.split_last().ok_or(Errno::NOENT)?;
+        let (parent, _) = self.make_through(above, Kind::Directory, links)?;
+        let made = match self.make_at(parent.as_fd(), name, kind) {
+            Err(error) if sys::is(&error, libc::EEXIST) => {
+                let links = links.checked_sub(1).ok_or(Errno::LOOP)?;
+                let target = self.calls.readlinkat(parent.as_fd(), name)?;
+                self.make_through(&behind_link(above, &target), kind, links)?
+                    .0
+            }
+            other => other?,
+        };
+        Ok((made, false))
+    }
+
+    fn make_at(self, parent: BorrowedFd<'_>, name: &str, kind: Kind) -> io::Result<OwnedFd> {
+        let opened = libc::O_PATH | libc::O_NOFOLLOW;
+        match kind {
+            Kind::Directory => {
+                self.calls.mkdirat(parent, name, 0o755)?;
+                self.calls
+                    .openat(parent, name, opened | libc::O_DIRECTORY, 0)
+            }
+            Kind::File => {
+                let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
+                drop(self.calls.openat(parent, name, flags, 0o755)?);
+                self.calls.openat(parent, name, opened, 0)
+            }
+        }
+    }
+
+    /// Like `make` for a directory, but no component may be a symlink: for the places whose identity matters (/proc, /sys, /dev).
+    pub fn make_real_directory(self, parts: &[String]) -> io::Result<OwnedFd> {
+        let open = || {
+            let resolve = libc::RESOLVE_BENEATH | file::NO_SYMLINKS;
+            let flags = libc::O_PATH | libc::O_DIRECTORY;
+            self.calls
+                .openat2(self.fd, &relative(parts), flags, resolve)
+        };
+        match (open(), parts.split_last()) {
+            (Err(error), Some((name, above))) if sys::is(&error, libc::ENOENT) => {
+                let parent = self.make_real_directory(above)?;
+                self.calls.mkdirat(parent.as_fd(), name, 0o755)?;
+                open()
+            }
+            (opened, _) => opened,
         }
     }
 }
@@ -185,33 +169,6 @@ fn behind_link(above: &[String], target: &str) -> Vec<String> {
     parts
 }
 
-/// Like `make` for a directory, but no component may be a symlink: for the places whose identity matters (/proc, /sys, /dev).
-pub fn make_real_directory(
-    calls: &dyn Syscall,
-    root: BorrowedFd<'_>,
-    parts: &[String],
-) -> io::Result<OwnedFd> {
-    let open = |path: &str| {
-        calls.openat2(
-            root,
-            path,
-            libc::O_PATH | libc::O_DIRECTORY,
-            libc::RESOLVE_BENEATH | file::NO_SYMLINKS,
-        )
-    };
-    match open(&relative(parts)) {
-        Err(error) if sys::is(&error, libc::ENOENT) => {
-            let Some((name, above)) = parts.split_last() else {
-                return Err(error);
-            };
-            let parent = make_real_directory(calls, root, above)?;
-            calls.mkdirat(parent.as_fd(), name, 0o755)?;
-            open(&relative(parts))
-        }
-        other => other,
-    }
-}
-
 fn relative(parts: &[String]) -> String {
     if parts.is_empty() {
         ".".to_owned()
@@ -221,82 +178,4 @@ fn relative(parts: &[String]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::os::unix::fs::symlink;
-
-    #[test]
-    fn components_refuses_what_leaves() {
-        assert_eq!(components("x", "//a/./b/").expect("parts"), ["a", "b"]);
-        for bad in ["", "a", "/a/../b", "/..", "/a\0"] {
-            assert!(components("x", bad).is_err(), "{bad:?}");
-        }
-    }
-
-    #[test]
-    fn make_stays_inside_the_root_through_links() {
-        let dir = std::env::temp_dir().join(format!("shoal-within-{}", std::process::id()));
-        let root_path = dir.join("root");
-        // Pids come again: what another one left would fail the test for the wrong reason.
-        drop(std::fs::remove_dir_all(&dir));
-        std::fs::create_dir_all(root_path.join("real")).expect("dirs");
-        std::fs::create_dir_all(dir.join("outside")).expect("dirs");
-        symlink(dir.join("outside"), root_path.join("away")).expect("link");
-        symlink("../../../../outside", root_path.join("up")).expect("link");
-        symlink("/real", root_path.join("inside")).expect("link");
-        let root = file::open(
-            root_path.to_str().expect("utf-8"),
-            libc::O_PATH | libc::O_DIRECTORY,
-        )
-        .expect("root");
-        let parts = |path: &str| components("x", path).expect("parts");
-        drop(
-            make(
-                &sys::Kernel,
-                root.as_fd(),
-                &parts("/inside/new/deep"),
-                Kind::Directory,
-            )
-            .expect("through an inner link"),
-        );
-        assert!(root_path.join("real/new/deep").is_dir());
-        // The target of a dangling link is made inside the root; nothing appears outside.
-        drop(
-            make(
-                &sys::Kernel,
-                root.as_fd(),
-                &parts("/away/x"),
-                Kind::Directory,
-            )
-            .expect("inside"),
-        );
-        drop(make(&sys::Kernel, root.as_fd(), &parts("/up/x"), Kind::File).expect("inside"));
-        assert!(root_path.join("outside/x").is_file());
-        symlink(dir.join("outside/file"), root_path.join("dangling")).expect("link");
-        drop(make(&sys::Kernel, root.as_fd(), &parts("/dangling"), Kind::File).expect("inside"));
-        symlink("loop-b", root_path.join("loop-a")).expect("link");
-        symlink("loop-a", root_path.join("loop-b")).expect("link");
-        assert!(
-            make(
-                &sys::Kernel,
-                root.as_fd(),
-                &parts("/loop-a/x"),
-                Kind::Directory
-            )
-            .is_err()
-        );
-        assert_eq!(
-            std::fs::read_dir(dir.join("outside"))
-                .expect("list")
-                .count(),
-            0
-        );
-        let error =
-            make_real_directory(&sys::Kernel, root.as_fd(), &parts("/inside")).expect_err("a link");
-        assert!(
-            sys::is(&error, libc::ELOOP) || sys::is(&error, libc::ENOTDIR),
-            "{error}"
-        );
-        std::fs::remove_dir_all(&dir).expect("clean");
-    }
-}
+mod tests;

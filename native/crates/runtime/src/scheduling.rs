@@ -1,7 +1,7 @@
 //! Scheduling and execution domain of a process: process.scheduler, process.ioPriority and linux.personality.
 
 use crate::sys::{affinity, process};
-use shoal_protocol::{Failure, oci};
+use shoal_protocol::{Doing, Failure, oci};
 
 /// Policies of sched(7) by the specification's names.
 const POLICIES: [(&str, u32); 7] = [
@@ -49,7 +49,7 @@ fn named<T: Copy>(table: &[(&str, T)], field: &str, word: &str) -> Result<T, Fai
 }
 
 /// Reads process.scheduler into what sched_setattr(2) takes.
-fn scheduler(wanted: &oci::Scheduler) -> Result<process::SchedulerAttributes, Failure> {
+fn scheduler(wanted: &oci::Scheduler) -> Result<libc::sched_attr, Failure> {
     let field = "process.scheduler";
     let policy = named(&POLICIES, field, &wanted.policy)?;
     let flags = wanted
@@ -80,14 +80,16 @@ fn scheduler(wanted: &oci::Scheduler) -> Result<process::SchedulerAttributes, Fa
             wanted.policy
         ));
     }
-    Ok(process::SchedulerAttributes {
-        policy,
-        flags,
-        nice: wanted.nice,
-        priority,
-        runtime: wanted.runtime,
-        deadline: wanted.deadline,
-        period: wanted.period,
+    Ok(libc::sched_attr {
+        // Said by the call.
+        size: 0,
+        sched_policy: policy,
+        sched_flags: flags,
+        sched_nice: wanted.nice,
+        sched_priority: priority,
+        sched_runtime: wanted.runtime,
+        sched_deadline: wanted.deadline,
+        sched_period: wanted.period,
     })
 }
 
@@ -185,15 +187,10 @@ pub fn validate_memory_policy(wanted: &oci::MemoryPolicy) -> Result<(), Failure>
 /// Sets the NUMA policy of this process (runtime-spec 1.3, "Memory Policy").
 pub(crate) fn apply_memory_policy(wanted: &oci::MemoryPolicy) -> Result<(), Failure> {
     let (mode, nodes) = memory_policy(wanted)?;
-    process::set_memory_policy(mode, &nodes).map_err(|error| {
-        Failure::io(
-            format!(
-                "setting linux.memoryPolicy {} on nodes {:?}",
-                wanted.mode, wanted.nodes
-            ),
-            &error,
-        )
-    })
+    process::set_memory_policy(mode, &nodes).doing(format_args!(
+        "setting linux.memoryPolicy {} on nodes {:?}",
+        wanted.mode, wanted.nodes
+    ))
 }
 
 fn cpu_list(field: &str, list: &str) -> Result<Vec<usize>, Failure> {
@@ -256,12 +253,9 @@ pub(crate) fn apply_affinity(field: &str, list: &str) -> Result<(), Failure> {
     if cpus.is_empty() {
         return Ok(());
     }
-    affinity::set(&cpus).map_err(|error| {
-        Failure::io(
-            format!("setting process.execCPUAffinity.{field} to {list:?}"),
-            &error,
-        )
-    })
+    affinity::set(&cpus).doing(format_args!(
+        "setting process.execCPUAffinity.{field} to {list:?}"
+    ))
 }
 
 /// Refuses values that cannot be, by name.
@@ -282,7 +276,7 @@ pub(crate) fn apply(
     domain: Option<&oci::Personality>,
 ) -> Result<(), Failure> {
     if let Some(wanted) = &process.scheduler {
-        process::set_scheduler(&scheduler(wanted)?).map_err(|error| {
+        process::set_scheduler(scheduler(wanted)?).map_err(|error| {
             let doing = format!("setting process.scheduler {:?}", wanted.policy);
             let mut failure = Failure::io(doing, &error);
             if wanted.policy == "SCHED_DEADLINE" && error.raw_os_error() == Some(libc::EPERM) {
@@ -295,113 +289,19 @@ pub(crate) fn apply(
         })?;
     }
     if let Some(wanted) = &process.io_priority {
-        process::set_io_priority(io_priority(wanted)?).map_err(|error| {
-            Failure::io(
-                format!("setting process.ioPriority {:?}", wanted.class),
-                &error,
-            )
-        })?;
+        process::set_io_priority(io_priority(wanted)?).doing(format_args!(
+            "setting process.ioPriority {:?}",
+            wanted.class
+        ))?;
     }
     if let Some(wanted) = domain {
-        process::set_personality(personality(wanted)?).map_err(|error| {
-            Failure::io(
-                format!("setting linux.personality {:?}", wanted.domain),
-                &error,
-            )
-        })?;
+        process::set_personality(personality(wanted)?).doing(format_args!(
+            "setting linux.personality {:?}",
+            wanted.domain
+        ))?;
     }
     Ok(())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn io_priority_is_class_and_level() {
-        let wanted = |class: &str, priority| oci::IoPriority {
-            class: class.into(),
-            priority,
-        };
-        assert_eq!(
-            io_priority(&wanted("IOPRIO_CLASS_BE", 4)).expect("value"),
-            2 << 13 | 4
-        );
-        for bad in [wanted("IOPRIO_CLASS_X", 0), wanted("IOPRIO_CLASS_RT", 8)] {
-            assert!(io_priority(&bad).is_err(), "{bad:?}");
-        }
-    }
-
-    #[test]
-    fn scheduler_refuses_what_does_not_go_together() {
-        let wanted = |policy: &str| oci::Scheduler {
-            policy: policy.into(),
-            ..oci::Scheduler::default()
-        };
-        assert_eq!(scheduler(&wanted("SCHED_BATCH")).expect("value").policy, 3);
-        let mut fifo = wanted("SCHED_FIFO");
-        fifo.priority = 10;
-        assert_eq!(scheduler(&fifo).expect("value").priority, 10);
-        fifo.policy = "SCHED_OTHER".into();
-        assert!(scheduler(&fifo).is_err());
-        let mut nice = wanted("SCHED_OTHER");
-        nice.nice = 20;
-        assert!(scheduler(&nice).is_err());
-        let mut deadline = wanted("SCHED_BATCH");
-        deadline.runtime = 1;
-        assert!(scheduler(&deadline).is_err());
-        assert!(scheduler(&wanted("SCHED_NOPE")).is_err());
-    }
-
-    #[test]
-    fn cpu_list_reads_ranges_and_refuses_the_rest() {
-        assert_eq!(cpu_list("initial", " 0-2, 5").expect("cpus"), [0, 1, 2, 5]);
-        assert_eq!(cpu_list("initial", "").expect("none"), [] as [usize; 0]);
-        for bad in ["a", "2-1", "-1", "1-", "9999999", "0-99999999999"] {
-            assert!(cpu_list("final", bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn cpu_mask_is_one_number() {
-        for (list, want) in [
-            ("", "0x0"),
-            ("0", "0x1"),
-            ("0-1", "0x3"),
-            ("1,64", "0x10000000000000002"),
-        ] {
-            assert_eq!(cpu_mask("initial", list).expect(list), want);
-        }
-    }
-
-    #[test]
-    fn memory_policy_refuses_nodes_where_there_are_none() {
-        let wanted = |mode: &str, nodes: &str| oci::MemoryPolicy {
-            mode: mode.into(),
-            nodes: nodes.into(),
-            flags: Vec::new(),
-        };
-        assert_eq!(
-            memory_policy(&wanted("MPOL_BIND", "0-1")).expect("policy"),
-            (2, vec![0, 1])
-        );
-        for (mode, nodes, words) in [
-            ("MPOL_DEFAULT", "0-7", "mode requires 0 nodes but got 8"),
-            ("MPOL_BIND", "0-9876543210", "invalid memory policy node"),
-            ("", "0", "invalid memory policy mode"),
-        ] {
-            let failure = memory_policy(&wanted(mode, nodes)).expect_err(mode);
-            assert!(failure.to_string().contains(words), "{failure}");
-        }
-    }
-
-    #[test]
-    fn personality_knows_two_domains() {
-        let wanted = |domain: &str| oci::Personality {
-            domain: domain.into(),
-            flags: Vec::new(),
-        };
-        assert_eq!(personality(&wanted("LINUX32")).expect("value"), 8);
-        assert!(personality(&wanted("BSD")).is_err());
-    }
-}
+mod tests;

@@ -3,7 +3,7 @@
 use crate::sys::{file, process};
 use rustix::fs::{Gid, Uid, fchown};
 use rustix::io::Errno;
-use shoal_protocol::Failure;
+use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
@@ -14,7 +14,7 @@ const PIPEFS_MAGIC: i64 = 0x5049_5045;
 
 /// Where a program's standard streams go.
 pub enum Stdio {
-    /// They are its maker's.
+    /// They are its parent's.
     Inherit,
     Fds(Streams),
     /// A terminal of the container's own, whose master is sent over the socket (SCM_RIGHTS).
@@ -47,20 +47,6 @@ impl Stdio {
     }
 }
 
-/// Refuses a `--preserve-fds` that names descriptors which are not open. To be called before the process opens anything.
-pub fn check_preserved(count: u32) -> Result<(), Failure> {
-    for number in FIRST_FD..FIRST_FD.saturating_add(count) {
-        let open = i32::try_from(number).is_ok_and(process::is_open);
-        if !open {
-            return Err(Failure::invalid(
-                "reading --preserve-fds",
-                format!("{count} descriptors are asked for, but descriptor {number} is not open"),
-            ));
-        }
-    }
-    Ok(())
-}
-
 /// Puts the streams at 0, 1 and 2; `null` stands for a stdin that is not there.
 pub(crate) fn put(stdio: &Stdio, null: Option<&OwnedFd>) -> Result<(), Failure> {
     let Stdio::Fds(streams) = stdio else {
@@ -70,8 +56,7 @@ pub(crate) fn put(stdio: &Stdio, null: Option<&OwnedFd>) -> Result<(), Failure> 
     let sources = [stdin, Some(&streams.stdout), Some(&streams.stderr)];
     for ((number, source), name) in (0..).zip(sources).zip(["stdin", "stdout", "stderr"]) {
         let Some(source) = source else { continue };
-        process::duplicate_to(source.as_fd(), number)
-            .map_err(|error| Failure::io(format!("setting {name}"), &error))?;
+        process::duplicate_to(source.as_fd(), number).doing(format_args!("setting {name}"))?;
     }
     Ok(())
 }
@@ -83,12 +68,9 @@ pub(crate) fn give(uid: u32, gid: u32, own_terminal: bool) -> Result<(), Failure
         // SAFETY: the standard streams are open for the life of the process and nobody else closes them here.
         let stream = unsafe { BorrowedFd::borrow_raw(number) };
         let given = give_one(stream, uid, gid, own_terminal);
-        given.map_err(|error| {
-            Failure::io(
-                format!("giving standard stream {number} to user {uid}"),
-                &error,
-            )
-        })?;
+        given.doing(format_args!(
+            "giving standard stream {number} to user {uid}"
+        ))?;
     }
     Ok(())
 }
@@ -114,17 +96,19 @@ fn give_one(stream: BorrowedFd<'_>, uid: u32, gid: u32, own_terminal: bool) -> i
     }
 }
 
-/// Leaves the program its standard streams and `preserved` descriptors after them; everything else closes at exec.
-pub(crate) fn close_rest(preserved: u32) -> Result<(), Failure> {
-    let first = FIRST_FD.saturating_add(preserved);
+/// The numbers of so many descriptors after the standard streams.
+pub(crate) fn preserved(count: u32) -> impl Iterator<Item = RawFd> {
+    (FIRST_FD..FIRST_FD.saturating_add(count)).filter_map(|number| RawFd::try_from(number).ok())
+}
+
+/// Leaves the program its standard streams and `preserved_count` descriptors after them; everything else closes at exec.
+pub(crate) fn close_rest(preserved_count: u32) -> Result<(), Failure> {
+    let first = FIRST_FD.saturating_add(preserved_count);
     let close = || -> io::Result<()> {
         process::close_on_exec_from(first)?;
-        for number in FIRST_FD..first {
-            process::keep_over_exec(i32::try_from(number).unwrap_or(i32::MAX))?;
-        }
-        Ok(())
+        preserved(preserved_count).try_for_each(process::keep_over_exec)
     };
-    close().map_err(|error| Failure::io("closing descriptors", &error))
+    close().doing("closing descriptors")
 }
 
 /// Closes every descriptor above the standard streams but those in `kept`, of a process that is to use no other any more.

@@ -1,7 +1,7 @@
 //! Kernel settings of the container's own namespaces, written through a private procfs that nothing in the image can shadow.
 
-use crate::sys::{FsContext, Syscall, file, mount};
-use shoal_protocol::Failure;
+use crate::sys::{FsContext, Syscall, file};
+use shoal_protocol::{Doing, Failure};
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -85,8 +85,10 @@ fn path(key: &str) -> String {
 /// A procfs of the current pid namespace that is mounted nowhere.
 pub fn private_proc(calls: &dyn Syscall) -> Result<OwnedFd, Failure> {
     FsContext::new(calls, "proc")
-        .and_then(|draft| draft.mount(mount::ATTR_NOSUID | mount::ATTR_NODEV | mount::ATTR_NOEXEC))
-        .map_err(|error| Failure::io("mounting a private procfs", &error))
+        .and_then(|draft| {
+            draft.mount(libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC)
+        })
+        .doing("mounting a private procfs")
 }
 
 /// Writes the settings of the current namespaces.
@@ -110,52 +112,9 @@ pub fn apply(
                 }
                 calls.write(fd.as_fd(), value.as_bytes())
             })
-            .map_err(|error| Failure::io(format!("setting sysctl {key} to {value:?}"), &error))
+            .doing(format_args!("setting sysctl {key} to {value:?}"))
     })
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn validate_allows_own_namespaces_only() {
-        let one = |key: &str| BTreeMap::from([(key.to_owned(), "1".to_owned())]);
-        let (net, ipc, uts) = (libc::CLONE_NEWNET, libc::CLONE_NEWIPC, libc::CLONE_NEWUTS);
-        for (key, owned, good) in [
-            ("net.ipv4.ip_forward", net | ipc, true),
-            ("net/ipv4/conf/eth0.1/forwarding", net, true),
-            ("net.ipv4.ip_forward", ipc, false),
-            ("kernel.shmmax", ipc, true),
-            ("kernel.sem", net, false),
-            ("fs.mqueue.msg_max", ipc, true),
-            ("kernel.domainname", uts, true),
-            ("kernel.hostname", ipc | uts, false),
-            ("kernel.core_pattern", net | ipc | uts, false),
-            ("kernel.msgfoo", ipc, false),
-            ("vm.swappiness", net | ipc | uts, false),
-            ("net..x", net, false),
-            ("net/../kernel/core_pattern", net, false),
-            ("net.ipv4/../../x", net, false),
-            ("net", net, false),
-        ] {
-            let owned = u64::from(owned.cast_unsigned());
-            let checked = validate(&one(key), owned);
-            assert_eq!(checked.is_ok(), good, "{key}");
-            if let Err(failure) = checked {
-                assert!(failure.message.contains(key), "{failure}");
-            }
-        }
-    }
-
-    #[test]
-    fn path_is_as_sysctl_reads_it() {
-        for (key, want) in [
-            ("net.ipv4.ip_forward", "net/ipv4/ip_forward"),
-            ("net/ipv4/conf/eth0.1/x", "net/ipv4/conf/eth0.1/x"),
-            ("net.ipv4.conf.eth0/1.x", "net/ipv4/conf/eth0.1/x"),
-        ] {
-            assert_eq!(path(key), want);
-        }
-    }
-}
+mod tests;

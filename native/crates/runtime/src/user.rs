@@ -3,7 +3,7 @@
 //! A user that is no number and no name in these files is refused; nothing is ever taken for root because it could not be read (CVE-2026-30892).
 
 use crate::sys::file::{self, IN_ROOT};
-use shoal_protocol::Failure;
+use shoal_protocol::{Doing, Failure};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -58,11 +58,24 @@ fn id(text: &str) -> Option<u32> {
 
 /// Looks `NAME`, `UID`, `NAME:GROUP` and their mixtures up in /etc/passwd and /etc/group below `root` (empty: user 0). A missing file is an empty one.
 pub fn look_up(root: BorrowedFd<'_>, text: &str) -> Result<User, Failure> {
-    let read = |path: &str| {
-        read_file(root, path)
-            .map_err(|error| Failure::io(format!("reading /{path} of the container"), &error))
-    };
+    let read =
+        |path: &str| read_file(root, path).doing(format_args!("reading /{path} of the container"));
     find(&read("etc/passwd")?, &read("etc/group")?, text)
+}
+
+/// The home of a user by number, from the /etc/passwd of this process's root; `/` for one that has none.
+pub(crate) fn home(uid: u32) -> String {
+    let root = file::open("/", libc::O_PATH | libc::O_DIRECTORY);
+    let passwd = root.and_then(|root| read_file(root.as_fd(), "etc/passwd"));
+    home_of(&passwd.unwrap_or_default(), uid).to_owned()
+}
+
+fn home_of(passwd: &[u8], uid: u32) -> &str {
+    lines(passwd)
+        .filter_map(account)
+        .filter(|account| account.uid == uid)
+        .find_map(|account| account.home())
+        .unwrap_or(HOME_DEFAULT)
 }
 
 /// A regular file below `root`, as far as it counts; links are followed inside only.
@@ -125,15 +138,12 @@ pub fn find(passwd: &[u8], group: &[u8], text: &str) -> Result<User, Failure> {
             .take(GROUPS_MAX)
             .collect();
     }
-    let home = account
-        .and_then(|account| std::str::from_utf8(account.home).ok())
-        .filter(|home| home.starts_with('/') && !home.contains('\0'))
-        .unwrap_or(HOME_DEFAULT);
+    let home = account.and_then(|account| account.home());
     Ok(User {
         uid,
         gid,
         additional_gids,
-        home: home.to_owned(),
+        home: home.unwrap_or(HOME_DEFAULT).to_owned(),
     })
 }
 
@@ -143,6 +153,13 @@ struct Account<'a> {
     uid: u32,
     gid: u32,
     home: &'a [u8],
+}
+
+impl<'a> Account<'a> {
+    fn home(&self) -> Option<&'a str> {
+        let home = std::str::from_utf8(self.home).ok()?;
+        (home.starts_with('/') && !home.contains('\0')).then_some(home)
+    }
 }
 
 /// A line of group(5).
@@ -195,117 +212,4 @@ fn number(field: &[u8]) -> Option<u32> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::os::unix::fs::symlink;
-    use std::path::Path;
-
-    const PASSWD: &[u8] = b"# c\nroot:x:0:0:root:/root:/bin/sh\nbroken:x:1\nempty:x::5::/:\nminus:x:-1:0::/:\nweb:x:33:34:W:/srv/web:/bin/sh\nweb:x:0:0::/:\n1001:x:7:8::relative:\n:x:0:0::/:\nbig:x:4294967295:0::/:\nb\xffd:x:9:9::/\xff:\n";
-    const GROUP: &[u8] =
-        b"root:x:0:\nwww:x:34:web\nstaff:x:50:a,web,b\nadm:x:51:webb\nbad:x:x:web\n";
-
-    fn found(text: &str) -> (u32, u32, Vec<u32>, String) {
-        let user = find(PASSWD, GROUP, text).expect(text);
-        (user.uid, user.gid, user.additional_gids, user.home)
-    }
-
-    #[test]
-    fn find_knows_names_and_numbers_with_their_groups() {
-        let home = |home: &str| home.to_owned();
-        assert_eq!(found(""), (0, 0, vec![], home("/root")));
-        assert_eq!(found("web"), (33, 34, vec![34, 50], home("/srv/web")));
-        assert_eq!(found("33"), (33, 34, vec![34, 50], home("/srv/web")));
-        assert_eq!(found("web:staff"), (33, 50, vec![], home("/srv/web")));
-        assert_eq!(found("web:7777"), (33, 7777, vec![], home("/srv/web")));
-        assert_eq!(found("12345"), (12345, 0, vec![], home("/")));
-        assert_eq!(found("12345:50"), (12345, 50, vec![], home("/")));
-        // A name of digits is a name first.
-        assert_eq!(found("1001"), (7, 8, vec![], home("/")));
-        assert_eq!(found(":staff"), (0, 50, vec![], home("/root")));
-    }
-
-    #[test]
-    fn find_refuses_what_it_does_not_know_and_never_makes_it_root() {
-        for text in [
-            "nobody",
-            "web:",
-            "web:nogroup",
-            "web:a:b",
-            "-1",
-            "+0",
-            " 0",
-            "0 ",
-            "0x0",
-            "4294967295",
-            "4294967296",
-            "99999999999999999999",
-            "broken",
-            "empty",
-            "minus",
-            "big",
-            "0:-1",
-            "web:bad",
-            "web\n",
-            "web\0",
-        ] {
-            let told = find(PASSWD, GROUP, text).expect_err(text).to_string();
-            assert!(told.starts_with("reading the user: \""), "{told}");
-            assert_eq!(told.lines().count(), 1);
-        }
-    }
-
-    #[test]
-    fn ids_are_numbers_and_nothing_else() {
-        assert_eq!(ids("0").expect("root"), (0, None));
-        assert_eq!(ids("1000:1001").expect("both"), (1000, Some(1001)));
-        assert_eq!(ids("4294967294").expect("the highest"), (ID_MAX, None));
-        for text in [
-            "",
-            ":",
-            "0:",
-            ":0",
-            "root",
-            "1:2:3",
-            "-1",
-            "4294967295",
-            "1 ",
-            "0x1",
-            "١",
-        ] {
-            ids(text).expect_err(text);
-        }
-    }
-
-    #[test]
-    fn look_up_stays_inside_the_root() {
-        let root = std::env::temp_dir().join(format!("shoal-user-{}", std::process::id()));
-        let etc = root.join("etc");
-        std::fs::create_dir_all(&etc).expect("directories");
-        let open = |path: &Path| {
-            file::open(
-                path.to_str().expect("text"),
-                libc::O_PATH | libc::O_DIRECTORY,
-            )
-            .expect("root")
-        };
-        let look = |text: &str| look_up(open(&root).as_fd(), text);
-        // No files at all: numbers only.
-        let missing = (look("7").map(|user| user.uid), look("root").is_err());
-        // The host's file is not looked at, through an absolute link or by climbing.
-        symlink("/etc/passwd", etc.join("passwd")).expect("a link");
-        symlink("../../../../../../../../etc/group", etc.join("group")).expect("a link");
-        let links = (look("root").is_err(), look("0:root").is_err());
-        for name in ["passwd", "group"] {
-            std::fs::remove_file(etc.join(name)).expect("remove");
-        }
-        let fifo =
-            std::ffi::CString::new(etc.join("passwd").to_str().expect("text")).expect("no NUL");
-        // SAFETY: the path is NUL-terminated.
-        assert_eq!(unsafe { libc::mkfifo(fifo.as_ptr(), 0o600) }, 0);
-        let pipe = look("7");
-        std::fs::remove_dir_all(&root).expect("cleaning up");
-        assert_eq!(missing, (Ok(7), true));
-        assert_eq!(links, (true, true));
-        assert!(pipe.is_err(), "{pipe:?}");
-    }
-}
+mod tests;

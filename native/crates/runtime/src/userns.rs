@@ -1,9 +1,9 @@
-//! User namespaces: mappings written by the maker, becoming root inside, namespaces that only carry a mapping; and clock offsets.
+//! User namespaces: mappings written by the parent, becoming root inside, namespaces that only carry a mapping; and clock offsets.
 
 use crate::namespaces::Namespaces;
 use crate::sys::{file, process, socket};
 use shoal_protocol::oci::{IdMapping, TimeOffset, User};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -77,7 +77,7 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
     let write = |name: &str, text: &str| fs::write(format!("/proc/{pid}/{name}"), text);
     let refused = match write(&format!("{kind}_map"), &lines(mappings)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => error,
-        other => return other.map_err(|error| Failure::io(doing, &error)),
+        other => return other.doing(&doing),
     };
     let helped = Command::new(helper)
         .arg(pid.to_string())
@@ -102,10 +102,9 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
         // Without privilege a group can be mapped only by who gives up dropping groups (user_namespaces(7)).
         return write("setgroups", "deny")
             .and_then(|()| write("gid_map", &lines(mappings)))
-            .map_err(|error| Failure::io(doing, &error));
+            .doing(&doing);
     }
-    Err(Failure::new(
-        FailureCode::System,
+    Err(Failure::system(
         doing,
         format!("{refused}; {helper} said: {words}"),
     ))
@@ -115,7 +114,7 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
 pub(crate) fn cloning_failed(kinds: &Namespaces, error: &io::Error) -> Failure {
     let mut failure = Failure::io("cloning init", error);
     match (kinds.has(libc::CLONE_NEWUSER), error.raw_os_error()) {
-        (false, Some(libc::EPERM)) if process::effective_uid() != 0 => {
+        (false, Some(libc::EPERM)) if !rustix::process::geteuid().is_root() => {
             "reading linux.namespaces".clone_into(&mut failure.doing);
             failure.message = format!(
                 "rootless container requires user namespaces: add {{\"type\":\"user\"}}, linux.uidMappings and linux.gidMappings ({error})"
@@ -147,20 +146,19 @@ pub(crate) fn become_root(user: &User) -> Result<(), Failure> {
                     ),
                 )
             }),
-        other => other.map_err(|error| Failure::io("becoming root of the user namespace", &error)),
+        other => other.doing("becoming root of the user namespace"),
     }
 }
 
 /// A user namespace with these mappings in which nothing runs: what an idmapped mount is made with. One thread only.
 pub fn namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd, Failure> {
     let doing = "making a user namespace for mappings";
-    let io = |error: io::Error| Failure::io(doing, &error);
-    let (ours, theirs) = socket::pair().map_err(io)?;
+    let (ours, theirs) = socket::pair().doing(doing)?;
     let pid = match process::clone(&process::Clone {
         namespaces: libc::CLONE_NEWUSER,
         ..process::Clone::default()
     })
-    .map_err(io)?
+    .doing(doing)?
     {
         process::Side::Parent(pid) => pid,
         process::Side::Child => {
@@ -173,7 +171,7 @@ pub fn namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd, Fail
     };
     drop(theirs);
     let opened = write_maps(pid, uids, gids)
-        .and_then(|()| file::open(&format!("/proc/{pid}/ns/user"), libc::O_RDONLY).map_err(io));
+        .and_then(|()| file::open(&format!("/proc/{pid}/ns/user"), libc::O_RDONLY).doing(doing));
     drop(ours);
     drop(process::wait(pid, 0));
     opened
@@ -201,59 +199,11 @@ pub(crate) fn set_time_offsets(offsets: &BTreeMap<String, TimeOffset>) -> Result
         .iter()
         .map(|(clock, offset)| format!("{clock} {} {}\n", offset.secs, offset.nanosecs))
         .collect();
-    fs::write("/proc/self/timens_offsets", &text).map_err(|error| {
-        Failure::io(
-            format!(
-                "setting linux.timeOffsets {}",
-                text.trim().replace('\n', ", ")
-            ),
-            &error,
-        )
-    })
+    fs::write("/proc/self/timens_offsets", &text).doing(format_args!(
+        "setting linux.timeOffsets {}",
+        text.trim().replace('\n', ", ")
+    ))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn mapping(container_id: u32, host_id: u32, size: u32) -> IdMapping {
-        IdMapping {
-            container_id,
-            host_id,
-            size,
-        }
-    }
-
-    #[test]
-    fn validate_names_ranges_that_cannot_be() {
-        validate("x", &[mapping(0, 1000, 10), mapping(10, 5000, 1)]).expect("good");
-        for (bad, word) in [
-            (vec![mapping(0, 0, 0)], "size 0"),
-            (vec![mapping(0, u32::MAX, 2)], "last id"),
-            (vec![mapping(0, 1000, 10), mapping(9, 5000, 1)], "overlap"),
-            (vec![mapping(0, 1000, 10), mapping(10, 1009, 1)], "overlap"),
-        ] {
-            let failure = validate("linux.uidMappings", &bad).expect_err(word);
-            assert!(failure.message.contains(word), "{failure}");
-        }
-    }
-
-    #[test]
-    fn lines_are_what_the_kernel_reads() {
-        assert_eq!(
-            lines(&[mapping(0, 1000, 10), mapping(10, 5000, 1)]),
-            "0 1000 10\n10 5000 1\n"
-        );
-    }
-
-    #[test]
-    fn namespace_carries_its_mapping() {
-        if process::effective_uid() != 0 {
-            eprintln!("skipped: not root");
-            return;
-        }
-        let made = namespace(&[mapping(0, 1000, 10)], &[mapping(0, 2000, 10)]).expect("made");
-        let theirs = fs::read_link(file::proc_path(&made)).expect("link");
-        assert_ne!(theirs, fs::read_link("/proc/self/ns/user").expect("link"));
-    }
-}
+mod tests;

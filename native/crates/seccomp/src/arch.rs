@@ -1,6 +1,7 @@
 //! Architectures: their names in profiles, their numbers in the kernel, and which system calls they have.
 
-use crate::syscalls::{NO, SYSCALLS};
+use std::cmp::Ordering;
+use std::collections::HashMap;
 
 /// An architecture whose system call table this crate has; all are little-endian.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -120,41 +121,55 @@ impl Arch {
     pub fn is_32_bit(self) -> bool {
         matches!(self, Self::X86 | Self::Arm)
     }
-
-    /// The architectures that a process of this one may switch to (and a default profile therefore covers).
-    pub fn companions(self) -> &'static [Self] {
-        match self {
-            Self::X86_64 => &[Self::X86, Self::X32],
-            Self::Aarch64 => &[Self::Arm],
-            _ => &[],
-        }
-    }
-
-    const fn column(self) -> usize {
-        self as usize
-    }
 }
 
-/// The numbers of one system call name.
-#[derive(Debug, Clone, Copy)]
-pub struct Numbers(&'static [u32; Arch::ALL.len()]);
+/// Name and numbers of each system call, a line each, sorted; the comment on top sorts before them. It stays text: memory that the zygote
+/// filled once would be in every monitor.
+const TABLE: &str = include_str!("syscalls.txt");
 
-impl Numbers {
-    /// Those of a name; `None` when no architecture has such a call.
-    pub fn of(name: &str) -> Option<Self> {
-        let at = SYSCALLS.binary_search_by(|(known, _)| (*known).cmp(name));
-        at.ok().map(|at| Self(&SYSCALLS[at].1))
+fn line_of(name: &str) -> Option<&'static str> {
+    let mut lines = TABLE;
+    while !lines.is_empty() {
+        let start = lines[..lines.len() / 2].rfind('\n').map_or(0, |at| at + 1);
+        let end = lines[start..]
+            .find('\n')
+            .map_or(lines.len(), |at| start + at);
+        let line = &lines[start..end];
+        match name_of(line).cmp(name) {
+            Ordering::Equal => return Some(line),
+            Ordering::Less => lines = lines.get(end + 1..).unwrap_or_default(),
+            Ordering::Greater => lines = &lines[..start.saturating_sub(1)],
+        }
     }
+    None
+}
 
-    /// The number on one architecture (x32's with its bit).
-    pub fn on(self, arch: Arch) -> Option<u32> {
-        Some(self.0[arch.column()]).filter(|number| *number != NO)
-    }
+fn name_of(line: &str) -> &str {
+    line.split(' ').next().unwrap_or_default()
+}
+
+/// The number of a system call on one architecture (x32's with its bit); `None` when it has no such call.
+pub fn number(name: &str, arch: Arch) -> Option<u32> {
+    let number = line_of(name)?.split(' ').nth(1 + arch as usize)?;
+    number.parse().ok()
+}
+
+/// All numbers of one architecture, for who looks many up.
+pub fn numbers(arch: Arch) -> HashMap<&'static str, u32> {
+    let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
+    lines
+        .filter_map(|line| {
+            let mut words = line.split(' ');
+            let name = words.next()?;
+            Some((name, words.nth(arch as usize)?.parse().ok()?))
+        })
+        .collect()
 }
 
 /// Every name this crate knows, sorted.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    SYSCALLS.iter().map(|(name, _)| *name)
+    let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
+    lines.map(name_of)
 }
 
 /// On x86 these calls are also reached through socketcall(2) or ipc(2): the name of that, and the first argument that asks for it.
@@ -209,40 +224,4 @@ pub fn multiplexed(arch: Arch, name: &str) -> Option<(&'static str, u64)> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_is_sorted_and_knows_the_libraries_numbers() {
-        assert!(names().zip(names().skip(1)).all(|(one, next)| one < next));
-        let on = |name, arch| Numbers::of(name).expect(name).on(arch);
-        #[cfg(target_arch = "x86_64")]
-        for (name, number) in [
-            ("read", libc::SYS_read),
-            ("clone3", libc::SYS_clone3),
-            ("openat2", libc::SYS_openat2),
-            ("seccomp", libc::SYS_seccomp),
-            ("mseal", libc::SYS_mseal),
-        ] {
-            assert_eq!(
-                on(name, Arch::X86_64).map(i64::from),
-                Some(number),
-                "{name}"
-            );
-        }
-        assert_eq!(on("socketcall", Arch::X86), Some(102));
-        assert_eq!(on("socketcall", Arch::X86_64), None);
-        assert_eq!(on("rt_sigaction", Arch::X32), Some(X32_BIT | 512));
-        assert_eq!(on("set_tls", Arch::Arm), Some(ARM_PRIVATE | 5));
-        assert!(Numbers::of("nosuchcall").is_none());
-    }
-
-    #[test]
-    fn named_reads_its_own_names_and_tells_foreign_from_wrong_ones() {
-        for arch in Arch::ALL {
-            assert_eq!(Arch::named(arch.name()), Some(Listed::Ours(arch)));
-        }
-        assert_eq!(Arch::named("SCMP_ARCH_S390X"), Some(Listed::Foreign));
-        assert_eq!(Arch::named("amd64"), None);
-    }
-}
+mod tests;

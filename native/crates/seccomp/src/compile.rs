@@ -1,6 +1,6 @@
 //! A profile as one program: per architecture a binary search over ranges of numbers that are treated alike.
 
-use crate::arch::{ARM_PRIVATE, Arch, Numbers, X32_BIT, multiplexed};
+use crate::arch::{ARM_PRIVATE, Arch, X32_BIT, multiplexed, numbers};
 use crate::bpf_asm::{
     ARCHITECTURE, Assembler, JUMP_AT_LEAST, JUMP_EQUAL, LOAD, NUMBER, RETURN, Target, plain,
 };
@@ -115,14 +115,15 @@ type Entry<'a> = (u32, usize, Option<u64>, &'a Rule<'a>);
 
 /// The ranges of one architecture, from number `first` up to below `end`.
 fn ranges_of(profile: &Profile<'_>, arch: Arch, first: u32, end: Option<u32>) -> Vec<Range> {
+    let numbers = numbers(arch);
     let mut entries: Vec<Entry<'_>> = Vec::new();
     for (order, rule) in profile.rules.iter().enumerate() {
         for name in rule.names {
-            if let Some(number) = Numbers::of(name).and_then(|numbers| numbers.on(arch)) {
+            if let Some(&number) = numbers.get(name.as_str()) {
                 entries.push((number, order, None, rule));
             }
             if let Some((through, call)) = multiplexed(arch, name)
-                && let Some(number) = Numbers::of(through).and_then(|numbers| numbers.on(arch))
+                && let Some(&number) = numbers.get(through)
             {
                 entries.push((number, order, Some(call), rule));
             }

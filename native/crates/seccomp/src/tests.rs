@@ -4,15 +4,24 @@ mod containers_common;
 mod libseccomp;
 
 use crate::arch::{self, Arch};
-use crate::default::default_profile;
+use crate::docker::World;
 use crate::names::{ACTIONS, OPERATORS};
-use crate::oracle::{Call, check, judge, run};
+use crate::oracle::{Call, check, run, verdict};
 use crate::{Program, compile_for};
 use shoal_protocol::oci::{Seccomp, Syscall, SyscallArg};
 
 /// Docker's 14 capabilities (spec B5).
 pub const DOCKER_CAPABILITIES: u64 = 0xa804_25fb;
-const KERNEL: (u32, u32) = (6, 18);
+
+fn default_profile(bounding: u64, arch: Arch) -> Seccomp {
+    let kernel = (6, 18);
+    World {
+        bounding,
+        arch,
+        kernel,
+    }
+    .default_profile()
+}
 
 /// xorshift64*: enough to choose cases by.
 struct Random(u64);
@@ -123,8 +132,7 @@ fn call(random: &mut Random, profile: &Seccomp, names: &[&str]) -> Call {
         _ => Some(profile.syscalls[random.below(profile.syscalls.len())].names[0].clone()),
     };
     let number = named
-        .and_then(|name| arch::Numbers::of(&name))
-        .and_then(|numbers| numbers.on(arch))
+        .and_then(|name| arch::number(&name, arch))
         .unwrap_or_else(|| u32::try_from(random.below(600)).expect("small"));
     let number = match random.below(12) {
         0 => number ^ arch::X32_BIT,
@@ -199,7 +207,7 @@ fn compile_says_what_the_plain_evaluator_says() {
         for _ in 0..60 {
             let call = call(&mut random, &profile, names);
             let (got, _) = run(&program.instructions, &call);
-            let want = judge(&profile, native, &call);
+            let want = verdict(&profile, native, &call);
             assert_eq!(got, want, "round {round}, {call:x?}, {profile:?}");
         }
     }
@@ -248,7 +256,7 @@ fn a_rule_of_many_names_and_values_needs_long_jumps_and_stays_right() {
                 arguments,
             };
             let got = run(&program.instructions, &call).0;
-            assert_eq!(got, judge(&profile, Arch::X86_64, &call), "{call:?}");
+            assert_eq!(got, verdict(&profile, Arch::X86_64, &call), "{call:?}");
         }
     }
 }
@@ -260,7 +268,7 @@ fn the_default_profile_is_short_and_fast() {
         (Arch::X86_64, u64::MAX),
         (Arch::Aarch64, 0),
     ] {
-        let profile = default_profile(capabilities, native, KERNEL);
+        let profile = default_profile(capabilities, native);
         let program = compiled(&profile, native);
         let longest = (0..500)
             .map(|number| {
@@ -270,7 +278,7 @@ fn the_default_profile_is_short_and_fast() {
                     arguments: [0; 6],
                 };
                 let (got, steps) = run(&program.instructions, &call);
-                assert_eq!(got, judge(&profile, native, &call));
+                assert_eq!(got, verdict(&profile, native, &call));
                 steps
             })
             .max();
@@ -287,13 +295,11 @@ fn the_default_profile_is_short_and_fast() {
 fn every_name_of_the_default_profile_is_a_call_of_some_architecture_or_a_known_other() {
     // Of architectures whose tables are not here, or never numbered where profiles name them.
     let others = ["getsid", "fstatat64"];
+    let known: Vec<&str> = arch::names().chain(others).collect();
     for native in Arch::ALL {
-        for rule in default_profile(u64::MAX, native, KERNEL).syscalls {
+        for rule in default_profile(u64::MAX, native).syscalls {
             for name in rule.names {
-                assert!(
-                    arch::Numbers::of(&name).is_some() || others.contains(&name.as_str()),
-                    "{name}"
-                );
+                assert!(known.contains(&name.as_str()), "{name}");
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Filters on the kernel itself: loaded in processes of their own, judged by what their calls answer.
 
 use shoal_protocol::oci::{Seccomp, State, Status, Syscall, SyscallArg};
-use shoal_seccomp::default::default_profile;
-use shoal_seccomp::{Arch, Program, compile, load, notify};
+use shoal_seccomp::docker::World;
+use shoal_seccomp::{Program, compile, load, notify};
 use std::io::Read;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixListener;
@@ -66,8 +66,15 @@ fn allowing(syscalls: Vec<Syscall>) -> Program {
     compile(&profile).expect("a valid profile")
 }
 
+/// The default profile of a container with Docker's capabilities.
+fn profile_of_docker() -> Seccomp {
+    World::of(0xa804_25fb)
+        .expect("this machine")
+        .default_profile()
+}
+
 fn docker() -> Program {
-    compile(&default_profile(0xa804_25fb, Arch::NATIVE, (6, 18))).expect("the default profile")
+    compile(&profile_of_docker()).expect("the default profile")
 }
 
 #[test]
@@ -301,9 +308,7 @@ fn answer(listener: &OwnedFd) {
 /// Not a bar but a figure: printed with --nocapture.
 #[test]
 fn compiling_is_fast_enough_to_do_for_each_container() {
-    let profile = default_profile(0xa804_25fb, Arch::NATIVE, (6, 18));
-    let directory = std::env::temp_dir().join(format!("shoal-filters-{}", std::process::id()));
-    let memory = shoal_seccomp::cache::Memory::default();
+    let profile = profile_of_docker();
     let median = |mut what: Box<dyn FnMut() + '_>| {
         let mut times: Vec<_> = (0..200)
             .map(|_| {
@@ -316,19 +321,12 @@ fn compiling_is_fast_enough_to_do_for_each_container() {
         times[100]
     };
     let compiled = median(Box::new(|| drop(compile(&profile).expect("compiles"))));
-    let kept = median(Box::new(|| {
-        drop(memory.compile(&profile).expect("compiles"))
-    }));
-    let disk = median(Box::new(|| {
-        drop(shoal_seccomp::cache::compile_on_disk(&directory, &profile).expect("compiles"))
-    }));
     let program = docker();
     let loaded = median(Box::new(|| assert_eq!(under(&program, || 0), 0)));
     let bare = allowing(Vec::new());
     let forked = median(Box::new(|| assert_eq!(under(&bare, || 0), 0)));
-    std::fs::remove_dir_all(&directory).expect("cleaning up");
     println!(
-        "default profile, {} instructions: compiled {compiled:?}, from memory {kept:?}, from disk {disk:?}, loaded {:?}",
+        "default profile, {} instructions: compiled {compiled:?}, loaded {:?}",
         program.instructions.len(),
         loaded.saturating_sub(forked)
     );

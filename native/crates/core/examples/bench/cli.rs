@@ -69,7 +69,7 @@ pub fn run(options: &Options, report: &mut Report) -> Result<(), String> {
             }
         }
         table.print(mode);
-        table.judge(mode, report);
+        table.compare(mode, report);
     }
     for engine in &engines {
         if let Some(why) = &engine.broken {
@@ -241,7 +241,7 @@ impl Table {
         Some(of("shoal-core")? / of(peer)?)
     }
 
-    fn judge(&self, mode: &str, report: &mut Report) {
+    fn compare(&self, mode: &str, report: &mut Report) {
         for (what, limit) in [
             ("run base", 0.7),
             ("run dockerlike", 0.35),

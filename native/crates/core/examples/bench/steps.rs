@@ -2,7 +2,7 @@
 //! take that has no more work than it must, and does none of it at once. It tells how fast the machine is in this very run.
 
 use crate::timing::{self, micros};
-use shoal_runtime::sys::{FsContext, Kernel, MountAttr, Syscall, file, mount, process};
+use shoal_runtime::sys::{FsContext, Kernel, MountAttr, Syscall, file, process};
 use std::ffi::CString;
 use std::fs;
 use std::io::{self, Read};
@@ -146,7 +146,7 @@ fn become_program(
     }
     put(root, "sys", "sysfs", &[])?;
     let readonly = MountAttr {
-        set: mount::ATTR_RDONLY,
+        set: libc::MOUNT_ATTR_RDONLY,
         ..MountAttr::default()
     };
     for path in READONLY {
@@ -171,8 +171,8 @@ fn become_program(
     Kernel.change_dir(root)?;
     Kernel.pivot_root()?;
     Kernel.unmount(c".", libc::MNT_DETACH)?;
-    process::set_hostname("steps")?;
-    process::no_new_privileges()?;
+    rustix::system::sethostname(b"steps")?;
+    rustix::thread::set_no_new_privs(true)?;
     let word = |text: &str| CString::new(text).expect("no NUL byte");
     Err(process::exec(&word("/bin/true"), &[word("true")], &[]))
 }
@@ -191,6 +191,6 @@ fn put(dir: BorrowedFd<'_>, path: &str, kind: &str, options: &[(&str, &str)]) ->
     for (key, value) in options {
         draft.set(key, value)?;
     }
-    let tree = draft.mount(mount::ATTR_NOSUID)?;
+    let tree = draft.mount(libc::MOUNT_ATTR_NOSUID)?;
     Kernel.move_mount(tree.as_fd(), within(dir, path)?.as_fd())
 }

@@ -1,16 +1,15 @@
 //! The core's side of `create` and `run`: the reserved id, the journal, and as many attempts as dying helpers cost.
 
-use super::{ANSWER_TIMEOUT_MS, Containers, Entry, Phase, hear, hear_now};
-use crate::inline_call::RequestingClient;
+use super::{ANSWER_TIMEOUT_MS, Containers, Entry, Phase, receive, receive_now};
 use crate::monitor::CreateHandoff;
 use crate::records::{Handoff, Message};
 use crate::validate::{self, ValidatedCreate, health_command};
 use crate::watcher::Token;
 use shoal_protocol::calls::{Create, Health, HealthStatus, Rootfs, Status};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode};
 use shoal_runtime::plan::RootSource;
-use shoal_runtime::sys::{Kernel, affinity, file, mount, process, socket};
-use shoal_runtime::{cgroup, root};
+use shoal_runtime::root;
+use shoal_runtime::sys::{Kernel, affinity, file, process, socket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
@@ -35,28 +34,30 @@ enum CreateError {
     Failed(Failure),
 }
 
+impl From<Failure> for CreateError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
 impl Containers {
     /// Creates a container, whose init waits for the start; gives its pid.
-    pub fn create(&self, call: &[u8], caller: &mut RequestingClient<'_>) -> Result<i32, Failure> {
+    pub fn create(&self, call: &[u8]) -> Result<i32, Failure> {
         let checked = validate::read("create", call, &self.cgroup_parent)?;
         let id = &checked.create.container_id;
-        let (token, created) = self.create_and_register(&checked, false, caller)?;
+        let (token, created) = self.create_and_register(&checked, false)?;
         self.listen_to(id, token, created.control)?;
         Ok(created.pid)
     }
 
     /// Creates and starts a container; gives its pid and when it was started. When it cannot be started nothing of it is left, though
     /// its end may have been told.
-    pub fn run(
-        &self,
-        call: &[u8],
-        caller: &mut RequestingClient<'_>,
-    ) -> Result<(i32, u64), Failure> {
+    pub fn run(&self, call: &[u8]) -> Result<(i32, u64), Failure> {
         let checked = validate::read("run", call, &self.cgroup_parent)?;
         let id = &checked.create.container_id;
-        let (token, created) = self.create_and_register(&checked, true, caller)?;
+        let (token, created) = self.create_and_register(&checked, true)?;
         let exec = created.exec.as_ref();
-        let started = if exec.is_some_and(|exec| await_exec(exec, &created.control, caller)) {
+        let started = if exec.is_some_and(|exec| await_exec(exec, &created.control)) {
             let now = process::now_ms();
             self.note_start(id, now);
             Ok(now)
@@ -78,7 +79,7 @@ impl Containers {
     /// Hears from the monitor why the program of `run` does not run, or that it has run already.
     fn await_start(&self, id: &str, token: Token, control: &OwnedFd) -> Result<u64, Failure> {
         loop {
-            match hear(control) {
+            match receive(control) {
                 Ok(Message::Started { started_at_ms }) => {
                     self.note_start(id, started_at_ms);
                     return Ok(started_at_ms);
@@ -94,8 +95,7 @@ impl Containers {
                 }
                 Ok(_) => {}
                 Err(_) => {
-                    return Err(Failure::new(
-                        FailureCode::System,
+                    return Err(Failure::system(
                         format!("starting container {id}"),
                         "its monitor was killed",
                     ));
@@ -115,7 +115,7 @@ impl Containers {
     fn listen_to(&self, id: &str, token: Token, control: OwnedFd) -> Result<(), Failure> {
         self.watcher
             .add(token, control)
-            .map_err(|error| Failure::io(format!("watching container {id}"), &error))
+            .doing(format_args!("watching container {id}"))
     }
 
     /// Creates a container and notes it in the table. With `start` its program is being started.
@@ -123,17 +123,15 @@ impl Containers {
         &self,
         checked: &ValidatedCreate<'_>,
         start: bool,
-        caller: &mut RequestingClient<'_>,
     ) -> Result<(Token, Created), Failure> {
         let id = &checked.create.container_id;
         self.reserve(id, &checked.create, &checked.cgroup)?;
         let mut attempt = 1;
         let created = loop {
-            match self.attempt(checked, start, caller) {
+            match self.attempt(checked, start) {
                 Err(CreateError::MonitorKilled) if attempt < CREATE_ATTEMPTS_MAX => attempt += 1,
                 Err(CreateError::MonitorKilled) => {
-                    break Err(Failure::new(
-                        FailureCode::System,
+                    break Err(Failure::system(
                         format!("creating container {id}"),
                         format!("its monitor was killed {attempt} times"),
                     ));
@@ -168,8 +166,7 @@ impl Containers {
             .iter()
             .find(|(_, entry)| entry.directory == directory || entry.cgroup == cgroup)
         {
-            return Err(Failure::new(
-                FailureCode::Conflict,
+            return Err(Failure::conflict(
                 doing,
                 format!(
                     "rootfs.directory or linux.cgroupsPath is already used by container {other}; give each its own"
@@ -200,21 +197,14 @@ impl Containers {
     }
 
     /// One attempt, which leaves nothing when it fails.
-    fn attempt(
-        &self,
-        checked: &ValidatedCreate<'_>,
-        start: bool,
-        caller: &mut RequestingClient<'_>,
-    ) -> Result<Created, CreateError> {
+    fn attempt(&self, checked: &ValidatedCreate<'_>, start: bool) -> Result<Created, CreateError> {
         let id = &checked.create.container_id;
-        let cleared = clear_stale_root(&checked.create.rootfs)
-            .map_err(|error| Failure::io(format!("creating container {id}"), &error));
-        cleared.map_err(CreateError::Failed)?;
+        clear_stale_root(&checked.create.rootfs).doing(format_args!("creating container {id}"))?;
         let roll_back = || {
             let creating = self.store.creating(id);
             self.store.roll_back(self.driver.as_ref(), &creating)
         };
-        match self.ask_monitor(checked, start, caller) {
+        match self.ask_monitor(checked, start) {
             Ok(created) => Ok(created),
             // The reason is told even when cleaning up fails: what stays is rolled back by the next attempt or start.
             Err(CreateError::Failed(failure)) => {
@@ -222,19 +212,16 @@ impl Containers {
                 Err(CreateError::Failed(failure))
             }
             Err(CreateError::MonitorKilled) => {
-                roll_back().map_err(CreateError::Failed)?;
+                roll_back()?;
                 if !self.store.container(id).exists() {
                     return Err(CreateError::MonitorKilled);
                 }
                 // It died after the commit: the container is there, and dead.
-                self.discard(checked).map_err(CreateError::Failed)?;
+                self.discard(checked)?;
                 if start {
                     // The program may have run: once is enough.
-                    return Err(CreateError::Failed(Failure::new(
-                        FailureCode::System,
-                        format!("starting container {id}"),
-                        "its monitor was killed",
-                    )));
+                    let task = format!("starting container {id}");
+                    return Err(Failure::system(task, "its monitor was killed").into());
                 }
                 Err(CreateError::MonitorKilled)
             }
@@ -246,26 +233,20 @@ impl Containers {
         &self,
         checked: &ValidatedCreate<'_>,
         start: bool,
-        caller: &mut RequestingClient<'_>,
     ) -> Result<Created, CreateError> {
         let create = &checked.create;
-        let doing = |error: std::io::Error| {
-            let task = format!("creating container {}", create.container_id);
-            CreateError::Failed(Failure::io(task, &error))
-        };
+        let task = format!("creating container {}", create.container_id);
         let kinds = &checked.namespaces;
         // A user namespace must own network and root, so init makes both there.
         let ours = !kinds.has(libc::CLONE_NEWUSER);
-        let (control, theirs) = socket::pair().map_err(doing)?;
+        let (control, theirs) = socket::pair().doing(&task)?;
         self.zygote
-            .monitor(theirs.as_fd(), ours && kinds.makes(libc::CLONE_NEWNET))
-            .map_err(CreateError::Failed)?;
+            .monitor(theirs.as_fd(), ours && kinds.makes(libc::CLONE_NEWNET))?;
         drop(theirs);
         let dir = self
             .store
-            .begin(self.driver.as_ref(), create, &checked.journal)
-            .map_err(CreateError::Failed)?;
-        let (exec, closes) = start.then(file::pipe).transpose().map_err(doing)?.unzip();
+            .begin(self.driver.as_ref(), create, &checked.journal)?;
+        let (exec, closes) = start.then(file::pipe).transpose().doing(task)?.unzip();
         // From here the monitor alone holds the lock.
         let handoff = CreateHandoff { dir, exec: closes };
         if handoff.send(control.as_fd()).is_err() {
@@ -279,13 +260,13 @@ impl Containers {
             wanted,
             !self.driver.limits_devices(),
         ));
-        await_created(control, exec, caller)
+        await_created(control, exec)
     }
 
     /// Removes a container that was committed, and whose monitor is dead.
     fn discard(&self, checked: &ValidatedCreate<'_>) -> Result<(), Failure> {
         let create = &checked.create;
-        cgroup::destroy(self.driver.as_ref(), &checked.cgroup)?;
+        self.driver.remove(&checked.cgroup)?;
         let disposable = root::disposable(&create.rootfs);
         let left = self.store.retire(&create.container_id, &disposable)?;
         self.cleanup.remove(left);
@@ -305,12 +286,12 @@ fn clear_stale_root(rootfs: &Rootfs) -> std::io::Result<()> {
 
 /// Waits until init, which has been told to start, runs the program: that closes its end of `exec`. False when it says that it cannot, or
 /// when its monitor has ended: with a monitor that was killed init ends too, maybe without having run anything.
-fn await_exec(exec: &OwnedFd, monitor: &OwnedFd, caller: &mut RequestingClient<'_>) -> bool {
+fn await_exec(exec: &OwnedFd, monitor: &OwnedFd) -> bool {
     let watch = |fd: &OwnedFd, events| process::watch(&fd, events);
     // Messages of the monitor are no reason to wake up.
     let mut fds = [watch(exec, libc::POLLIN), watch(monitor, 0)];
     affinity::pin();
-    let woken = caller.poll(&mut fds, ANSWER_TIMEOUT_MS.cast_signed());
+    let woken = process::poll(&mut fds, ANSWER_TIMEOUT_MS.cast_signed());
     affinity::restore();
     woken.is_ok() && fds[0].revents == libc::POLLHUP && !has_ended(monitor)
 }
@@ -330,7 +311,7 @@ fn give_root(
 ) -> std::io::Result<()> {
     let make = || {
         root::prepare(rootfs).and_then(|()| {
-            let nodev = if nodev { mount::ATTR_NODEV } else { 0 };
+            let nodev = if nodev { libc::MOUNT_ATTR_NODEV } else { 0 };
             let source = RootSource::Overlay(rootfs.clone());
             root::detached(&Kernel, &source, nodev)
         })
@@ -341,19 +322,15 @@ fn give_root(
 }
 
 /// Waits for the monitor's word on the creation.
-fn await_created(
-    control: OwnedFd,
-    exec: Option<OwnedFd>,
-    caller: &mut RequestingClient<'_>,
-) -> Result<Created, CreateError> {
+fn await_created(control: OwnedFd, exec: Option<OwnedFd>) -> Result<Created, CreateError> {
     let mut fds = [process::watch(&control, libc::POLLIN)];
     if !matches!(
-        caller.poll(&mut fds, ANSWER_TIMEOUT_MS.cast_signed()),
+        process::poll(&mut fds, ANSWER_TIMEOUT_MS.cast_signed()),
         Ok(1..)
     ) {
         return Err(CreateError::MonitorKilled);
     }
-    match hear_now(&control) {
+    match receive_now(&control) {
         Ok(Message::Ready {
             pid,
             pid_start_time,

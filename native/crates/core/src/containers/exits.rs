@@ -5,7 +5,7 @@ use crate::monitor::HEALTH_RESULTS_MAX;
 use crate::records::{ExitRecord, Message};
 use crate::store;
 use crate::watcher::{Heard, Token};
-use shoal_protocol::Failure;
+use shoal_protocol::Doing;
 use shoal_protocol::calls::{Event, Exit, Health, HealthResult, HealthStatus, Status};
 use shoal_runtime::sys::process;
 use shoal_runtime::{cgroup, proc};
@@ -140,9 +140,7 @@ impl Containers {
         let record = unknown_exit(self.driver.oom_kills(&cgroup) > 0);
         // A record that cannot be written is still reported; a restart finds the container without monitor and comes here again.
         let written = store::write_exit(&self.store.container(id), &record);
-        complain(written.map_err(|error| {
-            Failure::io(format!("writing the exit record of container {id}"), &error)
-        }));
+        complain(written.doing(format_args!("writing the exit record of container {id}")));
         self.exited(id, token, record);
     }
 
@@ -157,7 +155,7 @@ impl Containers {
                 drop(process::signal(pid, libc::SIGKILL));
             }
             cgroup::signal_all(self.driver.as_ref(), cgroup, libc::SIGKILL);
-            if !alive && cgroup::pids(self.driver.as_ref(), cgroup).is_empty() {
+            if !alive && self.driver.pids(cgroup).is_empty() {
                 return;
             }
             std::thread::sleep(Duration::from_millis(2));

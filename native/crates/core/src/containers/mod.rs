@@ -14,8 +14,8 @@ use crate::watcher::{Token, Watcher};
 use crate::zygote::Zygote;
 use shoal_net::NetHandler;
 use shoal_protocol::calls::{Container, Event, Exit, Health, Status};
-use shoal_protocol::{Failure, FailureCode};
-use shoal_runtime::cgroup::{self, Driver};
+use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_runtime::cgroup::Driver;
 use shoal_runtime::signals;
 use shoal_runtime::sys::{file, socket};
 use std::collections::HashMap;
@@ -81,10 +81,8 @@ impl Containers {
         driver: Box<dyn Driver>,
         cgroup_parent: String,
     ) -> Result<Arc<Self>, Failure> {
-        let cleanup =
-            Cleanup::spawn().map_err(|error| Failure::io("starting the cleanup", &error))?;
-        let watcher =
-            Watcher::new().map_err(|error| Failure::io("starting the watcher", &error))?;
+        let cleanup = Cleanup::spawn().doing("starting the cleanup")?;
+        let watcher = Watcher::new().doing("starting the watcher")?;
         Ok(Arc::new(Self {
             store,
             events: EventBus::default(),
@@ -138,13 +136,12 @@ impl Containers {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the parked init become the program; returns once it has.
+    /// Makes the waiting init become the program; returns once it has.
     pub fn start(&self, id: &str) -> Result<(), Failure> {
         let doing = format!("starting container {id}");
         let status = self.with(id, |entry| entry.status)?;
         if status != Status::Created {
-            return Err(Failure::new(
-                FailureCode::Conflict,
+            return Err(Failure::conflict(
                 doing,
                 "it has been started already; delete it and create another",
             ));
@@ -170,8 +167,7 @@ impl Containers {
             }
             Ok(_) | Err(_) => {
                 self.wait_exit(id, KILL_TIMEOUT_MS);
-                Err(Failure::new(
-                    FailureCode::Conflict,
+                Err(Failure::conflict(
                     doing,
                     "it has ended before it could be started",
                 ))
@@ -184,13 +180,7 @@ impl Containers {
         let doing = format!("signalling container {id} with {signal:?}");
         let number = signals::number(signal)
             .ok_or_else(|| Failure::invalid(&doing, format!("Invalid signal: {signal}")))?;
-        let not_running = || {
-            Failure::new(
-                FailureCode::Conflict,
-                &doing,
-                format!("container {id} is not running"),
-            )
-        };
+        let not_running = || Failure::conflict(&doing, format!("container {id} is not running"));
         if self.with(id, |entry| entry.status)? == Status::Stopped {
             return Err(not_running());
         }
@@ -218,15 +208,10 @@ impl Containers {
             let mut table = self.lock();
             let entry = visible(&mut table, id)?;
             if entry.phase == Phase::Deleting {
-                return Err(Failure::new(
-                    FailureCode::Conflict,
-                    doing,
-                    "it is being deleted already",
-                ));
+                return Err(Failure::conflict(doing, "it is being deleted already"));
             }
             if matches!(entry.status, Status::Running | Status::Paused) && !force {
-                return Err(Failure::new(
-                    FailureCode::Conflict,
+                return Err(Failure::conflict(
                     doing,
                     "it is running; stop it first or use force",
                 ));
@@ -235,7 +220,7 @@ impl Containers {
             (entry.status, entry.cgroup.clone(), entry.disposable.clone())
         };
         let deleted = self.end(id, status).and_then(|()| {
-            cgroup::destroy(self.driver.as_ref(), &cgroup)?;
+            self.driver.remove(&cgroup)?;
             self.store.retire(id, &disposable)
         });
         let mut table = self.lock();
@@ -271,8 +256,7 @@ impl Containers {
         if self.wait_exit(id, KILL_TIMEOUT_MS) {
             return Ok(());
         }
-        Err(Failure::new(
-            FailureCode::System,
+        Err(Failure::system(
             format!("killing container {id}"),
             format!(
                 "its processes are still there {KILL_TIMEOUT_MS} ms after SIGKILL; one of them hangs in the kernel"
@@ -300,7 +284,7 @@ impl Containers {
     /// Its processes, in the core's pid namespace.
     pub fn pids(&self, id: &str) -> Result<Vec<i32>, Failure> {
         let path = self.with(id, |entry| entry.cgroup.clone())?;
-        Ok(cgroup::pids(self.driver.as_ref(), &path))
+        Ok(self.driver.pids(&path))
     }
 
     /// Finishes removals, and removes the parent group if no container is left in it.
@@ -354,7 +338,7 @@ impl Containers {
     fn command(&self, id: &str, command: &Command) -> std::io::Result<Message> {
         let monitor = self.reach(id)?;
         socket::send(monitor.as_fd(), &records::encode(command))?;
-        hear(&monitor)
+        receive(&monitor)
     }
 
     fn reach(&self, id: &str) -> std::io::Result<OwnedFd> {
@@ -376,8 +360,7 @@ fn complain(done: Result<(), Failure>) {
 fn visible<'a>(table: &'a mut HashMap<String, Entry>, id: &str) -> Result<&'a mut Entry, Failure> {
     match table.get_mut(id) {
         Some(entry) if entry.phase != Phase::Creating => Ok(entry),
-        _ => Err(Failure::new(
-            FailureCode::NotFound,
+        _ => Err(Failure::not_found(
             format!("looking for container {id}"),
             format!("No such container: {id}"),
         )),
@@ -397,13 +380,13 @@ fn tell(id: &str, entry: &Entry) -> Container {
 }
 
 /// One message of a monitor; UnexpectedEof when it is gone.
-fn hear(monitor: &OwnedFd) -> std::io::Result<Message> {
+fn receive(monitor: &OwnedFd) -> std::io::Result<Message> {
     socket::set_timeouts(monitor.as_fd(), ANSWER_TIMEOUT_MS)?;
-    hear_now(monitor)
+    receive_now(monitor)
 }
 
 /// The same where there is something to hear.
-fn hear_now(monitor: &OwnedFd) -> std::io::Result<Message> {
+fn receive_now(monitor: &OwnedFd) -> std::io::Result<Message> {
     let length = socket::next_length(monitor.as_fd())?;
     let mut buffer = vec![0u8; length.max(1)];
     let length = socket::receive(monitor.as_fd(), &mut buffer)?;

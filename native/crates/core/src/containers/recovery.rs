@@ -1,10 +1,10 @@
 //! Recovery at the core's start: rolls creations back, finishes deletions, adopts containers.
 
-use super::{Containers, Entry, Phase, complain, hear};
+use super::{Containers, Entry, Phase, complain, receive};
 use crate::records::{self, Command, Message};
 use crate::store;
 use shoal_protocol::calls::{Create, Status};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::sys::{file, socket};
 use shoal_runtime::{proc, root};
 use std::os::fd::{AsFd, OwnedFd};
@@ -14,37 +14,28 @@ use std::sync::Arc;
 impl Containers {
     /// Finds what an earlier core left: rolls back creations, finishes deletions, adopts containers. Before anything is served.
     pub fn recover(self: &Arc<Self>) -> Result<(), Failure> {
+        let names = |prefix: &str| -> Result<Vec<String>, Failure> {
+            let mut names = self.store.names()?;
+            names.retain(|name| name.starts_with(prefix));
+            Ok(names)
+        };
         // In this order: a prewarmed sandbox of a former version may still become a creation.
         for prefix in [records::PARKED, records::CREATING] {
-            let names = self.store.names()?;
-            for name in names.iter().filter(|name| name.starts_with(prefix)) {
+            for name in names(prefix)? {
+                let path = self.store.root.join(name);
                 // One that resists blocks its own id only, and is tried again when that is asked for.
-                let rolled_back = self
-                    .store
-                    .roll_back(self.driver.as_ref(), &self.store.root.join(name));
-                complain(rolled_back);
+                complain(self.store.roll_back(self.driver.as_ref(), &path));
             }
         }
-        for name in self
-            .store
-            .names()?
-            .iter()
-            .filter(|name| name.starts_with(records::DELETING))
-        {
-            let remains = store::remains(&self.store.root.join(name));
-            for path in &remains {
+        for name in names(records::DELETING)? {
+            for path in store::remains(&self.store.root.join(name)) {
                 // Leftovers are tried again at the next start.
-                drop(crate::cleanup::remove(path));
+                drop(crate::cleanup::remove(&path));
             }
         }
         // Read anew: a creation may have been committed while it was waited for.
-        for id in self
-            .store
-            .names()?
-            .into_iter()
-            .filter(|name| !name.starts_with('.'))
-        {
-            complain(self.adopt(&id));
+        for id in names("")?.iter().filter(|name| !name.starts_with('.')) {
+            complain(self.adopt(id));
         }
         Ok(())
     }
@@ -55,8 +46,7 @@ impl Containers {
             store::read::<Create>(&dir, records::CREATE_FILE),
             store::read_state(&dir),
         ) else {
-            return Err(Failure::new(
-                FailureCode::System,
+            return Err(Failure::system(
                 format!("adopting {}", dir.display()),
                 "its records are not readable; look at the disk, then remove the directory",
             ));
@@ -99,7 +89,7 @@ impl Containers {
                 }
                 self.watcher
                     .add(token, monitor)
-                    .map_err(|error| Failure::io(format!("watching container {id}"), &error))
+                    .doing(format_args!("watching container {id}"))
             }
             // Ended meanwhile, or the monitor is dead.
             None => {
@@ -120,7 +110,7 @@ impl Containers {
         .ok()?;
         let monitor = socket::connect(dir.as_fd(), records::MONITOR_SOCKET).ok()?;
         socket::send(monitor.as_fd(), &records::encode(&Command::Subscribe)).ok()?;
-        match hear(&monitor).ok()? {
+        match receive(&monitor).ok()? {
             Message::Status {
                 status,
                 started_at_ms,

@@ -1,12 +1,12 @@
 //! Operations on running containers: attach, exec, terminal sizes, pause, limits and statistics.
 
-use super::{Containers, hear};
+use super::{Containers, receive};
 use crate::logs::compress;
 use crate::records::{self, Attached, Command, Message, Wanted};
 use crate::store;
 use shoal_protocol::calls::{Attach, Create, Exec, ExecState, Resize, Status, Update};
 use shoal_protocol::stats::Stats;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup;
 use shoal_runtime::sys::{file, socket};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -50,8 +50,7 @@ impl Containers {
                 ),
             ));
         }
-        let body =
-            file::memory_file(c"exec", &body).map_err(|error| Failure::io(&doing, &error))?;
+        let body = file::memory_file(c"exec", &body).doing(&doing)?;
         let wanted = Wanted {
             stdin: exec.stdin,
             stdout: exec.stdout,
@@ -165,7 +164,7 @@ impl Containers {
         let say = || -> std::io::Result<Message> {
             let monitor = self.reach(id)?;
             socket::send_with_fds(monitor.as_fd(), &records::encode(command), fds)?;
-            hear(&monitor)
+            receive(&monitor)
         };
         match say() {
             Ok(Message::Failed { failure }) => Err(failure),
@@ -177,17 +176,9 @@ impl Containers {
 }
 
 fn not_running(doing: String, id: &str) -> Failure {
-    Failure::new(
-        FailureCode::Conflict,
-        doing,
-        format!("Container {id} is not running"),
-    )
+    Failure::conflict(doing, format!("Container {id} is not running"))
 }
 
 fn unexpected(doing: String, message: &Message) -> Failure {
-    Failure::new(
-        FailureCode::System,
-        doing,
-        format!("its monitor answered {message:?}"),
-    )
+    Failure::system(doing, format!("its monitor answered {message:?}"))
 }

@@ -119,7 +119,7 @@ impl NonblockingWriter {
 
     /// Goes on after a poll.
     pub(super) fn turn(&mut self) {
-        self.hear();
+        self.receive();
         self.send();
     }
 
@@ -167,25 +167,22 @@ impl NonblockingWriter {
                     self.queue.pop_front();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                Err(_) => self.hear(),
+                Err(_) => self.receive(),
             }
         }
     }
 
-    fn hear(&mut self) {
+    fn receive(&mut self) {
         let mut report = [0u8; REPORT_BYTES];
         while let Some(writer) = &self.writer {
             match socket::receive_some(writer.as_fd(), &mut report) {
                 Ok(REPORT_BYTES) => {
-                    let number = |at: usize| {
-                        report[at..at + 8]
-                            .iter()
-                            .rev()
-                            .fold(0, |all, byte| all << 8 | u64::from(*byte))
-                    };
-                    self.sent = self.sent.saturating_sub(number(0));
-                    self.lost += number(8);
-                    self.rotated |= report[16] != 0;
+                    let [numbers @ .., rotated] = report;
+                    let (numbers, _) = numbers.as_chunks::<8>();
+                    let written = u64::from_le_bytes(numbers[0]);
+                    self.sent = self.sent.saturating_sub(written);
+                    self.lost += u64::from_le_bytes(numbers[1]);
+                    self.rotated |= rotated != 0;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 // It has been killed; what it had of us may not be in the file.
@@ -205,11 +202,7 @@ impl NonblockingWriter {
             && (self.sent > 0 || !self.queue.is_empty())
         {
             let left = deadline.saturating_duration_since(Instant::now());
-            let mut fds = [libc::pollfd {
-                fd,
-                events,
-                revents: 0,
-            }];
+            let mut fds = [process::poll_entry(fd, events)];
             let ms = i32::try_from(left.as_millis()).unwrap_or(i32::MAX);
             if !matches!(process::poll(&mut fds, ms), Ok(1..)) {
                 break;
@@ -233,7 +226,7 @@ fn start(log: &Log) -> io::Result<OwnedFd> {
             // The ends of the program's pipes above all, which must close with the monitor.
             close_all_but(&mut [theirs.as_raw_fd(), file.fd()]);
             // Only for people who look at ps.
-            drop(process::set_name(c"shoal-log"));
+            rustix::thread::set_name(c"shoal-log").ok();
             serve(&theirs, file)
         }
     }
@@ -259,38 +252,4 @@ fn serve(monitor: &OwnedFd, mut file: LogFile) -> ! {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: Timestamp = Timestamp {
-        seconds: -1,
-        nanoseconds: 999_999_999,
-    };
-
-    #[test]
-    fn read_gives_what_a_message_was_made_of() {
-        let mut message = Message::new(Stream::Stderr, NOW);
-        for piece in [&b"one\n"[..], b"", &[0xff; 300]] {
-            assert!(message.has_room(piece));
-            message.add(piece);
-        }
-        assert_eq!((message.records, message.held), (3, 304));
-        let (stream, now, pieces) = read(&message.bytes).expect("a message");
-        assert_eq!((stream, now), (Stream::Stderr, NOW));
-        assert_eq!(pieces, [&b"one\n"[..], b"", &[0xff; 300]]);
-        assert!(!message.has_room(&vec![0; MESSAGE_BYTES_MAX]));
-    }
-
-    #[test]
-    fn read_refuses_what_is_no_message() {
-        let mut good = Message::new(Stream::Stdout, NOW);
-        good.add(b"abc");
-        let whole = good.bytes;
-        for cut in (0..whole.len()).filter(|cut| *cut != HEADER_BYTES) {
-            assert!(read(&whole[..cut]).is_none(), "{cut} bytes");
-        }
-        let mut stream = whole.clone();
-        stream[0] = 7;
-        assert!(read(&stream).is_none());
-    }
-}
+mod tests;

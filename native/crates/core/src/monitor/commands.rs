@@ -4,8 +4,7 @@ use super::execs::Waiter;
 use super::{Monitor, Starter};
 use crate::records::{self, Attached, Command, Message};
 use shoal_protocol::calls::{self, ConsoleSize, Exec, Status};
-use shoal_protocol::doing;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode};
 use shoal_runtime::channel::ParentMessage;
 use shoal_runtime::sys::{process, socket};
 use shoal_runtime::{cgroup, signals};
@@ -68,7 +67,7 @@ impl Monitor {
                 let exec = read_exec(fds.next())?;
                 let connection = self.connections[index].socket.try_clone();
                 let waiter = Waiter {
-                    connection: doing("answering an exec", connection)?,
+                    connection: connection.doing("answering an exec")?,
                     client: attached.zip(fds.next()),
                 };
                 self.begin_exec(exec, waiter).map(|()| None)
@@ -108,21 +107,13 @@ impl Monitor {
         let id = &self.container.id;
         let task = format!("starting container {id}");
         if self.status != Status::Created || self.starter.is_some() {
-            return Err(Failure::new(
-                FailureCode::Conflict,
-                task,
-                "it has been started already",
-            ));
+            return Err(Failure::conflict(task, "it has been started already"));
         }
         let Some(channel) = &self.channel else {
-            return Err(Failure::new(
-                FailureCode::Conflict,
-                task,
-                "its init has ended",
-            ));
+            return Err(Failure::conflict(task, "its init has ended"));
         };
-        doing(&task, ParentMessage::Start.send(channel.as_fd()))?;
-        let socket = doing(&task, self.connections[index].socket.try_clone())?;
+        ParentMessage::Start.send(channel.as_fd()).doing(&task)?;
+        let socket = self.connections[index].socket.try_clone().doing(&task)?;
         self.starter = Some(Starter {
             socket,
             hears: false,
@@ -140,7 +131,7 @@ impl Monitor {
         if all && signal != libc::SIGKILL {
             cgroup::signal_all(self.driver.as_ref(), &self.container.cgroup, signal);
         } else {
-            doing(&task, process::signal_pidfd(self.pidfd.as_fd(), signal))?;
+            process::signal_pidfd(self.pidfd.as_fd(), signal).doing(&task)?;
         }
         // Nothing takes a signal while it is frozen.
         if self.status == Status::Paused {
@@ -175,8 +166,7 @@ impl Monitor {
             return Ok(());
         }
         let id = &self.container.id;
-        Err(Failure::new(
-            FailureCode::Conflict,
+        Err(Failure::conflict(
             format!("{doing} container {id}"),
             format!("Container {id} {message}"),
         ))
@@ -214,14 +204,10 @@ impl Monitor {
                 self.streams.resize(size),
             ),
         };
-        if doing(&task, resized)? {
+        if resized.doing(&task)? {
             return Ok(());
         }
-        Err(Failure::new(
-            FailureCode::Conflict,
-            task,
-            "it has no terminal",
-        ))
+        Err(Failure::conflict(task, "it has no terminal"))
     }
 }
 
@@ -239,9 +225,8 @@ fn read_exec(body: Option<OwnedFd>) -> Result<Exec, Failure> {
     let body = body.ok_or_else(|| Failure::invalid(task, "no body came with it"))?;
     let mut text = Vec::new();
     let mut file = File::from(body);
-    doing(
-        task,
-        file.rewind().and_then(|()| file.read_to_end(&mut text)),
-    )?;
+    file.rewind()
+        .and_then(|()| file.read_to_end(&mut text))
+        .doing(task)?;
     serde_json::from_slice(&text).map_err(|error| Failure::invalid(task, error.to_string()))
 }

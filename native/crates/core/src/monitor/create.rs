@@ -3,22 +3,20 @@
 use super::commands::answer;
 use super::execs::{self, Execs, HostStdio};
 use super::health::Health;
-use super::streams::{Sink, Streams, watch};
-use super::{Connection, Container, Monitor, READ_BYTES, Starter, poll_for};
+use super::streams::{Sink, Streams};
+use super::{Connection, Container, Monitor, Starter, poll_for};
 use crate::logs::sink::LogSink;
 use crate::records::{self, Handoff, Message, State};
 use crate::seccomp;
 use crate::validate;
-use shoal_protocol::Failure;
 use shoal_protocol::calls::{Create, Status, Stdin};
-use shoal_protocol::doing;
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::Filter;
-use shoal_runtime::cgroup::{self, Driver, detect::Layout};
+use shoal_runtime::cgroup::{self, Access, Driver, detect::Layout};
 use shoal_runtime::channel::ParentMessage;
 use shoal_runtime::create::{self, CreatedInit, Options, StartGate};
 use shoal_runtime::plan::Plan;
 use shoal_runtime::streams::Stdio;
-use shoal_runtime::sys::memory::Pages;
 use shoal_runtime::sys::{arena, file, process, socket};
 use shoal_runtime::{exec, proc, root};
 use std::borrow::Cow;
@@ -92,8 +90,9 @@ fn open_sink(create: &Create) -> Result<Sink, Failure> {
     let Some(log) = &create.log else {
         return Ok(Sink::Nowhere);
     };
-    let opened = arena::outside(|| LogSink::open(log).map(Box::new));
-    doing(&format!("opening log {:?}", log.path), opened).map(Sink::Log)
+    arena::outside(|| LogSink::open(log).map(Box::new))
+        .doing(format_args!("opening log {:?}", log.path))
+        .map(Sink::Log)
 }
 
 impl MonitorSetup {
@@ -103,9 +102,9 @@ impl MonitorSetup {
         control: &OwnedFd,
     ) -> Result<(Self, Option<OwnedFd>), Failure> {
         let setup = || -> io::Result<OwnedFd> {
-            process::new_session()?;
+            rustix::process::setsid()?;
             process::set_umask(0o022);
-            process::set_name(c"shoal-mon")?;
+            rustix::thread::set_name(c"shoal-mon")?;
             process::become_subreaper()?;
             for signal in [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGPIPE] {
                 process::ignore_signal(signal);
@@ -113,7 +112,7 @@ impl MonitorSetup {
             process::block_only(&[libc::SIGCHLD])?;
             process::signal_fd(&[libc::SIGCHLD])
         };
-        let children = doing("starting a monitor", setup())?;
+        let children = setup().doing("starting a monitor")?;
         let driver = arena::outside(|| cgroup::driver(layout));
         let Some(CreateHandoff { dir, exec }) = CreateHandoff::receive(control) else {
             process::exit_now(0);
@@ -137,15 +136,15 @@ impl MonitorSetup {
         let record = CreateRecord::read(&self.dir)?;
         let start = exec.is_some();
         let made = self.launch(&record, control, network, exec)?;
+        if start && let Some(channel) = &made.init.channel {
+            // An init that has ended is found by its channel, and told as the failure of the start.
+            drop(ParentMessage::Start.send(channel.as_fd()));
+        }
+        answer(control, &made.committed.ready);
         if start {
-            if let Some(channel) = &made.init.channel {
-                // An init that has ended is found by its channel, and told as the failure of the start.
-                drop(ParentMessage::Start.send(channel.as_fd()));
-            }
-            answer(control, &made.committed.ready(made.init.pid));
             self.give_way(&made.committed);
         }
-        self.into_monitor(record, made)
+        Ok(self.into_monitor(record, made))
     }
 
     // Not a part of `create`: init is cloned on top of that frame, and copies each page of it that is touched again.
@@ -162,7 +161,7 @@ impl MonitorSetup {
         let root = socket::receive_fd(control.as_fd());
         if root.is_none() {
             // The core could not make it: here the error is told.
-            root::withdraw(&record.create.rootfs)?;
+            root::remove_dirs(&record.create.rootfs)?;
             root::prepare(&record.create.rootfs)?;
         }
         let prepared = Cell::new(None);
@@ -174,6 +173,7 @@ impl MonitorSetup {
             .collect();
         let options = Options {
             driver: self.driver.as_ref(),
+            access: Access::Required,
             stdio,
             preserve_fds: 0,
             start_gate: match exec {
@@ -185,6 +185,7 @@ impl MonitorSetup {
             held: &held,
             no_pivot: false,
             no_new_keyring: false,
+            scope: None,
             meanwhile: &|pid| {
                 let sink = open_sink(&record.create)?;
                 let commit = Commit::prepare(&self.dir, &record.plan, pid)?;
@@ -200,8 +201,12 @@ impl MonitorSetup {
         let (sink, commit) = prepared
             .take()
             .expect("a creation that succeeds has prepared its commit");
-        let streams = pipes.take(sink).inspect_err(|_| end(&init))?;
-        let committed = commit.finish(&self.dir).inspect_err(|_| end(&init))?;
+        let streams = pipes
+            .take(sink)
+            .inspect_err(|_| process::end_child(init.pid))?;
+        let committed = commit
+            .finish(&self.dir)
+            .inspect_err(|_| process::end_child(init.pid))?;
         Ok(Made {
             init,
             streams,
@@ -212,15 +217,14 @@ impl MonitorSetup {
     /// Leaves the processors to the core and the program, until something happens or `GIVE_WAY` is over.
     fn give_way(&self, committed: &Committed) {
         let fds = [&self.children, &committed.listener];
-        let mut fds = fds.map(|fd| watch(fd.as_raw_fd(), libc::POLLIN));
+        let mut fds = fds.map(|fd| process::poll_entry(fd.as_raw_fd(), libc::POLLIN));
         // The main loop polls them again.
         drop(poll_for(&mut fds, GIVE_WAY));
     }
 
     /// The monitor of the created container. Nothing of it lies in the region, where plan and record end here.
     #[inline(never)]
-    fn into_monitor(self, record: Box<CreateRecord>, made: Made) -> Result<Monitor, Failure> {
-        let buffer = doing("taking memory for a buffer", Pages::new(READ_BYTES))?;
+    fn into_monitor(self, record: Box<CreateRecord>, made: Made) -> Monitor {
         let Made {
             init,
             streams,
@@ -238,7 +242,7 @@ impl MonitorSetup {
             cgroup: plan.cgroup.clone(),
             spec: exec::remembered(&plan.spec),
         });
-        Ok(Monitor {
+        Monitor {
             container,
             driver: self.driver,
             dir: self.dir,
@@ -254,14 +258,12 @@ impl MonitorSetup {
             seccomp,
             oom: None,
             status: Status::Created,
-            pid_start_time: committed.pid_start_time,
-            created_at_ms: committed.created_at_ms,
             started_at_ms: None,
             starter: None,
             start_failure: None,
-            buffer,
+            buffer: Vec::new(),
             at_rest: false,
-        })
+        }
     }
 }
 
@@ -270,7 +272,7 @@ impl CreateRecord {
     #[inline(never)]
     fn read(dir: &OwnedFd) -> Result<Box<Self>, Failure> {
         let read = file::read_at(dir.as_fd(), records::CREATE_FILE);
-        let bytes = doing("reading create.json of the creation", read)?;
+        let bytes = read.doing("reading create.json of the creation")?;
         let mut create: Create = serde_json::from_slice(&bytes).map_err(|error| {
             Failure::invalid("reading the creation's journal", error.to_string())
         })?;
@@ -295,7 +297,7 @@ impl Pipes {
         let CreateRecord { create, plan, .. } = record;
         let stdin = create.stdin != Stdin::Closed;
         let made = execs::make_streams(plan.spec.process.terminal, stdin);
-        let (stdio, ours) = doing("making the standard streams", made)?;
+        let (stdio, ours) = made.doing("making the standard streams")?;
         let once = create.stdin == Stdin::Once;
         Ok((Self { once, ours }, stdio))
     }
@@ -304,34 +306,20 @@ impl Pipes {
     fn take(self, sink: Sink) -> Result<Streams, Failure> {
         let mut streams = Streams::new(self.once, sink);
         let opened = self.ours.take();
-        let opened = arena::outside(|| opened.and_then(|ends| streams.open(ends)));
-        doing("taking the standard streams over", opened)?;
+        arena::outside(|| opened.and_then(|ends| streams.open(ends)))
+            .doing("taking the standard streams over")?;
         Ok(streams)
     }
 }
 
-/// Ends an init that will not become a container; it may have ended by itself, and either way is waited for.
-fn end(init: &CreatedInit) {
-    drop(process::signal(init.pid, libc::SIGKILL));
-    drop(process::wait(init.pid, 0));
-}
-
 impl Monitor {
-    /// Subscribes the core by its `control` connection, and tells it that the container is there, or later what comes of a start that is under
-    /// way.
+    /// Subscribes the core by its `control` connection, and tells it later what comes of a start that is under way.
     pub(super) fn announce(&mut self, control: OwnedFd, is_starting: bool) {
         if is_starting {
             self.starter = control.try_clone().ok().map(|socket| Starter {
                 socket,
                 hears: true,
             });
-        } else {
-            let ready = Message::Ready {
-                pid: self.pid,
-                pid_start_time: self.pid_start_time,
-                created_at_ms: self.created_at_ms,
-            };
-            answer(&control, &ready);
         }
         self.connections.push(Connection {
             socket: control,
@@ -348,22 +336,10 @@ struct Commit {
     committed: Committed,
 }
 
-/// Facts from the records, and the monitor's socket.
+/// The monitor's socket, and what the core is told once the container is created.
 struct Committed {
     listener: OwnedFd,
-    pid_start_time: u64,
-    created_at_ms: u64,
-}
-
-impl Committed {
-    /// Tells the core that the container of this init is created.
-    fn ready(&self, pid: i32) -> Message {
-        Message::Ready {
-            pid,
-            pid_start_time: self.pid_start_time,
-            created_at_ms: self.created_at_ms,
-        }
-    }
+    ready: Message,
 }
 
 impl Commit {
@@ -394,11 +370,14 @@ impl Commit {
             file::write_at(dir.as_fd(), records::STATE_FILE, &records::encode(&state))?;
             Ok(Committed {
                 listener,
-                pid_start_time: state.pid_start_time,
-                created_at_ms: state.created_at_ms,
+                ready: Message::Ready {
+                    pid,
+                    pid_start_time: state.pid_start_time,
+                    created_at_ms: state.created_at_ms,
+                },
             })
         };
-        let committed = doing(&format!("committing container {id}"), act())?;
+        let committed = act().doing(format_args!("committing container {id}"))?;
         Ok(Self { id, committed })
     }
 
@@ -411,7 +390,7 @@ impl Commit {
             file::rename_new(parent.as_fd(), &creating, id)?;
             file::unlock(dir.as_fd())
         };
-        doing(&format!("committing container {id}"), act())?;
+        act().doing(format_args!("committing container {id}"))?;
         Ok(self.committed)
     }
 }

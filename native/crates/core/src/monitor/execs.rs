@@ -1,14 +1,13 @@
-//! Further processes in the container: they are the monitor's children, so that their wait status is known for certain.
+//! Exec processes in the container: they are the monitor's children, so that their wait status is known for certain.
 
 use super::Monitor;
 use super::commands::{answer, greeting};
 use super::exit::DRAIN_MAX;
-use super::streams::{Ends, PollResults, Sink, Streams, watch};
+use super::streams::{PollResults, Sink, StreamFds, Streams};
 use crate::records::{Attached, Message};
 use shoal_protocol::calls::{Exec, ExecExit, ExecState, Status};
-use shoal_protocol::doing;
 use shoal_protocol::oci::{self, Process};
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode};
 use shoal_runtime::channel::{self, InitMessage};
 use shoal_runtime::exec::{self, ExecOptions};
 use shoal_runtime::signals;
@@ -64,7 +63,7 @@ struct Beginning {
 
 /// Our ends of the streams of a process that is about to be started.
 pub(super) enum HostStdio {
-    Ends(Ends),
+    Fds(StreamFds),
     /// Where the master of its terminal comes.
     Console(OwnedFd),
 }
@@ -88,14 +87,16 @@ impl Running {
 
 impl HostStdio {
     /// The ends; of a terminal once the program runs, as it has sent the master before.
-    pub(super) fn take(self) -> io::Result<Ends> {
+    pub(super) fn take(self) -> io::Result<StreamFds> {
         match self {
-            Self::Ends(ends) => Ok(ends),
+            Self::Fds(ends) => Ok(ends),
             Self::Console(socket) => {
                 let mut word = [0u8; 64];
                 let (_, fds) = socket::receive_with_fds(socket.as_fd(), &mut word)?;
                 let master = fds.into_iter().next();
-                Ok(Ends::Terminal(master.ok_or(io::ErrorKind::UnexpectedEof)?))
+                Ok(StreamFds::Terminal(
+                    master.ok_or(io::ErrorKind::UnexpectedEof)?,
+                ))
             }
         }
     }
@@ -106,7 +107,10 @@ impl Execs {
     pub(super) fn watch(&self, fds: &mut Vec<libc::pollfd>) {
         for exec in &self.running {
             match &exec.beginning {
-                Some(beginning) => fds.push(watch(beginning.channel.as_raw_fd(), libc::POLLIN)),
+                Some(beginning) => fds.push(process::poll_entry(
+                    beginning.channel.as_raw_fd(),
+                    libc::POLLIN,
+                )),
                 None => exec.streams.watch(fds),
             }
         }
@@ -149,13 +153,9 @@ impl Execs {
         found.filter(|exec| exec.ended.is_none()).ok_or_else(|| {
             let task = format!("looking for exec {id}");
             if self.knows(id) {
-                Failure::new(FailureCode::Conflict, task, "it has ended")
+                Failure::conflict(task, "it has ended")
             } else {
-                Failure::new(
-                    FailureCode::NotFound,
-                    task,
-                    format!("No such exec instance: {id}"),
-                )
+                Failure::not_found(task, format!("No such exec instance: {id}"))
             }
         })
     }
@@ -264,7 +264,7 @@ impl Monitor {
         sink: Sink,
     ) -> Result<(), Failure> {
         let task = "starting a process in a container";
-        let (stdio, ours) = doing(task, make_streams(process.terminal, stdin))?;
+        let (stdio, ours) = make_streams(process.terminal, stdin).doing(task)?;
         let joined = exec::begin(&ExecOptions {
             pid: self.pid,
             pidfd: self.pidfd.as_fd(),
@@ -272,6 +272,7 @@ impl Monitor {
             process,
             driver: self.driver.as_ref(),
             cgroup: &self.container.cgroup,
+            below: &[],
             stdio: &stdio,
             preserve_fds: 0,
             seccomp: self.seccomp.as_deref(),
@@ -413,11 +414,11 @@ pub(super) fn make_streams(terminal: bool, stdin: bool) -> io::Result<(Stdio, Ho
         return Ok((Stdio::Terminal { console_socket }, HostStdio::Console(ours)));
     }
     let (theirs, ours) = pipes(stdin)?;
-    Ok((Stdio::Fds(theirs), HostStdio::Ends(ours)))
+    Ok((Stdio::Fds(theirs), HostStdio::Fds(ours)))
 }
 
 /// Pipes for a program, and our ends of them.
-fn pipes(stdin: bool) -> io::Result<(ProgramStreams, Ends)> {
+fn pipes(stdin: bool) -> io::Result<(ProgramStreams, StreamFds)> {
     let (stdin_read, stdin_write) = match stdin.then(file::pipe).transpose()? {
         Some((read, write)) => (Some(read), Some(write)),
         None => (None, None),
@@ -429,7 +430,7 @@ fn pipes(stdin: bool) -> io::Result<(ProgramStreams, Ends)> {
         stdout: stdout_write,
         stderr: stderr_write,
     };
-    let ours = Ends::Pipes {
+    let ours = StreamFds::Pipes {
         stdin: stdin_write,
         stdout,
         stderr,

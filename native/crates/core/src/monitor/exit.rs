@@ -4,8 +4,8 @@ use super::commands::answer;
 use super::streams::PollResults;
 use super::{Monitor, poll_for};
 use crate::records::{self, ExitRecord, Message};
+use shoal_protocol::Failure;
 use shoal_protocol::calls::Exit;
-use shoal_protocol::{Failure, FailureCode};
 use shoal_runtime::cgroup::kill;
 use shoal_runtime::signals;
 use shoal_runtime::sys::{file, process};
@@ -66,8 +66,7 @@ impl Monitor {
         self.tell(&Message::Exit { record, unwritten });
         if let Some(starter) = self.starter.take() {
             let failure = self.start_failure.take().unwrap_or_else(|| {
-                Failure::new(
-                    FailureCode::System,
+                Failure::system(
                     "starting the program",
                     "init ended before it became the program",
                 )

@@ -15,15 +15,14 @@ use self::create::MonitorSetup;
 use self::execs::Execs;
 use self::health::Health;
 pub use self::health::RESULTS_MAX as HEALTH_RESULTS_MAX;
-use self::streams::{PollResults, Streams, watch};
+use self::streams::{PollResults, Streams};
 use crate::records::{self, Message};
 use shoal_protocol::Failure;
 use shoal_protocol::calls::Status;
 use shoal_protocol::oci::Spec;
 use shoal_runtime::cgroup::{Driver, OomWatch, detect::Layout};
 use shoal_runtime::channel::{self, InitMessage};
-use shoal_runtime::sys::memory::{self, Pages};
-use shoal_runtime::sys::{affinity, arena, process, socket};
+use shoal_runtime::sys::{affinity, arena, memory, process, socket};
 use shoal_seccomp::Program as Filter;
 use std::borrow::Cow;
 use std::fs::File;
@@ -116,12 +115,11 @@ struct Monitor {
     seccomp: Option<Cow<'static, Filter>>,
     oom: Option<OomWatch>,
     status: Status,
-    pid_start_time: u64,
-    created_at_ms: u64,
     started_at_ms: Option<u64>,
     starter: Option<Starter>,
     start_failure: Option<Failure>,
-    buffer: Pages,
+    /// For output; empty while nothing happens.
+    buffer: Vec<u8>,
     /// It has given back what it does not need.
     at_rest: bool,
 }
@@ -145,7 +143,7 @@ impl Monitor {
     }
 
     fn turn(&mut self) -> io::Result<()> {
-        let mut fds = vec![watch(self.children.as_raw_fd(), libc::POLLIN)];
+        let mut fds = vec![process::poll_entry(self.children.as_raw_fd(), libc::POLLIN)];
         fds.extend(
             [
                 self.channel.as_ref(),
@@ -153,15 +151,15 @@ impl Monitor {
             ]
             .into_iter()
             .flatten()
-            .map(|fd| watch(fd.as_raw_fd(), libc::POLLIN)),
+            .map(|fd| process::poll_entry(fd.as_raw_fd(), libc::POLLIN)),
         );
         if self.connections.len() < CONNECTIONS_MAX {
-            fds.push(watch(self.listener.as_raw_fd(), libc::POLLIN));
+            fds.push(process::poll_entry(self.listener.as_raw_fd(), libc::POLLIN));
         }
         fds.extend(
             self.connections
                 .iter()
-                .map(|connection| watch(connection.socket.as_raw_fd(), libc::POLLIN)),
+                .map(|connection| process::poll_entry(connection.socket.as_raw_fd(), libc::POLLIN)),
         );
         self.streams.watch(&mut fds);
         self.execs.watch(&mut fds);
@@ -173,6 +171,9 @@ impl Monitor {
         };
         if happened > 0 {
             self.at_rest = false;
+            if self.buffer.is_empty() {
+                self.buffer = vec![0; READ_BYTES];
+            }
         } else if !self.at_rest {
             self.rest();
         }
@@ -231,7 +232,7 @@ impl Monitor {
         self.at_rest = true;
         affinity::restore();
         arena::release();
-        self.buffer.give_back();
+        self.buffer = Vec::new();
         self.streams.rest();
         memory::give_back();
     }

@@ -6,7 +6,8 @@ use crate::logs::record::{Stream, Timestamp};
 use crate::logs::sink::LogSink;
 use crate::records::Wanted;
 use shoal_protocol::calls::ConsoleSize;
-use shoal_runtime::sys::{file, process};
+use shoal_runtime::sys::file;
+use shoal_runtime::sys::process::{self, poll_entry};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -28,7 +29,7 @@ pub(super) enum Sink {
 }
 
 /// Our ends of a program's streams.
-pub(super) enum Ends {
+pub(super) enum StreamFds {
     Pipes {
         stdin: Option<OwnedFd>,
         stdout: OwnedFd,
@@ -74,14 +75,6 @@ impl PollResults {
     }
 }
 
-pub(super) fn watch(fd: RawFd, events: i16) -> libc::pollfd {
-    libc::pollfd {
-        fd,
-        events,
-        revents: 0,
-    }
-}
-
 impl Streams {
     /// Streams that have no ends yet.
     pub(super) fn new(once: bool, sink: Sink) -> Self {
@@ -96,7 +89,7 @@ impl Streams {
     }
 
     /// Takes the program's other ends over.
-    pub(super) fn open(&mut self, ends: Ends) -> io::Result<()> {
+    pub(super) fn open(&mut self, ends: StreamFds) -> io::Result<()> {
         let output = |stream, from: OwnedFd| -> io::Result<Output> {
             file::set_nonblocking(from.as_fd())?;
             Ok(Output {
@@ -114,12 +107,12 @@ impl Streams {
             })
         };
         match ends {
-            Ends::Terminal(master) => {
+            StreamFds::Terminal(master) => {
                 self.terminal = Some(master.try_clone()?);
                 self.outputs = vec![output(Stream::Stdout, master.try_clone()?)?];
                 self.input = Some(input(master)?);
             }
-            Ends::Pipes {
+            StreamFds::Pipes {
                 stdin,
                 stdout,
                 stderr,
@@ -196,20 +189,20 @@ impl Streams {
             fds.extend(
                 self.outputs
                     .iter()
-                    .map(|output| watch(output.from.as_raw_fd(), libc::POLLIN)),
+                    .map(|output| poll_entry(output.from.as_raw_fd(), libc::POLLIN)),
             );
         }
-        fds.extend(self.log_wanted().map(|(fd, events)| watch(fd, events)));
+        fds.extend(self.log_wanted().map(|(fd, events)| poll_entry(fd, events)));
         if let Some(input) = &self.input
             && self.stdin_is_full()
         {
-            fds.push(watch(input.to.as_raw_fd(), libc::POLLOUT));
+            fds.push(poll_entry(input.to.as_raw_fd(), libc::POLLOUT));
         }
         let full = self.stdin_is_full();
         fds.extend(
             self.clients
                 .iter()
-                .filter_map(|client| Some(watch(client.fd(), client.events(full)?))),
+                .filter_map(|client| Some(poll_entry(client.fd(), client.events(full)?))),
         );
     }
 
@@ -235,13 +228,7 @@ impl Streams {
         for index in 0..self.clients.len() {
             self.serve(index, ready, buffer, now);
         }
-        for index in (0..self.outputs.len()).rev() {
-            if ready.of(self.outputs[index].from.as_raw_fd()) != 0
-                && !self.read(index, buffer, false)
-            {
-                self.end(index);
-            }
-        }
+        self.read_ready(ready, buffer, false);
         self.clients.retain(|client| {
             let late = impatient && client.deadline().is_some_and(|deadline| now >= deadline);
             !late && !client.is_gone()
@@ -315,6 +302,19 @@ impl Streams {
         }
     }
 
+    /// Reads the streams that have something. Stdout comes first: a program that fails tells its error last.
+    fn read_ready(&mut self, ready: &PollResults, buffer: &mut [u8], all: bool) {
+        let mut index = 0;
+        while index < self.outputs.len() {
+            let has_data = ready.of(self.outputs[index].from.as_raw_fd()) != 0;
+            if has_data && !self.read(index, buffer, all) {
+                self.end(index);
+            } else {
+                index += 1;
+            }
+        }
+    }
+
     /// Reads what is there; false at the end of the stream. `all`: whether or not a client is behind.
     fn read(&mut self, index: usize, buffer: &mut [u8], all: bool) -> bool {
         for _ in 0..READS_IN_A_ROW {
@@ -381,20 +381,13 @@ impl Streams {
             let mut fds: Vec<libc::pollfd> = self
                 .outputs
                 .iter()
-                .map(|output| watch(output.from.as_raw_fd(), libc::POLLIN))
+                .map(|output| poll_entry(output.from.as_raw_fd(), libc::POLLIN))
                 .collect();
             let left = deadline.saturating_duration_since(Instant::now());
             if !matches!(super::poll_for(&mut fds, left), Ok(1..)) {
                 break;
             }
-            for index in (0..fds.len())
-                .rev()
-                .filter(|index| fds[*index].revents != 0)
-            {
-                if !self.read(index, buffer, true) {
-                    self.end(index);
-                }
-            }
+            self.read_ready(&PollResults(fds), buffer, true);
         }
         self.finish();
     }
@@ -437,7 +430,7 @@ impl Streams {
     /// Nothing more is read: what is held of a line is written, and clients leave once they have what is pending.
     pub(super) fn finish(&mut self) {
         while !self.outputs.is_empty() {
-            self.end(self.outputs.len() - 1);
+            self.end(0);
         }
         self.input = None;
         for client in &mut self.clients {

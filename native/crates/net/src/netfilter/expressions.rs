@@ -4,6 +4,7 @@ use super::constants::{
     NFTA_DATA_VALUE, NFTA_DATA_VERDICT, NFTA_EXPR_DATA, NFTA_EXPR_NAME, NFTA_LIST_ELEM,
     NFTA_VERDICT_CODE,
 };
+use crate::netlink::constants::{AF_INET, AF_INET6};
 use crate::netlink::message::Message;
 use crate::operations::Protocol;
 
@@ -16,9 +17,14 @@ const VERDICT: u32 = 0;
 #[derive(Debug, Clone, Copy)]
 pub struct Field(u32, u32, u32);
 
+/// The last four bytes of a frame's Ethernet addresses, which are the IPv4 address of whoever has them (`types::mac_of`).
+pub const FRAME_DESTINATION: Field = Field(0, 2, 4);
+pub const FRAME_SOURCE: Field = Field(0, 8, 4);
 pub const IP_PROTOCOL: Field = Field(1, 9, 1);
 pub const IP_SOURCE: Field = Field(1, 12, 4);
 pub const IP_DESTINATION: Field = Field(1, 16, 4);
+pub const IPV6_SOURCE: Field = Field(1, 8, 16);
+pub const IPV6_DESTINATION: Field = Field(1, 24, 16);
 /// Both of TCP, UDP and SCTP alike.
 pub const SOURCE_PORT: Field = Field(2, 0, 2);
 pub const DESTINATION_PORT: Field = Field(2, 2, 2);
@@ -31,6 +37,11 @@ pub enum Meta {
     InputName = 6,
     OutputName = 7,
     Protocol = 16,
+    /// Groups of links, which whoever makes a link chooses.
+    InputGroup = 21,
+    OutputGroup = 22,
+    /// One byte: 1 when it came encrypted.
+    Decrypted = 25,
 }
 
 /// Properties of a packet's connection.
@@ -39,6 +50,16 @@ pub enum Meta {
 pub enum Connection {
     State = 0,
     Status = 2,
+    /// A number that stays with the connection.
+    Mark = 3,
+}
+
+/// Which way a packet goes on its connection.
+#[derive(Debug, Clone, Copy)]
+#[repr(u8)]
+pub enum Direction {
+    FromClient = 0,
+    ToClient = 1,
 }
 
 /// `Connection::State` of packets that belong to what is there: established or related.
@@ -85,13 +106,38 @@ impl Expressions {
         })
     }
 
+    /// Goes on only for packets of this direction.
+    pub fn direction(self, direction: Direction) -> Self {
+        const DIRECTION: u32 = 1;
+        self.add("ct", |data| data.be32(1, REGISTER_BASE).be32(2, DIRECTION))
+            .equals(0, &[direction as u8])
+    }
+
+    /// Writes a register into the connection's mark.
+    pub fn set_mark(self, register: u32) -> Self {
+        self.add("ct", |data| {
+            data.be32(2, Connection::Mark as u32)
+                .be32(4, REGISTER_BASE + register)
+        })
+    }
+
     /// The address that the connection's first packet was sent to.
     pub fn original_destination(self, register: u32) -> Self {
         const DESTINATION: u32 = 20;
+        self.original(register, DESTINATION)
+    }
+
+    /// The port that the connection's first packet was sent to.
+    pub fn original_port(self, register: u32) -> Self {
+        const DESTINATION_PORT: u32 = 12;
+        self.original(register, DESTINATION_PORT)
+    }
+
+    fn original(self, register: u32, key: u32) -> Self {
         self.add("ct", |data| {
             data.be32(1, REGISTER_BASE + register)
-                .be32(2, DESTINATION)
-                .u8(3, 0)
+                .be32(2, key)
+                .u8(3, Direction::FromClient as u8)
         })
     }
 
@@ -137,6 +183,17 @@ impl Expressions {
                 .be32(3, BY_DESTINATION)
         })
         .equals(0, &ADDRESS_LOCAL.to_ne_bytes())
+    }
+
+    /// The name of the device by which an answer to the packet's source would leave, in four registers; goes on only when there is one.
+    pub fn way_back(self) -> Self {
+        const DEVICE_NAME: u32 = 2;
+        const BY_SOURCE: u32 = 1;
+        self.add("fib", |data| {
+            data.be32(1, REGISTER_BASE)
+                .be32(2, DEVICE_NAME)
+                .be32(3, BY_SOURCE)
+        })
     }
 
     /// Protocol and destination port in the first two registers.
@@ -194,16 +251,35 @@ impl Expressions {
 
     /// Sends the connection to the address in one register and, when there is one, the port in another.
     pub fn redirect(self, address: u32, port: Option<u32>) -> Self {
+        self.redirect_to(AF_INET, address, port)
+    }
+
+    /// As `redirect`, to an IPv6 address in four registers.
+    pub fn redirect_ipv6(self, address: u32, port: Option<u32>) -> Self {
+        self.redirect_to(AF_INET6, address, port)
+    }
+
+    fn redirect_to(self, family: u8, address: u32, port: Option<u32>) -> Self {
         const DESTINATION: u32 = 1;
         self.add("nat", |data| {
             let data = data
                 .be32(1, DESTINATION)
-                .be32(2, u32::from(crate::netlink::constants::AF_INET))
+                .be32(2, u32::from(family))
                 .be32(3, REGISTER_BASE + address);
             match port {
                 Some(port) => data.be32(5, REGISTER_BASE + port),
                 None => data,
             }
+        })
+    }
+
+    /// Writes a register into a frame's header, which has no checksum.
+    pub fn set_frame(self, field: Field, register: u32) -> Self {
+        self.add("payload", |data| {
+            data.be32(2, field.0)
+                .be32(3, field.1)
+                .be32(4, field.2)
+                .be32(5, REGISTER_BASE + register)
         })
     }
 
@@ -252,6 +328,14 @@ impl Expressions {
                 .be32(4, 2)
                 .be32(6, TCP_OPTION)
                 .be32(7, REGISTER_BASE)
+        })
+    }
+
+    /// One byte: 1 when the packet is on its way to be encrypted.
+    pub fn to_be_encrypted(self, register: u32) -> Self {
+        const ENCRYPTED: u32 = 4;
+        self.add("rt", |data| {
+            data.be32(1, REGISTER_BASE + register).be32(2, ENCRYPTED)
         })
     }
 

@@ -3,7 +3,7 @@
 use super::constants as nf;
 use super::transaction::{Data, Element, TABLE};
 use crate::netlink::attributes::Attributes;
-use crate::netlink::constants::AF_INET;
+use crate::netlink::constants::{AF_INET, AF_INET6};
 use crate::netlink::message::{Message, netfilter_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 
@@ -12,16 +12,37 @@ const FIXED_BYTES: usize = 4;
 
 /// Whether our table is there.
 pub fn has_table(socket: &mut NetlinkSocket) -> Result<bool, NetlinkError> {
-    match socket.get(&get(nf::NFT_MSG_GETTABLE).string(nf::NFTA_TABLE_NAME, TABLE)) {
+    match socket.get(&get(AF_INET, nf::NFT_MSG_GETTABLE).string(nf::NFTA_TABLE_NAME, TABLE)) {
         Ok(_) => Ok(true),
         Err(error) if error.is(libc::ENOENT) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
+/// Whether a chain of our table has rules.
+pub fn has_rules(socket: &mut NetlinkSocket, chain: &str) -> Result<bool, NetlinkError> {
+    let request = get(AF_INET, nf::NFT_MSG_GETRULE)
+        .string(nf::NFTA_RULE_TABLE, TABLE)
+        .string(nf::NFTA_RULE_CHAIN, chain);
+    Ok(!absent_is_empty(socket.dump(&request))?.is_empty())
+}
+
 /// The elements of a set; none when there is no such set.
 pub fn elements(socket: &mut NetlinkSocket, set: &str) -> Result<Vec<Element>, NetlinkError> {
-    let request = get(nf::NFT_MSG_GETSETELEM)
+    elements_of(socket, AF_INET, set)
+}
+
+/// As `elements`, of our table for IPv6.
+pub fn elements_ipv6(socket: &mut NetlinkSocket, set: &str) -> Result<Vec<Element>, NetlinkError> {
+    elements_of(socket, AF_INET6, set)
+}
+
+fn elements_of(
+    socket: &mut NetlinkSocket,
+    family: u8,
+    set: &str,
+) -> Result<Vec<Element>, NetlinkError> {
+    let request = get(family, nf::NFT_MSG_GETSETELEM)
         .string(nf::NFTA_SET_ELEM_LIST_TABLE, TABLE)
         .string(nf::NFTA_SET_ELEM_LIST_SET, set);
     let bodies = absent_is_empty(socket.dump(&request))?;
@@ -35,7 +56,19 @@ pub fn elements(socket: &mut NetlinkSocket, set: &str) -> Result<Vec<Element>, N
 
 /// The sets that each chain's rules look into, by the chain's name.
 pub fn lookups(socket: &mut NetlinkSocket) -> Result<Vec<(String, String)>, NetlinkError> {
-    let request = get(nf::NFT_MSG_GETRULE).string(nf::NFTA_RULE_TABLE, TABLE);
+    lookups_of(socket, AF_INET)
+}
+
+/// As `lookups`, of our table for IPv6.
+pub fn lookups_ipv6(socket: &mut NetlinkSocket) -> Result<Vec<(String, String)>, NetlinkError> {
+    lookups_of(socket, AF_INET6)
+}
+
+fn lookups_of(
+    socket: &mut NetlinkSocket,
+    family: u8,
+) -> Result<Vec<(String, String)>, NetlinkError> {
+    let request = get(family, nf::NFT_MSG_GETRULE).string(nf::NFTA_RULE_TABLE, TABLE);
     let bodies = absent_is_empty(socket.dump(&request))?;
     let mut found = Vec::new();
     for body in &bodies {
@@ -96,10 +129,10 @@ fn attributes(body: &[u8]) -> Option<Attributes<'_>> {
     body.get(FIXED_BYTES..).map(Attributes::new)
 }
 
-fn get(kind: u16) -> Message {
+fn get(family: u8, kind: u16) -> Message {
     Message::new(
         nf::SUBSYSTEM_NFTABLES << 8 | kind,
         0,
-        &netfilter_fixed(AF_INET, 0),
+        &netfilter_fixed(family, 0),
     )
 }

@@ -2,11 +2,11 @@
 
 use super::constants as nf;
 use super::expressions::Expressions;
-use crate::netlink::constants::{AF_INET, NLM_F_CREATE};
+use crate::netlink::constants::{AF_INET, AF_INET6, NLM_F_CREATE};
 use crate::netlink::message::{Message, netfilter_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 
-/// Our table, of IPv4.
+/// Our table; there is one of IPv4 and, where a network has it, one of IPv6.
 pub const TABLE: &str = "shoal";
 /// Most elements in one message, whose attributes have 64 KiB.
 const ELEMENTS_PER_MESSAGE: usize = 500;
@@ -45,6 +45,23 @@ pub const PROTOCOL_PORT: Kind = Kind {
 pub const PROTOCOL_PORT_ADDRESS: Kind = Kind {
     number: pair(pair(12, 13), 7),
     bytes: 12,
+};
+/// Protocol, port and IPv6 address.
+pub const PROTOCOL_PORT_IPV6: Kind = Kind {
+    number: pair(pair(12, 13), 8),
+    bytes: 24,
+};
+pub const IPV6: Kind = Kind {
+    number: 8,
+    bytes: 16,
+};
+pub const IPV6_PAIR: Kind = Kind {
+    number: pair(8, 8),
+    bytes: 32,
+};
+pub const IPV6_PORT: Kind = Kind {
+    number: pair(8, 13),
+    bytes: 20,
 };
 pub const CHAIN: Kind = Kind {
     number: nf::NFT_DATA_VERDICT,
@@ -105,6 +122,12 @@ pub const ARRIVED: Hook = Hook {
     priority: -300,
 };
 
+/// Packets that arrive, once connections are known and before their addresses change.
+pub const ARRIVED_ON_CONNECTION: Hook = Hook {
+    kind: "filter",
+    at: nf::NF_INET_PRE_ROUTING,
+    priority: -150,
+};
 /// Packets that this machine sends, once connections are known and before their addresses change.
 pub const AFTER_CONNECTIONS: Hook = Hook {
     kind: "filter",
@@ -120,13 +143,25 @@ pub const BEFORE_CONNECTIONS: Hook = Hook {
 
 /// Messages of one transaction.
 pub struct Transaction {
+    /// AF_INET or AF_INET6.
+    family: u8,
     messages: Vec<Message>,
     sets: u32,
 }
 
 impl Transaction {
     pub fn begin() -> Self {
+        Self::of(AF_INET)
+    }
+
+    /// Of the table for IPv6.
+    pub fn begin_ipv6() -> Self {
+        Self::of(AF_INET6)
+    }
+
+    fn of(family: u8) -> Self {
         Self {
+            family,
             messages: vec![batch(nf::NFNL_MSG_BATCH_BEGIN)],
             sets: 0,
         }
@@ -211,7 +246,7 @@ impl Transaction {
     /// Appends a rule to a chain.
     pub fn rule(&mut self, chain: &str, build: impl FnOnce(Expressions) -> Expressions) {
         const APPEND: u16 = 0x800;
-        let message = new(nf::NFT_MSG_NEWRULE, NLM_F_CREATE | APPEND)
+        let message = new(self.family, nf::NFT_MSG_NEWRULE, NLM_F_CREATE | APPEND)
             .string(nf::NFTA_RULE_TABLE, TABLE)
             .string(nf::NFTA_RULE_CHAIN, chain)
             .nest(nf::NFTA_RULE_EXPRESSIONS, |list| {
@@ -296,7 +331,7 @@ impl Transaction {
             | nf::NFT_MSG_NEWSETELEM => NLM_F_CREATE,
             _ => 0,
         };
-        self.messages.push(fill(new(kind, flags)));
+        self.messages.push(fill(new(self.family, kind, flags)));
     }
 }
 
@@ -334,11 +369,11 @@ fn comment_bytes(comment: &str) -> Vec<u8> {
     bytes
 }
 
-fn new(kind: u16, flags: u16) -> Message {
+fn new(family: u8, kind: u16, flags: u16) -> Message {
     Message::new(
         nf::SUBSYSTEM_NFTABLES << 8 | kind,
         flags,
-        &netfilter_fixed(AF_INET, 0),
+        &netfilter_fixed(family, 0),
     )
 }
 

@@ -58,6 +58,8 @@ pub const IFLA_INFO_KIND: u16 = 1;
 pub const IFLA_INFO_DATA: u16 = 2;
 
 pub const VETH_INFO_PEER: u16 = 1;
+pub const IFLA_MACVLAN_MODE: u16 = 1;
+pub const IFLA_VLAN_ID: u16 = 1;
 
 pub const IFLA_BR_STP_STATE: u16 = 5;
 pub const IFLA_BR_MCAST_SNOOPING: u16 = 23;

@@ -87,6 +87,11 @@ impl NetlinkSocket {
         Ok(socket)
     }
 
+    /// Opens a socket for IPsec in the calling thread's network namespace.
+    pub fn open_xfrm() -> io::Result<Self> {
+        Self::open_protocol(Some(netlink::XFRM))
+    }
+
     fn open_protocol(protocol: Option<Protocol>) -> io::Result<Self> {
         let (family, kind) = (AddressFamily::NETLINK, SocketType::RAW);
         let fd = net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?;

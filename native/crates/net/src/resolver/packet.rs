@@ -1,6 +1,6 @@
-//! DNS messages, the part that a resolver for IPv4 names needs (RFC 1035, RFC 6891). Reading is bounds-checked and never follows a pointer forwards.
+//! DNS messages, the part that a resolver of containers' names needs (RFC 1035, RFC 6891). Reading is bounds-checked and never follows a pointer forwards.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// UDP answer without EDNS.
 pub const PLAIN_UDP_BYTES_MAX: usize = 512;
@@ -14,6 +14,7 @@ const HEADER_BYTES: usize = 12;
 
 pub const TYPE_A: u16 = 1;
 pub const TYPE_PTR: u16 = 12;
+pub const TYPE_AAAA: u16 = 28;
 pub const TYPE_OPT: u16 = 41;
 pub const TYPE_ANY: u16 = 255;
 pub const CLASS_IN: u16 = 1;
@@ -85,7 +86,7 @@ pub enum Parsed {
 /// A record of an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
-    Address { address: Ipv4Addr, ttl_seconds: u32 },
+    Address { address: IpAddr, ttl_seconds: u32 },
     Pointer { name: String, ttl_seconds: u32 },
 }
 
@@ -171,11 +172,22 @@ impl Query {
         bytes
     }
 
-    /// The address that a reverse question asks about: `4.3.2.1.in-addr.arpa`.
-    pub fn reverse_address(&self) -> Option<Ipv4Addr> {
+    /// The address that a reverse question asks about: `4.3.2.1.in-addr.arpa`, or 32 digits and `ip6.arpa`.
+    pub fn reverse_address(&self) -> Option<IpAddr> {
+        if let Some(digits) = self.name.strip_suffix(".ip6.arpa") {
+            let mut bits = 0;
+            for (at, digit) in digits.split('.').enumerate() {
+                let value = u128::from_str_radix(digit, 16).ok()?;
+                if at > 31 || digit.len() != 1 {
+                    return None;
+                }
+                bits |= value << (4 * at);
+            }
+            return (digits.len() == 63).then(|| Ipv6Addr::from_bits(bits).into());
+        }
         let reversed: Ipv4Addr = self.name.strip_suffix(".in-addr.arpa")?.parse().ok()?;
         let [a, b, c, d] = reversed.octets();
-        Some(Ipv4Addr::new(d, c, b, a))
+        Some(Ipv4Addr::new(d, c, b, a).into())
     }
 
     /// The question with another id, as it was asked, for somebody else to answer. EDNS is kept.
@@ -214,7 +226,10 @@ impl Record {
             Self::Address {
                 address,
                 ttl_seconds,
-            } => (TYPE_A, ttl_seconds, address.octets().to_vec()),
+            } => match address {
+                IpAddr::V4(address) => (TYPE_A, ttl_seconds, address.octets().to_vec()),
+                IpAddr::V6(address) => (TYPE_AAAA, ttl_seconds, address.octets().to_vec()),
+            },
             Self::Pointer { name, ttl_seconds } => (TYPE_PTR, ttl_seconds, wire_name(name)),
         };
         out.extend_from_slice(&kind.to_be_bytes());
@@ -395,7 +410,7 @@ mod tests {
         let answer = query.answer(
             Code::NoError,
             &[Record::Address {
-                address: Ipv4Addr::new(10, 0, 1, 3),
+                address: Ipv4Addr::new(10, 0, 1, 3).into(),
                 ttl_seconds: 5,
             }],
             512,
@@ -415,7 +430,7 @@ mod tests {
     fn an_answer_that_does_not_fit_is_cut_and_says_so() {
         let records: Vec<_> = (0..200)
             .map(|last| Record::Address {
-                address: Ipv4Addr::new(10, 0, 0, last),
+                address: Ipv4Addr::new(10, 0, 0, last).into(),
                 ttl_seconds: 0,
             })
             .collect();
@@ -530,15 +545,19 @@ mod tests {
 
     #[test]
     fn reverse_names_give_the_address() {
+        let six = format!("2.{}0.0.d.f.ip6.arpa", "0.".repeat(27));
         for (name, address) in [
-            ("3.1.0.10.in-addr.arpa", Some(Ipv4Addr::new(10, 0, 1, 3))),
+            ("3.1.0.10.in-addr.arpa", Some("10.0.1.3")),
+            (six.as_str(), Some("fd00::2")),
+            (&six[2..], None),
+            ("x.0.ip6.arpa", None),
             ("1.0.10.in-addr.arpa", None),
             ("web", None),
             ("x.3.1.0.10.in-addr.arpa", None),
         ] {
             assert_eq!(
                 read(&question(name, TYPE_PTR, None)).reverse_address(),
-                address,
+                address.map(|text| text.parse::<IpAddr>().unwrap()),
                 "{name}"
             );
         }

@@ -1,13 +1,12 @@
 //! Zones and clients: who may ask, and what the names mean, and the answer to one question. No I/O.
 
 use super::packet::{
-    CLASS_ANY, CLASS_IN, Code, Query, Record, TYPE_A, TYPE_ANY, TYPE_PTR, is_name,
+    CLASS_ANY, CLASS_IN, Code, Query, Record, TYPE_A, TYPE_AAAA, TYPE_ANY, TYPE_PTR, is_name,
 };
-use crate::types;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 /// Most names of one network.
 pub const RECORDS_MAX: usize = 200_000;
@@ -61,11 +60,11 @@ struct Zone {
     network_name: String,
     names: HashMap<String, Name>,
     /// Address to the name that tells most about it.
-    reverse: HashMap<Ipv4Addr, String>,
+    reverse: HashMap<IpAddr, String>,
 }
 
 struct Name {
-    addresses: Vec<Ipv4Addr>,
+    addresses: Vec<IpAddr>,
     ttl_seconds: u32,
 }
 
@@ -178,11 +177,12 @@ impl Directory {
             .find_map(|zone| zone.find(&query.name))
         {
             // Another type of a name that exists is an empty answer, not a missing name: a client that asks AAAA first must go on to A.
-            let mut addresses = if matches!(query.kind, TYPE_A | TYPE_ANY) {
-                name.addresses.clone()
-            } else {
-                Vec::new()
-            };
+            let mut addresses = name.addresses.clone();
+            addresses.retain(|address| match query.kind {
+                TYPE_A => address.is_ipv4(),
+                TYPE_AAAA => address.is_ipv6(),
+                kind => kind == TYPE_ANY,
+            });
             shuffle(&mut addresses, random);
             let record = |address| Record::Address {
                 address,
@@ -220,7 +220,7 @@ impl Zone {
         }
         let network_name = message.network_name.to_ascii_lowercase();
         let mut names: HashMap<String, Name> = HashMap::with_capacity(message.records.len());
-        let mut best: HashMap<Ipv4Addr, (bool, usize, Reverse<bool>, usize)> = HashMap::new();
+        let mut best: HashMap<IpAddr, (bool, usize, Reverse<bool>, usize)> = HashMap::new();
         let mut left_out = Vec::new();
         for (index, record) in message.records.iter().enumerate() {
             let name = record.name.trim_end_matches('.').to_ascii_lowercase();
@@ -228,12 +228,12 @@ impl Zone {
                 left_out.push(format!("{:?} is not a DNS name", record.name));
                 continue;
             }
-            let addresses: Vec<Ipv4Addr> = record
+            let addresses: Vec<IpAddr> = record
                 .addresses
                 .iter()
                 .filter_map(|text| {
-                    types::ipv4(text)
-                        .map_err(|why| left_out.push(format!("of {name}: {why}")))
+                    text.parse()
+                        .map_err(|_| left_out.push(format!("of {name}: {text:?} is no address")))
                         .ok()
                 })
                 .collect();
@@ -287,7 +287,7 @@ impl Zone {
     }
 
     /// `name.NETWORK` of an address, when it can be written as a DNS name.
-    fn name_of(&self, address: Ipv4Addr) -> Option<String> {
+    fn name_of(&self, address: IpAddr) -> Option<String> {
         let name = self.reverse.get(&address)?;
         let full = format!("{name}.{}", self.network_name);
         Some(if is_name(&full) { full } else { name.clone() })
@@ -316,7 +316,7 @@ fn upstream(text: &str) -> Result<SocketAddr, String> {
         })
 }
 
-fn shuffle(addresses: &mut [Ipv4Addr], random: &mut impl FnMut() -> u32) {
+fn shuffle(addresses: &mut [IpAddr], random: &mut impl FnMut() -> u32) {
     for last in (1..addresses.len()).rev() {
         addresses.swap(last, random() as usize % (last + 1));
     }
@@ -386,7 +386,7 @@ mod tests {
                 "n2",
                 "back",
                 3,
-                &[("web", &["10.0.2.2"]), ("db", &["10.0.2.9"])],
+                &[("web", &["10.0.2.2"]), ("db", &["10.0.2.9", "fd00::9"])],
             ))
             .unwrap();
         directory
@@ -439,8 +439,9 @@ mod tests {
             ("a", "tasks.web.Front", 1, "NoError 10.0.1.3/5 10.0.1.4/5"),
             ("a", "alias", 1, "NoError 10.0.1.3/5"),
             ("a", "db", 1, "NoError 10.0.2.9/5"),
-            ("a", "db", 255, "NoError 10.0.2.9/5"),
-            ("a", "db", 28, "NoError"),
+            ("a", "db", 255, "NoError 10.0.2.9/5 fd00::9/5"),
+            ("a", "db", 28, "NoError fd00::9/5"),
+            ("a", "alias", 28, "NoError"),
             ("a", "db", 65, "NoError"),
             ("a", "empty", 1, "NoError"),
             ("a", "db.front", 1, "NoSuchName"),
@@ -507,7 +508,7 @@ mod tests {
         assert_eq!(
             left_out,
             [
-                "of db: \"10.0.2.300\" is not an IPv4 address",
+                "of db: \"10.0.2.300\" is no address",
                 "\"a..b\" is not a DNS name",
                 "\"\" is not a DNS name"
             ]

@@ -19,7 +19,12 @@ pub struct Server {
 
 impl Server {
     pub fn start(namespace: &Path, name: &str, port: u16) -> Self {
-        let listener = inside(namespace, || TcpListener::bind(("0.0.0.0", port)));
+        Self::start_on(namespace, "0.0.0.0", name, port)
+    }
+
+    /// On one address, or on `::` for all.
+    pub fn start_on(namespace: &Path, address: &str, name: &str, port: u16) -> Self {
+        let listener = inside(namespace, || TcpListener::bind((address, port)));
         let (accepting, name) = (listener.try_clone().unwrap(), name.to_owned());
         let thread = thread::spawn(move || {
             while let Ok((mut stream, client)) = accepting.accept() {

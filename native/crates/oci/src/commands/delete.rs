@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::error::CliError;
 use crate::store::missing;
 use shoal_protocol::oci::Status;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, FailureCode};
 use shoal_runtime::sys::process;
 use shoal_runtime::{hooks, sys};
 use std::os::fd::AsFd;
@@ -36,8 +36,8 @@ fn one(context: &Context<'_>, id: &str, force: bool) -> Result<(), CliError> {
         Ok(_) => Container::find_locked(context, id),
         Err(failure) if failure.code == FailureCode::NotFound => {
             // A creator that was killed before it wrote the record leaves a directory; one that works on it holds the lock.
-            if let Ok(home) = context.root.reserve(id) {
-                home.remove()?;
+            if let Ok(state_dir) = context.root.reserve(id) {
+                state_dir.remove()?;
             }
             Err(missing(id).into())
         }
@@ -54,10 +54,11 @@ fn one(context: &Context<'_>, id: &str, force: bool) -> Result<(), CliError> {
         Status::Creating => end(&container)?,
         _ if force => end(&container)?,
         status => {
-            return Err(CliError::new(format!(
+            return Err(format!(
                 "cannot delete container {id} that is not stopped: {}",
                 status_word(status)
-            )));
+            )
+            .into());
         }
     }
     remove(context, &container)
@@ -68,15 +69,10 @@ fn end(container: &Container) -> Result<(), CliError> {
     let Ok((_, pinned)) = container.pin_init() else {
         return Ok(());
     };
-    let doing = |error: &std::io::Error| {
-        Failure::io(
-            format!("killing container {:?}", container.record.id),
-            error,
-        )
-    };
+    let killing = format!("killing container {:?}", container.record.id);
     match process::signal_pidfd(pinned.as_fd(), libc::SIGKILL) {
         Err(error) if sys::is(&error, libc::ESRCH) => return Ok(()),
-        other => other.map_err(|error| doing(&error))?,
+        other => other.doing(&killing)?,
     }
     // A frozen process dies only once it is thawed (v1).
     if let Some((driver, path)) = container.group()
@@ -85,16 +81,16 @@ fn end(container: &Container) -> Result<(), CliError> {
         driver.thaw(path)?;
     }
     let mut fds = [process::watch(&pinned, libc::POLLIN)];
-    let mut ended = process::poll(&mut fds, FROZEN_AFTER_MS).map_err(|error| doing(&error))?;
+    let mut ended = process::poll(&mut fds, FROZEN_AFTER_MS).doing(&killing)?;
     if ended == 0 {
         // Frozen in a group that is not the container's: in its own it goes on, and ends. It may have ended meanwhile.
         if let (Some((driver, path)), Some(init)) = (container.group(), &container.record.init) {
             drop(driver.attach(path, init.pid));
         }
-        ended = process::poll(&mut fds, KILL_TIMEOUT_MS).map_err(|error| doing(&error))?;
+        ended = process::poll(&mut fds, KILL_TIMEOUT_MS).doing(&killing)?;
     }
     match ended {
-        0 => Err(CliError::new("container init still running")),
+        0 => Err("container init still running".into()),
         _ => Ok(()),
     }
 }
@@ -104,10 +100,16 @@ pub fn remove(context: &Context<'_>, container: &Container) -> Result<(), CliErr
     if let Some((driver, path)) = container.group() {
         driver.remove(path)?;
     }
+    if let Some(scope) = container.scope()
+        && let Err(failure) = scope.stop()
+    {
+        // Its processes and its group are gone, which is what ends a scope, too.
+        context.log.warning(&failure.to_string());
+    }
     if let Some(resctrl) = &container.record.resctrl {
         resctrl.remove()?;
     }
-    container.home.remove()?;
+    container.state_dir.remove()?;
     let record = &container.record;
     // The container is gone already; a hook that fails changes nothing (runtime.md "Lifecycle", step 13).
     if let Err(failure) = hooks::run("poststop", &record.poststop, &record.state(Status::Stopped)) {

@@ -6,7 +6,7 @@ use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
 use serde::Serialize;
-use shoal_protocol::Failure;
+use shoal_protocol::Doing;
 use shoal_runtime::cgroup::Driver;
 use shoal_runtime::sys::process;
 use std::time::{Duration, Instant};
@@ -36,20 +36,15 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let container = Container::find(context, &parsed.operands[0])?;
     let id = &container.record.id;
     let Ok(init) = container.living_init() else {
-        return Err(CliError::new(format!(
-            "container with id {id} is not running"
-        )));
+        return Err(format!("container with id {id} is not running").into());
     };
     let Some((driver, path)) = container.group() else {
-        return Err(CliError::new(format!(
-            "container {id:?} has no control group to measure"
-        )));
+        return Err(format!("container {id:?} has no control group to measure").into());
     };
     if parsed.on("stats") {
         return statistics(driver, path, &container);
     }
-    let pinned = process::pidfd(init.pid)
-        .map_err(|error| Failure::io(format!("watching container {id:?}"), &error))?;
+    let pinned = process::pidfd(init.pid).doing(format_args!("watching container {id:?}"))?;
     let memory = driver.oom_watch(path);
     let mut seen = driver.oom_kills(path);
     let mut next = Instant::now() + interval;
@@ -59,7 +54,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         let mut fds = [&pinned, events].map(|fd| process::watch(fd, libc::POLLIN));
         let left = next.saturating_duration_since(Instant::now()).as_millis();
         process::poll(&mut fds, i32::try_from(left).unwrap_or(i32::MAX))
-            .map_err(|error| Failure::io(format!("watching container {id:?}"), &error))?;
+            .doing(format_args!("watching container {id:?}"))?;
         if memory.is_some() && fds[1].revents != 0 {
             // Takes the events that are there, so that the descriptor is quiet until the next one.
             rustix::io::read(events, &mut [0u8; 4096]).ok();
@@ -99,10 +94,8 @@ fn statistics(driver: &dyn Driver, path: &str, container: &Container) -> Result<
 }
 
 fn line<T: Serialize>(event: &Event<'_, T>) -> Result<u8, CliError> {
-    let mut text = serde_json::to_string(event)
-        .map_err(|error| CliError::new(format!("writing an event: {error}")))?;
-    text.push('\n');
-    print(&text)
+    let text = serde_json::to_string(event).expect("an event is plain data");
+    print(&format!("{text}\n"))
 }
 
 /// `5s`, `200ms`, `1m30s`, as Go writes durations.
@@ -133,23 +126,4 @@ fn duration(text: &str) -> Option<Duration> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn duration_reads_gos() {
-        for (text, want) in [
-            ("5s", Some(5000)),
-            ("200ms", Some(200)),
-            ("1m30s", Some(90_000)),
-            ("0.5h", Some(1_800_000)),
-            ("", None),
-            ("5", None),
-            ("x", None),
-            ("5y", None),
-            ("-1s", None),
-        ] {
-            assert_eq!(duration(text).map(|at| at.as_millis()), want, "{text}");
-        }
-    }
-}
+mod tests;

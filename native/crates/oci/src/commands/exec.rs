@@ -3,7 +3,6 @@
 use super::run::exit_byte;
 use crate::args::Parsed;
 use crate::bundle;
-use crate::cli_cgroup_driver::CliCgroupDriver;
 use crate::cloned_binary;
 use crate::container::Container;
 use crate::context::{Context, absolute};
@@ -11,15 +10,14 @@ use crate::create::{check_process, check_terminal, send_pidfd, stdio};
 use crate::error::CliError;
 use crate::foreground::{ForegroundWait, write_pid_file};
 use crate::terminal::Terminal;
-use shoal_protocol::Failure;
 use shoal_protocol::oci::{self, Process, Spec, Status};
-use shoal_runtime::cgroup::detect::Layout;
-use shoal_runtime::cgroup::{Access, SubCgroup};
+use shoal_protocol::{Doing, Failure};
+use shoal_runtime::cgroup::{Disabled, SubCgroup};
 use shoal_runtime::exec::{self, ExecOptions};
 use shoal_runtime::sys::{file, process};
 use shoal_runtime::{caps, plan, scheduling, user};
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// runc's exit code when the process could not be started.
 const EXIT_FAILED: u8 = 255;
@@ -36,29 +34,18 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
 
 fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let detach = parsed.on("detach");
-    let path = |long: &str| -> Result<Option<PathBuf>, CliError> {
-        parsed
-            .text(long)
-            .filter(|path| !path.is_empty())
-            .map(absolute)
-            .transpose()
-    };
-    let (console_socket, pidfd_socket, pid_file) = (
-        path("console-socket")?,
-        path("pidfd-socket")?,
-        path("pid-file")?,
-    );
+    let path = |long: &str| parsed.given(long).map(absolute).transpose();
+    let console_socket = path("console-socket")?;
+    let (pidfd_socket, pid_file) = (path("pidfd-socket")?, path("pid-file")?);
     let container = Container::find(context, &parsed.operands[0])?;
     let (init, pidfd) = container
         .pin_init()
         .map_err(|_| CliError::new("cannot exec in a stopped container"))?;
     if !parsed.on("ignore-paused") && container.is_frozen() {
-        return Err(CliError::new(
-            "cannot exec in a paused container (use --ignore-paused to override)",
-        ));
+        return Err("cannot exec in a paused container (use --ignore-paused to override)".into());
     }
-    let (spec, seccomp) = container.home.for_exec(container.record.filtered)?;
-    let mut wanted = match parsed.text("process").filter(|file| !file.is_empty()) {
+    let (spec, seccomp) = container.state_dir.for_exec(container.record.filtered)?;
+    let mut wanted = match parsed.given("process") {
         Some(file) => oci::parse::<Process>("--process", &bundle::read_given(Path::new(file))?)?,
         None => from_flags(parsed, &spec, || root_of(init.pid))?,
     };
@@ -73,11 +60,7 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         .all("cgroup")
         .map(SubCgroup::parse)
         .collect::<Result<Vec<_>, _>>()?;
-    let mut driver = CliCgroupDriver::of(&Layout::from(&container.record.groups), Access::Required);
-    (driver.below, driver.init) = (below, Some(init.pid));
-    if container.record.cgroup.is_empty() {
-        driver.inner = None;
-    }
+    let (driver, cgroup) = container.group().unwrap_or((&Disabled, ""));
     context
         .log
         .debug(|| format!("nsexec container setup: entering {}", container.record.id));
@@ -102,8 +85,9 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         pidfd: pidfd.as_fd(),
         spec: &spec,
         process: &wanted,
-        driver: &driver,
-        cgroup: &container.record.cgroup,
+        driver,
+        cgroup,
+        below: &below,
         stdio: &stdio,
         preserve_fds,
         seccomp: seccomp.as_ref(),
@@ -152,8 +136,7 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
 /// The container's root, where its users are looked up.
 fn root_of(pid: i32) -> Result<OwnedFd, Failure> {
     let path = format!("/proc/{pid}/root");
-    file::open(&path, libc::O_PATH | libc::O_DIRECTORY)
-        .map_err(|error| Failure::io("opening the container's root", &error))
+    file::open(&path, libc::O_PATH | libc::O_DIRECTORY).doing("opening the container's root")
 }
 
 /// The container's own process with what the flags change of it. `root` is asked for where a user is given by name.
@@ -164,7 +147,7 @@ fn from_flags(
 ) -> Result<Process, CliError> {
     let mut process = spec.process.clone();
     if parsed.operands.len() < 2 {
-        return Err(CliError::new("exec args cannot be empty"));
+        return Err("exec args cannot be empty".into());
     }
     process.args = parsed.operands[1..].to_vec();
     process.terminal = parsed.on("tty");
@@ -173,7 +156,7 @@ fn from_flags(
         ("apparmor", &mut process.apparmor_profile),
         ("process-label", &mut process.selinux_label),
     ] {
-        if let Some(value) = parsed.text(flag).filter(|value| !value.is_empty()) {
+        if let Some(value) = parsed.given(flag) {
             value.clone_into(field);
         }
     }
@@ -191,7 +174,7 @@ fn from_flags(
             sets.ambient.push(name.to_owned());
         }
     }
-    if let Some(user) = parsed.text("user").filter(|user| !user.is_empty()) {
+    if let Some(user) = parsed.given("user") {
         let ids = user::ids(user);
         if let Ok((uid, gid)) = ids {
             process.user.uid = uid;
@@ -231,51 +214,4 @@ fn group_of(text: &str) -> Result<u32, CliError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{args, command_table};
-
-    fn read(line: &str) -> Result<Process, CliError> {
-        let spec: Spec = Spec::parse(
-            br#"{"ociVersion":"1.2.0","process":{"args":["init"],"env":["A=1"],"cwd":"/","terminal":true,"user":{"uid":5,"gid":6}}}"#,
-        )?;
-        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let flags = command_table::find("exec").expect("exec").flags;
-        let root = || root_of(i32::try_from(std::process::id()).expect("a pid"));
-        from_flags(&args::parse(flags, &words, true)?, &spec, root)
-    }
-
-    #[test]
-    fn from_flags_changes_what_is_asked() {
-        let got = read("-e B=2 --user 7 --cap CAP_KILL -g 8 -g 9 --cwd /x --no-new-privs id ls -l")
-            .expect("flags");
-        assert_eq!(got.args, ["ls", "-l"]);
-        assert_eq!(got.env, ["A=1", "B=2"]);
-        assert_eq!((got.user.uid, got.user.gid), (7, 6));
-        assert_eq!(got.user.additional_gids, [8, 9]);
-        assert!(!got.terminal && got.no_new_privileges);
-        assert_eq!(got.cwd, "/x");
-        assert_eq!(got.capabilities.bounding, ["CAP_KILL"]);
-        assert!(got.capabilities.ambient.is_empty());
-        assert_eq!(read("--user 7:8 id ls").expect("flags").user.gid, 8);
-        let root = read("--user root id ls").expect("the test's own root has one");
-        assert_eq!((root.user.uid, root.user.gid), (0, 0));
-    }
-
-    #[test]
-    fn from_flags_refuses_users_that_are_not_there() {
-        for line in [
-            "--user nobody-at-all id ls",
-            "--user 7: id ls",
-            "--user :7 id ls",
-            "--user -1 id ls",
-            "--user 4294967295 id ls",
-            "-g x id ls",
-            "-g 7:8 id ls",
-            "-g 4294967295 id ls",
-            "id",
-        ] {
-            assert!(read(line).is_err(), "{line}");
-        }
-    }
-}
+mod tests;

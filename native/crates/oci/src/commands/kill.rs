@@ -5,7 +5,7 @@ use crate::args::Parsed;
 use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
-use shoal_protocol::Failure;
+use shoal_protocol::Doing;
 use shoal_runtime::signals;
 use shoal_runtime::sys::{self, process};
 use std::os::fd::AsFd;
@@ -50,14 +50,12 @@ fn one(container: &Container, signal: i32, all: bool) -> Result<(), CliError> {
             if all || (kill && shared) {
                 return Ok(());
             }
-            return Err(CliError::new("container not running"));
+            return Err("container not running".into());
         }
-        other => other.map_err(|error| {
-            Failure::io(
-                format!("signalling container {:?}", container.record.id),
-                &error,
-            )
-        })?,
+        other => other.doing(format_args!(
+            "signalling container {:?}",
+            container.record.id
+        ))?,
     }
     if kill { thaw(container) } else { Ok(()) }
 }
@@ -86,21 +84,4 @@ fn thaw(container: &Container) -> Result<(), CliError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn number_takes_names_numbers_and_zero() {
-        for (word, want) in [
-            ("0", Some(0)),
-            ("KILL", Some(9)),
-            ("sigterm", Some(15)),
-            ("64", Some(64)),
-            ("nope", None),
-            ("-1", None),
-            ("", None),
-        ] {
-            assert_eq!(number(word).ok(), want, "{word}");
-        }
-    }
-}
+mod tests;

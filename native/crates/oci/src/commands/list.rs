@@ -1,6 +1,6 @@
 //! `list`: every container of the state directory.
 
-use super::print;
+use super::{is_json, print};
 use crate::args::Parsed;
 use crate::container::{Container, Report, status_word};
 use crate::context::Context;
@@ -11,12 +11,7 @@ const COLUMN_MIN: usize = 12;
 const PADDING: usize = 3;
 
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
-    let format = parsed.text("format").unwrap_or("table");
-    if !matches!(format, "table" | "json") {
-        return Err(CliError::new(format!(
-            "invalid --format {format:?}: it is table or json"
-        )));
-    }
+    let json = is_json(parsed)?;
     let reports = reports(context)?;
     if parsed.on("quiet") {
         let ids: String = reports
@@ -25,11 +20,9 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
             .collect();
         return print(&ids);
     }
-    if format == "json" {
-        let mut text = serde_json::to_string(&reports)
-            .map_err(|error| CliError::new(format!("writing the list: {error}")))?;
-        text.push('\n');
-        return print(&text);
+    if json {
+        let text = serde_json::to_string(&reports).expect("reports are plain data");
+        return print(&format!("{text}\n"));
     }
     let mut rows = vec![["ID", "PID", "STATUS", "BUNDLE", "CREATED", "OWNER"].map(str::to_owned)];
     rows.extend(reports.iter().map(|report| {
@@ -82,18 +75,4 @@ fn table(rows: &[[String; 6]]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn table_is_as_wide_as_its_cells() {
-        let cells = |cells: [&str; 6]| cells.map(str::to_owned);
-        let text = table(&[
-            cells(["ID", "PID", "STATUS", "BUNDLE", "CREATED", "OWNER"]),
-            cells(["a-long-container-id", "5", "running", "/b", "t", "root"]),
-        ]);
-        let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines[0].find("PID"), lines[1].find('5'));
-        assert_eq!(lines[0].find("OWNER"), lines[1].find("root"));
-    }
-}
+mod tests;

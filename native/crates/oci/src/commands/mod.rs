@@ -18,6 +18,7 @@ use crate::args::Parsed;
 use crate::context::Context;
 use crate::error::CliError;
 use regex_lite::Regex;
+use serde::Serialize;
 
 /// Runs the command of this name (one of the table's); gives the exit code.
 pub fn run(context: &Context<'_>, name: &str, parsed: &Parsed) -> Result<u8, CliError> {
@@ -37,10 +38,11 @@ pub fn run(context: &Context<'_>, name: &str, parsed: &Parsed) -> Result<u8, Cli
         "ps" => ps::run(context, parsed),
         "spec" => spec::run(parsed),
         "features" => features::run(),
-        "checkpoint" | "restore" => Err(CliError::new(format!(
+        "checkpoint" | "restore" => Err(format!(
             "{name} is not supported: this runtime does not save and restore running containers"
-        ))),
-        other => Err(CliError::new(format!("command {other:?} is not known"))),
+        )
+        .into()),
+        other => Err(format!("command {other:?} is not known").into()),
     }
 }
 
@@ -62,6 +64,21 @@ fn ids(context: &Context<'_>, parsed: &Parsed) -> Result<Vec<String>, CliError> 
         );
     }
     Ok(found)
+}
+
+/// The output format that is asked for: whether it is JSON and not a table.
+fn is_json(parsed: &Parsed) -> Result<bool, CliError> {
+    match parsed.text("format").unwrap_or("table") {
+        "table" => Ok(false),
+        "json" => Ok(true),
+        other => Err(format!("invalid --format {other:?}: it is table or json").into()),
+    }
+}
+
+/// Writes a value as indented JSON.
+fn print_json(value: &impl Serialize) -> Result<u8, CliError> {
+    let text = serde_json::to_string_pretty(value).expect("what is told is plain data");
+    print(&format!("{text}\n"))
 }
 
 /// Writes to standard output; a reader that is gone is an error of the command.

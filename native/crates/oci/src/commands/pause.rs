@@ -12,10 +12,9 @@ pub fn pause(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     match container.status() {
         Status::Running | Status::Created => {}
         status => {
-            return Err(CliError::new(format!(
-                "container not running or created: {}",
-                status_word(status)
-            )));
+            return Err(
+                format!("container not running or created: {}", status_word(status)).into(),
+            );
         }
     }
     let (driver, path) = group(&container)?;
@@ -27,7 +26,7 @@ pub fn pause(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
 pub fn resume(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let container = Container::find_locked(context, &parsed.operands[0])?;
     if container.living_init().is_err() || !container.is_frozen() {
-        return Err(CliError::new("container not paused"));
+        return Err("container not paused".into());
     }
     let (driver, path) = group(&container)?;
     driver.thaw(path)?;

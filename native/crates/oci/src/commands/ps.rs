@@ -1,31 +1,26 @@
 //! `ps`: the processes of a container, by their numbers on the host.
 
-use super::print;
+use super::{is_json, print};
 use crate::args::Parsed;
 use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
+use serde_json::json;
 use std::process::Command;
 
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
-    let format = parsed.text("format").unwrap_or("table");
-    if !matches!(format, "table" | "json") {
-        return Err(CliError::new(format!(
-            "invalid --format {format:?}: it is table or json"
-        )));
-    }
+    let json = is_json(parsed)?;
     let container = Container::find(context, &parsed.operands[0])?;
     let Some((driver, path)) = container.group() else {
-        return Err(CliError::new(format!(
+        return Err(format!(
             "container {:?} has no control group to list the processes of",
             container.record.id
-        )));
+        )
+        .into());
     };
     let pids = driver.pids(path);
-    if format == "json" {
-        let list =
-            serde_json::to_string(&pids).map_err(|error| CliError::new(error.to_string()))?;
-        return print(&format!("{list}\n"));
+    if json {
+        return print(&format!("{}\n", json!(pids)));
     }
     let options = match &parsed.operands[1..] {
         [] => &["-ef".to_owned()][..],
@@ -37,11 +32,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         .map_err(|error| CliError::new(format!("running ps: {error}")))?;
     if !output.status.success() {
         let complaint = String::from_utf8_lossy(&output.stderr);
-        return Err(CliError::new(format!(
-            "ps {}: {}",
-            options.join(" "),
-            complaint.trim()
-        )));
+        return Err(format!("ps {}: {}", options.join(" "), complaint.trim()).into());
     }
     print(&select(&String::from_utf8_lossy(&output.stdout), &pids)?)
 }
@@ -69,16 +60,4 @@ fn select(listing: &str, pids: &[i32]) -> Result<String, CliError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn select_goes_by_the_pid_column() {
-        let listing = "UID   PID  PPID CMD\nroot    7     1 a\nroot    8     7 b\n";
-        assert_eq!(
-            select(listing, &[8]).expect("lines"),
-            "UID   PID  PPID CMD\nroot    8     7 b\n"
-        );
-        assert!(select("X Y\n", &[1]).is_err());
-    }
-}
+mod tests;

@@ -10,14 +10,14 @@ use crate::create::{self, Made, Request};
 use crate::error::CliError;
 use crate::foreground::ForegroundWait;
 use crate::terminal::Terminal;
-use shoal_protocol::Failure;
+use shoal_protocol::Doing;
 use shoal_protocol::oci::Status;
-use shoal_runtime::create::Agent;
+use shoal_runtime::channel::Agent;
 use shoal_runtime::lookup::REFUSED;
 use shoal_runtime::sys::process;
 use std::os::fd::AsFd;
 
-/// `create`: up to the parked init.
+/// `create`: up to the waiting init.
 pub fn create(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     cloned_binary::ensure()?;
     cloned_binary::tell(context);
@@ -39,35 +39,30 @@ fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         None
     } else {
         if !parsed.on("no-subreaper") {
-            process::become_subreaper()
-                .map_err(|error| Failure::io("becoming a subreaper", &error))?;
+            process::become_subreaper().doing("becoming a subreaper")?;
         }
         Some(ForegroundWait::begin()?)
     };
     let Made {
-        home,
+        state_dir,
         record,
-        parked,
+        init,
         console,
         notifying,
     } = create::make(context, &request)?;
-    let container = Container::new(home, record);
-    let (pid, kept) = (parked.pid, parsed.on("keep"));
+    let container = Container::new(state_dir, record);
+    let (pid, kept) = (init.pid, parsed.on("keep"));
     let go = || -> Result<u8, CliError> {
-        let pidfd = parked
-            .pidfd
-            .try_clone()
-            .map_err(|error| Failure::io("keeping init's descriptor", &error))?;
+        let pidfd = init.pidfd.try_clone().doing("keeping init's descriptor")?;
         let mut terminal = console
             .map(|console| Terminal::receive(console.as_fd()))
             .transpose()?;
         let state = container.record.state(Status::Created);
         let agent = notifying.as_ref().map(|seccomp| Agent {
-            path: &seccomp.listener_path,
-            metadata: &seccomp.listener_metadata,
+            seccomp,
             state: &state,
         });
-        parked.start_with(agent.as_ref()).map_err(|failed| {
+        init.start_with(agent).map_err(|failed| {
             // runc's init has nobody left to tell but the program's standard error, where scripts look for this one line.
             if failed.failure.doing.starts_with(REFUSED) {
                 return CliError::bare(failed.failure.to_string());
@@ -77,7 +72,7 @@ fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         context
             .log
             .debug(|| "init: closing the pipe to signal completion: the program runs".to_owned());
-        container.home.unlock();
+        container.state_dir.unlock();
         poststart(&container.record)?;
         match &watch {
             Some(watch) => Ok(exit_byte(watch.wait(
@@ -100,9 +95,9 @@ fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
             drop(process::wait(pid, 0));
         }
     }
-    container.home.lock()?;
+    container.state_dir.lock()?;
     // Another command may have deleted it meanwhile.
-    if container.home.exists() {
+    if container.state_dir.exists() {
         remove(context, &container)?;
     }
     gone

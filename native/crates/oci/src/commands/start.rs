@@ -1,13 +1,13 @@
-//! `start`: releases the parked init of a created container.
+//! `start`: releases the waiting init of a created container.
 
 use crate::args::Parsed;
 use crate::container::{Container, status_word};
 use crate::context::Context;
 use crate::error::CliError;
 use crate::store::{Record, START_SOCKET};
-use shoal_protocol::Failure;
+use shoal_protocol::Doing;
 use shoal_protocol::oci::Status;
-use shoal_runtime::create::Agent;
+use shoal_runtime::channel::{Agent, Listener};
 use shoal_runtime::lookup::StartError;
 use shoal_runtime::sys::process;
 use shoal_runtime::{create, hooks};
@@ -18,13 +18,14 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let container = Container::find_locked(context, &parsed.operands[0])?;
     match container.status() {
         Status::Created => {}
-        Status::Stopped => return Err(CliError::new("cannot start a container that has stopped")),
-        Status::Running => return Err(CliError::new("cannot start an already running container")),
+        Status::Stopped => return Err("cannot start a container that has stopped".into()),
+        Status::Running => return Err("cannot start an already running container".into()),
         status => {
-            return Err(CliError::new(format!(
+            return Err(format!(
                 "cannot start a container in the {} state",
                 status_word(status)
-            )));
+            )
+            .into());
         }
     }
     release(&container)?;
@@ -35,7 +36,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
 /// Lets init become the program. A filter that notifies needs its agent told.
 fn release(container: &Container) -> Result<(), CliError> {
     let kept = match container.record.filtered {
-        true => Some(container.home.for_exec(true)?),
+        true => Some(container.state_dir.for_exec(true)?),
         false => None,
     };
     let seccomp = kept.as_ref().and_then(|(spec, filter)| {
@@ -43,18 +44,20 @@ fn release(container: &Container) -> Result<(), CliError> {
         spec.linux.seccomp.as_ref().filter(|_| notifies)
     });
     let state = container.record.state(Status::Created);
-    let agent = seccomp.map(|seccomp| Agent {
-        path: &seccomp.listener_path,
-        metadata: &seccomp.listener_metadata,
-        state: &state,
-    });
     let init = container
         .living_init()
         .map_err(|_| CliError::new("cannot start a container that has stopped"))?;
-    let pidfd = process::pidfd(init.pid)
-        .map_err(|error| Failure::io("reaching the container's init", &error))?;
-    let agent = agent.as_ref().map(|agent| (init.pid, pidfd.as_fd(), agent));
-    create::start_by_socket_with(container.home.dir(), START_SOCKET, agent).map_err(unstartable)
+    let pidfd = process::pidfd(init.pid).doing("reaching the container's init")?;
+    let listener = seccomp.map(|seccomp| Listener {
+        pid: init.pid,
+        pidfd: pidfd.as_fd(),
+        agent: Agent {
+            seccomp,
+            state: &state,
+        },
+    });
+    create::start_by_socket(container.state_dir.dir(), START_SOCKET, listener.as_ref())
+        .map_err(unstartable)
 }
 
 /// A program that could not be started: the message for the user; the exit code stays an ordinary failure's, as runc's does.

@@ -1,6 +1,6 @@
 //! `state`: what the runtime specification calls the state of a container.
 
-use super::print;
+use super::print_json;
 use crate::args::Parsed;
 use crate::container::Container;
 use crate::context::Context;
@@ -8,8 +8,5 @@ use crate::error::CliError;
 
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let container = Container::find(context, &parsed.operands[0])?;
-    let mut text = serde_json::to_string_pretty(&container.report())
-        .map_err(|error| CliError::new(format!("writing the state: {error}")))?;
-    text.push('\n');
-    print(&text)
+    print_json(&container.report())
 }

@@ -6,6 +6,7 @@ use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
 use shoal_protocol::oci::{self, BlockIo, Cpu, Memory, Pids, Resources, Status};
+use shoal_runtime::systemd;
 use std::io::Read;
 use std::path::Path;
 
@@ -17,10 +18,10 @@ const SCHEMAS: [&str; 2] = ["l3-cache-schema", "mem-bw-schema"];
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let schemas: Vec<String> = SCHEMAS
         .iter()
-        .filter_map(|flag| parsed.text(flag).filter(|line| !line.is_empty()))
+        .filter_map(|flag| parsed.given(flag))
         .map(str::to_owned)
         .collect();
-    let mut resources = match parsed.text("resources").filter(|path| !path.is_empty()) {
+    let mut resources = match parsed.given("resources") {
         Some(path) => read(path)?,
         None => from_flags(parsed)?,
     };
@@ -38,20 +39,27 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     resources.devices.clear();
     let container = Container::find_locked(context, &parsed.operands[0])?;
     if container.status() == Status::Stopped {
-        return Err(CliError::new("container not running"));
+        return Err("container not running".into());
     }
     let resctrl = container.record.resctrl.as_ref();
     if !schemas.is_empty() && resctrl.is_none() {
-        return Err(CliError::new(
-            "--l3-cache-schema, --mem-bw-schema: updating a non-existent Intel RDT configuration is not supported; create the container with linux.intelRdt",
-        ));
+        return Err("--l3-cache-schema, --mem-bw-schema: updating a non-existent Intel RDT configuration is not supported; create the container with linux.intelRdt".into());
     }
     let Some((driver, path)) = container.group() else {
-        return Err(CliError::new(format!(
+        return Err(format!(
             "container {:?} has no control group to limit",
             container.record.id
-        )));
+        )
+        .into());
     };
+    if let Some(scope) = container.scope() {
+        // First, as it rounds some of them.
+        scope.set(&systemd::limits(
+            &container.record.groups,
+            path,
+            &resources,
+        )?)?;
+    }
     driver.update(path, &resources)?;
     if let Some(resctrl) = resctrl {
         resctrl.set(&schemas)?;
@@ -76,12 +84,7 @@ fn read(path: &str) -> Result<Resources, CliError> {
 }
 
 fn from_flags(parsed: &Parsed) -> Result<Resources, CliError> {
-    let text = |flag: &str| {
-        parsed
-            .text(flag)
-            .filter(|value| !value.is_empty())
-            .map(str::to_owned)
-    };
+    let text = |flag: &str| parsed.given(flag).map(str::to_owned);
     let bytes = |flag: &str| -> Result<Option<i64>, CliError> {
         text(flag)
             .map(|value| {
@@ -163,40 +166,4 @@ fn bytes_of(text: &str) -> Option<i64> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{args, command_table};
-
-    #[test]
-    fn bytes_of_reads_what_docker_reads() {
-        for (text, want) in [
-            ("100", Some(100)),
-            ("512m", Some(512 << 20)),
-            ("1.5GiB", Some(3 << 29)),
-            ("2 kB", Some(2048)),
-            ("-1", Some(-1)),
-            ("-2", None),
-            ("", None),
-            ("m", None),
-            ("1x", None),
-            ("9223372036854775807k", None),
-        ] {
-            assert_eq!(bytes_of(text), want, "{text}");
-        }
-    }
-
-    #[test]
-    fn flags_become_limits() {
-        let flags = command_table::find("update").expect("update").flags;
-        let line = "--memory 64m --cpu-quota=-1 --pids-limit -1 --cpu-idle 1 id";
-        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let read = from_flags(&args::parse(flags, &words, false).expect("flags")).expect("limits");
-        assert_eq!(read.memory.and_then(|memory| memory.limit), Some(64 << 20));
-        let cpu = read.cpu.expect("cpu");
-        assert_eq!(
-            (cpu.quota, cpu.idle, cpu.shares),
-            (Some(-1), Some(1), Some(0))
-        );
-        assert_eq!(read.pids.and_then(|pids| pids.limit), Some(-1));
-    }
-}
+mod tests;

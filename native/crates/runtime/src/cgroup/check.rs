@@ -1,6 +1,9 @@
 //! The resources of a configuration checked as a whole, before any group is made.
 
-use shoal_protocol::{Failure, oci::Resources};
+use shoal_protocol::{
+    Failure,
+    oci::{BlockIo, Cpu, Memory, Resources},
+};
 
 /// Kernel limits of block weights and of swappiness.
 const WEIGHT: std::ops::RangeInclusive<u16> = 10..=1000;
@@ -10,84 +13,14 @@ const ENTRIES_MAX: usize = 4096;
 
 /// Refuses values that no layout could keep, naming the field.
 pub fn check(resources: &Resources) -> Result<(), Failure> {
-    let refuse = |field: &str, why: String| {
-        Err(Failure::invalid(
-            format!("reading linux.resources.{field}"),
-            why,
-        ))
-    };
-    if let Some(memory) = &resources.memory {
-        for (field, value) in [
-            ("memory.limit", memory.limit),
-            ("memory.reservation", memory.reservation),
-            ("memory.swap", memory.swap),
-        ] {
-            if value.is_some_and(|value| value < -1) {
-                return refuse(
-                    field,
-                    format!("{} is no limit (-1 is none)", value.unwrap_or(0)),
-                );
-            }
-        }
-        if let Some(value) = memory.swappiness.filter(|value| *value > SWAPPINESS_MAX) {
-            return refuse(
-                "memory.swappiness",
-                format!(
-                    "invalid memory swappiness value: {value} (valid range is 0-{SWAPPINESS_MAX})"
-                ),
-            );
-        }
-        if let (Some(limit), Some(swap)) = (memory.limit, memory.swap)
-            && limit > 0
-            && swap > 0
-            && swap < limit
-        {
-            return refuse(
-                "memory.swap",
-                format!("memory+swap limit {swap} should be >= memory limit {limit}"),
-            );
-        }
+    if let Some(asked) = &resources.memory {
+        memory(asked)?;
     }
-    if let Some(cpu) = &resources.cpu {
-        for (field, value) in [("cpu.cpus", &cpu.cpus), ("cpu.mems", &cpu.mems)] {
-            let wrong = |text: &&String| {
-                text.bytes()
-                    .any(|letter| !(letter.is_ascii_digit() || b",- :/".contains(&letter)))
-            };
-            if let Some(text) = value.as_ref().filter(wrong) {
-                return refuse(field, format!("{text:?} is no list like 0-3,7"));
-            }
-        }
-        if let Some(idle) = cpu.idle.filter(|idle| !(0..=1).contains(idle)) {
-            return refuse("cpu.idle", format!("{idle} is neither 0 nor 1"));
-        }
+    if let Some(asked) = &resources.cpu {
+        cpu(asked)?;
     }
-    if let Some(io) = &resources.block_io {
-        let weights = io.weight.iter().chain(&io.leaf_weight).chain(
-            io.weight_device
-                .iter()
-                .flat_map(|device| device.weight.iter().chain(&device.leaf_weight)),
-        );
-        for weight in weights {
-            // 0 is unset, as runc has it.
-            if *weight != 0 && !WEIGHT.contains(weight) {
-                return refuse(
-                    "blockIO",
-                    format!("weight {weight} is not within 10 and 1000"),
-                );
-            }
-        }
-        let entries = io.weight_device.len()
-            + io.throttle_read_bps_device.len()
-            + io.throttle_write_bps_device.len()
-            + io.throttle_read_iops_device.len()
-            + io.throttle_write_iops_device.len();
-        if entries > ENTRIES_MAX {
-            return refuse(
-                "blockIO",
-                format!("{entries} devices are over the limit of {ENTRIES_MAX}"),
-            );
-        }
+    if let Some(asked) = &resources.block_io {
+        block_io(asked)?;
     }
     for (index, page) in resources.hugepage_limits.iter().enumerate() {
         if !is_page_size(&page.page_size) {
@@ -135,6 +68,90 @@ pub fn check(resources: &Resources) -> Result<(), Failure> {
     super::devices::rules(&resources.devices).map(drop)
 }
 
+fn refuse(field: &str, why: String) -> Result<(), Failure> {
+    Err(Failure::invalid(
+        format!("reading linux.resources.{field}"),
+        why,
+    ))
+}
+
+fn memory(memory: &Memory) -> Result<(), Failure> {
+    for (field, value) in [
+        ("memory.limit", memory.limit),
+        ("memory.reservation", memory.reservation),
+        ("memory.swap", memory.swap),
+    ] {
+        if value.is_some_and(|value| value < -1) {
+            return refuse(
+                field,
+                format!("{} is no limit (-1 is none)", value.unwrap_or(0)),
+            );
+        }
+    }
+    if let Some(value) = memory.swappiness.filter(|value| *value > SWAPPINESS_MAX) {
+        return refuse(
+            "memory.swappiness",
+            format!("invalid memory swappiness value: {value} (valid range is 0-{SWAPPINESS_MAX})"),
+        );
+    }
+    if let (Some(limit), Some(swap)) = (memory.limit, memory.swap)
+        && limit > 0
+        && swap > 0
+        && swap < limit
+    {
+        return refuse(
+            "memory.swap",
+            format!("memory+swap limit {swap} should be >= memory limit {limit}"),
+        );
+    }
+    Ok(())
+}
+
+fn cpu(cpu: &Cpu) -> Result<(), Failure> {
+    for (field, value) in [("cpu.cpus", &cpu.cpus), ("cpu.mems", &cpu.mems)] {
+        let wrong = |text: &&String| {
+            text.bytes()
+                .any(|letter| !(letter.is_ascii_digit() || b",- :/".contains(&letter)))
+        };
+        if let Some(text) = value.as_ref().filter(wrong) {
+            return refuse(field, format!("{text:?} is no list like 0-3,7"));
+        }
+    }
+    if let Some(idle) = cpu.idle.filter(|idle| !(0..=1).contains(idle)) {
+        return refuse("cpu.idle", format!("{idle} is neither 0 nor 1"));
+    }
+    Ok(())
+}
+
+fn block_io(io: &BlockIo) -> Result<(), Failure> {
+    let weights = io.weight.iter().chain(&io.leaf_weight).chain(
+        io.weight_device
+            .iter()
+            .flat_map(|device| device.weight.iter().chain(&device.leaf_weight)),
+    );
+    for weight in weights {
+        // 0 is unset, as runc has it.
+        if *weight != 0 && !WEIGHT.contains(weight) {
+            return refuse(
+                "blockIO",
+                format!("weight {weight} is not within 10 and 1000"),
+            );
+        }
+    }
+    let entries = io.weight_device.len()
+        + io.throttle_read_bps_device.len()
+        + io.throttle_write_bps_device.len()
+        + io.throttle_read_iops_device.len()
+        + io.throttle_write_iops_device.len();
+    if entries > ENTRIES_MAX {
+        return refuse(
+            "blockIO",
+            format!("{entries} devices are over the limit of {ENTRIES_MAX}"),
+        );
+    }
+    Ok(())
+}
+
 /// Settings of the configuration that have no effect, in words for a log.
 pub fn warnings(resources: &Resources) -> Vec<String> {
     let mut said = Vec::new();
@@ -160,71 +177,4 @@ fn is_page_size(text: &str) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn check_names_the_field_of_a_value_that_nothing_could_keep() {
-        for (json, field) in [
-            (r#"{"memory":{"limit":-2}}"#, "memory.limit"),
-            (r#"{"memory":{"swappiness":101}}"#, "memory.swappiness"),
-            (r#"{"memory":{"limit":10,"swap":5}}"#, "memory.swap"),
-            (r#"{"cpu":{"cpus":"0;1"}}"#, "cpu.cpus"),
-            (r#"{"cpu":{"mems":"0\n1"}}"#, "cpu.mems"),
-            (r#"{"cpu":{"idle":2}}"#, "cpu.idle"),
-            (r#"{"blockIO":{"weight":1001}}"#, "blockIO"),
-            (
-                r#"{"blockIO":{"weightDevice":[{"major":1,"minor":1,"weight":9}]}}"#,
-                "blockIO",
-            ),
-            (
-                r#"{"hugepageLimits":[{"pageSize":"../x","limit":1}]}"#,
-                "hugepageLimits[0].pageSize",
-            ),
-            (
-                r#"{"hugepageLimits":[{"pageSize":"MB","limit":1}]}"#,
-                "hugepageLimits[0].pageSize",
-            ),
-            (
-                r#"{"network":{"priorities":[{"name":"a b","priority":1}]}}"#,
-                "network.priorities[0].name",
-            ),
-            (r#"{"rdma":{"a b":{"hcaHandles":1}}}"#, "rdma"),
-            (r#"{"unified":{"../memory.max":"1"}}"#, "unified"),
-            (r#"{"unified":{"cgroup.procs":"1"}}"#, "unified"),
-            (
-                r#"{"devices":[{"allow":true,"type":"x","access":"r"}]}"#,
-                "devices[0].type",
-            ),
-        ] {
-            let resources: Resources = serde_json::from_str(json).expect(json);
-            let refused = check(&resources).expect_err(json);
-            assert!(
-                refused
-                    .to_string()
-                    .contains(&format!("linux.resources.{field}")),
-                "{json}: {refused}"
-            );
-        }
-    }
-
-    #[test]
-    fn check_takes_what_runc_takes() {
-        for json in [
-            "{}",
-            r#"{"memory":{"limit":-1,"swap":-1,"swappiness":0,"kernel":5}}"#,
-            r#"{"memory":{"limit":33554432,"reservation":25165824}}"#,
-            r#"{"cpu":{"cpus":"0-1,3","mems":"0","idle":1,"shares":0,"quota":-1}}"#,
-            r#"{"blockIO":{"weight":0,"leafWeight":10}}"#,
-            r#"{"hugepageLimits":[{"pageSize":"2MB","limit":9223372036854772000}]}"#,
-            r#"{"unified":{"memory.max":"1","hugetlb.2MB.max":"0"}}"#,
-            r#"{"devices":[{"allow":false},{"allow":true,"type":"c","major":1,"minor":3,"access":"rwm"}]}"#,
-        ] {
-            let resources: Resources = serde_json::from_str(json).expect(json);
-            check(&resources).expect(json);
-        }
-        let kernel: Resources =
-            serde_json::from_str(r#"{"memory":{"kernel":5,"useHierarchy":false}}"#).expect("json");
-        assert_eq!(warnings(&kernel).len(), 2);
-    }
-}
+mod tests;

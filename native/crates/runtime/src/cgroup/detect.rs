@@ -1,10 +1,11 @@
 //! Reads from mountinfo which control group layout the machine has.
 
+use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 /// As the systemd project names them; hybrid is driven as v1.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Mode {
     V1,
     Hybrid,
@@ -23,7 +24,7 @@ impl Mode {
 }
 
 /// One v1 hierarchy: its mount and the controllers on it; one without any has its name in their place (`name=systemd`).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hierarchy {
     pub mount: PathBuf,
     pub controllers: Vec<String>,
@@ -37,11 +38,10 @@ impl Hierarchy {
 }
 
 /// Every hierarchy that can be used.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
     pub mode: Mode,
-    /// Shared with the drivers that are made of it: each monitor has one.
-    pub hierarchies: Arc<[Hierarchy]>,
+    pub hierarchies: Vec<Hierarchy>,
     pub unified: Option<PathBuf>,
 }
 
@@ -101,7 +101,7 @@ pub fn layout(mountinfo: &str) -> Layout {
     }
     Layout {
         mode,
-        hierarchies: hierarchies.into(),
+        hierarchies,
         unified,
     }
 }
@@ -159,38 +159,4 @@ pub(crate) fn unescape(field: &str) -> PathBuf {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn layout_tells_the_three_apart() {
-        let v1 = "30 25 0:26 / /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory\n\
-                  31 25 0:27 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n\
-                  32 25 0:28 / /sys/fs/cgroup/systemd rw - cgroup cgroup rw,xattr,name=systemd\n";
-        let unified = "33 25 0:29 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
-        let read = layout(v1);
-        assert_eq!(read.mode, Mode::V1);
-        assert_eq!(read.hierarchies.len(), 3);
-        assert_eq!(read.hierarchies[1].controllers, ["cpu", "cpuacct"]);
-        assert_eq!(read.hierarchies[2].controllers, ["name=systemd"]);
-        let named = v1.lines().last().expect("a line");
-        assert_eq!(layout(&format!("{named}\n{unified}")).mode, Mode::V2);
-        assert_eq!(layout(&format!("{v1}{unified}")).mode, Mode::Hybrid);
-        let only = layout(unified);
-        assert_eq!(
-            (only.mode, only.unified),
-            (Mode::V2, Some("/sys/fs/cgroup/unified".into()))
-        );
-    }
-
-    #[test]
-    fn layout_prefers_the_usual_mount_of_a_hierarchy() {
-        let read = layout(
-            "1 1 0:1 / /tmp/odd rw - cgroup cgroup rw,memory\n2 1 0:1 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n",
-        );
-        assert_eq!(
-            read.hierarchies[0].mount,
-            PathBuf::from("/sys/fs/cgroup/memory")
-        );
-    }
-}
+mod tests;

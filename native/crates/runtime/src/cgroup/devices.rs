@@ -136,15 +136,7 @@ fn read(index: usize, rule: &DeviceRule, rules: &mut Vec<Rule>) -> Result<(), Fa
             );
         }
     }
-    let rights = rule.access.bytes().fold(0, |rights, letter| {
-        rights
-            | match letter {
-                b'r' => READ,
-                b'w' => WRITE,
-                b'm' => MAKE,
-                _ => 0,
-            }
-    });
+    let rights = rights_of(&rule.access);
     let every = kinds.len() == 2 && number(rule.major).is_none() && number(rule.minor).is_none();
     if rights == 0 && !(every && rule.access.is_empty()) {
         return refuse(
@@ -261,15 +253,7 @@ impl List {
                 digits => digits.parse().ok().map(Some),
             };
             let (major, minor) = (number()?, number()?);
-            let rights = fields.next()?.bytes().fold(0, |rights, letter| {
-                rights
-                    | match letter {
-                        b'r' => READ,
-                        b'w' => WRITE,
-                        b'm' => MAKE,
-                        _ => 0,
-                    }
-            });
+            let rights = rights_of(fields.next()?);
             list.add(Devices { kind, major, minor }, rights);
         }
         Some(list)
@@ -333,127 +317,30 @@ fn line(devices: &Devices, rights: u8) -> String {
         Kind::Block => 'b',
     };
     let number = |number: Option<u32>| number.map_or("*".to_owned(), |number| number.to_string());
-    let letters: String = [(READ, 'r'), (WRITE, 'w'), (MAKE, 'm')]
-        .into_iter()
-        .filter(|(right, _)| rights & right != 0)
-        .map(|(_, letter)| letter)
-        .collect();
     format!(
-        "{kind} {}:{} {letters}",
+        "{kind} {}:{} {}",
         number(devices.major),
-        number(devices.minor)
+        number(devices.minor),
+        letters(rights)
     )
 }
 
-#[cfg(test)]
-pub(crate) mod tests {
-    use super::*;
+const LETTERS: [(u8, char); 3] = [(READ, 'r'), (WRITE, 'w'), (MAKE, 'm')];
 
-    pub fn rule(allow: bool, kind: &str, numbers: (i64, i64), access: &str) -> DeviceRule {
-        DeviceRule {
-            allow,
-            kind: kind.into(),
-            major: Some(numbers.0),
-            minor: Some(numbers.1),
-            access: access.into(),
-        }
-    }
-
-    fn listed(configured: &[DeviceRule]) -> List {
-        // Without the defaults, to see the configuration's alone.
-        let rules = rules(configured).expect("rules");
-        List::new(&rules[..rules.len() - DEFAULTS.len()]).expect("a list")
-    }
-
-    #[test]
-    fn rules_are_a_list_of_exceptions_on_v1() {
-        let deny_all = rule(false, "a", (-1, -1), "rwm");
-        for (configured, want) in [
-            (vec![], "deny:"),
-            (vec![rule(true, "", (-1, -1), "rwm")], "allow:"),
-            (
-                vec![
-                    deny_all.clone(),
-                    rule(true, "c", (10, 200), "r"),
-                    rule(true, "c", (10, 200), "w"),
-                ],
-                "deny:c 10:200 rw",
-            ),
-            (
-                vec![
-                    deny_all.clone(),
-                    rule(true, "c", (10, 200), "rwm"),
-                    rule(false, "c", (10, -1), "w"),
-                ],
-                "deny:c 10:200 rm",
-            ),
-            (
-                vec![
-                    rule(true, "a", (-1, -1), "rwm"),
-                    rule(false, "b", (8, -1), "w"),
-                ],
-                "allow:b 8:* w",
-            ),
-            // Every kind with a number is both kinds, not everything.
-            (vec![rule(true, "a", (7, 0), "r")], "deny:c 7:0 r,b 7:0 r"),
-            (vec![rule(true, "a", (-1, -1), "r")], "deny:c *:* r,b *:* r"),
-            // runc's own tests write such access.
-            (vec![deny_all, rule(false, "c", (1, 11), "rwa")], "deny:"),
-        ] {
-            let list = listed(&configured);
-            let lines: Vec<String> = list
-                .exceptions
-                .iter()
-                .map(|(devices, rights)| line(devices, *rights))
-                .collect();
-            let default = if list.allow { "allow" } else { "deny" };
-            assert_eq!(
-                format!("{default}:{}", lines.join(",")),
-                want,
-                "{configured:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn rules_that_cannot_be_kept_are_refused_with_their_field() {
-        for (bad, field) in [
-            (rule(true, "p", (1, 1), "r"), "devices[0].type"),
-            (rule(true, "c", (-2, 1), "r"), "devices[0].major"),
-            (rule(true, "c", (1, 1 << 40), "r"), "devices[0].minor"),
-            (rule(true, "c", (1, 1), ""), "devices[0].access"),
-            (rule(true, "c", (1, 1), "x"), "devices[0].access"),
-        ] {
-            let refused = rules(&[bad]).expect_err(field);
-            assert!(refused.to_string().contains(field), "{refused}");
-        }
-        let partial = [
-            rule(true, "c", (5, -1), "rwm"),
-            rule(false, "c", (5, 1), "w"),
-        ];
-        let rules = rules(&partial).expect("rules");
-        assert!(
-            List::new(&rules).is_err(),
-            "a part cannot be taken back on v1"
-        );
-    }
-
-    #[test]
-    fn change_denies_nothing_in_between_that_both_lists_allow() {
-        let held = List::parse("c 1:3 rwm\nc 1:5 rwm\nb *:* m\n").expect("a list");
-        let wanted = List::parse("c 1:3 rwm\nc 1:5 r\nc 7:* rw\nb *:* m\n").expect("a list");
-        assert_eq!(
-            change(Some(&held), &wanted),
-            Change {
-                deny_first: false,
-                deny: vec!["c 1:5 wm".into()],
-                allow: vec!["c 7:* rw".into()],
-            }
-        );
-        let fresh = change(None, &wanted);
-        assert!(fresh.deny_first && fresh.deny == ["a"] && fresh.allow.len() == 4);
-        let open = List::parse("a *:* rwm\n").expect("a list");
-        assert!(open.allow);
-        assert_eq!(change(Some(&held), &open).allow, ["a"]);
-    }
+/// The rights of these letters; others are none.
+fn rights_of(letters: &str) -> u8 {
+    let named = LETTERS.iter().filter(|(_, one)| letters.contains(*one));
+    named.fold(0, |rights, (right, _)| rights | right)
 }
+
+/// Rights as the kernel and systemd write them.
+pub fn letters(rights: u8) -> String {
+    LETTERS
+        .into_iter()
+        .filter(|(right, _)| rights & right != 0)
+        .map(|(_, letter)| letter)
+        .collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -2,27 +2,38 @@
 
 use super::files::Files;
 use crate::sys::is;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::Failure;
 use std::io;
 use std::path::{Path, PathBuf};
 
 /// How often the way to a group is made again when somebody removes it meanwhile.
 const MAKE_ATTEMPTS: u32 = 8;
 
+/// Treatment of a control group that exists before its container is created.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Existing {
+    /// A leftover is replaced, so that no limit of a former container stays.
+    #[default]
+    Replace,
+    /// Callers of the command line may have set up a group that they name: it keeps its settings, as with runc.
+    Keep,
+    /// systemd has made the group, and the container's init is in it.
+    Join,
+}
+
 /// The directories that were made for a container, to be taken back when the rest cannot be done.
 #[derive(Default)]
 pub struct Made {
     dirs: Vec<PathBuf>,
-    /// A group that is there already is used as it is.
-    keeps: bool,
+    existing: Existing,
 }
 
 impl Made {
-    /// Nothing yet. Callers of the command line may have set up a group that they name, which `keeps` its settings then, as with runc.
-    pub fn nothing(keeps: bool) -> Self {
+    /// Nothing yet.
+    pub fn nothing(existing: Existing) -> Self {
         Self {
             dirs: Vec::new(),
-            keeps,
+            existing,
         }
     }
 
@@ -40,7 +51,7 @@ pub fn join(mount: &Path, path: &str) -> PathBuf {
     mount.join(path.trim_start_matches('/'))
 }
 
-/// Makes the group, with its parents. A leftover without processes is replaced, so that no limit of a former container stays, unless `made` keeps it;
+/// Makes the group, with its parents. One that is there is used as `Existing` says; unless it is joined,
 /// one with processes, or frozen, belongs to somebody and is an error that says so (in runc's words).
 pub fn make(
     files: &dyn Files,
@@ -49,11 +60,20 @@ pub fn make(
     made: &mut Made,
 ) -> Result<PathBuf, Failure> {
     let dir = join(mount, path);
-    for _ in 1..MAKE_ATTEMPTS {
+    let mut attempt = 1;
+    loop {
         match files.make_dir(&dir) {
+            Ok(()) => {
+                made.dirs.push(dir.clone());
+                return Ok(dir);
+            }
+            Err(error) if attempt == MAKE_ATTEMPTS => return Err(unmade(&dir, &error)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                if made.existing == Existing::Join {
+                    return Ok(dir);
+                }
                 expect_free(files, &dir)?;
-                if made.keeps {
+                if made.existing == Existing::Keep {
                     return Ok(dir);
                 }
                 vacate(files, &dir)?;
@@ -62,17 +82,9 @@ pub fn make(
                 make_parents(files, mount, path, made)?;
             }
             Err(error) => return Err(unmade(&dir, &error)),
-            Ok(()) => {
-                made.dirs.push(dir.clone());
-                return Ok(dir);
-            }
         }
+        attempt += 1;
     }
-    files
-        .make_dir(&dir)
-        .map_err(|error| unmade(&dir, &error))
-        .map(|()| made.dirs.push(dir.clone()))?;
-    Ok(dir)
 }
 
 fn make_parents(
@@ -113,8 +125,7 @@ fn making(dir: &Path) -> String {
 }
 
 fn occupied(dir: &Path, count: usize) -> Failure {
-    Failure::new(
-        FailureCode::Conflict,
+    Failure::conflict(
         making(dir),
         format!("container's cgroup is not empty: {count} process(es) found"),
     )
@@ -126,8 +137,7 @@ fn expect_free(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     if matches!(held("freezer.state").trim(), "FROZEN" | "FREEZING")
         || held("cgroup.freeze").trim() == "1"
     {
-        return Err(Failure::new(
-            FailureCode::Conflict,
+        return Err(Failure::conflict(
             making(dir),
             "container's cgroup unexpectedly frozen",
         ));
@@ -220,88 +230,4 @@ pub fn remove_tree(files: &dyn Files, dir: &Path) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::files::recording::Recording;
-    use super::*;
-
-    #[test]
-    fn make_makes_parents_only_when_they_are_missing() {
-        let recording = Recording::default();
-        let mut made = Made::default();
-        for path in ["/p/q/a", "/p/q/b"] {
-            make(&recording, Path::new("/c/m"), path, &mut made).expect(path);
-        }
-        assert_eq!(
-            recording.lines(),
-            [
-                "mkdir /c/m/p",
-                "mkdir /c/m/p/q",
-                "mkdir /c/m/p/q/a",
-                "mkdir /c/m/p/q/b"
-            ]
-        );
-        recording.forget();
-        made.undo(&recording);
-        assert_eq!(
-            recording.lines(),
-            [
-                "rmdir /c/m/p/q/b",
-                "rmdir /c/m/p/q/a",
-                "rmdir /c/m/p/q",
-                "rmdir /c/m/p"
-            ]
-        );
-    }
-
-    #[test]
-    fn make_replaces_a_leftover_and_refuses_what_is_somebodys() {
-        let mount = Path::new("/c/m");
-        let leftover = Recording::default();
-        for _ in 0..2 {
-            make(&leftover, mount, "/a", &mut Made::default()).expect("made");
-        }
-        assert_eq!(
-            leftover.lines(),
-            ["mkdir /c/m/a", "rmdir /c/m/a", "mkdir /c/m/a"]
-        );
-        for (held, want) in [
-            (
-                ("cgroup.procs", "1\n2\n"),
-                "container's cgroup is not empty: 2 process(es)",
-            ),
-            (
-                ("freezer.state", "FROZEN\n"),
-                "container's cgroup unexpectedly frozen",
-            ),
-            (
-                ("cgroup.freeze", "1\n"),
-                "container's cgroup unexpectedly frozen",
-            ),
-        ] {
-            let taken = Recording {
-                contents: vec![held],
-                ..Recording::default()
-            };
-            taken.dirs.lock().expect("dirs").insert("/c/m/a".into());
-            let refused = make(&taken, mount, "/a", &mut Made::default()).expect_err(want);
-            assert!(refused.to_string().contains(want), "{refused}");
-            assert!(
-                taken.lines().is_empty(),
-                "nothing of somebody else's is touched"
-            );
-        }
-    }
-
-    #[test]
-    fn make_says_permission_denied_as_runc_does() {
-        let recording = Recording::default();
-        recording.refuse_once("a", libc::EACCES);
-        let refused = make(&recording, Path::new("/c/m"), "/a", &mut Made::default())
-            .expect_err("no permission");
-        assert_eq!(refused.errno, Some(libc::EACCES));
-        assert_eq!(
-            refused.to_string(),
-            "unable to apply cgroup configuration: making cgroup /c/m/a: permission denied"
-        );
-    }
-}
+mod tests;

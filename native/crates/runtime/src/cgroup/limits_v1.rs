@@ -1,7 +1,7 @@
 //! Files and values of control group v1 controllers for the limits of a configuration.
 
-use super::settings::Write;
-use shoal_protocol::oci::{BlockIo, Cpu, Memory, Resources, ThrottleDevice};
+use super::settings::{Write, asked};
+use shoal_protocol::oci::{BlockIo, Cpu, Memory, Resources};
 
 /// Every controller that a limit can need; devices are driven apart.
 pub const CONTROLLERS: [&str; 9] = [
@@ -16,7 +16,7 @@ pub fn writes(controller: &str, resources: &Resources) -> Vec<Write> {
         "cpuset" => resources.cpu.as_ref().map_or_else(Vec::new, cpuset),
         "pids" => pids(resources),
         "blkio" => resources.block_io.as_ref().map_or_else(Vec::new, blkio),
-        "hugetlb" => hugetlb(resources),
+        "hugetlb" => hugetlb(resources, "limit_in_bytes"),
         "net_cls" => resources
             .network
             .as_ref()
@@ -40,84 +40,54 @@ pub fn writes(controller: &str, resources: &Resources) -> Vec<Write> {
 }
 
 fn memory(memory: &Memory) -> Vec<Write> {
-    let mut writes = Vec::new();
-    let limit = memory.limit.filter(|limit| *limit != 0);
+    let limit = asked(memory.limit);
     // Without a limit of memory there is none of memory and swap together, as runc and Docker have it.
-    let swap = match (memory.swap.filter(|swap| *swap != 0), limit) {
-        (None, Some(-1)) => Some(-1),
-        (swap, _) => swap,
-    };
-    if let Some(limit) = limit {
-        writes.push(Write::new("memory.limit", "memory.limit_in_bytes", limit).skip_if(limit < 0));
-    }
-    if let Some(swap) = swap {
+    let swap = asked(memory.swap).or(limit.filter(|limit| *limit == -1));
+    let on = |switch: Option<bool>| switch.filter(|on| *on).map(|_| 1);
+    [
+        limit.map(|bytes| {
+            Write::new("memory.limit", "memory.limit_in_bytes", bytes).skip_if(bytes < 0)
+        }),
         // Without swap accounting the kernel has nothing to limit by, and Docker always asks: runc and crun go on too.
-        writes.push(Write::new("memory.swap", "memory.memsw.limit_in_bytes", swap).skip_if(true));
-    }
-    if let Some(reservation) = memory.reservation.filter(|reservation| *reservation != 0) {
-        writes.push(
-            Write::new(
-                "memory.reservation",
-                "memory.soft_limit_in_bytes",
-                reservation,
-            )
-            .skip_if(reservation < 0),
-        );
-    }
-    if let Some(tcp) = memory.kernel_tcp.filter(|tcp| *tcp != 0) {
+        swap.map(|bytes| {
+            Write::new("memory.swap", "memory.memsw.limit_in_bytes", bytes).skip_if(true)
+        }),
+        asked(memory.reservation).map(|bytes| {
+            let file = "memory.soft_limit_in_bytes";
+            Write::new("memory.reservation", file, bytes).skip_if(bytes < 0)
+        }),
         // Kernels are about to lose it; what they cannot count they cannot limit.
-        writes.push(
-            Write::new("memory.kernelTCP", "memory.kmem.tcp.limit_in_bytes", tcp).skip_if(true),
-        );
-    }
-    if let Some(swappiness) = memory.swappiness {
-        writes.push(Write::new(
-            "memory.swappiness",
-            "memory.swappiness",
-            swappiness,
-        ));
-    }
-    if memory.disable_oom_killer == Some(true) {
-        writes.push(Write::new(
-            "memory.disableOOMKiller",
-            "memory.oom_control",
-            1,
-        ));
-    }
-    if memory.use_hierarchy == Some(true) {
-        writes.push(Write::new("memory.useHierarchy", "memory.use_hierarchy", 1).skip_if(true));
-    }
-    writes
+        asked(memory.kernel_tcp).map(|bytes| {
+            let file = "memory.kmem.tcp.limit_in_bytes";
+            Write::new("memory.kernelTCP", file, bytes).skip_if(true)
+        }),
+        (memory.swappiness)
+            .map(|value| Write::new("memory.swappiness", "memory.swappiness", value)),
+        on(memory.disable_oom_killer)
+            .map(|on| Write::new("memory.disableOOMKiller", "memory.oom_control", on)),
+        on(memory.use_hierarchy)
+            .map(|on| Write::new("memory.useHierarchy", "memory.use_hierarchy", on).skip_if(true)),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn cpu(cpu: &Cpu) -> Vec<Write> {
-    let mut writes = Vec::new();
-    if let Some(shares) = cpu.shares.filter(|shares| *shares != 0) {
-        writes.push(Write::new("cpu.shares", "cpu.shares", shares));
-    }
-    if let Some(period) = cpu.period.filter(|period| *period != 0) {
-        writes.push(Write::new("cpu.period", "cpu.cfs_period_us", period));
-    }
-    if let Some(quota) = cpu.quota.filter(|quota| *quota != 0) {
-        writes.push(Write::new("cpu.quota", "cpu.cfs_quota_us", quota).skip_if(quota < 0));
-    }
-    if let Some(burst) = cpu.burst {
-        writes.push(Write::new("cpu.burst", "cpu.cfs_burst_us", burst).skip_if(burst == 0));
-    }
-    if let Some(period) = cpu.realtime_period.filter(|period| *period != 0) {
-        writes.push(Write::new("cpu.realtimePeriod", "cpu.rt_period_us", period));
-    }
-    if let Some(runtime) = cpu.realtime_runtime.filter(|runtime| *runtime != 0) {
-        writes.push(Write::new(
-            "cpu.realtimeRuntime",
-            "cpu.rt_runtime_us",
-            runtime,
-        ));
-    }
-    if let Some(idle) = cpu.idle {
-        writes.push(Write::new("cpu.idle", "cpu.idle", idle).skip_if(idle == 0));
-    }
-    writes
+    [
+        asked(cpu.shares).map(|shares| Write::new("cpu.shares", "cpu.shares", shares)),
+        asked(cpu.period).map(|us| Write::new("cpu.period", "cpu.cfs_period_us", us)),
+        asked(cpu.quota).map(|us| Write::new("cpu.quota", "cpu.cfs_quota_us", us).skip_if(us < 0)),
+        (cpu.burst).map(|us| Write::new("cpu.burst", "cpu.cfs_burst_us", us).skip_if(us == 0)),
+        asked(cpu.realtime_period)
+            .map(|us| Write::new("cpu.realtimePeriod", "cpu.rt_period_us", us)),
+        asked(cpu.realtime_runtime)
+            .map(|us| Write::new("cpu.realtimeRuntime", "cpu.rt_runtime_us", us)),
+        (cpu.idle).map(|idle| Write::new("cpu.idle", "cpu.idle", idle).skip_if(idle == 0)),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn cpuset(cpu: &Cpu) -> Vec<Write> {
@@ -152,82 +122,67 @@ pub fn pids(resources: &Resources) -> Vec<Write> {
 }
 
 fn blkio(io: &BlockIo) -> Vec<Write> {
-    let mut writes = Vec::new();
-    let asked = |weight: &Option<u16>| weight.filter(|weight| *weight != 0);
-    if let Some(weight) = asked(&io.weight) {
-        writes.push(
-            Write::new("blockIO.weight", "blkio.weight", weight).or("blkio.bfq.weight", weight),
+    let weight = asked(io.weight).map(|weight| {
+        Write::new("blockIO.weight", "blkio.weight", weight).or("blkio.bfq.weight", weight)
+    });
+    let leaf_weight = asked(io.leaf_weight)
+        .map(|weight| Write::new("blockIO.leafWeight", "blkio.leaf_weight", weight));
+    let mut writes: Vec<Write> = weight.into_iter().chain(leaf_weight).collect();
+    for device in &io.weight_device {
+        let field = "blockIO.weightDevice";
+        let line = |weight| format!("{}:{} {weight}", device.major, device.minor);
+        writes.extend(asked(device.weight).map(line).map(|line| {
+            Write::new(field, "blkio.weight_device", &line).or("blkio.bfq.weight_device", line)
+        }));
+        writes.extend(
+            asked(device.leaf_weight)
+                .map(|weight| Write::new(field, "blkio.leaf_weight_device", line(weight))),
         );
     }
-    if let Some(weight) = asked(&io.leaf_weight) {
-        writes.push(Write::new(
-            "blockIO.leafWeight",
-            "blkio.leaf_weight",
-            weight,
-        ));
-    }
-    for device in &io.weight_device {
-        let line = |weight| format!("{}:{} {weight}", device.major, device.minor);
-        if let Some(weight) = asked(&device.weight) {
-            writes.push(
-                Write::new("blockIO.weightDevice", "blkio.weight_device", line(weight))
-                    .or("blkio.bfq.weight_device", line(weight)),
-            );
-        }
-        if let Some(weight) = asked(&device.leaf_weight) {
-            writes.push(Write::new(
-                "blockIO.weightDevice",
-                "blkio.leaf_weight_device",
-                line(weight),
-            ));
-        }
-    }
-    for (field, file, devices) in throttles(io) {
-        for device in devices {
-            writes.push(Write::new(
-                format!("blockIO.{field}"),
-                file,
-                format!("{}:{} {}", device.major, device.minor, device.rate),
-            ));
-        }
-    }
-    writes
-}
-
-fn throttles(io: &BlockIo) -> [(&'static str, &'static str, &[ThrottleDevice]); 4] {
-    [
+    for (field, file, devices) in [
         (
             "throttleReadBpsDevice",
-            "blkio.throttle.read_bps_device",
+            "read_bps_device",
             &io.throttle_read_bps_device,
         ),
         (
             "throttleWriteBpsDevice",
-            "blkio.throttle.write_bps_device",
+            "write_bps_device",
             &io.throttle_write_bps_device,
         ),
         (
             "throttleReadIOPSDevice",
-            "blkio.throttle.read_iops_device",
+            "read_iops_device",
             &io.throttle_read_iops_device,
         ),
         (
             "throttleWriteIOPSDevice",
-            "blkio.throttle.write_iops_device",
+            "write_iops_device",
             &io.throttle_write_iops_device,
         ),
-    ]
+    ] {
+        writes.extend(devices.iter().map(|device| {
+            let line = format!("{}:{} {}", device.major, device.minor, device.rate);
+            Write::new(
+                format!("blockIO.{field}"),
+                format!("blkio.throttle.{file}"),
+                line,
+            )
+        }));
+    }
+    writes
 }
 
-fn hugetlb(resources: &Resources) -> Vec<Write> {
+/// Bytes of huge pages, on both layouts; `limit` is how the file's name ends.
+pub fn hugetlb(resources: &Resources, limit: &str) -> Vec<Write> {
     let mut writes = Vec::new();
     for page in &resources.hugepage_limits {
-        let file = |kind: &str| format!("hugetlb.{}{kind}.limit_in_bytes", page.page_size);
+        let file = |kind: &str| format!("hugetlb.{}{kind}.{limit}", page.page_size);
         // More than the kernel can count is no limit.
-        let limit = page.limit.min(i64::MAX.cast_unsigned());
-        writes.push(Write::new("hugepageLimits", file(""), limit));
+        let bytes = page.limit.min(i64::MAX.cast_unsigned());
+        writes.push(Write::new("hugepageLimits", file(""), bytes));
         // Reservations are limited too where the kernel (5.7) counts them.
-        writes.push(Write::new("hugepageLimits", file(".rsvd"), limit).skip_if(true));
+        writes.push(Write::new("hugepageLimits", file(".rsvd"), bytes).skip_if(true));
     }
     writes
 }
@@ -258,104 +213,4 @@ pub fn rdma(resources: &Resources) -> Vec<Write> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lines(json: &str) -> Vec<String> {
-        let resources: Resources = serde_json::from_str(json).expect(json);
-        CONTROLLERS
-            .iter()
-            .flat_map(|controller| writes(controller, &resources))
-            .map(|write| {
-                let skip = if write.is_required() { "" } else { "?" };
-                format!("{}{skip}={}", write.file, write.value)
-            })
-            .collect()
-    }
-
-    #[test]
-    fn writes_of_every_resource_of_the_specification() {
-        for (json, want) in [
-            ("{}", vec![]),
-            (
-                r#"{"memory":{"limit":64,"swap":128,"reservation":32,"kernel":9,"kernelTCP":8,"swappiness":7,"disableOOMKiller":true,"useHierarchy":true}}"#,
-                vec![
-                    "memory.limit_in_bytes=64",
-                    "memory.memsw.limit_in_bytes?=128",
-                    "memory.soft_limit_in_bytes=32",
-                    "memory.kmem.tcp.limit_in_bytes?=8",
-                    "memory.swappiness=7",
-                    "memory.oom_control=1",
-                    "memory.use_hierarchy?=1",
-                ],
-            ),
-            (
-                r#"{"memory":{"limit":-1}}"#,
-                vec![
-                    "memory.limit_in_bytes?=-1",
-                    "memory.memsw.limit_in_bytes?=-1",
-                ],
-            ),
-            (
-                r#"{"memory":{"limit":0,"swap":0,"disableOOMKiller":false}}"#,
-                vec![],
-            ),
-            (
-                r#"{"cpu":{"shares":512,"quota":50000,"burst":10,"period":100000,"realtimeRuntime":5,"realtimePeriod":6,"idle":1,"cpus":"0","mems":"0"}}"#,
-                vec![
-                    "cpu.shares=512",
-                    "cpu.cfs_period_us=100000",
-                    "cpu.cfs_quota_us=50000",
-                    "cpu.cfs_burst_us=10",
-                    "cpu.rt_period_us=6",
-                    "cpu.rt_runtime_us=5",
-                    "cpu.idle=1",
-                    "cpuset.cpus=0",
-                    "cpuset.mems=0",
-                ],
-            ),
-            (
-                r#"{"cpu":{"quota":-1,"shares":0,"cpus":""}}"#,
-                vec!["cpu.cfs_quota_us?=-1"],
-            ),
-            (r#"{"pids":{"limit":7}}"#, vec!["pids.max=7"]),
-            (r#"{"pids":{"limit":-1}}"#, vec!["pids.max?=max"]),
-            (r#"{"pids":{"limit":0}}"#, vec!["pids.max=1"]),
-            (
-                r#"{"blockIO":{"weight":500,"leafWeight":300,"weightDevice":[{"major":8,"minor":0,"weight":400,"leafWeight":200}],
-                    "throttleReadBpsDevice":[{"major":8,"minor":0,"rate":1}],"throttleWriteBpsDevice":[{"major":8,"minor":0,"rate":2}],
-                    "throttleReadIOPSDevice":[{"major":8,"minor":0,"rate":3}],"throttleWriteIOPSDevice":[{"major":8,"minor":0,"rate":4}]}}"#,
-                vec![
-                    "blkio.weight=500",
-                    "blkio.leaf_weight=300",
-                    "blkio.weight_device=8:0 400",
-                    "blkio.leaf_weight_device=8:0 200",
-                    "blkio.throttle.read_bps_device=8:0 1",
-                    "blkio.throttle.write_bps_device=8:0 2",
-                    "blkio.throttle.read_iops_device=8:0 3",
-                    "blkio.throttle.write_iops_device=8:0 4",
-                ],
-            ),
-            (
-                r#"{"hugepageLimits":[{"pageSize":"2MB","limit":9}]}"#,
-                vec![
-                    "hugetlb.2MB.limit_in_bytes=9",
-                    "hugetlb.2MB.rsvd.limit_in_bytes?=9",
-                ],
-            ),
-            (
-                r#"{"network":{"classID":1048577,"priorities":[{"name":"eth0","priority":500}]}}"#,
-                vec!["net_cls.classid=1048577", "net_prio.ifpriomap=eth0 500"],
-            ),
-            (
-                r#"{"rdma":{"mlx5_1":{"hcaHandles":3,"hcaObjects":10000},"mlx4_0":{"hcaObjects":1},"none":{}}}"#,
-                vec![
-                    "rdma.max=mlx4_0 hca_object=1",
-                    "rdma.max=mlx5_1 hca_handle=3 hca_object=10000",
-                ],
-            ),
-        ] {
-            assert_eq!(lines(json), want, "{json}");
-        }
-    }
-}
+mod tests;

@@ -4,8 +4,8 @@ pub mod check;
 pub mod convert;
 pub mod detect;
 pub mod devices;
+mod disabled;
 pub mod ebpf;
-pub mod favordynmods;
 pub mod files;
 pub mod freeze;
 pub mod group;
@@ -22,13 +22,15 @@ pub mod v1;
 pub mod v2;
 
 pub use check::{check, warnings};
+pub use disabled::Disabled;
+pub use group::Existing;
 pub use kill::REMOVE_TIMEOUT_MS;
 pub use stats::Stats;
 
-use crate::sys::{file, is, process};
+use crate::sys::{file, is};
 use detect::{Layout, Mode};
 use files::{Files, Kernel};
-use shoal_protocol::{Failure, oci::Resources};
+use shoal_protocol::{Doing, Failure, oci::Resources};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
@@ -68,7 +70,8 @@ impl SubCgroup {
     }
 }
 
-/// Operations on a container's control groups; `path` is absolute from each hierarchy's mount (see `paths::resolve`).
+/// Operations on a container's control groups; `path` is absolute from each hierarchy's mount (see `paths::resolve`). A driver leaves out what
+/// its layout does not have.
 pub trait Driver: Send + Sync {
     /// Makes the group with its limits and device rules. Fails when the group is there with processes in it, or frozen: it is
     /// somebody's then. A failure leaves nothing behind that this call made, so that the caller must not `remove` the path.
@@ -79,15 +82,19 @@ pub trait Driver: Send + Sync {
     fn create_with(&self, path: &str, resources: &Resources, access: Access)
     -> Result<(), Failure>;
     /// Whether a container with these limits is cloned into its group, which then has to be made first.
-    fn clones_into(&self, resources: &Resources) -> bool;
+    fn clones_into(&self, _resources: &Resources) -> bool {
+        false
+    }
     /// A descriptor to clone straight into, where the layout can (v2).
-    fn clone_target(&self, path: &str) -> Result<Option<OwnedFd>, Failure>;
+    fn clone_target(&self, _path: &str) -> Result<Option<OwnedFd>, Failure> {
+        Ok(None)
+    }
     /// A descriptor to clone into where a container is to have a group that keeps nothing of it but its name: the v2 mount beside v1,
-    /// for callers that look there. Made by this call; `withdraw` takes it back, as long as nothing else of the group has been made.
+    /// for callers that look there. Made by this call; `remove_empty` takes it back, as long as nothing else of the group has been made.
     fn create_empty(&self, _path: &str) -> Result<Option<OwnedFd>, Failure> {
         Ok(None)
     }
-    /// Removes what `place` has made.
+    /// Removes what `create_empty` has made.
     fn remove_empty(&self, _path: &str) {}
     /// As `clone_target`, for an exec process of the container whose init is `init`: where groups have been made inside, so
     /// that the container's own takes no process any more (v2), it is the one that init is in.
@@ -96,7 +103,7 @@ pub trait Driver: Send + Sync {
     }
     /// Puts a process in; nothing to do for one that was cloned into `clone_target`.
     fn attach(&self, path: &str, pid: i32) -> Result<(), Failure>;
-    /// As `attach`, for a process with one thread that waits for its maker's word: gives what it is to put itself in by, with
+    /// As `attach`, for a process with one thread that waits for its parent's word: gives what it is to put itself in by, with
     /// `self_attach::enter`, as that is quicker (v1). None when it is in.
     fn attach_fds(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
         self.attach(path, pid).map(|()| Vec::new())
@@ -115,15 +122,40 @@ pub trait Driver: Send + Sync {
     /// Resource usage of the group; zero where there is no group.
     fn stats(&self, path: &str) -> Stats;
     /// Sends a signal to every process of the group and those below. After SIGKILL a frozen group runs again, so that it dies.
-    fn kill_all(&self, path: &str, signal: i32) -> Result<(), Failure>;
+    fn kill_all(&self, path: &str, signal: i32) -> Result<(), Failure> {
+        let kills = signal == libc::SIGKILL;
+        if kills && self.kill_at_once(path)? {
+            return Ok(());
+        }
+        let dirs = self.directories(path);
+        let was_frozen = self.is_frozen(path);
+        // Frozen, nothing forks away from under the signals and no pid is reused; a group that cannot be frozen is signalled all the same.
+        let still = was_frozen || self.freeze(path).is_ok();
+        kill::signal_all(&dirs, signal, still);
+        if still && (!was_frozen || kills) {
+            self.thaw(path)?;
+        }
+        if kills {
+            kill::kill_rounds(&dirs);
+        }
+        Ok(())
+    }
+    /// Has the kernel kill every process of the group, where it can (v2 since Linux 5.14); whether it has.
+    fn kill_at_once(&self, _path: &str) -> Result<bool, Failure> {
+        Ok(false)
+    }
     /// The directories of the group, one a hierarchy; some may not be there.
     fn directories(&self, path: &str) -> Vec<PathBuf>;
     /// How often the kernel has killed a process of the group for memory.
     fn oom_kills(&self, path: &str) -> u64;
     /// A descriptor that becomes readable when memory ran out; None where the kernel cannot tell.
-    fn oom_watch(&self, path: &str) -> Option<OomWatch>;
+    fn oom_watch(&self, _path: &str) -> Option<OomWatch> {
+        None
+    }
     /// Mounts in a container at /sys/fs/cgroup: (directory name, mount options), or None for a single v2 mount.
-    fn cgroup_mounts(&self, resources: &Resources) -> Option<Vec<(String, String)>>;
+    fn cgroup_mounts(&self, _resources: &Resources) -> Option<Vec<(String, String)>> {
+        None
+    }
     /// Whether device access is limited by this driver.
     fn limits_devices(&self) -> bool;
 
@@ -149,23 +181,23 @@ pub struct OomWatch {
 
 /// The driver for this machine.
 pub fn driver(layout: &Layout) -> Box<dyn Driver> {
-    of(layout, false)
+    of(layout, false, Existing::Replace)
 }
 
 /// As `driver`, for containers whose callers look for their group in the v2 mount of a hybrid machine too (runc makes one there).
-pub fn driver_for_callers(layout: &Layout) -> Box<dyn Driver> {
-    of(layout, true)
+pub fn driver_for_callers(layout: &Layout, existing: Existing) -> Box<dyn Driver> {
+    of(layout, true, existing)
 }
 
-fn of(layout: &Layout, named: bool) -> Box<dyn Driver> {
+fn of(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Driver> {
     match (&layout.mode, &layout.unified) {
         (Mode::V2, Some(mount)) => Box::new(v2::V2 {
             mount: mount.clone(),
-            files: Box::new(Kernel),
-            duty: v2::V2Role::Everything {
+            files: &Kernel,
+            role: v2::V2Role::Everything {
                 devices: ebpf::available(),
             },
-            keeps: named,
+            existing,
         }),
         (_, unified) => {
             let devices = layout
@@ -174,16 +206,20 @@ fn of(layout: &Layout, named: bool) -> Box<dyn Driver> {
                 .any(|hierarchy| hierarchy.has("devices"));
             Box::new(v1::V1 {
                 hierarchies: layout.hierarchies.clone(),
-                files: Box::new(Kernel),
+                files: &Kernel,
                 unified: unified.as_ref().map(|mount| v2::V2 {
                     mount: mount.clone(),
-                    files: Box::new(Kernel),
-                    duty: v2::V2Role::BesideV1 {
+                    files: &Kernel,
+                    role: v2::V2Role::BesideV1 {
                         devices: !devices && ebpf::available(),
                     },
-                    keeps: false,
+                    existing: match existing {
+                        Existing::Join => Existing::Join,
+                        _ => Existing::Replace,
+                    },
                 }),
                 named,
+                existing,
             })
         }
     }
@@ -194,19 +230,9 @@ pub fn check_path(path: &str) -> Result<(), Failure> {
     paths::check(path).map(drop)
 }
 
-/// Every process of the group (and groups below it), in the caller's pid namespace.
-pub fn pids(driver: &dyn Driver, path: &str) -> Vec<i32> {
-    driver.pids(path)
-}
-
 /// Sends a signal to every process of the group once, without stopping the group for it.
 pub fn signal_all(driver: &dyn Driver, path: &str, signal: i32) {
     kill::signal_all(&driver.directories(path), signal, false);
-}
-
-/// Kills what is left in the group and removes it. Succeeds when there is no such group.
-pub fn destroy(driver: &dyn Driver, path: &str) -> Result<(), Failure> {
-    driver.remove(path)
 }
 
 /// Whether a failure is that the caller has no right to make groups there.
@@ -237,7 +263,7 @@ fn denied(access: Access, asked: Option<&str>, failure: Failure) -> Result<(), F
 
 /// Whether this process is root on the machine, not only in a user namespace.
 fn is_privileged() -> bool {
-    process::effective_uid() == 0
+    rustix::process::geteuid().is_root()
         && std::fs::read_to_string("/proc/self/uid_map")
             .is_ok_and(|map| map.split_whitespace().eq(["0", "0", "4294967295"]))
 }
@@ -275,52 +301,8 @@ fn not_entered(doing: &str, error: &std::io::Error) -> Failure {
 
 fn open_dir(dir: &std::path::Path) -> Result<OwnedFd, Failure> {
     file::open(&dir.to_string_lossy(), libc::O_PATH | libc::O_DIRECTORY)
-        .map_err(|error| Failure::io(format!("opening cgroup {}", dir.display()), &error))
+        .doing(format_args!("opening cgroup {}", dir.display()))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn check_path_refuses_escapes() {
-        assert!(check_path("/shoal/a").is_ok());
-        for bad in ["", "a", "/", "/a/../..", "//"] {
-            assert!(check_path(bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn keyed_reads_the_kernels_tables() {
-        let text = "oom_kill_disable 0\nunder_oom 0\noom_kill 3\n";
-        assert_eq!((keyed(text, "oom_kill"), keyed(text, "nope")), (3, 0));
-    }
-
-    #[test]
-    fn below_reads_what_exec_is_given() {
-        let read = |text| SubCgroup::parse(text).map(|below| (below.controllers, below.path));
-        assert_eq!(read("sub/a"), Ok((vec![], "sub/a".into())));
-        assert_eq!(
-            read("memory,pids:sub"),
-            Ok((vec!["memory".into(), "pids".into()], "sub".into()))
-        );
-        assert!(read("../x").is_err() && read("memory:a/../..").is_err());
-    }
-
-    #[test]
-    fn denied_lets_a_container_without_limits_go_on_and_names_a_limit() {
-        let failure = Failure::io(
-            "making cgroup /x",
-            &std::io::Error::from_raw_os_error(libc::EACCES),
-        );
-        assert!(denied(Access::Optional, None, failure.clone()).is_ok());
-        assert!(denied(Access::Required, None, failure.clone()).is_err());
-        let said = denied(Access::Optional, Some("pids"), failure)
-            .expect_err("a limit")
-            .to_string();
-        assert!(
-            said.contains("cannot set pids limit: container could not join or create cgroup"),
-            "{said}"
-        );
-    }
-}
+mod tests;

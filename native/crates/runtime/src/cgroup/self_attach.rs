@@ -36,7 +36,7 @@ pub(super) fn open(
 pub(crate) fn enter(lists: Vec<OwnedFd>) -> Result<(), Failure> {
     for list in lists {
         file::write_all(list.as_fd(), MYSELF).map_err(|error| {
-            // The path as the maker had it, as long as its /proc can be seen.
+            // The path as the parent had it, as long as its /proc can be seen.
             let path = fs::read_link(file::proc_path(&list)).unwrap_or_default();
             let group = path.parent().unwrap_or(Path::new("")).display().to_string();
             super::not_entered(&format!("entering cgroup {group}"), &error)

@@ -25,7 +25,7 @@ pub struct Write {
     /// The same thing on other kernels: its file and value, tried when `file` is not there.
     pub other: Option<(Cow<'static, str>, String)>,
     pub value: String,
-    pub absent: IfMissing,
+    pub if_missing: IfMissing,
 }
 
 impl Write {
@@ -40,7 +40,7 @@ impl Write {
             file: file.into(),
             other: None,
             value: value.to_string(),
-            absent: IfMissing::Refuse,
+            if_missing: IfMissing::Refuse,
         }
     }
 
@@ -53,15 +53,20 @@ impl Write {
     /// Without the file nothing is lost, when `so`.
     pub fn skip_if(mut self, so: bool) -> Self {
         if so {
-            self.absent = IfMissing::Skip;
+            self.if_missing = IfMissing::Skip;
         }
         self
     }
 
     /// Whether the machine must be able to keep it.
     pub fn is_required(&self) -> bool {
-        self.absent == IfMissing::Refuse
+        self.if_missing == IfMissing::Refuse
     }
+}
+
+/// A value of the configuration, if it asks for something: 0 does not, as runc has it.
+pub fn asked<T: PartialEq + Default>(value: Option<T>) -> Option<T> {
+    value.filter(|value| *value != T::default())
 }
 
 /// Makes the writes in their order. Some values are only taken in the right order, which depends on what was there before
@@ -90,7 +95,7 @@ fn make(files: &dyn Files, dir: &Path, write: &Write) -> io::Result<()> {
         made = files.write(&dir.join(file.as_ref()), value);
     }
     match made {
-        Err(error) if absent(&error) && write.absent == IfMissing::Skip => Ok(()),
+        Err(error) if absent(&error) && write.if_missing == IfMissing::Skip => Ok(()),
         other => other,
     }
 }
@@ -124,45 +129,4 @@ fn failed(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error) -> Fa
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::files::recording::Recording;
-    use super::*;
-
-    #[test]
-    fn apply_tries_what_was_refused_for_its_order_again_after_the_others() {
-        let recording = Recording::default();
-        recording.refuse_once("cpu.cfs_period_us", libc::EINVAL);
-        let writes = [
-            Write::new("cpu.period", "cpu.cfs_period_us", 1),
-            Write::new("cpu.quota", "cpu.cfs_quota_us", 2),
-        ];
-        apply(&recording, Path::new("/c"), &writes).expect("applied");
-        assert_eq!(
-            recording.lines(),
-            ["/c/cpu.cfs_quota_us=2", "/c/cpu.cfs_period_us=1"]
-        );
-    }
-
-    #[test]
-    fn apply_names_the_field_of_a_file_that_is_not_there_and_skips_what_needs_none() {
-        let recording = Recording {
-            missing: vec!["a", "b"],
-            ..Recording::default()
-        };
-        let dir = Path::new("/c");
-        let refused = apply(&recording, dir, &[Write::new("cpu.burst", "a", 5)])
-            .expect_err("a limit that cannot be kept");
-        assert!(
-            refused.to_string().contains("linux.resources.cpu.burst"),
-            "{refused}"
-        );
-        apply(
-            &recording,
-            dir,
-            &[Write::new("pids.limit", "a", "max").skip_if(true)],
-        )
-        .expect("no limit is kept without a file");
-        apply(&recording, dir, &[Write::new("x", "a", 1).or("c", 2)]).expect("the other name");
-        assert_eq!(recording.lines(), ["/c/c=2"]);
-    }
-}
+mod tests;

@@ -5,17 +5,17 @@ mod prepare;
 use super::detect::Hierarchy;
 use super::devices::{self, List};
 use super::files::Files;
-use super::group::{self, Made, join};
+use super::group::{self, Existing, Made, join};
 use super::settings::{self, Write};
 use super::{
     Access, Driver, OomWatch, Stats, SubCgroup, check, denied, enter, freeze, is_privileged, keyed,
-    kill, limits_v1, self_attach, stats_v1, v2,
+    limits_v1, self_attach, stats_v1, v2,
 };
-use crate::sys::{file, process};
-use shoal_protocol::{Failure, FailureCode, oci::Resources};
+use crate::sys::file;
+use rustix::event::{EventfdFlags, eventfd};
+use shoal_protocol::{Failure, oci::Resources};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// Always used; each further one costs about 60 us a container. cpuset, blkio, hugetlb, net_* and rdma are used when a limit
 /// asks for them, perf_event never.
@@ -27,13 +27,13 @@ const GATHER_ROUNDS: u32 = 8;
 
 /// The v1 driver.
 pub struct V1 {
-    pub hierarchies: Arc<[Hierarchy]>,
-    pub files: Box<dyn Files>,
+    pub hierarchies: Vec<Hierarchy>,
+    pub files: &'static dyn Files,
     /// The v2 mount beside (hybrid): a container that needs something which is only there is in a group there too.
     pub unified: Option<v2::V2>,
-    /// For callers of the command line: every container has a group there, and be it for its name only, and groups that are there already stay
-    /// as they are.
+    /// For callers of the command line: every container has a group there, and be it for its name only.
     pub named: bool,
+    pub existing: Existing,
 }
 
 impl V1 {
@@ -115,8 +115,7 @@ impl V1 {
                     part.cpu = resources.cpu.clone();
                 }
                 _ => {
-                    return Err(Failure::new(
-                        FailureCode::System,
+                    return Err(Failure::system(
                         format!("setting linux.resources.{}", write.field),
                         format!(
                             "cannot set {controller} limit: container could not join or create cgroup: this machine has no {controller} hierarchy"
@@ -172,7 +171,7 @@ impl V1 {
         resources: &Resources,
         made: &mut Made,
     ) -> Result<(), Failure> {
-        let dir = group::make(self.files.as_ref(), &hierarchy.mount, path, made)?;
+        let dir = group::make(self.files, &hierarchy.mount, path, made)?;
         if hierarchy.has("cpuset") {
             for dir in group::parents(&hierarchy.mount, path).iter().chain([&dir]) {
                 self.inherit_cpuset(dir)?;
@@ -180,7 +179,7 @@ impl V1 {
         }
         for controller in &hierarchy.controllers {
             let writes = limits_v1::writes(controller, resources);
-            settings::apply(self.files.as_ref(), &dir, &writes)?;
+            settings::apply(self.files, &dir, &writes)?;
         }
         Ok(())
     }
@@ -199,8 +198,7 @@ impl V1 {
             return Ok((dir, true));
         }
         self.beside(path).map(|dir| (dir, false)).ok_or_else(|| {
-            Failure::new(
-                FailureCode::System,
+            Failure::system(
                 format!("freezing cgroup {path}"),
                 "this machine has no freezer hierarchy",
             )
@@ -218,10 +216,10 @@ impl Driver for V1 {
         check::check(resources)?;
         let part = self.divide(resources)?;
         let rules = List::new(&devices::rules(&resources.devices)?)?;
-        let mut made = Made::nothing(self.named);
+        let mut made = Made::nothing(self.existing);
         self.build(path, resources, &part, &rules, &mut made)
             .or_else(|failure| {
-                made.undo(self.files.as_ref());
+                made.undo(self.files);
                 denied(access, Self::asked(resources), failure)
             })
     }
@@ -244,16 +242,13 @@ impl Driver for V1 {
             return Ok(None);
         };
         let mut made = Made::default();
-        match group::make(self.files.as_ref(), &unified.mount, path, &mut made) {
+        match group::make(self.files, &unified.mount, path, &mut made) {
             Ok(dir) => super::open_dir(&dir).map(Some),
-            // It is only a name.
-            Err(failure) if super::is_denied(&failure) => {
-                made.undo(self.files.as_ref());
-                Ok(None)
-            }
             Err(failure) => {
-                made.undo(self.files.as_ref());
-                Err(failure)
+                made.undo(self.files);
+                // It is only a name.
+                let denied = super::is_denied(&failure);
+                if denied { Ok(None) } else { Err(failure) }
             }
         }
     }
@@ -261,10 +256,7 @@ impl Driver for V1 {
     fn remove_empty(&self, path: &str) {
         if let Some(unified) = &self.unified {
             // Somebody else's by now, if it cannot be removed.
-            drop(group::remove_tree(
-                self.files.as_ref(),
-                &join(&unified.mount, path),
-            ));
+            drop(group::remove_tree(self.files, &join(&unified.mount, path)));
         }
     }
 
@@ -278,8 +270,8 @@ impl Driver for V1 {
             .into_iter()
             .chain(freezers)
             .map(|hierarchy| join(&hierarchy.mount, path));
-        match self_attach::open(self.files.as_ref(), dirs) {
-            Ok(entrances) if !entrances.is_empty() => {
+        match self_attach::open(self.files, dirs) {
+            Ok(fds) if !fds.is_empty() => {
                 if let Some(unified) = self
                     .unified
                     .as_ref()
@@ -288,9 +280,9 @@ impl Driver for V1 {
                     // It was cloned into the group there where that could be done.
                     unified.attach(path, pid)?;
                 }
-                Ok(entrances)
+                Ok(fds)
             }
-            // Without a right to them, or without any, it is as without entrances, and the words are those of `attach`.
+            // Without a right to them, or without any, it is as without descriptors, and the words are those of `attach`.
             _ => self.attach(path, pid).map(|()| Vec::new()),
         }
     }
@@ -298,7 +290,7 @@ impl Driver for V1 {
     fn attach(&self, path: &str, pid: i32) -> Result<(), Failure> {
         let mut entered = self.hierarchies.is_empty();
         for dir in self.directories(path) {
-            match enter(self.files.as_ref(), &dir, pid) {
+            match enter(self.files, &dir, pid) {
                 // It has no directory where no limit asked for one.
                 Err(failure) if failure.errno == Some(libc::ENOENT) => {}
                 other => {
@@ -310,8 +302,7 @@ impl Driver for V1 {
         if entered || !is_privileged() {
             return Ok(());
         }
-        Err(Failure::new(
-            FailureCode::NotFound,
+        Err(Failure::not_found(
             format!("adding pid {pid} to cgroup {path}"),
             "there is no such cgroup",
         ))
@@ -353,7 +344,7 @@ impl Driver for V1 {
             );
         }
         for (dir, needed) in places {
-            match enter(self.files.as_ref(), &dir, pid) {
+            match enter(self.files, &dir, pid) {
                 // A hierarchy in which the container has no group at all has none below either.
                 Err(failure) if failure.errno == Some(libc::ENOENT) && !needed => {}
                 other => other?,
@@ -373,7 +364,7 @@ impl Driver for V1 {
                     continue;
                 }
                 self.enlist(hierarchy, path, true)?;
-                settings::apply(self.files.as_ref(), &dir, &writes)?;
+                settings::apply(self.files, &dir, &writes)?;
             }
         }
         if !resources.devices.is_empty()
@@ -397,51 +388,34 @@ impl Driver for V1 {
 
     fn freeze(&self, path: &str) -> Result<(), Failure> {
         match self.freezer(path)? {
-            (dir, true) => freeze::freeze_v1(self.files.as_ref(), &dir),
-            (dir, false) => freeze::freeze_v2(self.files.as_ref(), &dir),
+            (dir, true) => freeze::freeze_v1(self.files, &dir),
+            (dir, false) => freeze::freeze_v2(self.files, &dir),
         }
     }
 
     fn thaw(&self, path: &str) -> Result<(), Failure> {
         match self.freezer(path)? {
-            (dir, true) => freeze::thaw_v1(self.files.as_ref(), &dir),
-            (dir, false) => freeze::thaw_v2(self.files.as_ref(), &dir),
+            (dir, true) => freeze::thaw_v1(self.files, &dir),
+            (dir, false) => freeze::thaw_v2(self.files, &dir),
         }
     }
 
     fn is_frozen(&self, path: &str) -> bool {
         match self.freezer(path) {
-            Ok((dir, true)) => freeze::is_frozen_v1(self.files.as_ref(), &dir),
-            Ok((dir, false)) => freeze::is_frozen_v2(self.files.as_ref(), &dir),
+            Ok((dir, true)) => freeze::is_frozen_v1(self.files, &dir),
+            Ok((dir, false)) => freeze::is_frozen_v2(self.files, &dir),
             Err(_) => false,
         }
     }
 
     fn stats(&self, path: &str) -> Stats {
-        let mut stats = stats_v1::read(self.files.as_ref(), &|controller| {
-            self.directory(controller, path)
-        });
+        let mut stats = stats_v1::read(self.files, &|controller| self.directory(controller, path));
         if let Some(dir) = self.beside(path)
             && self.hierarchy("hugetlb").is_none()
         {
-            stats.hugetlb = stats_v1::hugetlb(self.files.as_ref(), &dir, "current", "peak");
+            stats.hugetlb = stats_v1::hugetlb(self.files, &dir, "current", "peak");
         }
         stats
-    }
-
-    fn kill_all(&self, path: &str, signal: i32) -> Result<(), Failure> {
-        let dirs = self.directories(path);
-        let was_frozen = self.is_frozen(path);
-        // Frozen, nothing forks away from under the signals and no pid is reused; a group that cannot be frozen is signalled all the same.
-        let still = was_frozen || self.freeze(path).is_ok();
-        kill::signal_all(&dirs, signal, still);
-        if still && (!was_frozen || signal == libc::SIGKILL) {
-            self.thaw(path)?;
-        }
-        if signal == libc::SIGKILL {
-            kill::kill_rounds(&dirs);
-        }
-        Ok(())
     }
 
     fn directories(&self, path: &str) -> Vec<PathBuf> {
@@ -466,7 +440,7 @@ impl Driver for V1 {
             libc::O_RDONLY,
         )
         .ok()?;
-        let event = process::event_fd().ok()?;
+        let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK).ok()?;
         let line = format!("{} {}", event.as_raw_fd(), control.as_raw_fd());
         self.files
             .write(&dir.join("cgroup.event_control"), &line)
@@ -509,7 +483,7 @@ impl V1 {
         match enlisted {
             Ok(()) => Ok(true),
             Err(failure) => {
-                made.undo(self.files.as_ref());
+                made.undo(self.files);
                 if required || !super::is_denied(&failure) {
                     return Err(failure);
                 }
@@ -529,7 +503,7 @@ impl V1 {
             .and_then(|()| self.gather(&join(&unified.mount, path), path));
         enlisted
             .map(|()| true)
-            .inspect_err(|_| made.undo(self.files.as_ref()))
+            .inspect_err(|_| made.undo(self.files))
     }
 
     /// Puts a container's processes into one more group: until none is elsewhere, as they may fork meanwhile.
@@ -542,7 +516,7 @@ impl V1 {
                 break;
             }
             for pid in all {
-                match enter(self.files.as_ref(), dir, pid) {
+                match enter(self.files, dir, pid) {
                     // It has ended meanwhile.
                     Err(failure) if failure.errno == Some(libc::ESRCH) => {}
                     other => other?,

@@ -1,16 +1,16 @@
 //! Control groups v2: one directory, entered by clone3, limits in the unified files, device rules as a BPF program.
 
 use super::files::Files;
-use super::group::{self, Made, join};
+use super::group::{self, Existing, Made, join};
 use super::limits_v2::{self, Held};
 use super::settings::{self, Write};
 use super::{
     Access, Driver, OomWatch, Stats, SubCgroup, check, denied, detect, devices, ebpf, enter,
-    freeze, is_privileged, keyed, kill, open_dir, stats_v2,
+    freeze, is_privileged, keyed, open_dir, stats_v2,
 };
 use crate::sys::{file, is};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
-use shoal_protocol::{Failure, FailureCode, oci::Resources};
+use shoal_protocol::{Doing, Failure, FailureCode, oci::Resources};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -30,10 +30,9 @@ pub enum V2Role {
 /// The v2 driver.
 pub struct V2 {
     pub mount: PathBuf,
-    pub files: Box<dyn Files>,
-    pub duty: V2Role,
-    /// For callers of the command line: a group that is there already stays as it is.
-    pub keeps: bool,
+    pub files: &'static dyn Files,
+    pub role: V2Role,
+    pub existing: Existing,
 }
 
 impl V2 {
@@ -58,7 +57,7 @@ impl V2 {
     }
 
     pub(super) fn limits_devices(&self) -> bool {
-        let (V2Role::Everything { devices } | V2Role::BesideV1 { devices }) = self.duty;
+        let (V2Role::Everything { devices } | V2Role::BesideV1 { devices }) = self.role;
         devices
     }
 
@@ -96,7 +95,7 @@ impl V2 {
         resources: &Resources,
         made: &mut Made,
     ) -> Result<(), Failure> {
-        let dir = group::make(self.files.as_ref(), &self.mount, path, made)?;
+        let dir = group::make(self.files, &self.mount, path, made)?;
         self.enable(path, &dir, &Self::asked(resources)?)?;
         self.limit(&dir, resources, &Held::default())?;
         if self.limits_devices() {
@@ -113,24 +112,19 @@ impl V2 {
         match group.and_then(|group| ebpf::install(group.as_fd(), rules)) {
             // In a user namespace nodes cannot be made at all, so that nothing is opened by this.
             Err(error) if is(&error, libc::EPERM) && !is_privileged() => Ok(()),
-            other => other.map_err(|error| {
-                Failure::io(
-                    format!(
-                        "setting linux.resources.devices: attaching the device program to {}",
-                        dir.display()
-                    ),
-                    &error,
-                )
-            }),
+            other => other.doing(format_args!(
+                "setting linux.resources.devices: attaching the device program to {}",
+                dir.display()
+            )),
         }
     }
 
     /// Gives the group its controllers from the top down. One that cannot be had is an error only when it was asked for.
     fn enable(&self, path: &str, dir: &Path, asked: &[(String, String)]) -> Result<(), Failure> {
-        if asked.is_empty() && matches!(self.duty, V2Role::BesideV1 { .. }) {
+        if asked.is_empty() && matches!(self.role, V2Role::BesideV1 { .. }) {
             return Ok(());
         }
-        let needed = match self.duty {
+        let needed = match self.role {
             V2Role::Everything { .. } => self.words(&self.mount.join("cgroup.controllers")),
             V2Role::BesideV1 { .. } => asked.iter().map(|(name, _)| name.clone()).collect(),
         };
@@ -171,8 +165,7 @@ impl V2 {
                 );
                 failure
             }
-            None => Failure::new(
-                FailureCode::System,
+            None => Failure::system(
                 doing,
                 format!(
                     "controller {controller:?} not available in {}",
@@ -233,8 +226,7 @@ impl V2 {
             .iter()
             .find(|(name, _)| DOMAIN.contains(&name.as_str()))
         {
-            return Err(Failure::new(
-                FailureCode::Conflict,
+            return Err(Failure::conflict(
                 format!("setting linux.resources.{field}"),
                 format!(
                     "cannot enter cgroupv2 {:?} with domain controllers ({controller}) -- it is in an invalid state, because the group above is threaded",
@@ -244,15 +236,13 @@ impl V2 {
         }
         self.files
             .write(&dir.join("cgroup.type"), "threaded")
-            .map_err(|error| {
-                Failure::io(format!("making cgroup {} threaded", dir.display()), &error)
-            })
+            .doing(format_args!("making cgroup {} threaded", dir.display()))
     }
 
     fn limit(&self, dir: &Path, resources: &Resources, held: &Held) -> Result<(), Failure> {
         for controller in limits_v2::CONTROLLERS {
             let writes = limits_v2::writes(controller, resources, held)?;
-            settings::apply(self.files.as_ref(), dir, &writes)?;
+            settings::apply(self.files, dir, &writes)?;
         }
         // Last, so that they overrule what was converted.
         let unified: Vec<Write> = resources
@@ -260,7 +250,7 @@ impl V2 {
             .iter()
             .map(|(name, value)| Write::new(format!("unified.{name}"), name.clone(), value))
             .collect();
-        settings::apply(self.files.as_ref(), dir, &unified)
+        settings::apply(self.files, dir, &unified)
     }
 
     /// Refuses limits below what is used now, when the configuration asks for that (the kernel would kill).
@@ -307,9 +297,9 @@ impl Driver for V2 {
     ) -> Result<(), Failure> {
         check::check(resources)?;
         refuse_unknown(resources)?;
-        let mut made = Made::nothing(self.keeps);
+        let mut made = Made::nothing(self.existing);
         self.build(path, resources, &mut made).or_else(|failure| {
-            made.undo(self.files.as_ref());
+            made.undo(self.files);
             let asked = Self::asked(resources)?;
             denied(
                 access,
@@ -336,7 +326,7 @@ impl Driver for V2 {
             return self.clone_target(path);
         }
         let text = std::fs::read_to_string(format!("/proc/{init}/cgroup"))
-            .map_err(|error| Failure::io(format!("reading /proc/{init}/cgroup"), &error))?;
+            .doing(format_args!("reading /proc/{init}/cgroup"))?;
         match detect::own_unified(&text) {
             // Init's own group, if it is the container's or below it: nobody else's.
             Some(of_init) if Path::new(of_init).starts_with(path) => self.clone_target(of_init),
@@ -351,7 +341,7 @@ impl Driver for V2 {
         if there {
             return Ok(());
         }
-        match enter(self.files.as_ref(), &self.dir(path), pid) {
+        match enter(self.files, &self.dir(path), pid) {
             Err(failure) if failure.errno == Some(libc::ENOENT) && !is_privileged() => Ok(()),
             other => other,
         }
@@ -369,7 +359,7 @@ impl Driver for V2 {
                 ));
             }
         }
-        enter(self.files.as_ref(), &dir, pid)
+        enter(self.files, &dir, pid)
     }
 
     fn update(&self, path: &str, resources: &Resources) -> Result<(), Failure> {
@@ -394,49 +384,37 @@ impl Driver for V2 {
     }
 
     fn freeze(&self, path: &str) -> Result<(), Failure> {
-        freeze::freeze_v2(self.files.as_ref(), &self.dir(path))
+        freeze::freeze_v2(self.files, &self.dir(path))
     }
 
     fn thaw(&self, path: &str) -> Result<(), Failure> {
-        freeze::thaw_v2(self.files.as_ref(), &self.dir(path))
+        freeze::thaw_v2(self.files, &self.dir(path))
     }
 
     fn is_frozen(&self, path: &str) -> bool {
-        freeze::is_frozen_v2(self.files.as_ref(), &self.dir(path))
+        freeze::is_frozen_v2(self.files, &self.dir(path))
     }
 
     fn stats(&self, path: &str) -> Stats {
-        stats_v2::read(self.files.as_ref(), &self.dir(path))
+        stats_v2::read(self.files, &self.dir(path))
     }
 
-    fn kill_all(&self, path: &str, signal: i32) -> Result<(), Failure> {
+    fn kill_at_once(&self, path: &str) -> Result<bool, Failure> {
         let dir = self.dir(path);
-        if signal == libc::SIGKILL {
-            // Reaches what is frozen too, and what forks meanwhile (5.14).
-            match self.files.write(&dir.join("cgroup.kill"), "1") {
-                Ok(()) => return Ok(()),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                // A threaded group has no kill of its own.
-                Err(error) if is(&error, libc::EOPNOTSUPP) => {}
-                Err(error) => {
-                    return Err(Failure::io(
-                        format!("killing cgroup {}", dir.display()),
-                        &error,
-                    ));
-                }
+        // Reaches what is frozen too, and what forks meanwhile.
+        match self.files.write(&dir.join("cgroup.kill"), "1") {
+            Ok(()) => Ok(true),
+            // A threaded group has no kill of its own.
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound || is(&error, libc::EOPNOTSUPP) =>
+            {
+                Ok(false)
             }
+            Err(error) => Err(Failure::io(
+                format!("killing cgroup {}", dir.display()),
+                &error,
+            )),
         }
-        let was_frozen = self.is_frozen(path);
-        let still = was_frozen || self.freeze(path).is_ok();
-        let dirs = [dir];
-        kill::signal_all(&dirs, signal, still);
-        if still && !was_frozen {
-            self.thaw(path)?;
-        }
-        if signal == libc::SIGKILL {
-            kill::kill_rounds(&dirs);
-        }
-        Ok(())
     }
 
     fn directories(&self, path: &str) -> Vec<PathBuf> {
@@ -456,10 +434,6 @@ impl Driver for V2 {
         Some(OomWatch { event, _held: None })
     }
 
-    fn cgroup_mounts(&self, _resources: &Resources) -> Option<Vec<(String, String)>> {
-        None
-    }
-
     fn limits_devices(&self) -> bool {
         V2::limits_devices(self)
     }
@@ -468,8 +442,7 @@ impl Driver for V2 {
 fn refuse_unknown(resources: &Resources) -> Result<(), Failure> {
     match limits_v2::unknown(resources) {
         None => Ok(()),
-        Some(field) => Err(Failure::new(
-            FailureCode::Invalid,
+        Some(field) => Err(Failure::invalid(
             format!("setting linux.resources.{field}"),
             "control groups v2 have no controller for it",
         )),

@@ -9,11 +9,10 @@ pub use self::plan::{MountSources, Plan, resolve_sources};
 use self::plan::is_view;
 use crate::labels::Modules;
 use crate::mounts::{MountContext, Mounter};
-use crate::rootfs_path::{self, Kind};
-use crate::sys::{MountAttr, Syscall, mount};
+use crate::rootfs_path::{Dir, Kind};
+use crate::sys::{MountAttr, Syscall};
 use crate::{devices, masks, root, sysctl};
-use shoal_protocol::Failure;
-use shoal_protocol::doing;
+use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -25,7 +24,7 @@ pub struct Filesystem<'a> {
     root: OwnedFd,
     sources: MountSources,
     late_readonly: Vec<OwnedFd>,
-    maker: Option<AskMaker<'a>>,
+    parent: Option<AskParent<'a>>,
     groups: Groups,
     /// For a process that has left the host's mounts.
     away: Option<HostMountFds>,
@@ -35,13 +34,13 @@ pub struct Filesystem<'a> {
 #[derive(Debug, Default)]
 struct Groups {
     entered: bool,
-    /// The view of them that its maker has made.
+    /// The view of them that its parent has made.
     view: Option<OwnedFd>,
     /// The mount that is the view, where `finish` is to mount it.
     last: Option<usize>,
 }
 
-/// Puts the process into its groups, and gives the view of them that its maker has made, if any.
+/// Puts the process into its groups, and gives the view of them that its parent has made, if any.
 pub type EnterGroups<'a> = &'a mut dyn FnMut() -> Result<Option<OwnedFd>, Failure>;
 
 impl Groups {
@@ -55,8 +54,8 @@ impl Groups {
 }
 
 /// Gives the tree of the mount with this index, its owners mapped, as the caller's mount namespace has it: nobody in the container may
-/// map owners, so that its maker does.
-pub type AskMaker<'a> = &'a dyn Fn(usize) -> Result<OwnedFd, Failure>;
+/// map owners, so that its parent does.
+pub type AskParent<'a> = &'a dyn Fn(usize) -> Result<OwnedFd, Failure>;
 
 impl<'a> Filesystem<'a> {
     /// Cuts the mount namespace off from the host's and mounts the root: the one that is `given`, attached nowhere yet, or one of its own making.
@@ -69,16 +68,19 @@ impl<'a> Filesystem<'a> {
     ) -> Result<Self, Failure> {
         let propagation = plan.host_propagation();
         if !plan.owns(libc::CLONE_NEWNS) {
-            // The mounts are the maker's, whose propagation is not ours to change.
+            // The mounts are the parent's, whose propagation is not ours to change.
         } else if propagation == 0 {
             root::separate_parent(calls, &plan.source)?;
         } else {
-            doing(
-                "separating the mounts from the host's",
-                calls.mount("", "/", "", propagation, ""),
-            )?;
+            calls
+                .mount("", "/", "", propagation, "")
+                .doing("separating the mounts from the host's")?;
         }
-        let nodev = if context.nodev { mount::ATTR_NODEV } else { 0 };
+        let nodev = if context.nodev {
+            libc::MOUNT_ATTR_NODEV
+        } else {
+            0
+        };
         let listening = matches!(plan.propagation, Some((libc::MS_SLAVE, _)));
         let root = match given {
             Some(given) => {
@@ -94,7 +96,7 @@ impl<'a> Filesystem<'a> {
             root,
             sources,
             late_readonly: Vec::new(),
-            maker: None,
+            parent: None,
             groups: Groups::default(),
             away: None,
         })
@@ -112,7 +114,7 @@ impl<'a> Filesystem<'a> {
             let empty = calls.open("/", libc::O_PATH | libc::O_DIRECTORY)?;
             calls.move_mount(given.as_fd(), empty.as_fd())
         };
-        doing("putting the root in its place", act())?;
+        act().doing("putting the root in its place")?;
         Ok(Self {
             calls,
             plan,
@@ -120,15 +122,15 @@ impl<'a> Filesystem<'a> {
             root: given,
             sources: std::mem::take(&mut host_fds.sources),
             late_readonly: Vec::new(),
-            maker: None,
+            parent: None,
             groups: Groups::default(),
             away: Some(host_fds),
         })
     }
 
-    /// Maker of the trees that `Plan::sources` could not make yet. It is asked after `enter_cgroup` only, when it listens.
-    pub fn ask(&mut self, maker: AskMaker<'a>) {
-        self.maker = Some(maker);
+    /// Parent of the trees that `Plan::sources` could not make yet. It is asked after `enter_cgroup` only, when it listens.
+    pub fn ask(&mut self, parent: AskParent<'a>) {
+        self.parent = Some(parent);
     }
 
     /// Mounts everything and fills /dev. `enter_network` is called once, before a sysfs is mounted, which shows the network of who mounts it, or at
@@ -143,7 +145,11 @@ impl<'a> Filesystem<'a> {
         let mut networked = false;
         let mut filled = self.plan.devices.is_none();
         let mut sources = std::mem::take(&mut self.sources.0).into_iter();
-        let mut mounter = mounter(self.calls, self.plan, self.context, self.root.as_fd());
+        let root = Dir {
+            calls: self.calls,
+            fd: self.root.as_fd(),
+        };
+        let mut mounter = mounter(root, self.plan, self.context);
         let last_dev = self
             .plan
             .mounts
@@ -166,7 +172,7 @@ impl<'a> Filesystem<'a> {
                 self.groups.enter(enter_groups)?;
                 source = self.groups.view.take();
             }
-            if let (None, Some(_), Some(ask)) = (&source, &planned.owners, self.maker) {
+            if let (None, Some(_), Some(ask)) = (&source, &planned.owners, self.parent) {
                 // It hears us only then.
                 self.groups.enter(enter_groups)?;
                 source = Some(ask(index)?);
@@ -196,13 +202,14 @@ impl<'a> Filesystem<'a> {
             Some(host_fds) => host_fds.kcore,
             None => devices::has_kcore(self.calls),
         };
-        devices::fill(
-            self.calls,
-            self.root.as_fd(),
-            &nodes,
-            self.context.nodev,
-            kcore,
-        )
+        devices::fill(self.dir(), &nodes, self.context.nodev, kcore)
+    }
+
+    fn dir(&self) -> Dir<'_> {
+        Dir {
+            calls: self.calls,
+            fd: self.root.as_fd(),
+        }
     }
 
     /// The root, for what is looked up or run in it before the pivot.
@@ -213,23 +220,14 @@ impl<'a> Filesystem<'a> {
     /// Puts a terminal onto /dev/console, by its descriptor and onto a file that is no link (CVE-2025-52565).
     pub fn bind_console(&self, terminal: BorrowedFd<'_>) -> Result<(), Failure> {
         let act = || -> io::Result<()> {
-            let dev =
-                rootfs_path::make_real_directory(self.calls, self.root.as_fd(), &["dev".into()])?;
-            let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
-            match self.calls.openat(dev.as_fd(), "console", flags, 0o600) {
-                Err(error) if !crate::sys::is(&error, libc::EEXIST) => return Err(error),
-                made => drop(made),
-            }
-            let target =
-                self.calls
-                    .openat(dev.as_fd(), "console", libc::O_PATH | libc::O_NOFOLLOW, 0)?;
-            if self.calls.stat(target.as_fd())?.is(libc::S_IFLNK) {
-                return Err(io::Error::from_raw_os_error(libc::ELOOP));
-            }
-            let tree = self.calls.open_tree(terminal, false)?;
-            self.calls.move_mount(tree.as_fd(), target.as_fd())
+            let dev = self.dir().make_real_directory(&["dev".into()])?;
+            let dev = Dir {
+                fd: dev.as_fd(),
+                ..self.dir()
+            };
+            devices::bind_to_file(dev, "console", terminal, 0o600)
         };
-        doing("binding the terminal to /dev/console", act())
+        act().doing("binding the terminal to /dev/console")
     }
 
     /// The working directory, kernel settings, what may not be seen or written, and the view of the control groups if that is left.
@@ -239,14 +237,13 @@ impl<'a> Filesystem<'a> {
             let proc_root = sysctl::private_proc(self.calls)?;
             sysctl::apply(self.calls, proc_root.as_fd(), &self.plan.sysctl)?;
         }
-        masks::make_readonly(self.calls, self.root.as_fd(), &self.plan.readonly_paths)?;
+        masks::make_readonly(self.dir(), &self.plan.readonly_paths)?;
         let null = self.away.as_mut().and_then(|host_fds| host_fds.null.take());
-        let covers = (null, self.context.cover);
-        masks::mask(self.calls, self.root.as_fd(), &self.plan.masked, covers)?;
+        masks::mask(self.dir(), &self.plan.masked, null)?;
         if let Some(index) = self.groups.last.take() {
             self.groups.enter(enter_groups)?;
             let view = self.groups.view.take();
-            let mut mounter = mounter(self.calls, self.plan, self.context, self.root.as_fd());
+            let mut mounter = mounter(self.dir(), self.plan, self.context);
             mounter.mount(&self.plan.mounts[index], view)?;
         }
         self.protect()
@@ -254,18 +251,18 @@ impl<'a> Filesystem<'a> {
 
     fn protect(&mut self) -> Result<(), Failure> {
         let readonly = MountAttr {
-            set: mount::ATTR_RDONLY,
+            set: libc::MOUNT_ATTR_RDONLY,
             ..MountAttr::default()
         };
         for tree in std::mem::take(&mut self.late_readonly) {
             let made = self.calls.mount_setattr(tree.as_fd(), &readonly, false);
-            doing("making a tmpfs read-only", made)?;
+            made.doing("making a tmpfs read-only")?;
         }
         if self.plan.readonly {
             let made = self
                 .calls
                 .mount_setattr(self.root.as_fd(), &readonly, false);
-            doing("making the root read-only", made)?;
+            made.doing("making the root read-only")?;
         }
         Ok(())
     }
@@ -276,7 +273,7 @@ impl<'a> Filesystem<'a> {
         if parts.is_empty() {
             return Ok(());
         }
-        match rootfs_path::make(self.calls, self.root.as_fd(), parts, Kind::Directory) {
+        match self.dir().make(parts, Kind::Directory) {
             // On a read-only file system chdir will tell what is missing.
             Err(error) if !crate::sys::is(&error, libc::EROFS) => Err(Failure::io(
                 format!("making working directory \"/{}\"", parts.join("/")),
@@ -289,10 +286,9 @@ impl<'a> Filesystem<'a> {
     /// Makes the root the process's `/` and working directory, and leaves no way back to the host's files.
     /// Without a pivot (a host whose root is an initramfs) the root is moved over the host's instead.
     pub fn enter(self, no_pivot: bool) -> Result<(), Failure> {
-        doing(
-            "entering the root",
-            self.calls.change_dir(self.root.as_fd()),
-        )?;
+        self.calls
+            .change_dir(self.root.as_fd())
+            .doing("entering the root")?;
         if no_pivot {
             self.move_over()?;
         } else if self.away.is_some() || !self.plan.owns(libc::CLONE_NEWNS) {
@@ -300,18 +296,17 @@ impl<'a> Filesystem<'a> {
                 .calls
                 .chroot()
                 .and_then(|()| self.calls.change_dir_to_root());
-            return doing("changing the root", changed);
+            return changed.doing("changing the root");
         } else {
-            doing("pivoting into the root", self.pivot())?;
+            self.pivot().doing("pivoting into the root")?;
         }
         let Some((kind, recursive)) = self.plan.propagation else {
             return Ok(());
         };
         let flags = kind | if recursive { libc::MS_REC } else { 0 };
-        doing(
-            "setting linux.rootfsPropagation",
-            self.calls.mount("", "/", "", flags, ""),
-        )
+        self.calls
+            .mount("", "/", "", flags, "")
+            .doing("setting linux.rootfsPropagation")
     }
 
     fn pivot(&self) -> io::Result<()> {
@@ -328,25 +323,20 @@ impl<'a> Filesystem<'a> {
     fn move_over(&self) -> Result<(), Failure> {
         let act = || -> io::Result<()> {
             let host = self.calls.open("/", libc::O_PATH | libc::O_DIRECTORY)?;
-            let place = std::fs::canonicalize(root::place(&self.plan.source))?;
+            let place = std::fs::canonicalize(root::mount_point(&self.plan.source))?;
             no_pivot::unmount(self.calls, &place, self.plan.host_propagation() == 0)?;
             self.calls.move_mount(self.root.as_fd(), host.as_fd())?;
             self.calls.chroot()?;
             self.calls.change_dir_to_root()
         };
-        doing("moving the root over the host's", act())
+        act().doing("moving the root over the host's")
     }
 }
 
-fn mounter<'a>(
-    calls: &'a dyn Syscall,
-    plan: &'a Plan,
-    context: &'a MountContext,
-    root: BorrowedFd<'a>,
-) -> Mounter<'a> {
-    let mut mounter = Mounter::new(calls, root, context, plan.owned);
+fn mounter<'a>(root: Dir<'a>, plan: &'a Plan, context: &'a MountContext) -> Mounter<'a> {
+    let mut mounter = Mounter::new(root, context, plan.owned);
     // On a machine without SELinux a label is nobody's: runc and crun leave it out too.
-    if !plan.mount_label.is_empty() && Modules::of_host(calls).selinux {
+    if !plan.mount_label.is_empty() && Modules::of_host(root.calls).selinux {
         mounter.label = &plan.mount_label;
     }
     mounter

@@ -5,9 +5,8 @@ use crate::mounts::{self, MountContext, MountIdMapping, PlannedMount};
 use crate::root::{self, RootSource};
 use crate::sys::Syscall;
 use crate::{devices, masks, mount_options, other_mount_ns, rootfs_path, sysctl};
-use shoal_protocol::doing;
 use shoal_protocol::oci::Spec;
-use shoal_protocol::{Failure, FailureCode};
+use shoal_protocol::{Doing, Failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -106,7 +105,8 @@ impl Plan {
         for planned in &self.mounts {
             let wanted = planned.options.bind && !planned.options.remount;
             // Below the root it is what earlier mounts have put there, which only the container's namespace has.
-            let within = Path::new(&planned.mount.source).starts_with(root::place(&self.source));
+            let within =
+                Path::new(&planned.mount.source).starts_with(root::mount_point(&self.source));
             let outside = (user && !planned.options.copy_symlink) || planned.owners.is_some();
             let tree = if wanted && outside && !within {
                 let owners = planned
@@ -164,7 +164,7 @@ impl Plan {
 
     /// Whether the root can be built by a process that has left the host's mounts, with its `host_fds`.
     pub(crate) fn can_leave(&self, context: &MountContext) -> bool {
-        let root = root::place(&self.source);
+        let root = root::mount_point(&self.source);
         let private = libc::MS_PRIVATE | libc::MS_REC;
         self.owns(libc::CLONE_NEWNS)
             && !self.owns(libc::CLONE_NEWUSER)
@@ -194,7 +194,7 @@ impl Plan {
         let null = (!self.masked.is_empty()).then(|| masks::null_tree(calls));
         Ok(HostMountFds {
             sources: MountSources(sources),
-            null: doing("taking /dev/null along", null.transpose())?,
+            null: null.transpose().doing("taking /dev/null along")?,
             kcore: devices::has_kcore(calls),
         })
     }
@@ -264,8 +264,7 @@ pub fn resolve_sources(spec: &mut Spec, bundle: &std::path::Path) -> Result<(), 
                 .into_os_string()
                 .into_string()
                 .map_err(|path| {
-                    Failure::new(
-                        FailureCode::Invalid,
+                    Failure::invalid(
                         format!("reading the mount on {:?}", entry.destination),
                         format!("source {path:?} is not UTF-8"),
                     )

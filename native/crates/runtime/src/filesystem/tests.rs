@@ -4,7 +4,7 @@ mod away;
 
 use super::*;
 use crate::root::RootSource;
-use crate::sys::recording::{Entry, Recording};
+use crate::sys::tests::recording::{Entry, Recording};
 use serde_json::{Value, json};
 use shoal_protocol::oci::Spec;
 

@@ -2,7 +2,7 @@
 
 use super::{Mounter, PlannedMount, complain};
 use crate::mount_options::Options;
-use crate::rootfs_path::{self, Kind};
+use crate::rootfs_path::Kind;
 use crate::sys::{self, MountAttr, Syscall};
 use crate::sysctl::PROC_SUPER_MAGIC;
 use shoal_protocol::{Failure, FailureCode};
@@ -118,7 +118,7 @@ impl Mounter<'_> {
                 .destination
                 .split_last()
                 .ok_or_else(|| io::Error::from_raw_os_error(libc::EINVAL))?;
-            let parent = rootfs_path::make(self.calls, self.root, above, Kind::Directory)?;
+            let parent = self.root.make(above, Kind::Directory)?;
             match self.calls.symlinkat(&link, parent.as_fd(), name) {
                 Err(error) if sys::is(&error, libc::EEXIST) => {
                     let there = self.calls.readlinkat(parent.as_fd(), name)?;
@@ -234,13 +234,13 @@ fn locked(planned: &PlannedMount) -> Failure {
 }
 
 /// Attributes that a bind has only when it names them.
-const NAMED_ONLY: u64 = sys::mount::ATTR_RDONLY
-    | sys::mount::ATTR_NOSUID
-    | sys::mount::ATTR_NODEV
-    | sys::mount::ATTR_NOEXEC
-    | sys::mount::ATTR_NOSYMFOLLOW;
+const NAMED_ONLY: u64 = libc::MOUNT_ATTR_RDONLY
+    | libc::MOUNT_ATTR_NOSUID
+    | libc::MOUNT_ATTR_NODEV
+    | libc::MOUNT_ATTR_NOEXEC
+    | libc::MOUNT_ATTR_NOSYMFOLLOW;
 
-const KINDS_OF_TIMES: u64 = sys::mount::ATTR_NOATIME | sys::mount::ATTR_STRICTATIME;
+const KINDS_OF_TIMES: u64 = libc::MOUNT_ATTR_NOATIME | libc::MOUNT_ATTR_STRICTATIME;
 
 /// The options with what they leave out cleared, if they name any attribute. In a user namespace what the kernel would lock there
 /// (mount_namespaces(7)) is kept.
@@ -248,24 +248,24 @@ fn exactly(options: &Options, userns: bool) -> Options {
     let (set, mut clear) = (options.set, options.clear);
     if options.names_attributes() {
         let all = if userns {
-            sys::mount::ATTR_NOSYMFOLLOW
+            libc::MOUNT_ATTR_NOSYMFOLLOW
         } else {
             NAMED_ONLY
         };
         clear |= all & !set;
         let times = (
-            clear & sys::mount::ATTR_ATIME != 0,
-            set & sys::mount::ATTR_NODIRATIME != 0,
+            clear & libc::MOUNT_ATTR__ATIME != 0,
+            set & libc::MOUNT_ATTR_NODIRATIME != 0,
         );
         match times {
             // Locked as it is, and not asked to be another kind.
             (false, false) if userns && set & KINDS_OF_TIMES == 0 => {
-                clear &= !sys::mount::ATTR_NODIRATIME;
+                clear &= !libc::MOUNT_ATTR_NODIRATIME;
             }
             _ if userns => {}
             // `nodiratime` alone goes with relative times, and a time alone with those of directories, as for mount(2).
-            (false, true) => clear |= sys::mount::ATTR_ATIME,
-            (true, false) => clear |= sys::mount::ATTR_NODIRATIME,
+            (false, true) => clear |= libc::MOUNT_ATTR__ATIME,
+            (true, false) => clear |= libc::MOUNT_ATTR_NODIRATIME,
             _ => {}
         }
     }
@@ -299,63 +299,4 @@ pub(super) fn change(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::mount_options::parse;
-    use crate::sys::mount as attr;
-
-    fn of(options: &[&str], userns: bool) -> (u64, u64) {
-        let options: Vec<String> = options.iter().map(|option| (*option).to_owned()).collect();
-        let whole = exactly(&parse("/x", &options).expect("options"), userns);
-        (whole.set, whole.clear)
-    }
-
-    #[test]
-    fn exactly_clears_what_is_not_named_unless_nothing_is() {
-        assert_eq!(
-            of(&["rbind", "rprivate", "norelatime", "atime"], false),
-            (0, 0)
-        );
-        assert_eq!(of(&["bind", "rw"], false), (0, NAMED_ONLY));
-        assert_eq!(
-            of(&["bind", "ro", "nosuid"], false),
-            (
-                attr::ATTR_RDONLY | attr::ATTR_NOSUID,
-                attr::ATTR_NODEV | attr::ATTR_NOEXEC | attr::ATTR_NOSYMFOLLOW
-            )
-        );
-        assert_eq!(
-            of(&["bind", "ro"], true),
-            (attr::ATTR_RDONLY, attr::ATTR_NOSYMFOLLOW)
-        );
-    }
-
-    #[test]
-    fn loosened_tells_what_a_user_namespace_keeps() {
-        assert!(loosened(libc::ST_RDONLY | libc::ST_NODEV, libc::ST_NODEV));
-        assert!(loosened(libc::ST_NOATIME, libc::ST_RELATIME));
-        assert!(loosened(0, libc::ST_NODIRATIME));
-        assert!(!loosened(
-            libc::ST_NOEXEC,
-            libc::ST_NOEXEC | libc::ST_RDONLY
-        ));
-    }
-
-    #[test]
-    fn exactly_leaves_access_times_alone_in_a_user_namespace_unless_a_kind_is_named() {
-        assert_eq!(of(&["bind", "diratime"], true), (0, attr::ATTR_NOSYMFOLLOW));
-        let (set, clear) = of(&["bind", "strictatime"], true);
-        assert_eq!(set, attr::ATTR_STRICTATIME);
-        assert_ne!(clear & attr::ATTR_ATIME, 0);
-    }
-
-    #[test]
-    fn exactly_has_one_kind_of_access_times() {
-        let (set, clear) = of(&["bind", "nodiratime"], false);
-        assert_eq!(set, attr::ATTR_NODIRATIME);
-        assert_eq!(clear, NAMED_ONLY | attr::ATTR_ATIME);
-        let (set, clear) = of(&["bind", "strictatime"], false);
-        assert_eq!(set, attr::ATTR_STRICTATIME);
-        assert_eq!(clear, NAMED_ONLY | attr::ATTR_ATIME | attr::ATTR_NODIRATIME);
-    }
-}
+mod tests;

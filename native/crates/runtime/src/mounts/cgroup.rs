@@ -3,13 +3,13 @@
 use super::{MountContext, Mounter, PlannedMount, complain};
 use crate::proc;
 use crate::rootfs_path::Kind;
-use crate::sys::{FsContext, MountAttr, Syscall, is, mount};
+use crate::sys::{FsContext, MountAttr, Syscall, is};
 use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-const ATTRIBUTES: u64 = mount::ATTR_NOSUID | mount::ATTR_NODEV | mount::ATTR_NOEXEC;
+const ATTRIBUTES: u64 = libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC;
 
 impl Mounter<'_> {
     /// Mounts the view, as the layout of the machine has it, whatever version the entry names: the one that is `given` (`bound`), or one of its
@@ -67,17 +67,14 @@ pub(crate) fn bound(
         readonly: readonly(planned),
     };
     let act = || -> io::Result<OwnedFd> {
-        let tmpfs = match context.places.filter(|_| view.readonly != 0) {
-            Some(places) => calls.open_tree(places, false)?,
-            None => places(calls, views)?,
-        };
+        let tmpfs = places(calls, views)?;
         view.fill(tmpfs.as_fd(), views, |_, group| {
             let path = group.and_then(Path::to_str);
             calls.open_tree_path(path.ok_or(io::ErrorKind::NotFound)?, false)
         })?;
         // As the mounts that they are copies of, they would be peers of the host's.
         let own = MountAttr {
-            clear: mount::ATTR_RDONLY & !view.readonly,
+            clear: libc::MOUNT_ATTR_RDONLY & !view.readonly,
             propagation: libc::MS_PRIVATE,
             ..MountAttr::default()
         };
@@ -89,7 +86,7 @@ pub(crate) fn bound(
 }
 
 fn readonly(planned: &PlannedMount) -> u64 {
-    (planned.options.set | planned.options.set_recursive) & mount::ATTR_RDONLY
+    (planned.options.set | planned.options.set_recursive) & libc::MOUNT_ATTR_RDONLY
 }
 
 struct View<'a> {
@@ -102,7 +99,7 @@ struct View<'a> {
 }
 
 /// The tmpfs that a view is mounted in: a directory for each hierarchy, and links for the controllers that share one.
-pub(crate) fn places(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<OwnedFd> {
+fn places(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<OwnedFd> {
     let draft = FsContext::new(calls, "tmpfs")?;
     draft.set("source", "tmpfs")?;
     draft.set("mode", "755")?;
@@ -219,37 +216,4 @@ fn inherited(wanted: &str, group: &str, groups: &str, controllers: &str) -> Opti
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn inherited_is_found_by_the_hierarchys_controllers() {
-        let groups = "9:name=systemd:/a\n4:memory:/up/here\n2:cpu,cpuacct:/\n0::/v2\n";
-        for (wanted, controllers, own) in [
-            (
-                "/sys/fs/cgroup/memory/box",
-                "memory",
-                "/sys/fs/cgroup/memory/up/here",
-            ),
-            (
-                "/sys/fs/cgroup/cpu,cpuacct/box",
-                "cpu,cpuacct",
-                "/sys/fs/cgroup/cpu,cpuacct",
-            ),
-            (
-                "/sys/fs/cgroup/systemd/box",
-                "name=systemd",
-                "/sys/fs/cgroup/systemd/a",
-            ),
-            ("/sys/fs/cgroup/box", "", "/sys/fs/cgroup/v2"),
-        ] {
-            let found = inherited(wanted, "/box", groups, controllers);
-            assert_eq!(found.as_deref(), Some(own));
-        }
-        assert_eq!(
-            inherited("/sys/fs/cgroup/pids/box", "/box", groups, "pids"),
-            None
-        );
-        assert_eq!(inherited("/sys/fs/cgroup/x", "/box", groups, ""), None);
-    }
-}
+mod tests;

@@ -2,8 +2,9 @@
 
 use super::{Mounter, PlannedMount, bind, complain, copy_up};
 use crate::mount_options::Options;
-use crate::rootfs_path::{self, Kind};
-use crate::sys::{self, FsContext, file, mount};
+use crate::rootfs_path::Kind;
+use crate::sys::{self, FsContext, file};
+use rustix::io::Errno;
 use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -13,12 +14,12 @@ const BY_DESCRIPTOR: [&str; 6] = ["proc", "tmpfs", "devpts", "mqueue", "sysfs", 
 
 /// (attribute of a mount, the same for mount(2)).
 const ATTRIBUTES: [(u64, libc::c_ulong); 6] = [
-    (mount::ATTR_RDONLY, libc::MS_RDONLY),
-    (mount::ATTR_NOSUID, libc::MS_NOSUID),
-    (mount::ATTR_NODEV, libc::MS_NODEV),
-    (mount::ATTR_NOEXEC, libc::MS_NOEXEC),
-    (mount::ATTR_NODIRATIME, libc::MS_NODIRATIME),
-    (mount::ATTR_NOSYMFOLLOW, MS_NOSYMFOLLOW),
+    (libc::MOUNT_ATTR_RDONLY, libc::MS_RDONLY),
+    (libc::MOUNT_ATTR_NOSUID, libc::MS_NOSUID),
+    (libc::MOUNT_ATTR_NODEV, libc::MS_NODEV),
+    (libc::MOUNT_ATTR_NOEXEC, libc::MS_NOEXEC),
+    (libc::MOUNT_ATTR_NODIRATIME, libc::MS_NODIRATIME),
+    (libc::MOUNT_ATTR_NOSYMFOLLOW, MS_NOSYMFOLLOW),
 ];
 /// Of <linux/mount.h>; libc leaves it out.
 const MS_NOSYMFOLLOW: libc::c_ulong = 256;
@@ -40,10 +41,10 @@ pub(super) fn flags(options: &Options) -> libc::c_ulong {
             flags |= flag;
         }
     }
-    match set & mount::ATTR_ATIME {
-        mount::ATTR_NOATIME => flags | libc::MS_NOATIME,
-        mount::ATTR_STRICTATIME => flags | libc::MS_STRICTATIME,
-        _ if options.clear & mount::ATTR_ATIME != 0 => flags | libc::MS_RELATIME,
+    match set & libc::MOUNT_ATTR__ATIME {
+        libc::MOUNT_ATTR_NOATIME => flags | libc::MS_NOATIME,
+        libc::MOUNT_ATTR_STRICTATIME => flags | libc::MS_STRICTATIME,
+        _ if options.clear & libc::MOUNT_ATTR__ATIME != 0 => flags | libc::MS_RELATIME,
         _ => flags,
     }
 }
@@ -88,12 +89,12 @@ impl Mounter<'_> {
                     complain(doing(), &error)
                 });
         }
-        let late = kind == "tmpfs" && options.set & mount::ATTR_RDONLY != 0;
+        let late = kind == "tmpfs" && options.set & libc::MOUNT_ATTR_RDONLY != 0;
         if kind == "tmpfs" {
             // Files in it are made while it can be written to.
-            options.set &= !mount::ATTR_RDONLY;
+            options.set &= !libc::MOUNT_ATTR_RDONLY;
             if self.context.nodev {
-                options.set |= mount::ATTR_NODEV;
+                options.set |= libc::MOUNT_ATTR_NODEV;
             }
         }
         let mut act = || -> io::Result<OwnedFd> {
@@ -202,8 +203,7 @@ impl Mounter<'_> {
         if options.propagation.is_empty() {
             return Ok(());
         }
-        let mounted = rootfs_path::find(self.calls, self.root, &planned.destination)?
-            .ok_or_else(|| io::Error::from_raw_os_error(libc::ENOENT))?;
+        let mounted = self.root.find(&planned.destination)?.ok_or(Errno::NOENT)?;
         self.propagate(mounted.as_fd(), options)
     }
 }

@@ -9,14 +9,15 @@ mod planned;
 
 pub use bind::source_tree;
 pub(crate) use bind::taken_tree;
-pub(crate) use cgroup::{bound as bound_view, places};
+pub(crate) use cgroup::bound as bound_view;
 pub use planned::{MOUNTS_MAX, MountIdMapping, PlannedMount, plan, warnings};
 
-use crate::rootfs_path::{self, Kind};
+use crate::rootfs_path::{Dir, Kind};
 use crate::sys::{self, MountAttr, Syscall, file};
 use crate::sysctl::PROC_SUPER_MAGIC;
 use crate::{devices, mount_options::Options};
-use shoal_protocol::Failure;
+use rustix::io::Errno;
+use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
@@ -49,9 +50,6 @@ pub struct MountContext {
     pub group: String,
     /// No device rule limits the container: file systems that it can write are mounted nodev.
     pub nodev: bool,
-    /// An empty directory, and one with the places of `cgroups`, whose mounts can be copied (`shared`).
-    pub cover: Option<BorrowedFd<'static>>,
-    pub places: Option<BorrowedFd<'static>>,
 }
 
 /// Directories whose identity programs rely on: an image that has a link there is refused.
@@ -74,7 +72,7 @@ pub(super) const PROC_ALLOWED: [&str; 11] = [
 /// Mounts onto one root.
 pub struct Mounter<'a> {
     pub calls: &'a dyn Syscall,
-    pub root: BorrowedFd<'a>,
+    pub root: Dir<'a>,
     pub context: &'a MountContext,
     /// `CLONE_NEW*` of the container's own namespaces.
     pub owned: u64,
@@ -95,14 +93,9 @@ struct Target {
 
 impl<'a> Mounter<'a> {
     /// A mounter that has mounted nothing yet.
-    pub fn new(
-        calls: &'a dyn Syscall,
-        root: BorrowedFd<'a>,
-        context: &'a MountContext,
-        owned: u64,
-    ) -> Self {
+    pub fn new(root: Dir<'a>, context: &'a MountContext, owned: u64) -> Self {
         Self {
-            calls,
+            calls: root.calls,
             root,
             context,
             owned,
@@ -147,7 +140,9 @@ impl<'a> Mounter<'a> {
             && !planned.options.bind
             || parts.len() == 1 && REAL.contains(&parts[0].as_str());
         let target = if strict {
-            let real = rootfs_path::make_real_directory(self.calls, self.root, parts)
+            let real = self
+                .root
+                .make_real_directory(parts)
                 .map_err(|error| devices::not_real(&doing(), &error))?;
             // A mount onto a real directory shows one.
             let index = REAL.iter().position(|real| [*real] == parts[..]);
@@ -161,9 +156,9 @@ impl<'a> Mounter<'a> {
         } else {
             self.expect_real(planned)?;
             let made = if planned.options.target_nofollow {
-                rootfs_path::make_nofollow(self.calls, self.root, parts, kind)
+                self.root.make_nofollow(parts, kind)
             } else {
-                rootfs_path::make_or_find(self.calls, self.root, parts, kind)
+                self.root.make_or_find(parts, kind)
             };
             let (fd, existed) = made.map_err(|error| Failure::io(doing(), &error))?;
             Target { fd, existed }
@@ -182,7 +177,7 @@ impl<'a> Mounter<'a> {
             return Ok(());
         }
         let opened = self.calls.openat2(
-            self.root,
+            self.root.fd,
             first,
             libc::O_PATH | libc::O_DIRECTORY,
             libc::RESOLVE_BENEATH | file::NO_SYMLINKS,
@@ -204,12 +199,10 @@ impl<'a> Mounter<'a> {
 
     /// Whatever the path says: nothing goes over procfs but what `PROC_ALLOWED` names (CVE-2019-19921, CVE-2025-52881).
     fn guard_proc(&self, planned: &PlannedMount, target: BorrowedFd<'_>) -> Result<(), Failure> {
-        let on_proc = self.calls.file_system(target).map_err(|error| {
-            Failure::io(
-                format!("looking at the mount point {:?}", planned.mount.destination),
-                &error,
-            )
-        })? == PROC_SUPER_MAGIC;
+        let on_proc = self.calls.file_system(target).doing(format_args!(
+            "looking at the mount point {:?}",
+            planned.mount.destination
+        ))? == PROC_SUPER_MAGIC;
         let path = planned.destination.join("/");
         if !on_proc || path == "proc" || PROC_ALLOWED.contains(&path.as_str()) {
             return Ok(());
@@ -249,8 +242,7 @@ impl<'a> Mounter<'a> {
         let doing = || format!("remounting {:?}", planned.mount.destination);
         let options = &planned.options;
         let act = || -> io::Result<()> {
-            let target = rootfs_path::find(self.calls, self.root, &planned.destination)?
-                .ok_or_else(|| io::Error::from_raw_os_error(libc::ENOENT))?;
+            let target = self.root.find(&planned.destination)?.ok_or(Errno::NOENT)?;
             if options.bind || (options.data.is_empty() && options.flags == 0) {
                 bind::change(self.calls, target.as_fd(), options)?;
             } else {

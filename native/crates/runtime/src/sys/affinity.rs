@@ -1,7 +1,7 @@
 //! On which processors processes run.
 //!
 //! A start is the work of several processes, each of which wakes or forks the next one and then goes on with work of its own. A kernel
-//! prefers to have the new one run where its maker does, as it believes that the maker is about to wait; some even pack everything on
+//! prefers to have the new one run where its parent does, as it believes that the parent is about to wait; some even pack everything on
 //! one processor while the others sleep. So whoever goes on sends the next one away: for the moment of its waking only, as it takes back
 //! all its processors by itself as soon as it runs, and a kernel moves nobody who runs without a reason. Where the processors have been busy
 //! of late the kernel chooses: who is sent to a processor that somebody has for himself waits there for a whole slice.
@@ -217,7 +217,7 @@ fn here() -> Option<usize> {
     usize::try_from(unsafe { libc::sched_getcpu() }).ok()
 }
 
-/// Lets this process run on every processor that its groups allow, whatever its maker was bound to. What the machine forbids stays.
+/// Lets this process run on every processor that its groups allow, whatever its parent was bound to. What the machine forbids stays.
 pub fn reset() {
     drop(Mask([0xff; MASK_BYTES]).set(0));
 }
@@ -233,35 +233,4 @@ pub fn set(cpus: &[usize]) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn running_is_the_first_part_of_the_fourth_field() {
-        assert_eq!(running(b"0.20 0.18 0.12 13/80 11206\n"), Some(13));
-        for bad in [&b""[..], b"1 2 3", b"0.1 0.2 0.3 x/3 4", b"0.1 0.2 0.3 3 4"] {
-            assert_eq!(running(bad), None);
-        }
-    }
-
-    #[test]
-    fn idle_time_is_the_second_field_in_hundredths() {
-        assert_eq!(idle_ms(b"350735.47 234388.90\n"), Some(234_388_900));
-        for bad in [&b""[..], b"350735.47\n", b"1.00 x.00", b"1.00 2"] {
-            assert_eq!(idle_ms(bad), None);
-        }
-    }
-
-    #[test]
-    fn masks_are_without_one_or_only_one_and_never_empty() {
-        let mut two = Mask([0; MASK_BYTES]);
-        two.0[1] = 0b11;
-        assert_eq!(two.count(), 2);
-        let only = two.only(9).expect("in it");
-        assert_eq!((only.0[1], only.count()), (0b10, 1));
-        let without = two.clone().without(9).expect("another is left");
-        assert_eq!((without.0[1], without.count()), (0b01, 1));
-        assert!(only.without(9).is_none() && two.only(3).is_none());
-        assert!(two.without(8 * MASK_BYTES).is_none());
-    }
-}
+mod tests;

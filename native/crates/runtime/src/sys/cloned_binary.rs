@@ -42,18 +42,4 @@ pub fn is_sealed(file: BorrowedFd<'_>) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::sys::is;
-    use std::io::Write;
-
-    #[test]
-    fn own_program_is_whole_and_takes_no_write() {
-        let mut copy = File::from(own_program().expect("a copy"));
-        let length = |file: &File| file.metadata().expect("its length").len();
-        let own = File::open(SELF).expect("this program");
-        assert_eq!(length(&copy), length(&own));
-        let refused = copy.write(b"x").expect_err("it is sealed");
-        assert!(is(&refused, libc::EPERM), "{refused}");
-    }
-}
+mod tests;

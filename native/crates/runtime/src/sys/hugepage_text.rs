@@ -13,7 +13,7 @@ use std::ptr;
 /// A large page of x86-64 and of arm64 with pages of 4 KiB. Where they have another size this is only an alignment.
 const LARGE_BYTES: usize = 2 * 1024 * 1024;
 /// An end of less than this is left to small pages: a large one is memory as a whole, of which every monitor has its share.
-const END_BYTES: usize = LARGE_BYTES / 8;
+const END_BYTES: usize = LARGE_BYTES / 2;
 
 /// Where the kernel tells what is mapped. Being a constant, it lies among the constants.
 static TABLE: &str = "/proc/self/maps";
@@ -154,46 +154,4 @@ impl Drop for Copy {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn places_takes_whole_large_pages_only_where_nothing_else_is() {
-        let apart = "00200000-002b7000 r--p 00000000 00:01 5 /x\n004b7000-007aa000 r-xp 000b6000 00:01 5 /x\n009aa000-009b0000 rw-p 003a9000 00:01 5 /x\n";
-        assert_eq!(
-            places(apart, 0x50_0000),
-            Some((0x4b_7000..0x7a_a000, 0x40_0000..0x80_0000))
-        );
-        assert_eq!(
-            places(apart, 0x20_0010),
-            Some((0x20_0000..0x2b_7000, 0x20_0000..0x40_0000))
-        );
-        let close = "00200000-002b7000 r--p 00000000 00:01 5 /x\n002b7000-005ab000 r-xp 000b6000 00:01 5 /x\n005ab000-005b0000 rw-p 003a9000 00:01 5 /x\n";
-        assert_eq!(
-            places(close, 0x2b_8000),
-            Some((0x2b_7000..0x5a_b000, 0x2b_7000..0x5a_b000))
-        );
-        assert_eq!(places(close, 0x70_0000), None);
-    }
-
-    #[test]
-    fn a_short_end_has_no_large_page() {
-        let room = 0x40_0000..0xa0_0000;
-        assert_eq!(
-            parted(0x4b_7000..0x82_8000, room.clone()),
-            [
-                (0x4b_7000..0x80_0000, 0x40_0000..0x80_0000),
-                (0x80_0000..0x82_8000, 0x80_0000..0x82_8000)
-            ]
-        );
-        for old in [0x4b_7000..0x84_0000, 0x4b_7000..0xa0_0000] {
-            assert_eq!(parted(old.clone(), room.clone()), [(old, room.clone())]);
-        }
-        // All of it is short.
-        let room = 0x40_0000..0x60_0000;
-        assert_eq!(
-            parted(0x40_1000..0x40_9000, room.clone()),
-            [(0x40_1000..0x40_9000, room)]
-        );
-    }
-}
+mod tests;

@@ -11,12 +11,13 @@ pub mod hugepage_text;
 pub mod memory;
 pub mod mount;
 pub mod process;
-#[cfg(test)]
-pub mod recording;
 mod signals;
 pub mod socket;
+#[cfg(test)]
+pub mod tests;
 
-pub use calls::{FsContext, Kernel, MountAttr, Syscall};
+pub use calls::{FsContext, Kernel, Syscall};
+pub use mount::MountAttr;
 
 use std::ffi::CString;
 use std::io;

@@ -1,19 +1,8 @@
-//! The attributes of mounts, and the system call that changes them, which rustix lacks.
+//! The system call that changes mounts, which rustix lacks.
 
 use super::check;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
-
-/// Attributes of a mount (`MOUNT_ATTR_*`).
-pub const ATTR_RDONLY: u64 = libc::MOUNT_ATTR_RDONLY;
-pub const ATTR_NOSUID: u64 = libc::MOUNT_ATTR_NOSUID;
-pub const ATTR_NODEV: u64 = libc::MOUNT_ATTR_NODEV;
-pub const ATTR_NOEXEC: u64 = libc::MOUNT_ATTR_NOEXEC;
-pub const ATTR_NOATIME: u64 = libc::MOUNT_ATTR_NOATIME;
-pub const ATTR_STRICTATIME: u64 = libc::MOUNT_ATTR_STRICTATIME;
-pub const ATTR_ATIME: u64 = libc::MOUNT_ATTR__ATIME;
-pub const ATTR_NODIRATIME: u64 = libc::MOUNT_ATTR_NODIRATIME;
-pub const ATTR_NOSYMFOLLOW: u64 = libc::MOUNT_ATTR_NOSYMFOLLOW;
 
 /// Changes of mount_setattr(2); 0 and None leave things as they are.
 #[derive(Debug, Clone, Copy, Default)]

@@ -2,16 +2,15 @@
 
 use super::file::new_fd;
 use super::{c_string, check};
-use rustix::event::{EventfdFlags, eventfd};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use rustix::process::{DumpableBehavior, Gid, Pid, Signal, Uid, WaitOptions};
 use rustix::pty::{self, OpenptFlags};
 use rustix::termios::{Winsize, tcsetwinsize};
-use rustix::{system, thread};
+use rustix::thread;
 use std::ffi::CString;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
 pub use super::signals::{
     block_only, default_signal, end_on_signals, ignore_signal, next_signal, reset_signals,
@@ -126,6 +125,12 @@ pub fn wait(pid: i32, flags: i32) -> io::Result<(i32, i32)> {
     Ok(waited.map_or((0, 0), |(pid, status)| (pid.as_raw_pid(), status.as_raw())))
 }
 
+/// Kills a child and waits for it. It may have ended by itself; either way it is waited for.
+pub fn end_child(pid: i32) {
+    drop(signal(pid, libc::SIGKILL));
+    drop(wait(pid, 0));
+}
+
 /// A descriptor of a process, readable once it has ended.
 pub fn pidfd(pid: i32) -> io::Result<OwnedFd> {
     // SAFETY: no pointers.
@@ -159,12 +164,6 @@ pub fn signal(pid: i32, signal: i32) -> io::Result<()> {
     check(unsafe { libc::kill(pid, signal) }).map(drop)
 }
 
-/// setsid(2).
-pub fn new_session() -> io::Result<()> {
-    rustix::process::setsid()?;
-    Ok(())
-}
-
 /// Orphans below this process become its children.
 pub fn become_subreaper() -> io::Result<()> {
     let yes = Some(rustix::process::getpid());
@@ -177,11 +176,6 @@ pub fn die_with_parent(signal: i32) -> io::Result<()> {
     Ok(rustix::process::set_parent_process_death_signal(signal)?)
 }
 
-/// The name that ps shows, cut to 15 bytes.
-pub fn set_name(name: &std::ffi::CStr) -> io::Result<()> {
-    Ok(thread::set_name(name)?)
-}
-
 /// Whether others of the same user may look into this process.
 pub fn set_dumpable(dumpable: bool) -> io::Result<()> {
     let behavior = if dumpable {
@@ -190,11 +184,6 @@ pub fn set_dumpable(dumpable: bool) -> io::Result<()> {
         DumpableBehavior::NotDumpable
     };
     Ok(rustix::process::set_dumpable_behavior(behavior)?)
-}
-
-/// PR_SET_NO_NEW_PRIVS.
-pub fn no_new_privileges() -> io::Result<()> {
-    Ok(thread::set_no_new_privs(true)?)
 }
 
 /// setns(2).
@@ -209,56 +198,19 @@ pub fn unshare(flags: i32) -> io::Result<()> {
     check(unsafe { libc::unshare(flags) }).map(drop)
 }
 
-/// sethostname(2).
-pub fn set_hostname(name: &str) -> io::Result<()> {
-    Ok(system::sethostname(name.as_bytes())?)
-}
-
-/// setdomainname(2).
-pub fn set_domainname(name: &str) -> io::Result<()> {
-    Ok(system::setdomainname(name.as_bytes())?)
-}
-
-/// Arguments of sched_setattr(2); times are nanoseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SchedulerAttributes {
-    pub policy: u32,
-    pub flags: u64,
-    pub nice: i32,
-    pub priority: u32,
-    pub runtime: u64,
-    pub deadline: u64,
-    pub period: u64,
-}
-
 /// sched_setattr(2) on this process.
-pub fn set_scheduler(wanted: &SchedulerAttributes) -> io::Result<()> {
-    /// struct sched_attr of <linux/sched/types.h>.
+pub fn set_scheduler(wanted: libc::sched_attr) -> io::Result<()> {
+    /// With the clamps of utilization, without which the kernel refuses their flags (Linux 5.3).
     #[repr(C)]
     struct Attributes {
-        size: u32,
-        policy: u32,
-        flags: u64,
-        nice: i32,
-        priority: u32,
-        runtime: u64,
-        deadline: u64,
-        period: u64,
-        utilization_min: u32,
-        utilization_max: u32,
+        wanted: libc::sched_attr,
+        utilization: [u32; 2],
     }
-    let attributes = Attributes {
-        size: u32::try_from(size_of::<Attributes>()).expect("a small struct"),
-        policy: wanted.policy,
-        flags: wanted.flags,
-        nice: wanted.nice,
-        priority: wanted.priority,
-        runtime: wanted.runtime,
-        deadline: wanted.deadline,
-        period: wanted.period,
-        utilization_min: 0,
-        utilization_max: 0,
+    let mut attributes = Attributes {
+        wanted,
+        utilization: [0; 2],
     };
+    attributes.wanted.size = u32::try_from(size_of::<Attributes>()).expect("a small struct");
     // SAFETY: the struct lives over the call and says its own size.
     check(unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) }).map(drop)
 }
@@ -284,8 +236,7 @@ pub fn set_umask(mask: u32) -> u32 {
 /// Puts a descriptor at a fixed number that survives exec.
 pub fn duplicate_to(fd: BorrowedFd<'_>, number: i32) -> io::Result<()> {
     if fd.as_raw_fd() == number {
-        // SAFETY: no pointers; clears close-on-exec.
-        return check(unsafe { libc::fcntl(number, libc::F_SETFD, 0) }).map(drop);
+        return keep_over_exec(number);
     }
     // SAFETY: no pointers; `number` is one of the three standard streams, which no owner object stands for.
     check(unsafe { libc::dup2(fd.as_raw_fd(), number) }).map(drop)
@@ -323,11 +274,6 @@ pub fn keep_over_exec(number: i32) -> io::Result<()> {
     check(unsafe { libc::fcntl(number, libc::F_SETFD, 0) }).map(drop)
 }
 
-/// geteuid(2).
-pub fn effective_uid() -> u32 {
-    rustix::process::geteuid().as_raw()
-}
-
 fn set_res_gid(gid: u32) -> io::Result<()> {
     let gid = Gid::from_raw(gid);
     Ok(thread::set_thread_res_gid(gid, gid, gid)?)
@@ -360,20 +306,10 @@ pub fn set_identity(uid: u32, gid: u32, groups: Option<&[u32]>) -> io::Result<()
     Ok(thread::set_keep_capabilities(false)?)
 }
 
-/// chdir(2).
-pub fn change_dir(path: &str) -> io::Result<()> {
-    Ok(rustix::process::chdir(path)?)
-}
-
-/// fchdir(2).
-pub fn change_dir_to(fd: BorrowedFd<'_>) -> io::Result<()> {
-    Ok(rustix::process::fchdir(fd)?)
-}
-
 /// Makes the working directory the root of this process (chroot(2)) and enters it.
 pub fn change_root_to_working_directory() -> io::Result<()> {
     rustix::process::chroot(".")?;
-    change_dir("/")
+    Ok(rustix::process::chdir("/")?)
 }
 
 /// The working directory as the kernel tells it, `(unreachable)...` when it is outside the root.
@@ -462,16 +398,15 @@ pub fn now_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Ticks a second of the times in /proc (sysconf(3), _SC_CLK_TCK).
-pub fn clock_ticks() -> u64 {
-    // SAFETY: no pointers.
-    u64::try_from(unsafe { libc::sysconf(libc::_SC_CLK_TCK) }).unwrap_or(100)
-}
-
 /// An entry of `poll`: these events of this descriptor.
 pub fn watch(fd: &impl AsFd, events: i16) -> libc::pollfd {
+    poll_entry(fd.as_fd().as_raw_fd(), events)
+}
+
+/// As `watch`, for a descriptor by its number; nothing happens on -1.
+pub fn poll_entry(fd: RawFd, events: i16) -> libc::pollfd {
     libc::pollfd {
-        fd: fd.as_fd().as_raw_fd(),
+        fd,
         events,
         revents: 0,
     }
@@ -490,11 +425,6 @@ pub fn poll(fds: &mut [libc::pollfd], timeout_ms: i32) -> io::Result<usize> {
     }
 }
 
-/// An eventfd.
-pub fn event_fd() -> io::Result<OwnedFd> {
-    Ok(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)
-}
-
 /// The other end of a fresh pseudoterminal (its lock taken off), by ioctl and not by name (ioctl_tty(2), TIOCGPTPEER).
 pub fn terminal_peer(master: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     pty::unlockpt(master)?;
@@ -511,9 +441,4 @@ pub fn set_terminal_size(terminal: BorrowedFd<'_>, height: u16, width: u16) -> i
         ws_ypixel: 0,
     };
     Ok(tcsetwinsize(terminal, size)?)
-}
-
-/// Makes a terminal the controlling one of this session.
-pub fn set_controlling_terminal(terminal: BorrowedFd<'_>) -> io::Result<()> {
-    Ok(rustix::process::ioctl_tiocsctty(terminal)?)
 }

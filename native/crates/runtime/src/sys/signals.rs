@@ -1,21 +1,12 @@
-//! Signal masks and actions of this process, and which of them it has changed.
+//! Signal masks and actions of this process.
 
 use super::check;
 use super::file::new_fd;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The highest signal.
 const LAST: i32 = 64;
-
-/// The signals (1 is bit 0) whose effect may not be the default. A process knows nothing of what it was born with, until it has set every one
-/// back; its forks know what it knows, so that each has only a few to set back itself.
-static CHANGED: AtomicU64 = AtomicU64::new(u64::MAX);
-
-fn bit(signal: i32) -> u64 {
-    1 << (signal - 1)
-}
 
 fn set_of(signals: &[i32]) -> libc::sigset_t {
     // SAFETY: sigset_t is plain data that sigemptyset initialises.
@@ -55,7 +46,6 @@ pub fn next_signal(of: BorrowedFd<'_>) -> Option<i32> {
 
 /// Sets a signal to be ignored.
 pub fn ignore_signal(signal: i32) {
-    CHANGED.fetch_or(bit(signal), Relaxed);
     // SAFETY: SIG_IGN runs no code of ours.
     unsafe { libc::signal(signal, libc::SIG_IGN) };
 }
@@ -68,7 +58,6 @@ pub fn end_on_signals() {
         unsafe { libc::_exit(128 + signal) }
     }
     for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGTERM] {
-        CHANGED.fetch_or(bit(signal), Relaxed);
         // SAFETY: the handler only calls _exit(2), which is safe in one (signal-safety(7)).
         unsafe { libc::signal(signal, end as *const () as libc::sighandler_t) };
     }
@@ -85,8 +74,7 @@ pub fn reset_signals() -> io::Result<()> {
     /// The kernel's struct sigaction, all zeroes: SIG_DFL, no flags, no mask.
     #[repr(C)]
     struct Default([u64; 4]);
-    let changed = CHANGED.swap(0, Relaxed);
-    for signal in (1..=LAST).filter(|signal| changed & bit(*signal) != 0) {
+    for signal in 1..=LAST {
         let action = Default([0; 4]);
         // SAFETY: SIG_DFL runs no code of ours. The raw call is used as the C library refuses its own signals 32 and 33,
         // which a parent may have left ignored; KILL and STOP answer EINVAL, which changes nothing.

@@ -151,21 +151,4 @@ pub fn set_timeouts(socket: BorrowedFd<'_>, timeout_ms: u32) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::os::fd::AsFd;
-
-    #[test]
-    fn receive_gives_the_last_words_of_a_peer_that_closed_without_listening() {
-        let (ours, theirs) = pair().expect("pair");
-        send(ours.as_fd(), b"unread").expect("sent");
-        send(theirs.as_fd(), b"last words").expect("sent");
-        drop(theirs);
-        let mut buffer = [0u8; 32];
-        assert_eq!(next_length(ours.as_fd()).expect("peeked"), 10);
-        let length = receive(ours.as_fd(), &mut buffer).expect("received");
-        assert_eq!(&buffer[..length], b"last words");
-        assert_eq!(next_length(ours.as_fd()).expect("closed"), 0);
-        assert_eq!(receive(ours.as_fd(), &mut buffer).expect("closed"), 0);
-    }
-}
+mod tests;

@@ -3,7 +3,8 @@
 use super::Test;
 use super::support::{Place, children, read_all};
 use serde_json::json;
-use shoal_runtime::create::{self, Agent, StartGate};
+use shoal_runtime::channel::Agent;
+use shoal_runtime::create::{self, StartGate};
 use shoal_runtime::streams::{Stdio, Streams};
 use shoal_runtime::sys::{file, process, socket};
 use std::fs;
@@ -12,7 +13,7 @@ use std::os::unix::net::UnixListener;
 
 pub const TESTS: &[Test] = &[
     ("a_container_has_its_namespaces_names_and_root", names),
-    ("kinds_that_are_not_named_are_the_makers", shared_kinds),
+    ("kinds_that_are_not_named_are_the_parents", shared_kinds),
     ("namespaces_are_joined_by_path", joined_kinds),
     ("a_pid_namespace_is_joined_by_path", joined_pid),
     ("a_network_that_is_given_is_the_containers", given_network),
@@ -132,7 +133,7 @@ fn children_but(running: i32) -> bool {
     }
 }
 
-/// One that comes through the socket is entered; when its maker goes without a word, init makes one, with lo up.
+/// One that comes through the socket is entered; when its parent goes without a word, init makes one, with lo up.
 fn given_network() {
     let place = Place::new();
     let script = "readlink /proc/self/ns/net; grep -c : /proc/net/dev; grep -q 127.0.0.1 /proc/net/fib_trie && echo up";
@@ -209,20 +210,17 @@ fn parked_at_socket() {
         name: "start.sock",
     };
     let options = place.options(stdio, park);
-    let parked = create::create(&plan, &options).expect("created");
+    let created = create::create(&plan, &options).expect("created");
     drop(options);
     assert!(state.join("start.sock").exists());
-    create::start_by_socket(dir.as_fd(), "start.sock").expect("started");
+    create::start_by_socket(dir.as_fd(), "start.sock", None).expect("started");
     assert!(!state.join("start.sock").exists(), "started once");
     assert_eq!(read_all(stdout), "started\n");
-    let (_, status) = process::wait(parked.pid, 0).expect("child");
+    let (_, status) = process::wait(created.pid, 0).expect("child");
     assert_eq!(status, 0);
-    let again = create::start_by_socket(dir.as_fd(), "start.sock").expect_err("no more");
+    let again = create::start_by_socket(dir.as_fd(), "start.sock", None).expect_err("no more");
     assert_eq!(again.failure.code, shoal_protocol::FailureCode::NotFound);
-    drop(shoal_runtime::cgroup::destroy(
-        place.driver.as_ref(),
-        &plan.cgroup,
-    ));
+    drop(place.driver.remove(&plan.cgroup));
 }
 
 fn lookup_at_socket() {
@@ -327,16 +325,13 @@ fn no_pivot() {
     });
     let mut options = place.options(stdio, StartGate::Channel);
     options.no_pivot = true;
-    let parked = create::create(&plan, &options).expect("created");
+    let created = create::create(&plan, &options).expect("created");
     drop(options);
-    let pid = parked.pid;
-    parked.start().expect("started");
+    let pid = created.pid;
+    created.start().expect("started");
     assert_eq!(read_all(stdout), "bin\ndev\netc\nproc\ntmp\n".repeat(2));
     process::wait(pid, 0).expect("child");
-    drop(shoal_runtime::cgroup::destroy(
-        place.driver.as_ref(),
-        &plan.cgroup,
-    ));
+    drop(place.driver.remove(&plan.cgroup));
 }
 
 fn preserved() {
@@ -365,7 +360,7 @@ fn preserved() {
     });
     let mut options = place.options(stdio, StartGate::Channel);
     options.preserve_fds = 1;
-    let parked = create::create(&plan, &options).expect("created");
+    let created = create::create(&plan, &options).expect("created");
     drop((options, write));
     // SAFETY: as above.
     unsafe {
@@ -376,16 +371,13 @@ fn preserved() {
             libc::close(3);
         }
     }
-    let pid = parked.pid;
-    parked.start().expect("started");
+    let pid = created.pid;
+    created.start().expect("started");
     let text = read_all(stdout);
     assert!(text.starts_with("through\n0\n1\n2\n3\n"), "{text}");
     assert!(!text.contains("\n4\n"), "{text}");
     process::wait(pid, 0).expect("child");
-    drop(shoal_runtime::cgroup::destroy(
-        place.driver.as_ref(),
-        &plan.cgroup,
-    ));
+    drop(place.driver.remove(&plan.cgroup));
 }
 
 /// A filter that allows next to nothing of what the runtime itself does on its way.
@@ -427,19 +419,16 @@ fn filtered() {
         let plan = place.plan("filtered", &spec).expect("plan");
         let mut options = place.options(Stdio::Inherit, StartGate::Channel);
         options.seccomp = Some(&filter);
-        let parked = create::create(&plan, &options).expect("created");
-        let pid = parked.pid;
-        parked.start().expect("started");
+        let created = create::create(&plan, &options).expect("created");
+        let pid = created.pid;
+        created.start().expect("started");
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         if !status.contains("State:\tZ") {
             assert!(status.contains("Seccomp:\t2"), "{status}");
         }
         let (_, status) = process::wait(pid, 0).expect("child");
         assert_eq!(status, 0, "uid {uid}, no_new_privs {no_new_privileges}");
-        drop(shoal_runtime::cgroup::destroy(
-            place.driver.as_ref(),
-            &plan.cgroup,
-        ));
+        drop(place.driver.remove(&plan.cgroup));
     }
 }
 
@@ -462,15 +451,15 @@ fn notified() {
         let plan = place.plan("notified", &spec).expect("plan");
         let mut options = place.options(Stdio::Inherit, StartGate::Channel);
         options.seccomp = Some(&filter);
-        let parked = create::create(&plan, &options).expect("created");
-        let pid = parked.pid;
+        let created = create::create(&plan, &options).expect("created");
+        let pid = created.pid;
         let state = place.state();
+        let seccomp = plan.spec.linux.seccomp.as_ref().expect("a profile");
         let wanted = Agent {
-            path: path.to_str().expect("path"),
-            metadata: "about it",
+            seccomp,
             state: &state,
         };
-        parked.start_with(Some(&wanted)).expect("started");
+        created.start_with(Some(wanted)).expect("started");
         let (heard, _) = agent.accept().expect("a word");
         let mut buffer = [0u8; 4096];
         let (length, fds) =
@@ -484,10 +473,7 @@ fn notified() {
         drop(fds);
         let (_, status) = process::wait(pid, 0).expect("child");
         assert_eq!(status, 1 << 8, "mkdir fails");
-        drop(shoal_runtime::cgroup::destroy(
-            place.driver.as_ref(),
-            &plan.cgroup,
-        ));
+        drop(place.driver.remove(&plan.cgroup));
     }
 }
 
@@ -502,8 +488,8 @@ fn hidden() {
     spec["linux"]["namespaces"] = json!([
         {"type": "mount"}, {"type": "pid", "path": format!("/proc/{}/ns/pid", first.pid)}
     ]);
-    let parked = place.create("parked", &spec).expect("parked");
-    let status = fs::read_to_string(format!("/proc/{}/status", parked.pid)).expect("status");
+    let created = place.create("parked", &spec).expect("parked");
+    let status = fs::read_to_string(format!("/proc/{}/status", created.pid)).expect("status");
     let inner = status
         .lines()
         .find_map(|line| line.strip_prefix("NSpid:"))

@@ -1,4 +1,4 @@
-//! Further processes in a running container.
+//! Exec processes in a running container.
 
 use super::Test;
 use super::support::{Place, children};

@@ -49,6 +49,7 @@ fn looked_into() {
         process: &wanted,
         driver: place.driver.as_ref(),
         cgroup: &host.plan.cgroup,
+        below: &[],
         container_id: &host.plan.container_id,
         stdio: &Stdio::Inherit,
         preserve_fds: 0,
@@ -130,16 +131,13 @@ fn given() {
         stderr: write,
     });
     let options = place.options(stdio, StartGate::Channel);
-    let parked = create::create(&plan, &options).expect("created");
+    let created = create::create(&plan, &options).expect("created");
     drop(options);
-    let pid = parked.pid;
-    parked.start().expect("started");
+    let pid = created.pid;
+    created.start().expect("started");
     let told = read_all(stderr);
     process::wait(pid, 0).expect("child");
-    drop(shoal_runtime::cgroup::destroy(
-        place.driver.as_ref(),
-        &plan.cgroup,
-    ));
+    drop(place.driver.remove(&plan.cgroup));
     let owner = |path: &Path| fs::metadata(path).expect("a node").uid();
     assert_eq!((owner(&null), owner(&fifo)), (0, 0));
     assert_eq!(told, "7\n", "a pipe that was made for it is its own");
@@ -163,13 +161,10 @@ fn devpts() {
         let options = place.options(Stdio::Terminal { console_socket }, StartGate::Channel);
         let made = create::create(&plan, &options);
         drop(options);
-        let failure = made.map(|parked| {
-            drop(process::signal(parked.pid, libc::SIGKILL));
-            drop(process::wait(parked.pid, 0));
-            drop(shoal_runtime::cgroup::destroy(
-                place.driver.as_ref(),
-                &plan.cgroup,
-            ));
+        let failure = made.map(|created| {
+            drop(process::signal(created.pid, libc::SIGKILL));
+            drop(process::wait(created.pid, 0));
+            drop(place.driver.remove(&plan.cgroup));
         });
         fs::remove_dir_all(&dev).expect("clean");
         failure.expect_err("no terminal").to_string()
@@ -207,16 +202,13 @@ fn procfs() {
         });
         let mut options = place.options(stdio, StartGate::Channel);
         options.no_pivot = no_pivot;
-        let parked = create::create(&plan, &options).expect("created");
+        let created = create::create(&plan, &options).expect("created");
         drop(options);
-        let pid = parked.pid;
-        parked.start().expect("started");
+        let pid = created.pid;
+        created.start().expect("started");
         let text = read_all(stdout);
         process::wait(pid, 0).expect("child");
-        drop(shoal_runtime::cgroup::destroy(
-            place.driver.as_ref(),
-            &plan.cgroup,
-        ));
+        drop(place.driver.remove(&plan.cgroup));
         fs::remove_dir(place.root().join("tmp/proc")).expect("made by the script");
         let refused = text.contains("ermission denied") || text.contains("not permitted");
         assert!(

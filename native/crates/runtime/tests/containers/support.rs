@@ -11,7 +11,7 @@ use shoal_runtime::plan::{Input, Plan, RootSource};
 use shoal_runtime::signals;
 use shoal_runtime::streams::{Stdio, Streams};
 use shoal_runtime::sys::{file, process};
-use shoal_seccomp::default::DOCKERS_CAPABILITIES as CAPS;
+use shoal_seccomp::docker::DOCKERS_CAPABILITIES as CAPS;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
@@ -27,7 +27,7 @@ const APPLETS: [&str; 27] = [
     "head", "wc", "seq", "cut",
 ];
 pub fn requires_root() -> bool {
-    process::effective_uid() == 0 && Path::new(BUSYBOX).exists()
+    rustix::process::geteuid().is_root() && Path::new(BUSYBOX).exists()
 }
 
 /// A directory with a root in it, and a driver; gone with everything in it when dropped.
@@ -132,12 +132,12 @@ impl Place {
             network,
             ..self.options(stdio, StartGate::Channel)
         };
-        let parked = create::create(&plan, &options)?;
+        let created = create::create(&plan, &options)?;
         drop(options);
         Ok(Container {
             place: self,
-            pid: parked.pid,
-            parked: Some(parked),
+            pid: created.pid,
+            created: Some(created),
             plan,
             stdout: Some(stdout),
         })
@@ -146,6 +146,7 @@ impl Place {
     pub fn options<'a>(&'a self, stdio: Stdio, start_gate: StartGate<'a>) -> Options<'a> {
         Options {
             driver: self.driver.as_ref(),
+            access: cgroup::Access::Required,
             stdio,
             preserve_fds: 0,
             start_gate,
@@ -154,6 +155,7 @@ impl Place {
             held: &[],
             no_pivot: false,
             no_new_keyring: false,
+            scope: None,
             meanwhile: &|_| Ok(()),
             root: None,
             network: None,
@@ -202,10 +204,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         // Remains of a failed test must not fail the next one.
-        drop(cgroup::destroy(
-            self.driver.as_ref(),
-            &format!("/{}", self.name),
-        ));
+        drop(self.driver.remove(&format!("/{}", self.name)));
         drop(fs::remove_dir_all(&self.dir));
     }
 }
@@ -214,14 +213,14 @@ impl Drop for Place {
 pub struct Container<'a> {
     place: &'a Place,
     pub pid: i32,
-    pub parked: Option<CreatedInit>,
+    pub created: Option<CreatedInit>,
     pub plan: Plan,
     stdout: Option<OwnedFd>,
 }
 
 impl Container<'_> {
     pub fn start(&mut self) -> Result<(), StartError> {
-        self.parked.take().expect("not started yet").start()
+        self.created.take().expect("not started yet").start()
     }
 
     /// Waits for the end: exit code and what was written.
@@ -266,6 +265,7 @@ impl Container<'_> {
             process: &wanted,
             driver: self.place.driver.as_ref(),
             cgroup: &self.plan.cgroup,
+            below: &[],
             container_id: &self.plan.container_id,
             stdio: &stdio,
             preserve_fds: 0,
@@ -283,10 +283,7 @@ impl Drop for Container<'_> {
             drop(process::signal(self.pid, libc::SIGKILL));
             drop(process::wait(self.pid, 0));
         }
-        drop(cgroup::destroy(
-            self.place.driver.as_ref(),
-            &self.plan.cgroup,
-        ));
+        drop(self.place.driver.remove(&self.plan.cgroup));
     }
 }
 

@@ -33,18 +33,15 @@ fn own() {
     let plan = place.plan("tty", &spec).expect("plan");
     let (ours, console_socket) = socket::pair().expect("pair");
     let options = place.options(Stdio::Terminal { console_socket }, StartGate::Channel);
-    let parked = create::create(&plan, &options).expect("created");
+    let created = create::create(&plan, &options).expect("created");
     drop(options);
     let master = master(&ours);
-    let pid = parked.pid;
-    parked.start().expect("started");
+    let pid = created.pid;
+    created.start().expect("started");
     let text = read_all(master).replace('\r', "");
     process::wait(pid, 0).expect("child");
     assert_eq!(text, "/dev/pts/0\n33 77\nwhole\n88:0\n7\n\ncontrolling\n");
-    drop(shoal_runtime::cgroup::destroy(
-        place.driver.as_ref(),
-        &plan.cgroup,
-    ));
+    drop(place.driver.remove(&plan.cgroup));
 }
 
 fn without_devpts() {

@@ -1,4 +1,4 @@
-//! User namespaces: mapped by the maker, joined by path.
+//! User namespaces: mapped by the parent, joined by path.
 
 use super::Test;
 use super::support::Place;

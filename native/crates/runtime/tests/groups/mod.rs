@@ -3,7 +3,7 @@
 use shoal_protocol::oci::Resources;
 use shoal_runtime::cgroup::detect::{self, Layout, Mode};
 use shoal_runtime::cgroup::files::Kernel;
-use shoal_runtime::cgroup::{Driver, driver, v2};
+use shoal_runtime::cgroup::{Driver, Existing, driver, v2};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 
@@ -144,9 +144,9 @@ pub fn unified(name: &str, devices: bool) -> Option<Group> {
     };
     let driver = v2::V2 {
         mount,
-        files: Box::new(Kernel),
-        duty: v2::V2Role::Everything { devices },
-        keeps: false,
+        files: &Kernel,
+        role: v2::V2Role::Everything { devices },
+        existing: Existing::Replace,
     };
     Some(Group::new(Box::new(driver), name))
 }

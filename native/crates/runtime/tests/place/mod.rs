@@ -21,7 +21,7 @@ pub const OWNED: i32 = libc::CLONE_NEWNS
 
 /// Whether mounts can be made here at all.
 pub fn requires_root() -> bool {
-    let root = process::effective_uid() == 0;
+    let root = rustix::process::geteuid().is_root();
     if !root {
         eprintln!("skipped: real mounts need root");
     }

@@ -1,8 +1,8 @@
 //! Our default profile beside the one that Debian's podman uses (containers/common, itself a branch of Docker's), where that is installed.
 
-use super::DOCKER_CAPABILITIES;
-use crate::arch::{Arch, Numbers};
-use crate::default::{DOCKERS_CAPABILITIES, default_profile};
+use super::{DOCKER_CAPABILITIES, default_profile};
+use crate::arch::{Arch, number};
+use crate::docker::DOCKERS_CAPABILITIES;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -112,7 +112,7 @@ fn theirs(profile: &Value) -> BTreeSet<String> {
 }
 
 fn has(name: &str) -> bool {
-    let on = |arch| Numbers::of(name).and_then(|numbers| numbers.on(arch));
+    let on = |arch| number(name, arch);
     on(Arch::X86_64).or(on(Arch::X86)).is_some()
 }
 
@@ -126,7 +126,7 @@ fn default_profile_allows_what_podmans_does_but_for_listed_reasons() {
         return;
     };
     let theirs = theirs(&serde_json::from_slice(&text).expect("a profile"));
-    let profile = default_profile(DOCKER_CAPABILITIES, Arch::X86_64, (6, 18));
+    let profile = default_profile(DOCKER_CAPABILITIES, Arch::X86_64);
     let ours: BTreeSet<String> = profile
         .syscalls
         .into_iter()

@@ -1,7 +1,7 @@
 //! Our programs beside libseccomp's, call by call, where that library is installed.
 
 use super::{Random, profile};
-use crate::arch::{Arch, Numbers, multiplexed};
+use crate::arch::{Arch, multiplexed, number};
 use crate::compile_for;
 use crate::names::{Operator, ret};
 use crate::oracle::{Call, run};
@@ -203,12 +203,7 @@ fn compile_says_what_libseccomp_says() {
             refused += 1;
             continue;
         };
-        let newest = |arch| {
-            names
-                .iter()
-                .filter_map(|name| Numbers::of(name)?.on(arch))
-                .max()
-        };
+        let newest = |arch| names.iter().filter_map(|name| number(name, arch)).max();
         let values: Vec<u64> = profile
             .syscalls
             .iter()
@@ -225,9 +220,7 @@ fn compile_says_what_libseccomp_says() {
         for _ in 0..100 {
             let arch = random.pick(&[Arch::X86_64, Arch::X86]);
             let name = random.pick(&names);
-            let number = Numbers::of(name)
-                .and_then(|numbers| numbers.on(arch))
-                .unwrap_or(102);
+            let number = number(name, arch).unwrap_or(102);
             let argument = |random: &mut Random| {
                 let value = if values.is_empty() || random.one_in(3) {
                     random.next() % 25

@@ -4,7 +4,7 @@ use super::super::devices::{self, List};
 use super::super::{is_denied, is_privileged};
 use super::V1;
 use crate::sys::is;
-use shoal_protocol::Failure;
+use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::path::Path;
 
@@ -30,7 +30,7 @@ impl V1 {
             }
             Ok(())
         };
-        act().map_err(|error| Failure::io(format!("preparing cpuset {}", dir.display()), &error))
+        act().doing(format_args!("preparing cpuset {}", dir.display()))
     }
 
     /// Changes the device list of a group; `held` is None for a fresh one. What the group above may not do itself cannot be

@@ -1,5 +1,5 @@
 //! Tests of the v1 driver on recorded files.
-use super::super::files::recording::Recording;
+use super::super::files::tests::Recording;
 use super::*;
 
 fn driver_of(recording: &Recording, names: &[&str]) -> V1 {
@@ -11,9 +11,10 @@ fn driver_of(recording: &Recording, names: &[&str]) -> V1 {
                 controllers: name.split(',').map(str::to_owned).collect(),
             })
             .collect(),
-        files: Box::new(recording.clone()),
+        files: Box::leak(Box::new(recording.clone())),
         unified: None,
         named: false,
+        existing: Existing::Replace,
     }
 }
 
@@ -28,9 +29,9 @@ fn hybrid(recording: &Recording) -> V1 {
     V1 {
         unified: Some(v2::V2 {
             mount: "/c/unified".into(),
-            files: Box::new(recording.clone()),
-            duty: v2::V2Role::BesideV1 { devices: false },
-            keeps: false,
+            files: Box::leak(Box::new(recording.clone())),
+            role: v2::V2Role::BesideV1 { devices: false },
+            existing: Existing::Replace,
         }),
         ..driver_of(recording, &["memory"])
     }
@@ -238,13 +239,13 @@ fn hybrid_uses_the_v2_mount_for_what_only_it_has() {
 }
 
 #[test]
-fn admit_gives_the_entrances_of_the_groups_that_are_there_and_the_freezers_last() {
+fn attach_fds_gives_the_files_of_the_groups_that_are_there_and_the_freezers_last() {
     let recording = Recording::default();
     let driver = driver_of(&recording, &["freezer", "memory", "blkio", "pids"]);
     driver.create("/a", &Resources::default()).expect("created");
     recording.forget();
-    let entrances = driver.attach_fds("/a", 7).expect("admitted");
-    assert_eq!(entrances.len(), 3);
+    let fds = driver.attach_fds("/a", 7).expect("admitted");
+    assert_eq!(fds.len(), 3);
     assert_eq!(
         recording.lines(),
         [
@@ -256,14 +257,14 @@ fn admit_gives_the_entrances_of_the_groups_that_are_there_and_the_freezers_last(
 }
 
 #[test]
-fn admit_attaches_itself_where_the_entrances_may_not_be_opened() {
+fn attach_fds_attaches_itself_where_the_files_may_not_be_opened() {
     let recording = Recording::default();
     let driver = driver_of(&recording, &["memory", "pids"]);
     driver.create("/a", &Resources::default()).expect("created");
     recording.forget();
     recording.refuse_once("/c/pids/a/tasks", libc::EACCES);
-    let entrances = driver.attach_fds("/a", 7).expect("admitted");
-    assert!(entrances.is_empty());
+    let fds = driver.attach_fds("/a", 7).expect("admitted");
+    assert!(fds.is_empty());
     assert_eq!(
         recording.lines(),
         [

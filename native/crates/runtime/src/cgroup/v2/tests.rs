@@ -1,13 +1,13 @@
 //! Tests of the v2 driver on recorded files.
-use super::super::files::recording::Recording;
+use super::super::files::tests::Recording;
 use super::*;
 
 fn driver(recording: &Recording) -> V2 {
     V2 {
         mount: "/c/u".into(),
-        files: Box::new(recording.clone()),
-        duty: V2Role::Everything { devices: false },
-        keeps: false,
+        files: Box::leak(Box::new(recording.clone())),
+        role: V2Role::Everything { devices: false },
+        existing: Existing::Replace,
     }
 }
 

@@ -47,7 +47,7 @@ fn the_view_of_control_groups_comes_after_the_masks_unless_somebody_looks_before
         let fake = Recording::new(&dirs.map(|dir| (dir, DIR)));
         let plan = plan(spec(masked), ALL).expect("a plan");
         let act = || -> Result<(), Failure> {
-            // What its maker has made is taken as it is.
+            // The view that its parent has made is taken as it is.
             let given = fake.open_tree_path("/r", true).expect("a tree");
             let mut given = Some(given);
             let mut enter = || Ok(given.take());

@@ -1,0 +1,22 @@
+use super::*;
+use std::sync::mpsc::channel;
+
+#[test]
+fn push_refuses_beyond_the_limit_and_keeps_order_with_one_thread() {
+    let pool = ThreadPool::new("test", 1, 2);
+    let (release, gate) = channel::<()>();
+    let (said, heard) = channel::<u32>();
+    let (entered, inside) = channel::<()>();
+    assert!(pool.push(Box::new(move || {
+        entered.send(()).expect("test listens");
+        gate.recv().expect("test releases");
+    })));
+    inside.recv().expect("first job runs");
+    for number in [1, 2] {
+        let said = said.clone();
+        assert!(pool.push(Box::new(move || said.send(number).expect("test listens"))));
+    }
+    assert!(!pool.push(Box::new(|| {})));
+    release.send(()).expect("job waits");
+    assert_eq!([heard.recv(), heard.recv()], [Ok(1), Ok(2)]);
+}

@@ -1,0 +1,45 @@
+use super::*;
+
+fn frame(parts: &[&[u8]]) -> Vec<Vec<u8>> {
+    let mut framer = Framer::default();
+    let mut got = Vec::new();
+    let mut write = |pieces: &[&[u8]]| got.extend(pieces.iter().map(|piece| piece.to_vec()));
+    for part in parts {
+        framer.push(part, &mut write);
+    }
+    framer.finish(&mut write);
+    got
+}
+
+#[test]
+fn framer_gives_lines_and_pieces_and_loses_nothing() {
+    assert_eq!(
+        frame(&[b"a\nb", b"c\n", b"tail"]),
+        [b"a\n".to_vec(), b"bc\n".to_vec(), b"tail".to_vec()]
+    );
+    let long = vec![b'x'; PIECE_BYTES_MAX * 2 + 5];
+    let pieces = frame(&[&long, b"\n"]);
+    assert_eq!(
+        pieces.iter().map(Vec::len).collect::<Vec<_>>(),
+        [PIECE_BYTES_MAX, PIECE_BYTES_MAX, 6]
+    );
+    let mut euro = vec![b'x'; PIECE_BYTES_MAX - 1];
+    euro.extend_from_slice("€\n".as_bytes());
+    let pieces = frame(&[&euro]);
+    assert_eq!(pieces[0].len(), PIECE_BYTES_MAX - 1);
+    assert_eq!(pieces.concat(), euro);
+}
+
+/// Records are the same however the bytes are cut into parts.
+#[test]
+fn framer_does_not_depend_on_how_the_bytes_come() {
+    let mut text = b"one\n\ntwo\n".to_vec();
+    text.extend_from_slice(&vec![b'y'; PIECE_BYTES_MAX + 100]);
+    text.extend_from_slice("\n€€€\nend".as_bytes());
+    let whole = frame(&[&text]);
+    assert_eq!(whole.concat(), text);
+    for size in [1, 2, 3, 7, 1000, PIECE_BYTES_MAX - 1, PIECE_BYTES_MAX + 1] {
+        let parts: Vec<&[u8]> = text.chunks(size).collect();
+        assert_eq!(frame(&parts), whole, "parts of {size}");
+    }
+}

@@ -1,0 +1,195 @@
+//! Messages of the kernel's IPsec (linux/xfrm.h). A state holds the key of one direction between two nodes; a policy says which packets must be encrypted.
+
+use super::keys::{KEY_BYTES, Key};
+use crate::netlink::attributes::Attributes;
+use crate::netlink::constants as nl;
+use crate::netlink::message::Message;
+use std::net::Ipv4Addr;
+
+const XFRM_MSG_NEWSA: u16 = 0x10;
+const XFRM_MSG_DELSA: u16 = 0x11;
+const XFRM_MSG_GETSA: u16 = 0x12;
+const XFRM_MSG_DELPOLICY: u16 = 0x14;
+const XFRM_MSG_GETPOLICY: u16 = 0x15;
+/// Adds a policy, or takes the place of one for the same packets.
+const XFRM_MSG_UPDPOLICY: u16 = 0x19;
+const XFRMA_TMPL: u16 = 5;
+const XFRMA_REPLAY_VAL: u16 = 10;
+const XFRMA_SRCADDR: u16 = 13;
+const XFRMA_ALG_AEAD: u16 = 18;
+
+const PROTOCOL_ESP: u8 = 50;
+const PROTOCOL_UDP: u8 = 17;
+/// Number that marks states and policies as ours: `shoa`.
+pub const OWNER: u32 = u32::from_be_bytes(*b"shoa");
+const ALGORITHM: &[u8] = b"rfc4106(gcm(aes))";
+const ALGORITHM_NAME_BYTES: usize = 64;
+/// Length of the checksum behind each packet.
+const CHECKSUM_BITS: u32 = 128;
+/// An address of either family.
+const ADDRESS_BYTES: usize = 16;
+const SELECTOR_BYTES: usize = 56;
+const STATE_BYTES: usize = 224;
+const POLICY_BYTES: usize = 168;
+const TEMPLATE_BYTES: usize = 64;
+/// Both structures begin with a selector, and have their lifetimes at these offsets.
+const STATE_LIFETIME_AT: usize = 96;
+const POLICY_LIFETIME_AT: usize = SELECTOR_BYTES;
+
+/// Which packets a policy is asked about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Direction {
+    Arriving = 0,
+    Leaving = 1,
+}
+
+/// The key for packets from one node to another. The kernel tells states apart by destination and number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct State {
+    pub from: Ipv4Addr,
+    pub to: Ipv4Addr,
+    pub number: u32,
+    pub key: Key,
+}
+
+/// A state as the kernel has it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KnownState {
+    pub state: State,
+    /// Packets that were sent with it.
+    pub sent: u32,
+}
+
+/// A structure under construction: bytes that are written at their offsets.
+struct Fixed<const N: usize>([u8; N]);
+
+impl<const N: usize> Fixed<N> {
+    fn new() -> Self {
+        Self([0; N])
+    }
+    fn put(mut self, at: usize, bytes: &[u8]) -> Self {
+        self.0[at..at + bytes.len()].copy_from_slice(bytes);
+        self
+    }
+    /// Limits of bytes and packets that are never reached, and none of time.
+    fn unlimited(self, at: usize) -> Self {
+        self.put(at, &[0xff; 32])
+    }
+}
+
+/// Adds a state.
+pub fn add_state(state: &State) -> Message {
+    let fixed = Fixed::<STATE_BYTES>::new()
+        .put(56, &state.to.octets())
+        .put(72, &state.number.to_be_bytes())
+        .put(76, &[PROTOCOL_ESP])
+        .put(80, &state.from.octets())
+        .unlimited(STATE_LIFETIME_AT)
+        .put(208, &OWNER.to_ne_bytes())
+        .put(212, &u16::from(nl::AF_INET).to_ne_bytes());
+    let mut algorithm = ALGORITHM.to_vec();
+    algorithm.resize(ALGORITHM_NAME_BYTES, 0);
+    let key_bits = u32::try_from(8 * KEY_BYTES).expect("keys are short");
+    algorithm.extend_from_slice(&key_bits.to_ne_bytes());
+    algorithm.extend_from_slice(&CHECKSUM_BITS.to_ne_bytes());
+    algorithm.extend_from_slice(state.key.bytes());
+    Message::new(XFRM_MSG_NEWSA, 0, &fixed.0).attribute(XFRMA_ALG_AEAD, &algorithm)
+}
+
+/// Removes a state.
+pub fn remove_state(state: &State) -> Message {
+    let fixed = Fixed::<24>::new()
+        .put(0, &state.to.octets())
+        .put(16, &state.number.to_be_bytes())
+        .put(20, &u16::from(nl::AF_INET).to_ne_bytes())
+        .put(22, &[PROTOCOL_ESP]);
+    Message::new(XFRM_MSG_DELSA, 0, &fixed.0).attribute(XFRMA_SRCADDR, &address(state.from))
+}
+
+/// Has UDP packets to a port pass only when they are encrypted, whoever sends them.
+pub fn put_policy(direction: Direction, port: u16) -> Message {
+    const PRIORITY: u32 = 1;
+    let fixed = Fixed::<POLICY_BYTES>::new()
+        .put(0, &selector(port))
+        .unlimited(POLICY_LIFETIME_AT)
+        .put(152, &PRIORITY.to_ne_bytes())
+        .put(160, &[direction as u8]);
+    let template = Fixed::<TEMPLATE_BYTES>::new()
+        .put(20, &[PROTOCOL_ESP])
+        .put(44, &OWNER.to_ne_bytes())
+        // Every algorithm.
+        .put(52, &[0xff; 12]);
+    Message::new(XFRM_MSG_UPDPOLICY, 0, &fixed.0).attribute(XFRMA_TMPL, &template.0)
+}
+
+/// Removes the policy of a port.
+pub fn remove_policy(direction: Direction, port: u16) -> Message {
+    let fixed = Fixed::<64>::new()
+        .put(0, &selector(port))
+        .put(60, &[direction as u8]);
+    Message::new(XFRM_MSG_DELPOLICY, 0, &fixed.0)
+}
+
+pub fn all_states() -> Message {
+    Message::new(XFRM_MSG_GETSA, 0, &[])
+}
+
+pub fn all_policies() -> Message {
+    Message::new(XFRM_MSG_GETPOLICY, 0, &[])
+}
+
+/// Reads a state; None when it is not ours.
+pub fn read_state(body: &[u8]) -> Option<KnownState> {
+    let (fixed, rest) = body.split_at_checked(STATE_BYTES)?;
+    if fixed[76] != PROTOCOL_ESP || fixed[208..212] != OWNER.to_ne_bytes() {
+        return None;
+    }
+    let attributes = Attributes::new(rest);
+    let key_at = ALGORITHM_NAME_BYTES + 8;
+    let key = attributes
+        .get(XFRMA_ALG_AEAD)
+        .and_then(|bytes| bytes.get(key_at..key_at + KEY_BYTES)?.try_into().ok())
+        .unwrap_or([0; KEY_BYTES]);
+    Some(KnownState {
+        state: State {
+            from: read_address(fixed, 80)?,
+            to: read_address(fixed, 56)?,
+            number: u32::from_be_bytes(fixed[72..76].try_into().ok()?),
+            key: Key::new(key),
+        },
+        sent: attributes.u32(XFRMA_REPLAY_VAL).unwrap_or(0),
+    })
+}
+
+/// Reads a policy's direction and port; None when it is not ours.
+pub fn read_policy(body: &[u8]) -> Option<(Direction, u16)> {
+    let (fixed, rest) = body.split_at_checked(POLICY_BYTES)?;
+    let template = Attributes::new(rest).get(XFRMA_TMPL)?;
+    if template.get(44..48)? != OWNER.to_ne_bytes() {
+        return None;
+    }
+    let direction = [Direction::Arriving, Direction::Leaving]
+        .into_iter()
+        .find(|known| *known as u8 == fixed[160])?;
+    Some((direction, u16::from_be_bytes([fixed[32], fixed[33]])))
+}
+
+/// UDP packets of IPv4 to a port.
+fn selector(port: u16) -> [u8; SELECTOR_BYTES] {
+    Fixed::new()
+        .put(32, &port.to_be_bytes())
+        .put(34, &[0xff; 2])
+        .put(40, &u16::from(nl::AF_INET).to_ne_bytes())
+        .put(44, &[PROTOCOL_UDP])
+        .0
+}
+
+fn address(address: Ipv4Addr) -> [u8; ADDRESS_BYTES] {
+    Fixed::new().put(0, &address.octets()).0
+}
+
+fn read_address(bytes: &[u8], at: usize) -> Option<Ipv4Addr> {
+    let octets: [u8; 4] = bytes.get(at..at + 4)?.try_into().ok()?;
+    Some(octets.into())
+}

@@ -1,0 +1,217 @@
+//! An encrypted network beside a plain one, between two hosts on a cable that the test listens to. A kernel without ESP shows the half that needs none: nothing
+//! leaves before there are keys. `script/test vm` runs it on a kernel that has it.
+
+mod common;
+
+use common::{World, apply_all, can_run, inside, pings, run};
+use serde_json::{Value, json};
+use shoal_net::{NetHandler, encryption};
+use std::fs::File;
+use std::io::{self, Read};
+use std::net::UdpSocket;
+use std::os::fd::FromRawFd;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const TEXT: &str = "nobody on the way may read this";
+/// Longest packet of the encrypted network where the cable takes 1500 bytes.
+const MTU: u32 = 1416;
+const PORT: u16 = 4790;
+
+/// All frames of a host's cable.
+struct Wire(File);
+
+impl Wire {
+    fn open(host: &Path) -> Self {
+        Self(inside(host, || {
+            let everything = i32::from(0x0003_u16.to_be());
+            let kind = libc::SOCK_RAW | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;
+            // SAFETY: no pointers.
+            let fd = unsafe { libc::socket(libc::AF_PACKET, kind, everything) };
+            if fd < 0 {
+                return Err(io::Error::last_os_error());
+            }
+            // SAFETY: the descriptor is new and nobody else's.
+            Ok(unsafe { File::from_raw_fd(fd) })
+        }))
+    }
+
+    /// The frames since the last call.
+    fn frames(&mut self) -> Vec<Vec<u8>> {
+        let mut frames = Vec::new();
+        let mut buffer = vec![0; 70_000];
+        while let Ok(length) = self.0.read(&mut buffer) {
+            frames.push(buffer[..length].to_vec());
+        }
+        frames
+    }
+}
+
+fn shows(frames: &[Vec<u8>]) -> bool {
+    frames.iter().any(|frame| {
+        frame
+            .windows(TEXT.len())
+            .any(|part| part == TEXT.as_bytes())
+    })
+}
+
+/// Frames whose IP packets have this protocol.
+fn of_protocol(frames: &[Vec<u8>], protocol: u8) -> usize {
+    let is_ip = |frame: &&Vec<u8>| frame.get(12..14) == Some(&[8, 0]);
+    frames
+        .iter()
+        .filter(is_ip)
+        .filter(|frame| frame.get(23) == Some(&protocol))
+        .count()
+}
+
+/// Sends the text from one container to the other; whether it arrived.
+fn arrives(from: &Path, to: &Path, address: &str) -> bool {
+    let receiver = inside(to, || {
+        let socket = UdpSocket::bind((address, 9000))?;
+        socket.set_read_timeout(Some(Duration::from_secs(1)))?;
+        Ok(socket)
+    });
+    inside(from, || {
+        let socket = UdpSocket::bind("0.0.0.0:0")?;
+        // Refused by a policy: it has not left.
+        let _ = socket.send_to(TEXT.as_bytes(), (address, 9000));
+        Ok(())
+    });
+    let mut buffer = [0; 100];
+    receiver
+        .recv(&mut buffer)
+        .is_ok_and(|length| &buffer[..length] == TEXT.as_bytes())
+}
+
+/// Network number `net` of a host: one container there, one at the other.
+fn network(host: u8, net: u8, encrypted: bool) -> Value {
+    let sandbox = format!("ov-{net}");
+    let mtu = if encrypted { MTU } else { 1450 };
+    let port = if encrypted { PORT } else { 4789 };
+    let mac = |host: u8| format!("02:42:0a:00:{net:02x}:{host:02x}");
+    let (local, other) = (10 + host, 13 - host);
+    json!([
+        {"op": "sandbox-add", "sandbox": sandbox},
+        {"op": "bridge-add", "sandbox": sandbox, "address": format!("10.0.{net}.1/24"), "mtu": mtu},
+        {"op": "vxlan-add", "sandbox": sandbox, "vni": 4096 + u32::from(net), "local": format!("10.77.0.{host}"), "port": port, "mtu": mtu, "encrypted": encrypted},
+        {"op": "fdb-put", "sandbox": sandbox, "mac": mac(other), "remote": format!("10.77.0.{}", 3 - host)},
+        {"op": "neighbour-put", "sandbox": sandbox, "address": format!("10.0.{net}.{other}"), "mac": mac(other)},
+        {"op": "endpoint-add", "sandbox": sandbox, "port": "v1", "containerId": format!("n{net}h{host}"), "name": "eth0",
+            "address": format!("10.0.{net}.{local}/24"), "mac": mac(local), "mtu": mtu},
+    ])
+}
+
+fn keys(host: u8, numbers: [u32; 3]) -> Value {
+    let secrets: Vec<Value> = numbers
+        .iter()
+        .map(|number| json!({"number": number, "secret": format!("{number:064x}")}))
+        .collect();
+    json!([{"op": "encryption-put", "port": PORT, "local": format!("10.77.0.{host}"), "remotes": [format!("10.77.0.{}", 3 - host)],
+        "secrets": secrets, "sending": numbers[1]}])
+}
+
+struct Hosts {
+    handlers: [NetHandler; 2],
+    hosts: [PathBuf; 2],
+    plain: [PathBuf; 2],
+    secret: [PathBuf; 2],
+    world: World,
+}
+
+impl Hosts {
+    fn new() -> Self {
+        let mut world = World::new();
+        let (h1, h2) = world.two_hosts();
+        let [plain, secret] =
+            [1, 2].map(|net| [1, 2].map(|host| world.namespace(&format!("n{net}h{host}"))));
+        let handlers = [world.handler(&h1, "h1"), world.handler(&h2, "h2")];
+        for (host, handler) in (1..).zip(&handlers) {
+            apply_all(handler, network(host, 1, false));
+            apply_all(handler, network(host, 2, true));
+        }
+        Self {
+            handlers,
+            hosts: [h1, h2],
+            plain,
+            secret,
+            world,
+        }
+    }
+
+    fn secret_arrives(&self) -> bool {
+        arrives(&self.secret[0], &self.secret[1], "10.0.2.12")
+    }
+}
+
+#[test]
+fn nothing_of_an_encrypted_network_is_readable_on_the_cable() {
+    const NAME: &str = "nothing_of_an_encrypted_network_is_readable_on_the_cable";
+    if !can_run(NAME) {
+        return;
+    }
+    let hosts = Hosts::new();
+    let mut wire = Wire::open(&hosts.hosts[0]);
+    assert!(arrives(&hosts.plain[0], &hosts.plain[1], "10.0.1.12"));
+    assert!(shows(&wire.frames()), "the wire shows a plain network");
+    assert!(!hosts.secret_arrives(), "there are no keys yet");
+    assert!(!shows(&wire.frames()), "without keys nothing leaves");
+    if let Some(why) = encryption::problem() {
+        eprintln!("\n!!! SKIPPED the rest of {NAME}: {why} !!!\n");
+        return;
+    }
+
+    let [one, two] = &hosts.handlers;
+    apply_all(one, keys(1, [1, 2, 3]));
+    apply_all(two, keys(2, [1, 2, 3]));
+    assert!(hosts.secret_arrives());
+    let frames = wire.frames();
+    assert!(!shows(&frames) && of_protocol(&frames, 50) > 0);
+    let longest = (MTU - 28).to_string();
+    assert!(pings(&hosts.secret[0], "10.0.2.12", &longest));
+    let frames = wire.frames();
+    assert_eq!(
+        of_protocol(&frames, 50),
+        2,
+        "one packet each way, in one piece"
+    );
+    assert_eq!(
+        frames.iter().map(Vec::len).max(),
+        Some(1514),
+        "the cable is used in full"
+    );
+
+    // Secrets change on one host after the other.
+    for now in 3..7 {
+        for (host, handler) in [(1, one), (2, two)] {
+            apply_all(handler, keys(host, [now - 1, now, now + 1]));
+            assert!(hosts.secret_arrives(), "secret {now} on host {host}");
+        }
+    }
+    assert!(!shows(&wire.frames()));
+    let states = || inside(&hosts.hosts[0], || Ok(run("ip", &["xfrm", "state"])));
+    assert_eq!(states().matches("proto esp").count(), 4);
+
+    // A core that was killed finds the keys, and they go on.
+    let again = hosts.world.handler(&hosts.hosts[0], "h1");
+    let known = json!({"port": PORT, "local": "10.77.0.1", "remotes": ["10.77.0.2"], "secrets": [5, 6, 7], "sending": 6});
+    assert_eq!(one.network_dump().unwrap()["encryption"], known);
+    assert_eq!(
+        again.network_dump().unwrap()["encryption"]["port"],
+        0,
+        "not known to be right"
+    );
+    let before = states();
+    apply_all(&again, keys(1, [5, 6, 7]));
+    assert_eq!(again.network_dump().unwrap()["encryption"], known);
+    assert_eq!(states(), before);
+
+    // A host that sends as if there were no encryption is not heard.
+    apply_all(&again, json!([{"op": "encryption-remove"}]));
+    assert_eq!(states(), "");
+    assert_eq!(again.network_dump().unwrap().get("encryption"), None);
+    assert!(!hosts.secret_arrives());
+    assert!(shows(&wire.frames()), "it was sent as it is");
+    let policies = inside(&hosts.hosts[0], || Ok(run("ip", &["xfrm", "policy"])));
+    assert_eq!(policies, "");
+}

@@ -1,0 +1,16 @@
+use super::*;
+
+#[test]
+fn number_takes_names_numbers_and_zero() {
+    for (word, want) in [
+        ("0", Some(0)),
+        ("KILL", Some(9)),
+        ("sigterm", Some(15)),
+        ("64", Some(64)),
+        ("nope", None),
+        ("-1", None),
+        ("", None),
+    ] {
+        assert_eq!(number(word).ok(), want, "{word}");
+    }
+}

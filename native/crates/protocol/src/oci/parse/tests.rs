@@ -1,0 +1,65 @@
+use crate::oci::Spec;
+
+fn refusal(text: &[u8]) -> String {
+    super::parse::<Spec>("config.json", text)
+        .expect_err("a refusal")
+        .to_string()
+}
+
+#[test]
+fn a_refusal_names_the_path_of_its_field() {
+    for (text, path) in [
+        (r#"{"process": 1}"#, "process: "),
+        (r#"{"process":{"user":{"uid":"0"}}}"#, "process.user.uid: "),
+        (
+            "{\n \"process\": {\n  \"args\": [\"a\", 2]\n }\n}",
+            "process.args[1]: ",
+        ),
+        (r#"{"process":{"args":{}}}"#, "process.args: "),
+        (r#"{"process":{"cwd":["x"]}}"#, "process.cwd: "),
+        (
+            r#"{"mounts":[{},{"destination":"/a","options":["a\"]",true]}]}"#,
+            "mounts[1].options[1]: ",
+        ),
+        (
+            r#"{"linux":{"resources":{"memory":{"limit":1.5}}}}"#,
+            "linux.resources.memory.limit: ",
+        ),
+        (
+            r#"{"linux":{"resources":{"pids":{"limit":"x"}}}}"#,
+            "linux.resources.pids.limit: ",
+        ),
+        (r#"{"annotations":{"a.b":{}}}"#, "annotations.a.b: "),
+    ] {
+        let told = refusal(text.as_bytes());
+        assert!(
+            told.starts_with(&format!("reading config.json: {path}")),
+            "{told}"
+        );
+    }
+}
+
+#[test]
+fn broken_text_is_told_as_such() {
+    for (text, word) in [
+        (
+            &b"{\"process\":{\"cwd\":\"/\xff\"}}"[..],
+            "process.cwd: invalid unicode",
+        ),
+        (b"{\"annotations\":{\"a\\nb\":1}}", "annotations.a\\nb: "),
+        (b"{\"annotations\":{\"a\nb\":1}}", "annotations"),
+        (b"", "EOF"),
+        (b"{", "EOF"),
+        (b"{\"a\":1,}", "line 1"),
+        (b"[1]", "invalid"),
+        (b"{} x", "trailing"),
+        (b"\xef\xbb\xbf{}", "line 1"),
+    ] {
+        let told = refusal(text);
+        assert!(told.contains(word), "{told}");
+        assert_eq!(told.lines().count(), 1, "{told}");
+    }
+    refusal(&[b'['; 100_000]);
+    refusal("{\"process\":".repeat(10_000).as_bytes());
+    refusal(b"{\"hostname\":\"\\");
+}

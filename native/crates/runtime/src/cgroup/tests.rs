@@ -1,0 +1,43 @@
+use super::*;
+
+#[test]
+fn check_path_refuses_escapes() {
+    assert!(check_path("/shoal/a").is_ok());
+    for bad in ["", "a", "/", "/a/../..", "//"] {
+        assert!(check_path(bad).is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn keyed_reads_the_kernels_tables() {
+    let text = "oom_kill_disable 0\nunder_oom 0\noom_kill 3\n";
+    assert_eq!((keyed(text, "oom_kill"), keyed(text, "nope")), (3, 0));
+}
+
+#[test]
+fn below_reads_what_exec_is_given() {
+    let read = |text| SubCgroup::parse(text).map(|below| (below.controllers, below.path));
+    assert_eq!(read("sub/a"), Ok((vec![], "sub/a".into())));
+    assert_eq!(
+        read("memory,pids:sub"),
+        Ok((vec!["memory".into(), "pids".into()], "sub".into()))
+    );
+    assert!(read("../x").is_err() && read("memory:a/../..").is_err());
+}
+
+#[test]
+fn denied_lets_a_container_without_limits_go_on_and_names_a_limit() {
+    let failure = Failure::io(
+        "making cgroup /x",
+        &std::io::Error::from_raw_os_error(libc::EACCES),
+    );
+    assert!(denied(Access::Optional, None, failure.clone()).is_ok());
+    assert!(denied(Access::Required, None, failure.clone()).is_err());
+    let said = denied(Access::Optional, Some("pids"), failure)
+        .expect_err("a limit")
+        .to_string();
+    assert!(
+        said.contains("cannot set pids limit: container could not join or create cgroup"),
+        "{said}"
+    );
+}

@@ -1,0 +1,32 @@
+use super::*;
+
+#[test]
+fn inherited_is_found_by_the_hierarchys_controllers() {
+    let groups = "9:name=systemd:/a\n4:memory:/up/here\n2:cpu,cpuacct:/\n0::/v2\n";
+    for (wanted, controllers, own) in [
+        (
+            "/sys/fs/cgroup/memory/box",
+            "memory",
+            "/sys/fs/cgroup/memory/up/here",
+        ),
+        (
+            "/sys/fs/cgroup/cpu,cpuacct/box",
+            "cpu,cpuacct",
+            "/sys/fs/cgroup/cpu,cpuacct",
+        ),
+        (
+            "/sys/fs/cgroup/systemd/box",
+            "name=systemd",
+            "/sys/fs/cgroup/systemd/a",
+        ),
+        ("/sys/fs/cgroup/box", "", "/sys/fs/cgroup/v2"),
+    ] {
+        let found = inherited(wanted, "/box", groups, controllers);
+        assert_eq!(found.as_deref(), Some(own));
+    }
+    assert_eq!(
+        inherited("/sys/fs/cgroup/pids/box", "/box", groups, "pids"),
+        None
+    );
+    assert_eq!(inherited("/sys/fs/cgroup/x", "/box", groups, ""), None);
+}

@@ -1,0 +1,30 @@
+use super::*;
+
+#[test]
+fn running_is_the_first_part_of_the_fourth_field() {
+    assert_eq!(running(b"0.20 0.18 0.12 13/80 11206\n"), Some(13));
+    for bad in [&b""[..], b"1 2 3", b"0.1 0.2 0.3 x/3 4", b"0.1 0.2 0.3 3 4"] {
+        assert_eq!(running(bad), None);
+    }
+}
+
+#[test]
+fn idle_time_is_the_second_field_in_hundredths() {
+    assert_eq!(idle_ms(b"350735.47 234388.90\n"), Some(234_388_900));
+    for bad in [&b""[..], b"350735.47\n", b"1.00 x.00", b"1.00 2"] {
+        assert_eq!(idle_ms(bad), None);
+    }
+}
+
+#[test]
+fn masks_are_without_one_or_only_one_and_never_empty() {
+    let mut two = Mask([0; MASK_BYTES]);
+    two.0[1] = 0b11;
+    assert_eq!(two.count(), 2);
+    let only = two.only(9).expect("in it");
+    assert_eq!((only.0[1], only.count()), (0b10, 1));
+    let without = two.clone().without(9).expect("another is left");
+    assert_eq!((without.0[1], without.count()), (0b01, 1));
+    assert!(only.without(9).is_none() && two.only(3).is_none());
+    assert!(two.without(8 * MASK_BYTES).is_none());
+}

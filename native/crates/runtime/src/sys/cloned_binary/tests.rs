@@ -1,0 +1,13 @@
+use super::*;
+use crate::sys::is;
+use std::io::Write;
+
+#[test]
+fn own_program_is_whole_and_takes_no_write() {
+    let mut copy = File::from(own_program().expect("a copy"));
+    let length = |file: &File| file.metadata().expect("its length").len();
+    let own = File::open(SELF).expect("this program");
+    assert_eq!(length(&copy), length(&own));
+    let refused = copy.write(b"x").expect_err("it is sealed");
+    assert!(is(&refused, libc::EPERM), "{refused}");
+}

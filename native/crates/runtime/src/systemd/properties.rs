@@ -1,0 +1,186 @@
+//! A container's limits as properties of its scope: systemd writes those files of the group itself, at a reload too.
+
+use super::{Property, Value};
+use crate::cgroup::detect::{Layout, Mode};
+use crate::cgroup::devices::{self, Devices, Kind, List};
+use crate::cgroup::group::join;
+use crate::cgroup::limits_v1;
+use crate::cgroup::limits_v2::{self, Held};
+use shoal_protocol::{Failure, oci::Resources};
+use std::path::Path;
+
+/// No limit, as systemd counts.
+const INFINITY: u64 = u64::MAX;
+/// A hundredth of a processor: systemd keeps quotas in whole ones, and rounds down.
+const QUOTA_STEP_US: u64 = 10_000;
+/// Most processors or memory nodes that the kernel can be built for.
+const SET_BITS_MAX: usize = 8192;
+
+/// Everything that systemd would set otherwise when it makes the group `path`.
+pub fn initial(
+    layout: &Layout,
+    path: &str,
+    resources: &Resources,
+) -> Result<Vec<Property>, Failure> {
+    let mut properties = limits(layout, path, resources)?;
+    if !properties.iter().any(|(name, _)| *name == "TasksMax") {
+        // Else it is a part of the machine's.
+        properties.push(("TasksMax", Value::Number(INFINITY)));
+    }
+    properties.extend(device_rules(layout, resources)?);
+    Ok(properties)
+}
+
+/// The properties for these limits of the group `path`. What is not asked for is left out.
+pub fn limits(
+    layout: &Layout,
+    path: &str,
+    resources: &Resources,
+) -> Result<Vec<Property>, Failure> {
+    let mut files: Vec<(String, String)> = Vec::new();
+    let held = held(layout, path);
+    for controller in limits_v2::CONTROLLERS {
+        let writes = match (layout.mode, controller) {
+            (Mode::V2, _) => limits_v2::writes(controller, resources, &held)?,
+            (_, "io") => limits_v1::writes("blkio", resources),
+            (_, "cpu") => {
+                let mut writes = limits_v2::writes(controller, resources, &held)?;
+                writes.retain(|write| write.file == "cpu.max");
+                writes.extend(limits_v1::writes(controller, resources));
+                writes
+            }
+            // systemd leaves the others of v1 alone.
+            (_, "memory" | "pids") => limits_v1::writes(controller, resources),
+            _ => Vec::new(),
+        };
+        for write in writes {
+            files.push((write.file.into_owned(), write.value));
+            files.extend(write.other.map(|(file, value)| (file.into_owned(), value)));
+        }
+    }
+    if layout.mode == Mode::V2 {
+        files.extend(resources.unified.clone());
+    }
+    Ok(files
+        .iter()
+        .filter_map(|(file, value)| property(file, value.trim()))
+        .collect())
+}
+
+/// Quota and period as they are, of which only one may be changed.
+fn held(layout: &Layout, path: &str) -> Held {
+    let read = |mount: &Path, file: &str| {
+        std::fs::read_to_string(join(mount, path).join(file)).unwrap_or_default()
+    };
+    let cpu = layout.hierarchies.iter().find(|one| one.has("cpu"));
+    let (cpu_max, memory_max) = match (layout.mode, &layout.unified, cpu) {
+        (Mode::V2, Some(mount), _) => (read(mount, "cpu.max"), read(mount, "memory.max")),
+        (_, _, Some(cpu)) => {
+            let [quota, period] =
+                ["cpu.cfs_quota_us", "cpu.cfs_period_us"].map(|file| read(&cpu.mount, file));
+            (format!("{quota} {period}"), String::new())
+        }
+        _ => Default::default(),
+    };
+    Held {
+        cpu_max,
+        memory_max,
+    }
+}
+
+/// The property that has systemd write this value to this file; none for a file that it leaves alone.
+fn property(file: &str, value: &str) -> Option<Property> {
+    let (name, least) = match file {
+        "cpu.max" => return quota(value),
+        "cpuset.cpus" => return Some(("AllowedCPUs", Value::Bits(bits(value)?))),
+        "cpuset.mems" => return Some(("AllowedMemoryNodes", Value::Bits(bits(value)?))),
+        "cpu.weight" => ("CPUWeight", 1),
+        // The kernel takes less and makes it 2; systemd refuses it.
+        "cpu.shares" => ("CPUShares", 2),
+        "memory.max" | "memory.limit_in_bytes" => ("MemoryMax", 0),
+        "memory.high" => ("MemoryHigh", 0),
+        "memory.low" => ("MemoryLow", 0),
+        "memory.min" => ("MemoryMin", 0),
+        "memory.swap.max" => ("MemorySwapMax", 0),
+        "pids.max" => ("TasksMax", 1),
+        "io.weight" => ("IOWeight", 1),
+        "blkio.weight" => ("BlockIOWeight", 10),
+        _ => return None,
+    };
+    let number = match value.strip_prefix("default ").unwrap_or(value) {
+        "max" | "-1" => INFINITY,
+        digits => digits.parse().ok()?,
+    };
+    Some((name, Value::Number(number.max(least))))
+}
+
+/// `QUOTA PERIOD` as processor time in a second.
+fn quota(value: &str) -> Option<Property> {
+    let (quota, period) = value
+        .split_once(char::is_whitespace)
+        .unwrap_or((value, "100000"));
+    let per_second = match quota.parse::<u64>() {
+        Ok(quota) => quota
+            .checked_mul(1_000_000)?
+            .checked_div(period.trim().parse().ok()?)?
+            .max(1)
+            .checked_next_multiple_of(QUOTA_STEP_US)?,
+        Err(_) => INFINITY,
+    };
+    Some(("CPUQuotaPerSecUSec", Value::Number(per_second)))
+}
+
+/// `0-2,5` with a bit for each number, the least first. None for a list that the kernel refuses.
+fn bits(list: &str) -> Option<Vec<u8>> {
+    let mut bits = Vec::new();
+    for range in list.split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let (first, last): (usize, usize) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+        if last >= SET_BITS_MAX {
+            return None;
+        }
+        for number in first..=last {
+            if bits.len() <= number / 8 {
+                bits.resize(number / 8 + 1, 0);
+            }
+            bits[number / 8] |= 1 << (number % 8);
+        }
+    }
+    Some(bits)
+}
+
+/// The rules for devices where a v1 hierarchy keeps them: systemd would allow everything again at a reload. On v2 it leaves our program alone.
+fn device_rules(layout: &Layout, resources: &Resources) -> Result<Vec<Property>, Failure> {
+    if !layout.hierarchies.iter().any(|one| one.has("devices")) {
+        return Ok(Vec::new());
+    }
+    let list = List::new(&devices::rules(&resources.devices)?)?;
+    if list.allow {
+        // systemd's properties cannot express "all devices but these".
+        return Ok(Vec::new());
+    }
+    let allowed = list
+        .exceptions
+        .iter()
+        .filter_map(|(devices, rights)| Some((pattern(devices)?, devices::letters(*rights))));
+    Ok(vec![
+        ("DevicePolicy", Value::Text("strict".into())),
+        ("DeviceAllow", Value::Pairs(allowed.collect())),
+    ])
+}
+
+/// Devices in the words of systemd.resource-control(5); none for one number of every driver.
+fn pattern(devices: &Devices) -> Option<String> {
+    let kind = match devices.kind {
+        Kind::Char => "char",
+        Kind::Block => "block",
+    };
+    match (devices.major, devices.minor) {
+        (None, None) => Some(format!("{kind}-*")),
+        // Terminals have this name in every version of systemd; the number is understood since 240 only.
+        (Some(136), None) if devices.kind == Kind::Char => Some("char-pts".to_owned()),
+        (Some(major), None) => Some(format!("{kind}-{major}")),
+        (Some(major), Some(minor)) => Some(format!("/dev/{kind}/{major}:{minor}")),
+        (None, Some(_)) => None,
+    }
+}

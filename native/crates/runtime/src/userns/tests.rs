@@ -1,0 +1,42 @@
+use super::*;
+
+fn mapping(container_id: u32, host_id: u32, size: u32) -> IdMapping {
+    IdMapping {
+        container_id,
+        host_id,
+        size,
+    }
+}
+
+#[test]
+fn validate_names_ranges_that_cannot_be() {
+    validate("x", &[mapping(0, 1000, 10), mapping(10, 5000, 1)]).expect("good");
+    for (bad, word) in [
+        (vec![mapping(0, 0, 0)], "size 0"),
+        (vec![mapping(0, u32::MAX, 2)], "last id"),
+        (vec![mapping(0, 1000, 10), mapping(9, 5000, 1)], "overlap"),
+        (vec![mapping(0, 1000, 10), mapping(10, 1009, 1)], "overlap"),
+    ] {
+        let failure = validate("linux.uidMappings", &bad).expect_err(word);
+        assert!(failure.message.contains(word), "{failure}");
+    }
+}
+
+#[test]
+fn lines_are_what_the_kernel_reads() {
+    assert_eq!(
+        lines(&[mapping(0, 1000, 10), mapping(10, 5000, 1)]),
+        "0 1000 10\n10 5000 1\n"
+    );
+}
+
+#[test]
+fn namespace_carries_its_mapping() {
+    if !rustix::process::geteuid().is_root() {
+        eprintln!("skipped: not root");
+        return;
+    }
+    let made = namespace(&[mapping(0, 1000, 10)], &[mapping(0, 2000, 10)]).expect("made");
+    let theirs = fs::read_link(file::proc_path(&made)).expect("link");
+    assert_ne!(theirs, fs::read_link("/proc/self/ns/user").expect("link"));
+}
