@@ -41,6 +41,17 @@ export default defineConfig({
           hookTimeout: 180_000,
         },
       },
+      {
+        extends: true,
+        test: {
+          name: "vm",
+          include: ["cluster-tests/**/*.vm.ts"],
+          // Emulated machines share the processors of this box.
+          fileParallelism: false,
+          globalSetup: "cluster-tests/lib/bundle-programs.ts",
+          env: { SHOAL_PROGRAMS: join(import.meta.dirname, "dist/tested/bin") },
+        },
+      },
     ],
   },
 });

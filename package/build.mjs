@@ -132,12 +132,14 @@ for (const file of ["LICENSE", "README.md"]) cpSync(join(root, file), join(targe
 const helper = join(target, "help/help.cjs");
 mkdirSync(dirname(helper));
 await bundle("src/cli/program.ts", helper);
-const pages = await shoalHelp(createRequire(import.meta.url)(helper).runShoal);
-rmSync(dirname(helper), { recursive: true });
+const { runShoal } = createRequire(import.meta.url)(helper);
+const pages = await shoalHelp(runShoal);
 const daemon = programHelp(join(bin, "shoald"));
 for (const page of pages) writeManual(share, 1, version, page);
 for (const page of [daemon, programHelp(join(bin, "shoal-core"))]) writeManual(share, 8, version, page);
-writeCompletion(share, [...pages, daemon]);
+await writeCompletion(share, runShoal, daemon);
+rmSync(dirname(helper), { recursive: true });
+cpSync(join(import.meta.dirname, "prometheus"), join(share, "prometheus"), { recursive: true });
 mkdirSync(join(share, "systemd"));
 for (const unit of ["shoal.service", "shoal.socket"]) {
   cpSync(join(import.meta.dirname, unit), join(share, "systemd", unit));

@@ -1,14 +1,14 @@
 // Manual pages and shell completion, made from what the commands say with --help.
 import { spawnSync } from "node:child_process";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { basename, join } from "node:path";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
 import { Writable } from "node:stream";
 
 /** Help of `shoal` and of every command below it: [path, text] each. */
 export async function shoalHelp(runShoal) {
   const pages = [];
   async function visit(path) {
-    const text = await helpOf(runShoal, [...path.slice(1), "--help"]);
+    const text = await outputOf(runShoal, [...path.slice(1), "--help"]);
     pages.push([path.join(" "), text]);
     for (const name of commandsIn(text)) await visit([...path, name]);
   }
@@ -24,7 +24,7 @@ export function programHelp(program) {
   return [basename(program), text];
 }
 
-async function helpOf(runShoal, words) {
+async function outputOf(runShoal, words) {
   let text = "";
   const out = new Writable({
     write(chunk, _encoding, done) {
@@ -87,19 +87,17 @@ function roff(text) {
   return text.replaceAll("\\", "\\e").replaceAll("-", "\\-").replace(/^([.'])/gm, "\\&$1");
 }
 
-/** Writes the completion of bash: a table of each command's words, and the function that reads it. */
-export function writeCompletion(share, pages) {
-  const table = (name, wordsIn) =>
-    `declare -gA ${name}=(\n${pages.map(([path, text]) => `  ["${path}"]="${wordsIn(text).join(" ")}"\n`).join("")})\n`;
-  const folder = join(share, "bash-completion/completions");
-  mkdirSync(folder, { recursive: true });
-  const tables = [
-    table("_shoal_commands", commandsIn),
-    table("_shoal_flags", flagsIn),
-  ];
-  const program = readFileSync(new URL("completion.bash", import.meta.url), "utf8");
-  // Files are looked for by the command's name, and npm packs no links.
-  for (const name of ["shoal", "shoald"]) {
-    writeFileSync(join(folder, name), `# Completion of bash for shoal and shoald.\n${tables.join("")}${program}`);
+/** Writes the completion of `shoal` for each shell, where its packages look for it, and that of shoald's flags for bash. */
+export async function writeCompletion(share, runShoal, [, daemonHelp]) {
+  const places = {
+    bash: "bash-completion/completions/shoal",
+    zsh: "zsh/vendor-completions/_shoal",
+    fish: "fish/vendor_completions.d/shoal.fish",
+  };
+  for (const [shell, place] of Object.entries(places)) {
+    mkdirSync(dirname(join(share, place)), { recursive: true });
+    writeFileSync(join(share, place), await outputOf(runShoal, ["completion", shell]));
   }
+  const daemon = join(share, "bash-completion/completions/shoald");
+  writeFileSync(daemon, `complete -o default -W "${flagsIn(daemonHelp).join(" ")}" shoald\n`);
 }

@@ -131,6 +131,8 @@ if (wants("native")) {
   cargoTests();
 }
 if (wants("cluster")) vitest("cluster");
+// Minutes on a box whose kernel runs guests, and many more where processors are emulated: only when it is asked for.
+if (kind === "vm") vitest("vm");
 
 if (sum.passed === 0) broken.push("no test ran");
 if (unsteady.length > unsteadyMax) broken.push(`${unsteady.length} groups of tests are unsteady`);

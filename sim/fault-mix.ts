@@ -41,6 +41,8 @@ export interface FaultMix {
   readonly thinkMs: number;
   /** Behind the faults, power off what a quorum can spare for good, and converge again. */
   readonly losesMinority: boolean;
+  /** Services reserve processors, more than there are, and have priorities. */
+  readonly priorities: boolean;
 }
 
 const all: readonly Fault[] = [
@@ -91,5 +93,6 @@ export function drawMix(random: SimRandom): FaultMix {
     clients: random.between(1, 3),
     thinkMs: random.pick([150, 500, 1_000, 1_000]),
     losesMinority: random.chance(350),
+    priorities: random.chance(300),
   };
 }

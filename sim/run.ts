@@ -200,6 +200,7 @@ function summary(results: readonly RunResult[], seconds: number, scenario: Scena
     ["partitions", count(sum(({ faults }) => faults.partitions))],
     ["failed syncs", count(sum(({ faults }) => faults.syncErrors))],
     ["other faults", count(sum(({ faults }) => faults.others))],
+    ["tasks that made room", count(sum((result) => result.madeRoom))],
     ["slowest to converge", `${(slowest / 1_000).toFixed(1)} s`],
     ["trace of all seeds", traces.toString(16).padStart(8, "0")],
     ["violations", count(violations)],

@@ -9,6 +9,8 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,
   "worker-power-off": ({ faults }) => faults.powerOffs,
+  moves: ({ faults }) => faults.powerOffs,
+  priorities: ({ madeRoom }) => madeRoom,
   "promote-demote": ({ faults }) => faults.crashes + faults.powerOffs + faults.partitions,
 };
 

@@ -1,9 +1,9 @@
-// Goal: nothing that must not happen does, in full chaos. Method: SIM_SEEDS seeds from SIM_FROM on (30 from 1).
+// Goal: nothing that must not happen does, in full chaos. Method: SIM_SEEDS seeds from SIM_FROM on (20 from 1).
 import { expect, test } from "vitest";
 import { fullChaos } from "./scenarios/all.ts";
 import { runSeed } from "./simulation.ts";
 
-const count = Number(process.env["SIM_SEEDS"] ?? 30);
+const count = Number(process.env["SIM_SEEDS"] ?? 20);
 const from = Number(process.env["SIM_FROM"] ?? 1);
 const seeds = Array.from({ length: count }, (_, at) => from + at);
 

@@ -25,6 +25,8 @@ export interface RunResult {
   readonly delivered: number;
   readonly dropped: number;
   readonly faults: FaultCounts;
+  /** Tasks that stopped for one of a higher priority. */
+  readonly madeRoom: number;
   /** How long the cluster took to be whole and quiet again, in ms. */
   readonly convergedMs: number;
 }
@@ -84,6 +86,7 @@ export async function runSeed(
     delivered: network.delivered,
     dropped: network.dropped,
     faults: nemesis.counts,
+    madeRoom: cluster.rows.priorities.madeRoom,
     convergedMs,
   };
 }

@@ -21,6 +21,8 @@ import {
   type ServiceSpec,
   type UpdateConfig,
 } from "../src/model/service.ts";
+import type { Labels } from "../src/model/stored.ts";
+import { updateRow } from "../src/store/actions.ts";
 import type { ActionGroup, Tables, View } from "../src/store/types.ts";
 import type { Cluster } from "./cluster.ts";
 import type { SimManager } from "./manager-host.ts";
@@ -35,6 +37,8 @@ const networksMax = 3;
 /** Containers that users make on each machine. */
 const containersMax = 3;
 const replicasMax = 6;
+/** Processors that a task reserves where services have priorities; a machine has four. */
+const cpusMax = 3;
 /** Ports that services name begin behind it. */
 const firstPort = 1_000;
 
@@ -167,7 +171,7 @@ export class Workload {
     const kinds = [
       ...["create", "create", "create", "scale", "scale", "update", "update", "rollback"],
       ...["remove", "network", "remove-network", "availability", "read"],
-      ...["attach", "attach", "detach"],
+      ...["attach", "attach", "detach", "rebalance"],
       ...(promotes ? ["role", "role", "role"] : []),
     ];
     const kind = this.#random.pick(kinds);
@@ -199,6 +203,10 @@ export class Workload {
       case "update":
         return this.#serviceChange(({ spec }) => ({
           ...spec,
+          labels:
+            this.#cluster.mix.priorities && !isJob(spec)
+              ? { ...spec.labels, ...this.#priority() }
+              : spec.labels,
           ports: spec.endpointMode === "dnsrr" || random.chance(700) ? spec.ports : this.#ports(),
           update: isJob(spec) ? null : this.#updateConfig(),
           task: {
@@ -212,6 +220,13 @@ export class Workload {
           if (service === null || service.previousSpec === null) return null;
           const at = this.#cluster.world.now();
           return rollBackService(view, service.id, service.meta.version, at).group;
+        };
+      case "rebalance":
+        return (view) => {
+          const service = this.#any(view, "services");
+          return service === null
+            ? null
+            : [updateRow("services", service, { isRebalancing: true })];
         };
       case "remove":
         return (view) => {
@@ -310,8 +325,9 @@ export class Workload {
     });
     const endpointMode = random.chance(200) ? "dnsrr" : null;
     const mode = random.chance(250) ? this.#job() : this.#service();
-    return testServiceSpec({
+    const spec = testServiceSpec({
       name,
+      labels: this.#labels(mode),
       endpointMode,
       ports: endpointMode === null ? this.#ports() : [],
       mode,
@@ -319,6 +335,36 @@ export class Workload {
       update: isJob({ mode }) ? null : this.#updateConfig(),
       rollback: isJob({ mode }) ? null : this.#updateConfig(),
     });
+    return this.#cluster.mix.priorities && !isJob(spec) ? this.#ranked(spec) : spec;
+  }
+
+  #ranked(spec: ServiceSpec): ServiceSpec {
+    const nanoCpus = this.#random.between(0, cpusMax) * 1_000_000_000;
+    return {
+      ...spec,
+      labels: { ...spec.labels, ...this.#priority() },
+      task: { ...spec.task, reservations: { nanoCpus, memoryBytes: 0 } },
+    };
+  }
+
+  #labels(mode: ServiceMode): Labels {
+    const random = this.#random;
+    if (!isJob({ mode })) {
+      return {
+        "shoal.rebalance": random.pick(["auto", "off"]),
+        "shoal.drain": random.pick(["start-first", "stop-first"]),
+      };
+    }
+    if (random.chance(600)) return {};
+    return {
+      "shoal.schedule": "* * * * *",
+      "shoal.schedule.overlap": random.pick(["skip", "replace"]),
+      "shoal.schedule.missed": random.pick(["run", "skip"]),
+    };
+  }
+
+  #priority(): Labels {
+    return { "shoal.priority": String(this.#random.pick([-5, 0, 0, 5, 10])) };
   }
 
   #service(): ServiceMode {

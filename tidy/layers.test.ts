@@ -18,7 +18,9 @@ const layers: Record<string, readonly string[]> = {
   engine: ["lib", "model", "overlay-net", "image", "wire", "api"],
   worker: ["lib", "model", "overlay-net", "wire", "engine", "image"],
   api: ["lib", "model"],
-  dashboard: ["lib", "model", "api"],
+  specs: ["lib", "model"],
+  dashboard: ["lib", "model", "api", "specs"],
+  metrics: ["lib", "model", "raft", "store", "api"],
   machine: ["lib", "model"],
   io: [
     "lib",
@@ -49,12 +51,13 @@ const layers: Record<string, readonly string[]> = {
     "image",
     "io",
     "dashboard",
+    "metrics",
   ],
-  cli: ["lib", "model", "machine", "node"],
+  cli: ["lib", "model", "specs", "machine", "node"],
 };
 /** Paths whose code only decides: no node builtins, no packages, no clock, no chance. */
 const pure =
-  /^(lib|model|raft|store|scheduler|overlay-net|build)\/|^manager\/(orchestrator|allocator|placement)\/|^manager\/dispatcher\/assignments/;
+  /^(lib|model|raft|store|scheduler|overlay-net|build|specs)\/|^manager\/(orchestrator|allocator|placement)\/|^manager\/dispatcher\/assignments/;
 /** Packages that belong to one folder. */
 const owners: Record<string, string> = {
   fastify: "api",
@@ -64,6 +67,7 @@ const owners: Record<string, string> = {
   pino: "io",
   "modern-tar": "io",
   undici: "io",
+  bcryptjs: "io",
   "@peculiar/x509": "io",
   "reflect-metadata": "io",
   msgpackr: "wire",

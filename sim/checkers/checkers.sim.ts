@@ -1,7 +1,12 @@
 // Goal: every checker finds a violation. Method: tell each what must not happen.
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../src/lib/clock.ts";
-import { testService, testServiceSpec, testTask } from "../../src/manager/testing/rows.ts";
+import {
+  testNode,
+  testService,
+  testServiceSpec,
+  testTask,
+} from "../../src/manager/testing/rows.ts";
 import type { Task } from "../../src/model/task.ts";
 import type { HardState, Message } from "../../src/raft/types.ts";
 import { createStore } from "../../src/store/store.ts";
@@ -182,6 +187,31 @@ test.each<[string, (setting: Setting) => void]>([
         const done = task({ id, jobIteration: 0, status: inState("complete") });
         rows.committed(committed(2, true, [taskChange(run, done)]));
       }
+    },
+  ],
+  [
+    "makes room for web.1, which is not above it",
+    ({ rows }) => {
+      const madeRoomFor = { name: "web.1", priority: 0 };
+      const change = taskChange(task({ nodeId: "n" }), task({ nodeId: "n", madeRoomFor }));
+      rows.committed(committed(2, true, [change]));
+    },
+  ],
+  [
+    "makes room for web.1, though n has had room for it since",
+    ({ world, rows }) => {
+      const before = task({ nodeId: "n", status: inState("running") });
+      const { meta } = before;
+      const later = { ...meta, updatedAt: world.after(9_000) };
+      const after = { ...before, meta: later, madeRoomFor: { name: "web.1", priority: 0 } };
+      const service = (id: string, priority: string): Change => {
+        const spec = testServiceSpec({ labels: { "shoal.priority": priority } });
+        return { table: "services", before: null, after: { ...testService(id, spec), meta } };
+      };
+      const node: Change = { table: "nodes", before: null, after: { ...testNode("n"), meta } };
+      const changes = [node, service("s", "-5"), service("r", "0"), taskChange(null, before)];
+      rows.committed(committed(2, true, changes));
+      rows.committed(committed(3, true, [taskChange(before, after)]));
     },
   ],
   [

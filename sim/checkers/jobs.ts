@@ -57,6 +57,8 @@ export function jobMissing(
   { id, spec, job }: Service,
   nodeIds: readonly string[],
 ): string | null {
+  // It has a schedule, and no time of it has come yet.
+  if (job?.startedAt === null) return null;
   const tasks = [...view.table("tasks").by("service", id)];
   if (tasks.some(({ jobIteration }) => jobIteration !== job?.iteration)) {
     return "tasks of an earlier run are left";

@@ -4,6 +4,7 @@ import { slotKey, type Task } from "../../src/model/task.ts";
 import type { View } from "../../src/store/types.ts";
 import type { Cluster } from "../cluster.ts";
 import { jobMissing } from "./jobs.ts";
+import { waitingFor } from "./priorities.ts";
 
 /** How long the cluster has, in ms; updates with their monitoring and stops with their grace are in it. */
 const convergeMsMax = 300_000;
@@ -104,7 +105,10 @@ function tasksMissing(cluster: Cluster, view: View): string | null {
     return `service ${service.spec.name} has not all its ports and addresses`;
   }
   for (const service of view.table("services").all()) {
-    const missing = serviceMissing(cluster, view, service, byService.get(service.id) ?? []);
+    const there = (byService.get(service.id) ?? []).filter(
+      (task) => service.spec.mode.kind !== "global" || !isOnPausedNode(view, task),
+    );
+    const missing = serviceMissing(cluster, view, service, there);
     if (missing !== null) return `service ${service.spec.name}: ${missing}`;
     byService.delete(service.id);
   }
@@ -117,6 +121,11 @@ function tasksMissing(cluster: Cluster, view: View): string | null {
     if (up) return `task ${task.id} is said to run on ${task.nodeId}, and does not`;
   }
   return null;
+}
+
+/** A paused node keeps what it has of a global service, and needs nothing. */
+function isOnPausedNode(view: View, { nodeId }: Task): boolean {
+  return view.table("nodes").get(nodeId ?? "")?.spec.availability === "pause";
 }
 
 function serviceMissing(
@@ -137,8 +146,14 @@ function serviceMissing(
       eligible.map(({ nodeId }) => nodeId),
     );
   }
-  const wanted =
+  const waiting = waitingFor(view, service);
+  if (typeof waiting === "string") return waiting;
+  // One that takes over from a running task leaves nothing out while it waits.
+  const missing = new Set(waiting.map(slotKey));
+  for (const task of running) missing.delete(slotKey(task));
+  const places =
     mode.kind === "global" ? eligible.length : eligible.length === 0 ? 0 : mode.replicas;
+  const wanted = places - missing.size;
   const slots = new Set(running.map(slotKey));
   if (slots.size !== running.length) return "two tasks of one slot run";
   if (running.length > wanted) return `${running.length} run, ${wanted} are wanted`;
@@ -148,6 +163,8 @@ function serviceMissing(
   if (running.length < wanted && condition === "any") {
     return `${running.length} run, ${wanted} are wanted (update ${state ?? "none"})`;
   }
+  // An update goes on when there is room for its tasks.
+  if (waiting.length > 0) return null;
   if (state === "updating" || state === "rollback_started") return `its update is ${state}`;
   if (state === "paused" || state === "rollback_paused") return null;
   // Start-first keeps the old task where the new one failed and is not to be started again.

@@ -5,8 +5,10 @@ import { isBefore, isTerminal } from "../../src/model/task-state.ts";
 import type { Committed } from "../../src/store/types.ts";
 import type { World } from "../world.ts";
 import { BackendChecker } from "./backends.ts";
+import { CopiesChecker } from "./copies.ts";
 import { HoldingChecker } from "./holdings.ts";
 import { JobChecker } from "./jobs.ts";
+import { PriorityChecker } from "./priorities.ts";
 
 /** Follows the one history, each entry once. */
 export class RowChecker {
@@ -14,7 +16,9 @@ export class RowChecker {
   readonly tasks: Map<string, Task> = new Map();
   readonly #holdings: HoldingChecker;
   readonly #jobs: JobChecker;
+  readonly #copies: CopiesChecker;
   readonly backends: BackendChecker;
+  readonly priorities: PriorityChecker;
   readonly #vnis = new Map<number, string>();
   /** The process of this task runs on this node. */
   runsOn: (taskId: string) => string | null = () => null;
@@ -23,13 +27,17 @@ export class RowChecker {
     this.#world = world;
     this.#holdings = new HoldingChecker(world);
     this.#jobs = new JobChecker(world);
+    this.#copies = new CopiesChecker(world);
     this.backends = new BackendChecker(world);
+    this.priorities = new PriorityChecker(world);
   }
 
   committed({ index, changes }: Committed): void {
     this.#holdings.committed(index, changes);
     this.#jobs.committed(index, changes);
+    this.#copies.committed(index, changes);
     this.backends.committed(changes);
+    this.priorities.committed(index, changes);
     for (const change of changes) {
       if (change.table === "networks" && change.before !== null) {
         this.#vnis.delete(change.before.vni);

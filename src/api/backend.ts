@@ -3,8 +3,9 @@ import type { Duplex } from "node:stream";
 import type { Cluster, ClusterSpec } from "../model/cluster.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { Image, ImageStep, ImageUsage } from "../model/image.ts";
+import type { JoinToken, JoinTokenSpec } from "../model/join-token.ts";
 import type { LocalNetworkSpec, Network, NetworkSpec } from "../model/network.ts";
-import type { Availability, Node, NodeSpec } from "../model/node.ts";
+import type { Availability, Node, NodeLoad, NodeSpec } from "../model/node.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Secret, SecretSpec } from "../model/secret.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
@@ -20,6 +21,7 @@ export interface Backend {
   readonly swarm: SwarmBackend;
   readonly nodes: NodeBackend;
   readonly services: ServiceBackend;
+  readonly placement: PlacementBackend;
   readonly tasks: TaskBackend;
   readonly networks: NetworkBackend;
   readonly secrets: FileBackend;
@@ -84,7 +86,13 @@ export interface SystemInfo {
   readonly operatingSystem: string;
   readonly architecture: string;
   readonly cpus: number;
+  /** Their numbers as the kernel lists them: `0-3,8`. */
+  readonly processors: string;
+  /** As `processors`, of its memory. */
+  readonly memoryNodes: string;
   readonly memoryBytes: number;
+  /** Of the data root's file system, in docker's word: `extfs`. */
+  readonly fileSystem: string;
   readonly dataRoot: string;
   readonly cgroupVersion: "1" | "2";
   readonly storageDriver: string;
@@ -183,6 +191,9 @@ export interface SwarmBackend {
   backup(): Promise<Uint8Array>;
   /** Takes such a backup up on this node, which must be in no swarm. Answers the id of the node. */
   restore(backup: AsyncIterable<Uint8Array>, addresses: AdvertisedAddresses): Promise<string>;
+  joinTokens(): Promise<readonly JoinToken[]>;
+  createJoinToken(spec: JoinTokenSpec): Promise<JoinToken>;
+  removeJoinToken(reference: string): Promise<void>;
   unlockKey(): Promise<string>;
   unlock(key: string): Promise<void>;
 }
@@ -193,10 +204,33 @@ export interface ManagerStatus {
   readonly reachability: "reachable" | "unreachable" | "unknown";
   readonly address: string;
 }
+/** The outcome of losing some nodes. */
+export interface LossForecast {
+  /** False: no manager could lead any more, and every task stays where it is. */
+  readonly keepsMajority: boolean;
+  /** Tasks of those nodes. */
+  readonly tasks: readonly {
+    /** `SERVICE.SLOT`. */
+    readonly name: string;
+    readonly fromNodeId: string;
+    /** Null: nowhere. */
+    readonly toNodeId: string | null;
+    /** From the loss until it runs there. */
+    readonly afterMs: number | null;
+    /** Why it runs nowhere; empty where it does. */
+    readonly reason: string;
+    /** Volumes of the lost node that it had; it begins without their content. */
+    readonly volumes: readonly string[];
+  }[];
+}
 export interface NodeBackend {
   list(): Promise<readonly Node[]>;
   get(reference: string): Promise<Node>;
   managers(): Promise<readonly ManagerStatus[]>;
+  /** How busy nodes are, by id; those that did not say are missing. */
+  loads(): Promise<ReadonlyMap<string, NodeLoad>>;
+  /** Tries it on a copy of the cluster's state. */
+  forecast(lost: readonly string[]): Promise<LossForecast>;
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
   remove(reference: string, force: boolean): Promise<void>;
 }
@@ -268,6 +302,36 @@ export interface ServiceBackend {
   logs(reference: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
   explain(reference: string): Promise<readonly TaskExplanation[]>;
 }
+/** Moves that would level the tasks of some services, and those under way. */
+export interface RebalanceView {
+  readonly moves: readonly {
+    readonly taskId: string;
+    /** `web.3`. */
+    readonly taskName: string;
+    /** Names of nodes. */
+    readonly from: string;
+    readonly to: string;
+    readonly reason: string;
+  }[];
+  /** Tasks that move at present. */
+  readonly moving: number;
+  /** The managers go on until no move is left. */
+  readonly isAsked: boolean;
+}
+/** Where the tasks of a service would go. */
+export interface TrialView {
+  readonly nodes: readonly { readonly name: string; readonly tasks: number }[];
+  /** Tasks that would wait, by the reason. */
+  readonly waiting: readonly { readonly tasks: number; readonly reason: string }[];
+}
+export interface PlacementBackend {
+  /** Places the tasks of a new service, and writes nothing. Throws what creating it would throw. */
+  tryService(spec: ServiceSpec): Promise<TrialView>;
+  /** Of all services when none is named. */
+  rebalancePlan(services: readonly string[]): Promise<RebalanceView>;
+  /** Has the managers make these moves, and answers what they are. */
+  rebalance(services: readonly string[]): Promise<RebalanceView>;
+}
 export interface TaskBackend {
   list(): Promise<readonly Task[]>;
   /** Those of `tasks` that still are what their service wants, however it was changed since (swarmkit orchestrator.IsTaskDirty). */
@@ -283,8 +347,21 @@ export interface LocalNetwork {
   readonly createdAtMs: number;
   /** Null where there are no addresses to give. */
   readonly subnet: { readonly block: string; readonly gateway: string } | null;
+  /** Absent: it has IPv4 alone. */
+  readonly ipv6?: { readonly subnet: string; readonly gateway: string };
   /** As its user asked for it. Absent: predefined. */
   readonly asked?: LocalNetworkSpec;
+  /** Of a predefined one, as docker tells them. */
+  readonly driverOptions?: Readonly<Record<string, string>>;
+}
+/** One check of `shoal network doctor`. */
+export interface NetworkFinding {
+  readonly node: string;
+  /** Null: it is about one node. */
+  readonly peer: string | null;
+  readonly check: string;
+  /** Null: nothing is wrong. */
+  readonly problem: { readonly what: string; readonly advice: string } | null;
 }
 export interface NetworkBackend {
   /** Swarm networks: all on a manager; on a worker those that its tasks use. */
@@ -295,6 +372,8 @@ export interface NetworkBackend {
     spec: NetworkSpec | LocalNetworkSpec,
   ): Promise<{ readonly id: string; readonly warning: string }>;
   remove(reference: string): Promise<void>;
+  /** Checks of the ways between all nodes; asked of managers. `reference`: a network of the swarm; null: all. */
+  examine(reference: string | null): Promise<readonly NetworkFinding[]>;
 }
 
 /** Secrets, or configs: their rows have one shape. */

@@ -1,6 +1,6 @@
 /** The contract of the Engine API with builds; a part of backend.ts. */
 import type { Duplex } from "node:stream";
-import type { PullProgress, RegistryCredentials } from "../model/registry.ts";
+import type { Descriptor, PullProgress, RegistryCredentials } from "../model/registry.ts";
 import type { CreateRequest } from "./container-backend.ts";
 
 /** A file on its way between a client and a build. */
@@ -37,6 +37,15 @@ export interface BuildClient {
   /** By the domain of the registry; null: nobody is named. */
   credentials(domain: string): Promise<RegistryCredentials | null>;
 }
+/** Blobs by their digest in a directory of the client. */
+export interface BlobDirectory {
+  read(digest: string, offset: number): AsyncIterable<Uint8Array>;
+  /** Reads nothing of `bytes` where the blob is there. */
+  write(
+    blob: { readonly digest: string; readonly size: number },
+    bytes: AsyncIterable<Uint8Array>,
+  ): Promise<void>;
+}
 /** The image that a build made. */
 export interface BuiltImage {
   readonly id: string;
@@ -48,6 +57,8 @@ export interface BuiltImage {
   withFiles(use: (files: AsyncIterable<BuildFile>) => Promise<void>): Promise<void>;
   /** The files of all layers as one tar. */
   root(): AsyncIterable<Uint8Array>;
+  /** Writes its blobs into a directory; answers its manifest's descriptor. */
+  storeIn(directory: BlobDirectory): Promise<Descriptor>;
   /** The image as `docker save` writes it, with these names. */
   archive(tags: readonly string[]): AsyncIterable<Uint8Array>;
 }
@@ -75,6 +86,15 @@ export interface BuildRequest {
   readonly usesCache: boolean;
   /** Stages that are done anew even so. */
   readonly uncachedStages: readonly string[];
+  /** Images whose builds told of their steps, which need not be done again here. */
+  readonly cacheImages: readonly string[];
+  /** Directories of the client that hold such an image each, with the digest of its manifest. */
+  readonly cacheDirectories?: readonly {
+    readonly digest: string;
+    readonly blobs: BlobDirectory;
+  }[];
+  /** The image tells of its steps, for builds on other nodes. */
+  readonly tellsSteps: boolean;
   /** Base images are asked for in their registry even when they are here. */
   readonly pulls: boolean;
   /** `linux/arm64`; null: this node's. */
@@ -132,6 +152,56 @@ export type BuildOutcome =
   /** A command of the build ended with another code than 0; `reason` is BuildKit's way to say it. */
   | { readonly exitCode: number; readonly message: string; readonly reason: string };
 
+/** Advice on a Dockerfile that is not built yet. */
+export interface CheckedDockerfile {
+  readonly file: string;
+  readonly text: string;
+  readonly advice: readonly {
+    readonly rule: string;
+    readonly description: string;
+    readonly detail: string;
+    /** Lines, counted from 1. */
+    readonly first: number;
+    readonly last: number;
+  }[];
+  /** Why it cannot be built, and the line; null: it can. */
+  readonly error: { readonly message: string; readonly line: number } | null;
+}
+
+/** Lines of a Dockerfile, counted from 1. */
+interface DockerfileLines {
+  readonly first: number;
+  readonly last: number;
+}
+/** A secret or an SSH agent that commands ask the user for. */
+export interface LentToBuild extends DockerfileLines {
+  readonly name: string;
+  readonly isRequired: boolean;
+}
+/** The targets of a Dockerfile and what they take; descriptions are its comments. */
+export interface DescribedDockerfile {
+  readonly text: string;
+  readonly targets: readonly (DockerfileLines & {
+    readonly name: string;
+    readonly isDefault: boolean;
+    readonly description: string;
+    readonly base: string;
+    readonly platform: string | null;
+  })[];
+  /** Of the target that the request names. */
+  readonly outline: {
+    readonly name: string;
+    readonly description: string;
+    readonly args: readonly (DockerfileLines & {
+      readonly name: string;
+      readonly value: string | null;
+      readonly description: string;
+    })[];
+    readonly secrets: readonly LentToBuild[];
+    readonly agents: readonly LentToBuild[];
+  };
+}
+
 /** A step whose result is kept for later builds. */
 export interface CachedStep {
   readonly id: string;
@@ -146,6 +216,16 @@ export interface CachedStep {
 export interface BuildBackend {
   /** `tell` is awaited, so that a slow client slows the build down. When it rejects nothing half made stays. */
   build(request: BuildRequest, tell: (line: BuildLine) => Promise<void>): Promise<BuildOutcome>;
+  /** Reads the Dockerfile of a request, and builds nothing. */
+  check(
+    request: BuildRequest,
+    tell: (line: BuildLine) => Promise<void>,
+  ): Promise<CheckedDockerfile>;
+  /** Reads the Dockerfile of a request for its targets and arguments, and builds nothing. */
+  describe(
+    request: BuildRequest,
+    tell: (line: BuildLine) => Promise<void>,
+  ): Promise<DescribedDockerfile>;
   cache(): Promise<readonly CachedStep[]>;
   /** Forgets steps, those in use only with `all`, and removes the images without name that builds left. */
   prune(options: {

@@ -60,6 +60,10 @@ export interface CreateRequest {
   /** Its endpoints name networks as the user does: `networkId` is empty until the network is found. */
   readonly host: HostConfig;
 }
+export interface NetworkName {
+  readonly id: string;
+  readonly name: string;
+}
 /** References are an id, a unique id prefix or a name. */
 export interface ContainerBackend {
   list(): Promise<readonly Container[]>;
@@ -177,6 +181,8 @@ export interface ContainerUsage {
     readonly usageBytes: number;
     readonly inactiveFileBytes: number;
     readonly limitBytes: number;
+    /** The kernel's `memory.stat`. Absent: unknown. */
+    readonly details?: Readonly<Record<string, number>>;
   };
   readonly pids: { readonly current: number; readonly limit: number | null };
   readonly block: {
@@ -206,7 +212,7 @@ export interface ContainerControl {
   /** Connects the container to one more network, at once when it runs. `endpoint.networkId` is known. */
   connect(reference: string, endpoint: EndpointConfig): Promise<void>;
   /** With `force`, a container that is not there is fine. */
-  disconnect(reference: string, networkId: string, force: boolean): Promise<void>;
+  disconnect(reference: string, network: NetworkName, force: boolean): Promise<void>;
   start(reference: string): Promise<boolean>;
   stop(reference: string, how: StopRequest): Promise<boolean>;
   /** A task's container is stopped, and its service starts the next one. */
@@ -221,7 +227,8 @@ export interface ContainerControl {
     signal: AbortSignal,
   ): Promise<ContainerEnd>;
   rename(reference: string, name: string): Promise<void>;
-  update(reference: string, change: ResourceChange): Promise<void>;
+  /** Answers docker's warnings of what this machine cannot limit. */
+  update(reference: string, change: ResourceChange): Promise<readonly string[]>;
   remove(
     reference: string,
     options: { readonly force: boolean; readonly volumes: boolean },

@@ -62,10 +62,11 @@ export async function matchingContainers(
 ): Promise<readonly Container[]> {
   const [beforeName] = filters.get("before") ?? [];
   const [sinceName] = filters.get("since") ?? [];
-  const [containers, before, since] = await Promise.all([
+  const [containers, before, since, ancestors] = await Promise.all([
     backend.containers.list(),
     beforeName === undefined ? null : backend.containers.get(beforeName),
     sinceName === undefined ? null : backend.containers.get(sinceName),
+    ancestorIds(backend, filters),
   ]);
   const isTask = booleanFilter(filters, "is-task");
   return containers.filter(
@@ -84,7 +85,7 @@ export async function matchingContainers(
       matchesNetwork(filters, container) &&
       matchesVolume(filters, container) &&
       matchesPorts(filters, container) &&
-      matchesAncestor(filters, container),
+      matchesAncestor(filters, ancestors, container),
   );
 }
 
@@ -155,9 +156,21 @@ function matchesPorts(filters: Filters, { state, ports = [], host }: Container):
   );
 }
 
-function matchesAncestor(filters: Filters, container: Container): boolean {
+/** Ids of the images that the filter names, whichever of their names it takes. */
+async function ancestorIds(backend: Backend, filters: Filters): Promise<ReadonlySet<string>> {
+  const wanted = filters.get("ancestor") ?? [];
+  const found = wanted.map((name) => backend.images.get(name).catch(() => null));
+  return new Set((await Promise.all(found)).flatMap((image) => image?.id ?? []));
+}
+
+/** A name matches, too, what was made of it when it meant another image. */
+function matchesAncestor(
+  filters: Filters,
+  ids: ReadonlySet<string>,
+  container: Container,
+): boolean {
   const wanted = filters.get("ancestor");
-  if (wanted === undefined || wanted.length === 0) return true;
+  if (wanted === undefined || wanted.length === 0 || ids.has(container.imageId)) return true;
   const hex = container.imageId.replace(/^sha256:/, "");
   const name = container.imageRef.replace(/@.*$/, "");
   return wanted.some(

@@ -1,13 +1,16 @@
 /** Goal: TCP answers only clients whose certificate our root signed. How: a root, a server and two clients made by openssl, over real TLS. */
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { request } from "node:https";
-import { createServer } from "node:net";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { connect } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/host/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
+import { openListener } from "./listen.ts";
 import { type ApiServer, createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
 import { aWorld } from "./testing/fake-world.ts";
@@ -44,6 +47,37 @@ test("a client of another root, or without a certificate, is not", async () => {
   const stranger = { cert: pem("stranger.crt"), key: pem("stranger.key") };
   await expect(ping(stranger)).rejects.toThrow(/alert|ECONNRESET|socket hang up|EPIPE/);
   await expect(ping({})).rejects.toThrow(/alert|ECONNRESET|socket hang up|EPIPE/);
+});
+
+test("a client without TLS is told so, as by dockerd", async () => {
+  const answer = await fetch(`http://127.0.0.1:${port}/_ping`);
+  expect([answer.status, await answer.text()]).toEqual([
+    400,
+    "Client sent an HTTP request to an HTTPS server.\n",
+  ]);
+});
+
+test("output comes after the client has ended its side, as docker does at once", async () => {
+  const tls = { ca: pem("ca.crt"), cert: pem("server.crt"), key: pem("server.key") };
+  const raw = await openListener({ host: "127.0.0.1", port: 0, tls }, () => {}, silentLog);
+  raw.on("upgrade", (_, socket) => {
+    socket.write("HTTP/1.1 101 UPGRADED\r\n\r\n");
+    socket.once("end", () => socket.end("late"));
+    socket.resume();
+  });
+  const client = connect({
+    ...{ host: "127.0.0.1", port: (raw.address() as AddressInfo).port, allowHalfOpen: true },
+    ...{ ca: pem("ca.crt"), cert: pem("client.crt"), key: pem("client.key") },
+  });
+  let text = "";
+  client.on("data", (chunk) => {
+    text += chunk;
+    if (text.endsWith("\r\n\r\n")) client.end();
+  });
+  client.write("POST / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
+  await once(client, "close");
+  raw.close();
+  expect(text).toMatch(/late$/);
 });
 
 test("a taken port is said by its address", async () => {

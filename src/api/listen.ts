@@ -1,8 +1,8 @@
 /** Sockets of the Engine API: a unix socket with its mode, or TCP, with mutual TLS or in the clear. */
 import { chmod, unlink } from "node:fs/promises";
 import { createServer, type RequestListener, type Server } from "node:http";
-import { createServer as createTlsServer } from "node:https";
-import { connect } from "node:net";
+import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
+import { connect, type Socket } from "node:net";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { headerBytesMax, headersTimeoutMs, idleConnectionMs, socketProbeMs } from "./limits.ts";
@@ -24,6 +24,11 @@ export interface OpenSocket {
   readonly fd: number;
 }
 
+/** First byte of every TLS connection. */
+const tlsHandshake = 0x16;
+const plainRefusal =
+  "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
+
 const options = {
   maxHeaderSize: headerBytesMax,
   headersTimeout: headersTimeoutMs,
@@ -44,14 +49,45 @@ export async function openListener(
     await listening(server, `socket ${where.fd}`, log, () => server.listen({ fd: where.fd }));
     return server;
   }
-  const mutual = { requestCert: true, rejectUnauthorized: true, minVersion: "TLSv1.2" } as const;
+  const mutual = {
+    requestCert: true,
+    rejectUnauthorized: true,
+    minVersion: "TLSv1.2",
+    // As node:http has it: `docker run` without -i ends its side at once and waits for the output.
+    allowHalfOpen: true,
+  } as const;
   const server =
     where.tls === null
       ? createServer(options, handler)
-      : createTlsServer({ ...options, ...where.tls, ...mutual }, handler);
+      : answeringPlainClients(createTlsServer({ ...options, ...where.tls, ...mutual }, handler));
   await listening(server, `${where.host}:${where.port}`, log, () =>
     server.listen({ host: where.host, port: where.port }),
   );
+  return server;
+}
+
+/** The server tells clients that forgot TLS so, in Go's words, where it would end their connection without any. */
+function answeringPlainClients<T extends Server | TlsServer>(server: T): T {
+  const startTls = server.listeners("connection");
+  server.removeAllListeners("connection");
+  server.on("connection", (socket: Socket) => {
+    const drop = () => socket.destroy();
+    socket.setTimeout(headersTimeoutMs, drop);
+    socket.once("error", drop);
+    socket.once("readable", () => {
+      const begin: Buffer | null = socket.read();
+      if (begin === null) {
+        drop();
+      } else if (begin[0] === tlsHandshake) {
+        socket.setTimeout(0, drop);
+        socket.off("error", drop);
+        socket.unshift(begin);
+        for (const start of startTls) start.call(server, socket);
+      } else {
+        socket.end(plainRefusal);
+      }
+    });
+  });
   return server;
 }
 

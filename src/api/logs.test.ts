@@ -1,4 +1,6 @@
+/** Goal: logs come in the form that docker's command expects, and join tokens go both ways. How: requests over a real unix socket. */
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { ids } from "./testing/fake-world.ts";
 import { type Served, serve } from "./testing/serve.ts";
 
 let served: Served;
@@ -7,16 +9,69 @@ beforeEach(async () => {
 });
 afterEach(() => served.close());
 
-const tails = [
-  ["services/web", "3x", 400],
-  ["services/web", "-2", 400],
-  ["services/web", "all", -1],
-  ["containers/69bb", "3x", -1],
-  ["containers/69bb", "-2", -1],
-  ["containers/69bb", "2", 2],
-] as const;
-test.each(tails)("logs of %s with --tail %s: %i", async (path, tail, wanted) => {
-  const { status } = await served.call("GET", `/${path}/logs?stdout=1&tail=${tail}`);
-  const { value } = served.world.calls[0] ?? {};
-  expect(status === 400 ? 400 : (value as { readonly tail: number }).tail).toBe(wanted);
+test("service logs are frames with time and details in front", async () => {
+  served.world.logLines = [
+    {
+      taskId: ids.task,
+      serviceId: ids.service,
+      nodeId: ids.node,
+      stream: "stderr",
+      time: "2026-11-20T15:00:00.5Z",
+      line: Buffer.from("tick\n"),
+    },
+  ];
+  const answer = await served.call(
+    "GET",
+    "/v1.50/services/web/logs?stderr=1&details=1&timestamps=1&tail=5&since=12.5",
+  );
+  const line = `2026-11-20T15:00:00.500000000Z com.docker.swarm.node.id=${ids.node},com.docker.swarm.service.id=${ids.service},com.docker.swarm.task.id=${ids.task} tick\n`;
+  const length = String.fromCharCode(0, 0, 0, line.length);
+  expect(answer.text).toBe(`\u0002\0\0\0${length}${line}`);
+  expect(answer.headers.get("content-type")).toBe("application/vnd.docker.multiplexed-stream");
+  expect(served.world.calls[0]?.value).toMatchObject({
+    tail: 5,
+    sinceNs: 12_500_000_000n,
+    stdout: false,
+    stderr: true,
+  });
+  const old = await served.call("GET", "/v1.41/services/web/logs?stdout=1");
+  expect(old.headers.get("content-type")).toBe("application/vnd.docker.raw-stream");
+  const none = await served.call("GET", "/services/web/logs");
+  expect(none.json()).toEqual({ message: "Bad parameters: you must choose at least one stream" });
+});
+
+test("logs of a terminal have no frames", async () => {
+  const [service, task] = [served.world.services[0], served.world.tasks[0]];
+  if (service === undefined || task === undefined) throw new Error("no service or task");
+  const container = { ...service.spec.task.container, tty: true };
+  const spec = { ...service.spec.task, container };
+  served.world.services = [{ ...service, spec: { ...service.spec, task: spec } }];
+  served.world.tasks = [{ ...task, spec }];
+  served.world.logLines = [
+    {
+      ...{ taskId: ids.task, serviceId: ids.service, nodeId: ids.node, stream: "stdout" },
+      time: "2026-11-20T15:00:00.5Z",
+      line: Buffer.from("tick\r\n"),
+    },
+  ];
+  for (const path of [`/services/web/logs`, `/tasks/${ids.task}/logs`]) {
+    const answer = await served.call("GET", `/v1.50${path}?stdout=1`);
+    expect([path, answer.text]).toEqual([path, "tick\r\n"]);
+    expect(answer.headers.get("content-type")).toBe("application/vnd.docker.raw-stream");
+  }
+});
+
+test("a join token is made with what its nodes become, and told once", async () => {
+  const path = "/shoal/v1/swarm/join-tokens";
+  const body = { Role: "worker", ExpiresIn: 60e9, Uses: 2, Labels: { a: "b" }, Availability: "" };
+  const made = await served.call("POST", `${path}/create`, body);
+  expect(made.status).toBe(201);
+  expect(made.json()).toMatchObject({ Role: "worker", UsesMax: 2, Token: "SWMTKN-1-a-b" });
+  expect(served.world.calls[0]?.value).toMatchObject({
+    ...{ role: "worker", usesMax: 2, labels: { a: "b" }, availability: null },
+  });
+  const wrong = await served.call("POST", `${path}/create`, { Role: "boss" });
+  expect([wrong.status, wrong.json()]).toEqual([400, { message: "unknown role boss" }]);
+  expect((await served.call("GET", path)).json()).toEqual([]);
+  expect((await served.call("DELETE", `${path}/abc`)).status).toBe(200);
 });

@@ -4,7 +4,6 @@ import type { LogsQuery, TaskLogLine } from "./backend.ts";
 import { parseTimestamp, withNineDigits } from "./convert/time.ts";
 import type { OpenStream } from "./reply.ts";
 import type { Query } from "./request.ts";
-import { compareVersions } from "./version.ts";
 
 /** Stream numbers of a frame's header. */
 export const streamNumbers = { stdout: 1, stderr: 2, systemError: 3 } as const;
@@ -40,29 +39,25 @@ export function readLogsQuery(
   };
 }
 
-/** The content type of frames; older clients know only the raw one. */
-export function logsContentType(version: string): string {
-  return compareVersions(version, "1.42") >= 0
-    ? "application/vnd.docker.multiplexed-stream"
-    : "application/vnd.docker.raw-stream";
-}
-
-/** Writes every line as a frame. A failure after the headers becomes a frame of the third stream, which docker's command prints. */
+/** Writes every line, as a frame unless it comes from a terminal: docker's command expects none there. A failure after the headers becomes a frame of the third stream, which docker's command prints. */
 export async function writeLogs(
   stream: OpenStream,
   lines: AsyncIterable<TaskLogLine>,
   format: LineFormat,
   detailsOf: (line: TaskLogLine) => string,
+  terminal: boolean,
 ): Promise<void> {
+  const framed = (number: 1 | 2 | 3, bytes: Uint8Array) =>
+    terminal ? bytes : frame(number, bytes);
   try {
     for await (const line of lines) {
-      await stream.write(frame(streamNumbers[line.stream], formatLine(line, format, detailsOf)));
+      await stream.write(framed(streamNumbers[line.stream], formatLine(line, format, detailsOf)));
       if (stream.signal.aborted) break;
     }
   } catch (error) {
     if (!stream.signal.aborted) {
       const text = `Error grabbing logs: ${messageOf(error)}\n`;
-      await stream.write(frame(streamNumbers.systemError, Buffer.from(text)));
+      await stream.write(framed(streamNumbers.systemError, Buffer.from(text)));
     }
   } finally {
     stream.end();

@@ -86,11 +86,30 @@ test("without a driver a network is of this node alone", async () => {
   });
 });
 
+test.each(["bridge", "overlay"])(
+  "a network of driver %s has one subnet of each family",
+  async (driver) => {
+    const create = async (...subnets: string[]) => {
+      const IPAM = { Config: subnets.map((Subnet) => ({ Subnet })) };
+      const body = { Name: "six", Driver: driver, EnableIPv6: true, IPAM };
+      return await served.call("POST", "/networks/create", body);
+    };
+    expect((await create("fd00::/64")).status).toBe(201);
+    expect((await create("10.1.0.0/24", "fd00::/64")).status).toBe(201);
+    expect((await create("fd00::/64", "fd01::/64")).status).toBe(501);
+    const ipv6 = { subnet: "fd00::/64", gateway: null };
+    expect(served.world.calls).toMatchObject([
+      { name: "networks.create", value: { subnet: null, ipv6 } },
+      { name: "networks.create", value: { subnet: "10.1.0.0/24", ipv6 } },
+    ]);
+  },
+);
+
 test.each([
-  [{ Driver: "macvlan" }, 501, /driver macvlan are not supported/],
+  [{ Driver: "ipvlan" }, 501, /driver ipvlan are not supported/],
   [{ Driver: "host" }, 403, /^only one instance of "host" network is allowed$/],
   [{ Driver: "weave" }, 404, /^plugin "weave" not found$/],
-  [{ EnableIPv6: true }, 501, /IPv6/],
+  [{ EnableIPv6: true, Driver: "overlay", Ingress: true }, 501, /IPv6 of the ingress network/],
   [{ Scope: "swarm" }, 501, /scope swarm is not supported for bridge networks/],
 ])("%j is refused", async (over, status, message) => {
   const answer = await served.call("POST", "/networks/create", { Name: "x", ...over });
@@ -112,7 +131,10 @@ test("a container is connected to a network by any name of it, and disconnected"
   expect(served.world.calls).toMatchObject([
     { name: "containers.connect", value: { id: "web", value } },
     { name: "containers.connect", value: { id: "web", value } },
-    { name: "containers.disconnect", value: { id: "web", value: bridge.id } },
+    {
+      name: "containers.disconnect",
+      value: { id: "web", value: { id: bridge.id, name: "bridge" } },
+    },
   ]);
   served.world.local = [{ ...bridge, name: "host", driver: "host" }];
   const host = await served.call("POST", "/networks/host/connect", { Container: "web" });

@@ -3,7 +3,7 @@ import { statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/host/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
 import { createApiServer } from "./server.ts";
@@ -232,7 +232,8 @@ const namedFilters = [
   ["/networks", { driver: ["overlay"] }, ["ov1"]],
   ["/networks", { scope: ["local"], type: ["builtin"] }, ["host", "none"]],
   ["/networks", { name: ["ho"] }, ["host"]],
-  ["/networks", { dangling: ["false"] }, ["ov1"]],
+  ["/networks", { dangling: ["true"] }, []],
+  ["/networks", { dangling: ["false"] }, ["ov1", "host", "none"]],
 ] as const;
 test.each(namedFilters)("%s with %j lists %j", async (path, filters, expected) => {
   const query = encodeURIComponent(JSON.stringify(filters));
@@ -319,8 +320,45 @@ test("swarm update keeps what it does not name and reads the rotations", async (
   await served.call("POST", path, { Dispatcher: { HeartbeatPeriod: 7e9 } });
   expect(served.world.calls[0]?.value).toEqual({
     version: 12,
-    spec: { ...served.world.cluster.spec, heartbeatPeriodNs: 7e9 },
+    spec: { ...served.world.cluster.spec, heartbeatPeriodNs: 7e9, heartbeatIsSet: true },
     rotate: { workerToken: true, managerToken: false, unlockKey: false },
+  });
+});
+
+describe("a heartbeat period of 5 s", () => {
+  const read = async (): Promise<Record<string, object>> => {
+    const { Spec } = JSON.parse((await served.call("GET", "/swarm")).text);
+    return Spec;
+  };
+  const specAfter = async (body: object): Promise<unknown> => {
+    const answer = await served.call("POST", "/swarm/update?version=12", body);
+    expect(answer.status).toBe(200);
+    return (served.world.calls.at(-1) as { value: { spec: unknown } }).value.spec;
+  };
+
+  test("is set by an update that names it, and by no update that sends back what it read", async () => {
+    const spec = await read();
+    const { spec: before } = served.world.cluster;
+    const heartbeat = { heartbeatPeriodNs: 5e9 };
+    expect(
+      await specAfter({ ...spec, Orchestration: { TaskHistoryRetentionLimit: 3 } }),
+    ).toMatchObject({
+      ...{ ...before, ...heartbeat, heartbeatIsSet: false, taskHistoryLimit: 3 },
+    });
+    expect(await specAfter({ ...spec, Dispatcher: { HeartbeatPeriod: 5e9 } })).toMatchObject({
+      ...heartbeat,
+      heartbeatIsSet: true,
+    });
+  });
+
+  test("is answered as it is once it is set, and docker info always says 5 s", async () => {
+    const { cluster } = served.world;
+    const shown = async (): Promise<unknown> =>
+      JSON.parse((await served.call("GET", "/info")).text).Swarm.Cluster.Spec.Dispatcher;
+    expect(await shown()).toEqual({ HeartbeatPeriod: 5e9 });
+    served.world.cluster = { ...cluster, spec: { ...cluster.spec, heartbeatIsSet: true } };
+    expect((await read())["Dispatcher"]).toEqual({ HeartbeatPeriod: 5e9 });
+    expect(await shown()).toEqual({ HeartbeatPeriod: 5e9 });
   });
 });
 
@@ -341,37 +379,6 @@ test("secrets of a node that is no manager are docker's 503", async () => {
   const answer = await served.call("GET", "/secrets");
   expect(answer.status).toBe(503);
   expect(answer.text).toContain("This node is not a swarm manager.");
-});
-
-test("service logs are frames with time and details in front", async () => {
-  served.world.logLines = [
-    {
-      taskId: ids.task,
-      serviceId: ids.service,
-      nodeId: ids.node,
-      stream: "stderr",
-      time: "2026-11-20T15:00:00.5Z",
-      line: Buffer.from("tick\n"),
-    },
-  ];
-  const answer = await served.call(
-    "GET",
-    "/v1.50/services/web/logs?stderr=1&details=1&timestamps=1&tail=5&since=12.5",
-  );
-  const line = `2026-11-20T15:00:00.500000000Z com.docker.swarm.node.id=${ids.node},com.docker.swarm.service.id=${ids.service},com.docker.swarm.task.id=${ids.task} tick\n`;
-  const length = String.fromCharCode(0, 0, 0, line.length);
-  expect(answer.text).toBe(`\u0002\0\0\0${length}${line}`);
-  expect(answer.headers.get("content-type")).toBe("application/vnd.docker.multiplexed-stream");
-  expect(served.world.calls[0]?.value).toMatchObject({
-    tail: 5,
-    sinceNs: 12_500_000_000n,
-    stdout: false,
-    stderr: true,
-  });
-  const old = await served.call("GET", "/v1.41/services/web/logs?stdout=1");
-  expect(old.headers.get("content-type")).toBe("application/vnd.docker.raw-stream");
-  const none = await served.call("GET", "/services/web/logs");
-  expect(none.json()).toEqual({ message: "Bad parameters: you must choose at least one stream" });
 });
 
 test("images load streams a line an image, and says a failure in the stream", async () => {

@@ -22,8 +22,10 @@ import { containerRoutes } from "./routes/containers.ts";
 import { emptyListRoutes } from "./routes/empty-lists.ts";
 import { execRoutes } from "./routes/execs.ts";
 import { imageRoutes } from "./routes/images.ts";
+import { joinTokenRoutes } from "./routes/join-tokens.ts";
 import { networkRoutes } from "./routes/networks.ts";
 import { nodeRoutes } from "./routes/nodes.ts";
+import { placementRoutes } from "./routes/placement.ts";
 import { registryRoutes } from "./routes/registry.ts";
 import { secretRoutes } from "./routes/secrets.ts";
 import { serviceRoutes } from "./routes/services.ts";
@@ -47,12 +49,22 @@ export interface ApiServer {
   close(): Promise<void>;
 }
 
+/** `route` is the pattern of the path; empty where there is none. */
+export type OnAnswered = (request: {
+  readonly method: string;
+  readonly route: string;
+  readonly status: number;
+  readonly seconds: number;
+}) => void;
+
 /** The server of the API over `backend`; it listens nowhere yet. */
 export function createApiServer(options: {
   readonly backend: Backend;
   readonly log: Log;
   readonly acceptWebSocket: AcceptWebSocket;
   readonly clock?: Pick<Clock, "now">;
+  /** Told of each request once its answer has left. */
+  readonly onAnswered?: OnAnswered | null;
 }): ApiServer {
   const closing = new AbortController();
   // Every client that waits for something listens.
@@ -65,6 +77,16 @@ export function createApiServer(options: {
     closing: closing.signal,
     upgrades,
   });
+  const { onAnswered = null } = options;
+  if (onAnswered !== null) {
+    app.addHook("onResponse", async ({ method, routeOptions }, reply) => {
+      const { statusCode: status } = reply.raw;
+      onAnswered({
+        ...{ method, status, route: routeOptions.url ?? "" },
+        seconds: reply.elapsedTime / 1000,
+      });
+    });
+  }
   const servers: Server[] = [];
   const answer = (request: IncomingMessage, response: ServerResponse) =>
     app.routing(request, response);
@@ -152,8 +174,10 @@ function createApplication(context: ApiContext): FastifyInstance {
     systemRoutes,
     swarmRoutes,
     swarmRecoveryRoutes,
+    joinTokenRoutes,
     nodeRoutes,
     serviceRoutes,
+    placementRoutes,
     taskRoutes,
     networkRoutes,
     imageRoutes,

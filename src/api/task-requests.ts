@@ -10,6 +10,9 @@ export interface TaskRequest {
   readonly verb: string;
 }
 
+/** Shares of processors and memory that are in use, by node. Managers ask the leader, whom nodes tell it. */
+export const nodeLoadsPath = "/shoal/v1/nodes/load";
+
 /** The methods of each path below a container or a program. All that changes a task is its service's affair. */
 const methods: Readonly<Record<TaskRequest["kind"], Readonly<Record<string, readonly string[]>>>> =
   {
@@ -49,12 +52,13 @@ export function withReference(url: string, reference: string): string {
   return url.replace(/\/(containers|exec)\/[^/?]+\//, `/$1/${encodeURIComponent(reference)}/`);
 }
 
-/** Refuses what a manager may not ask of this node: anything but the requests above, for containers of tasks. */
+/** Refuses what a manager may not ask of this node: anything but the load of nodes, and the requests above for containers of tasks. */
 export async function refuseOthers(
   { containers }: Pick<Backend, "containers">,
   method: string | undefined,
   url: string | undefined,
 ): Promise<void> {
+  if (method === "GET" && url === nodeLoadsPath) return;
   const request = taskRequestOf(method, url);
   if (request === null) {
     throw failure("forbidden", `${method} ${url}: a manager does not ask this of another node`);

@@ -4,6 +4,7 @@ import { failure } from "../lib/errors.ts";
 import { type Escape, expandWord, type Variables } from "./expand.ts";
 import type { Instruction } from "./instructions.ts";
 import { onLine } from "./parse-error.ts";
+import type { Dockerfile } from "./stages.ts";
 
 /** Variables that need no ARG, and are no part of the image's history or cache. */
 const proxyNames: ReadonlySet<string> = new Set(
@@ -59,6 +60,18 @@ export function declared(
     found.set(name, given.get(name) ?? usual());
   }
   return found;
+}
+
+/** The variables that FROM sees: those that are `known`, and the ARGs before the first one. */
+export function variablesOfFrom(file: Dockerfile, given: Variables, known: Variables): Variables {
+  const variables = new Map(known);
+  for (const arg of file.args) {
+    if (arg.kind !== "arg") continue;
+    for (const [name, value] of declared(arg, given, variables, variables, file.escape)) {
+      if (value !== null) variables.set(name, value);
+    }
+  }
+  return variables;
 }
 
 /** Proxies that the user gave, for every command of the build. */

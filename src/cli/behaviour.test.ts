@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, it, onTestFinished } from "vitest";
+import { noProxy } from "./commands/machine-connect.ts";
 import { resolveEndpoint } from "./host.ts";
 import { shoalVersion } from "./shoal-version.ts";
 import { FixtureEngine, runWords } from "./testing/fixture-engine.ts";
@@ -252,7 +253,7 @@ it("machine commands say what is missing", async () => {
   expect(await runWords(["machine", "status", "m1"], env)).toEqual({
     code: 1,
     out: "",
-    err: 'Docker machine "m1" does not exist\n',
+    err: 'Docker machine "m1" does not exist. Use "shoal machine ls" to list machines. Use "shoal machine create" to add a new one.\n',
   });
   expect((await runWords(["machine", "create", "a b"], env)).err).toContain("invalid machine name");
   expect((await runWords(["machine", "create", "-d", "vbox", "a"], env)).err).toContain(
@@ -264,4 +265,39 @@ it("machine commands say what is missing", async () => {
   expect((await runWords(["machine", "cluster", "rm", "-y", "x"], env)).err).toBe(
     'cluster "x" does not exist\n',
   );
+});
+
+it("machine commands take docker-machine's global flags before their name, and its filters", async () => {
+  const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
+  onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
+  // Were the flag lost, the folder that the variable names could not be made.
+  const env = { MACHINE_STORAGE_PATH: "/proc/none" };
+  for (const words of [
+    ["-s", storage, "ls", "-q"],
+    ["--storage-path", storage, "-D", "--native-ssh", "cluster", "ls", "-q"],
+  ]) {
+    expect(await runWords(["machine", ...words], env)).toEqual({ code: 0, out: "", err: "" });
+  }
+  expect((await runWords(["machine", "-s", storage, "env", "-u"], {})).out).toContain(
+    `eval $(shoal machine env --storage-path ${storage} -u)`,
+  );
+  for (const [filter, err] of [
+    ["foo=bar", "Unsupported filter key 'foo'\n"],
+    ["name=[", /^filter name=\[: .*/],
+  ] as const) {
+    const ran = await runWords(["machine", "-s", storage, "ls", "--filter", filter], {});
+    expect(ran).toMatchObject({ code: 1, err: expect.stringMatching(err) });
+  }
+});
+
+it("a removal that nobody answers for is refused", async () => {
+  const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
+  onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
+  expect((await runWords(["machine", "-s", storage, "rm", "a"], {})).code).toBe(1);
+});
+
+it("the addresses that no proxy serves get the machine's once", () => {
+  expect(noProxy({}, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });
+  expect(noProxy({ no_proxy: "a,b" }, "10.0.0.1")).toEqual({ no_proxy: "a,b,10.0.0.1" });
+  expect(noProxy({ NO_PROXY: "10.0.0.1" }, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });
 });

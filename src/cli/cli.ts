@@ -3,10 +3,14 @@ import type { Readable, Writable } from "node:stream";
 import type { EngineClient } from "./client.ts";
 
 export interface Terminal {
-  readonly out: Writable & { readonly isTTY?: boolean; readonly columns?: number };
+  readonly out: Writable & {
+    readonly isTTY?: boolean;
+    readonly columns?: number;
+    readonly rows?: number;
+  };
   readonly err: Writable;
   /** Opened at the first call: that takes Node as long as a tenth of a short command. */
-  input(): Readable & { readonly isTTY?: boolean };
+  input(): Readable & { readonly isTTY?: boolean; setRawMode?(raw: boolean): unknown };
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Milliseconds since the epoch. */
   now(): number;
@@ -16,6 +20,11 @@ export interface Cli extends Terminal {
   engine(): EngineClient;
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal;
+}
+
+/** Width of the terminal; null where the output is none, and lines may be of any length. */
+export function columnsOf({ out }: Cli): number | null {
+  return out.isTTY === true ? (out.columns ?? null) : null;
 }
 
 /** Writes one line to the output. */

@@ -24,12 +24,16 @@ export interface CommandSpec {
   readonly flagsFirst?: boolean;
   /** The lines of `Aliases:` in help, when there are others than the plain ones. */
   readonly alsoCalled?: readonly string[];
+  /** Commands below it, for words that are none of its own arguments. */
+  readonly below?: readonly CommandSpec[];
   /** Answers the exit code; nothing is 0. */
   run(call: Call): Promise<number | undefined>;
 }
 export interface GroupSpec {
   readonly name: string;
   readonly summary: string;
+  /** Flags that may also stand before the name of a command that has them; the others do nothing. */
+  readonly flags?: readonly FlagSpec[];
   readonly commands: readonly (CommandSpec | GroupSpec)[];
 }
 
@@ -56,6 +60,7 @@ export function buildCommand(
   if ("commands" in spec) {
     const group = quietCommand(new Command(spec.name));
     group.helpInformation = () => groupHelp(spec, full);
+    for (const flag of spec.flags ?? []) addFlag(group, flag);
     for (const command of spec.commands) group.addCommand(buildCommand(command, full, cli, finish));
     group.argument("[words...]");
     group.action(async () => {
@@ -130,6 +135,7 @@ function buildLeaf(
   for (const alias of spec.aliases ?? []) command.alias(alias);
   if (spec.flagsFirst === true) command.passThroughOptions();
   for (const flag of spec.flags ?? []) addFlag(command, flag);
+  for (const one of spec.below ?? []) command.addCommand(buildCommand(one, full, cli, finish));
   command.argument("[args...]");
   command.helpInformation = () => commandHelp(spec, full);
   command.action(async () => {
@@ -137,9 +143,8 @@ function buildLeaf(
     checkCount(spec, full, args.length);
     const given: Record<string, unknown> = {};
     for (const flag of spec.flags ?? []) {
-      if (command.getOptionValueSource(flag.name) === "cli") {
-        given[flag.name] = command.getOptionValue(flag.name);
-      }
+      const holder = holderOf(command, flag.name);
+      if (holder !== null) given[flag.name] = holder.getOptionValue(flag.name);
     }
     try {
       finish((await spec.run({ cli: await cli(), args, flags: new Flags(given) })) ?? 0);
@@ -148,6 +153,16 @@ function buildLeaf(
     }
   });
   return command;
+}
+
+/** The command that was given the flag, or the nearest group of it; not the program, whose flags mean something else. */
+function holderOf(command: Command, flag: string): Command | null {
+  let at: Command | null = command;
+  while (at !== null && at.parent !== null) {
+    if (at.getOptionValueSource(flag) === "cli") return at;
+    at = at.parent;
+  }
+  return null;
 }
 
 /** A command with a run: knows pflag's `--bool=false`, which commander does not. */
@@ -237,15 +252,21 @@ function commandHelp(spec: CommandSpec, full: string): string {
   const also = spec.alsoCalled ?? (spec.aliases ?? []).map((alias) => `${parent} ${alias}`);
   if (also.length > 0)
     parts.push(`Aliases:\n  ${[full, ...also.filter((a) => a !== full)].join(", ")}`);
+  if (spec.below !== undefined) parts.push(`Commands:\n${commandLines(spec.below)}`);
   if ((spec.flags ?? []).length > 0) parts.push(`Options:\n${flagHelp(spec.flags ?? [])}`);
   return `${parts.join("\n\n")}\n`;
 }
 
 /** `--help` of a group of commands. */
 function groupHelp(spec: GroupSpec, full: string): string {
-  const width = Math.max(11, ...spec.commands.map((command) => command.name.length + 1));
-  const lines = [...spec.commands]
+  const options = spec.flags === undefined ? "" : `Options:\n${flagHelp(spec.flags)}\n\n`;
+  return `Usage:  ${full} COMMAND\n\n${spec.summary}\n\n${options}Commands:\n${commandLines(spec.commands)}\n\nRun '${full} COMMAND --help' for more information on a command.\n`;
+}
+
+function commandLines(commands: readonly (CommandSpec | GroupSpec)[]): string {
+  const width = Math.max(11, ...commands.map((command) => command.name.length + 1));
+  return [...commands]
     .sort((a, b) => a.name.localeCompare(b.name))
-    .map((command) => `  ${command.name.padEnd(width)} ${command.summary}`);
-  return `Usage:  ${full} COMMAND\n\n${spec.summary}\n\nCommands:\n${lines.join("\n")}\n\nRun '${full} COMMAND --help' for more information on a command.\n`;
+    .map((command) => `  ${command.name.padEnd(width)} ${command.summary}`)
+    .join("\n");
 }

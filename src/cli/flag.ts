@@ -1,6 +1,6 @@
 /** Flags as docker's users know them: kinds of values, their reading, and the words for a wrong one. */
 import { failure } from "../lib/errors.ts";
-import { goDurationNs, ramBytes } from "./values.ts";
+import { goDurationNs, ramBytes } from "../specs/values.ts";
 
 /** Kind of a flag's value; its name is what help shows, as pflag does. */
 export type FlagKind =

@@ -1,16 +1,24 @@
 /** The provisioner's requests to a machine, over the Engine API. */
 
+import { join } from "node:path";
 import { Writable } from "node:stream";
-import type { EngineApi, EngineSummary } from "../machine/engine-api.ts";
+import type { EngineApi, EngineSummary, SwarmNode } from "../machine/engine-api.ts";
+import type { InfoJson, NodeJson, SwarmJson } from "../specs/engine-types.ts";
 import { EngineClient } from "./client.ts";
 import { loadArchive, openFile } from "./commands/image.ts";
-import type { InfoJson, SwarmJson } from "./engine-types.ts";
 import { resolveEndpoint } from "./host.ts";
 
 /** Of the whole swarm, as design section 7. */
 const listenAddress = "0.0.0.0:2377";
 
 export class HttpEngineApi implements EngineApi {
+  readonly #certificates: string | null;
+
+  /** `certificates` is a folder with ca.pem, cert.pem and key.pem for machines that are reached over TCP. */
+  constructor(certificates: string | null = null) {
+    this.#certificates = certificates;
+  }
+
   async ping(url: string, timeoutMs: number): Promise<boolean> {
     try {
       return await this.#with(url, (engine) => engine.ping(AbortSignal.timeout(timeoutMs)));
@@ -86,6 +94,31 @@ export class HttpEngineApi implements EngineApi {
     );
     return swarm?.LocalNodeState === "active" || swarm?.LocalNodeState === "pending";
   }
+  async nodes(url: string): Promise<readonly SwarmNode[]> {
+    const nodes = await this.#with(url, (engine) => engine.json<NodeJson[]>("GET", "/nodes"));
+    return nodes.map(({ Description: description, Status: status, ManagerStatus: manager }) => ({
+      hostname: description?.Hostname ?? "",
+      address: status.Addr ?? "",
+      state: status.State,
+      manager: manager ? (manager.Leader ? "leader" : (manager.Reachability ?? "unknown")) : null,
+      version: description?.Engine?.EngineVersion ?? "",
+    }));
+  }
+  async heartbeatNs(url: string): Promise<number> {
+    const { Spec: spec } = await this.#with(url, (engine) =>
+      engine.json<SwarmJson>("GET", "/swarm"),
+    );
+    return spec.Dispatcher?.HeartbeatPeriod ?? 0;
+  }
+  async setHeartbeat(url: string, periodNs: number): Promise<void> {
+    await this.#with(url, async (engine) => {
+      const { Spec: spec, Version: version } = await engine.json<SwarmJson>("GET", "/swarm");
+      await engine.json("POST", "/swarm/update", {
+        query: { version: String(version.Index) },
+        body: { ...spec, Dispatcher: { ...spec.Dispatcher, HeartbeatPeriod: periodNs } },
+      });
+    });
+  }
   async loadImage(url: string, file: string): Promise<void> {
     const nowhere = new Writable({ write: (_chunk, _encoding, done) => done() });
     await this.#with(url, (engine) =>
@@ -97,13 +130,15 @@ export class HttpEngineApi implements EngineApi {
   }
 
   async #with<T>(url: string, work: (engine: EngineClient) => Promise<T>): Promise<T> {
+    const folder = url.startsWith("tcp://") ? this.#certificates : null;
+    const file = (name: string): string | null => (folder === null ? null : join(folder, name));
     const options = {
       host: url,
       tls: false,
-      tlsVerify: false,
-      caFile: null,
-      certFile: null,
-      keyFile: null,
+      tlsVerify: folder !== null,
+      caFile: file("ca.pem"),
+      certFile: file("cert.pem"),
+      keyFile: file("key.pem"),
     };
     const engine = new EngineClient(resolveEndpoint(options, {}));
     try {

@@ -13,12 +13,14 @@ import {
   Refusal,
   refusalOf,
 } from "./command.ts";
+import { completionCommand } from "./commands/completion.ts";
 import { containerCommands } from "./commands/container.ts";
 import { dashboard } from "./commands/dashboard.ts";
 import { imageCommands, imageGroup } from "./commands/image.ts";
 import { networkGroup } from "./commands/network.ts";
 import { nodeGroup } from "./commands/node.ts";
 import { serviceGroup } from "./commands/service.ts";
+import { simulate } from "./commands/simulate.ts";
 import { swarmGroup } from "./commands/swarm.ts";
 import { systemCommands } from "./commands/system.ts";
 import type { FlagSpec } from "./flag.ts";
@@ -33,16 +35,33 @@ interface LateGroup extends Omit<GroupSpec, "commands"> {
 const machineGroup: LateGroup = {
   name: "machine",
   summary: "Manage machines",
+  // As docker-machine has them.
+  flags: [
+    { name: "debug", short: "D", kind: "bool", help: "Enable debug mode" },
+    {
+      name: "storage-path",
+      short: "s",
+      kind: "string",
+      help: "Where machines are kept (MACHINE_STORAGE_PATH)",
+    },
+    { name: "native-ssh", kind: "bool", help: "Accepted for docker-machine's sake" },
+  ],
   async load() {
     const { machineCommands } = await import("./commands/machine.ts");
+    const { faultCommands } = await import("./commands/machine-fault.ts");
     const { clusterGroup } = await import("./commands/cluster.ts");
-    return [...machineCommands, clusterGroup];
+    return [...machineCommands, ...faultCommands, clusterGroup];
   },
 };
 const raftGroup: LateGroup = {
   name: "raft",
   summary: `Check and repair the raft log of a stopped manager (under ${defaultDataRoot})`,
   load: async () => (await import("./commands/raft.ts")).raftCommands,
+};
+const stackGroup: LateGroup = {
+  name: "stack",
+  summary: "Manage Swarm stacks",
+  load: async () => (await import("./commands/stack.ts")).stackCommands,
 };
 const groups: readonly (GroupSpec | LateGroup)[] = [
   imageGroup,
@@ -51,6 +70,7 @@ const groups: readonly (GroupSpec | LateGroup)[] = [
   nodeGroup,
   raftGroup,
   serviceGroup,
+  stackGroup,
   swarmGroup,
 ];
 const commands: readonly CommandSpec[] = [
@@ -58,6 +78,13 @@ const commands: readonly CommandSpec[] = [
   ...imageCommands,
   ...systemCommands,
   dashboard,
+  simulate,
+  // Its code is needed by few calls.
+  completionCommand(async (shell) => {
+    const { completionOf } = await import("./completion.ts");
+    const all = await Promise.all([...groups, ...commands].map(loaded));
+    return completionOf(shell, "shoal", all, globalFlags);
+  }),
 ];
 
 const globalFlags: readonly FlagSpec[] = [
@@ -143,7 +170,8 @@ export async function runShoal(
 
 async function loaded(spec: GroupSpec | LateGroup | CommandSpec): Promise<GroupSpec | CommandSpec> {
   if (!("load" in spec)) return spec;
-  return { name: spec.name, summary: spec.summary, commands: await spec.load() };
+  const { load, ...group } = spec;
+  return { ...group, commands: await load.call(spec) };
 }
 
 function isNamed(spec: GroupSpec | LateGroup | CommandSpec, words: readonly string[]): boolean {
@@ -169,6 +197,8 @@ function called(
     "--tlscacert",
     "--tlscert",
     "--tlskey",
+    "-s",
+    "--storage-path",
   ]);
   for (let at = 0; at < words.length; at += 1) {
     const word = words[at] ?? "";

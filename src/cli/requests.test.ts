@@ -196,6 +196,74 @@ it("explain asks Shoal's own path and shows one line a task, with --verbose the 
   expect(verbose.out).toContain("constraint   node.role==worker does not hold");
 });
 
+it("rebalance shows the moves, and without --dry-run waits until they are made", async () => {
+  await engine.close();
+  const moves = [{ TaskID: "t", TaskName: "web.3", From: "m1", To: "m2", Reason: "m2 is empty" }];
+  const path = "/shoal/v1/placement/rebalance";
+  engine = await FixtureEngine.open({
+    [`GET ${path}`]: { json: { Moves: [], Moving: 0, Asked: false } },
+    [`POST ${path}`]: { json: { Moves: moves, Moving: 0, Asked: true } },
+  });
+  expect((await engine.run("service", "rebalance", "--dry-run")).out).toBe("Nothing to move\n");
+  expect((await engine.run("service", "rebalance", "web")).out).toBe(
+    [
+      "TASK      FROM      TO        WHY",
+      "web.3     m1        m2        m2 is empty",
+      "All have moved",
+      "",
+    ].join("\n"),
+  );
+});
+
+it("join tokens are listed with what is left of them", async () => {
+  await engine.close();
+  const token = {
+    ...{ ID: "abc", Role: "worker", State: "usable", Uses: 1, UsesMax: 3, Labels: { a: "b" } },
+    ...{ CreatedAt: new Date(Date.now() - 65_000).toISOString(), Availability: "drain" },
+    ExpiresAt: new Date(Date.now() + 7_230_000).toISOString(),
+  };
+  engine = await FixtureEngine.open({ "GET /shoal/v1/swarm/join-tokens": { json: [token] } });
+  const { out } = await engine.run("swarm", "join-token", "ls");
+  expect(out.split("\n")[1]?.split(/ {3,}/)).toEqual([
+    "abc",
+    "worker",
+    "usable",
+    "1/3",
+    "in 2 hours",
+    "About a minute ago",
+    "a=b",
+    "drain",
+  ]);
+});
+
+it("network doctor shows what failed, and its exit code says whether anything did", async () => {
+  const check = (Check: string, Problem: string | null, Advice: string | null) => {
+    return { Node: "m1", Peer: "w1", Check, Problem, Advice };
+  };
+  const checks = [check("tcp 2377", null, null), check("udp 4789", "lost", "open it")];
+  await engine.close();
+  engine = await FixtureEngine.open({
+    "GET /shoal/v1/networks/doctor": (query) => ({
+      json: { Checks: query.get("network") === "front" ? checks : checks.slice(0, 1) },
+    }),
+  });
+  expect(await engine.run("network", "doctor", "front")).toEqual({
+    code: 1,
+    err: "",
+    out: [
+      "NODE      PEER      CHECK      RESULT    WHAT TO DO",
+      "m1        w1        udp 4789   lost      open it",
+      "2 checks on 1 node, 1 failed",
+      "",
+    ].join("\n"),
+  });
+  expect(await engine.run("network", "doctor")).toEqual({
+    code: 0,
+    err: "",
+    out: "1 check on 1 node, 0 failed\n",
+  });
+});
+
 it("an option that does not exist yet is refused by name before anything is asked", async () => {
   const refused = await engine.run("service", "create", "--secret", "s", "busybox");
   expect(refused).toEqual({

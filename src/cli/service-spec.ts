@@ -7,17 +7,19 @@ import type {
   ServiceSpecJson,
   TaskTemplateJson,
   UpdateConfigJson,
-} from "./engine-types.ts";
-import type { Flags } from "./flag.ts";
+} from "../specs/engine-types.ts";
 import {
+  capabilities,
+  compact,
   hostLine,
   parseMount,
   parsePort,
   parsePreference,
   parseUlimit,
   portJson,
-} from "./service-values.ts";
-import { labelMap, nanoCpus, shellWords } from "./values.ts";
+} from "../specs/service-values.ts";
+import { labelMap, nanoCpus, shellWords } from "../specs/values.ts";
+import type { Flags } from "./flag.ts";
 
 /** Facts that a spec needs beside its flags. */
 export interface SpecContext {
@@ -187,16 +189,6 @@ export function taggedImage(image: string): string {
   return isTagged || short === "" ? short : `${short}:latest`;
 }
 
-/** Leaves away what is 0, "", empty or undefined, as Go's omitempty. */
-export function compact<T extends object>(value: T): Partial<T> {
-  const kept = Object.entries(value).filter(([, field]) => {
-    if (Array.isArray(field)) return field.length > 0;
-    if (typeof field === "object" && field !== null) return Object.keys(field).length > 0;
-    return field !== undefined && field !== null && field !== 0 && field !== "" && field !== false;
-  });
-  return Object.fromEntries(kept) as Partial<T>;
-}
-
 /** Variables as docker reads them: `NAME` alone takes the caller's value, or is left away. Later ones win. */
 export function environment(
   entries: readonly string[],
@@ -254,15 +246,6 @@ function containerSpec(
       Options: [...flags.list("dns-option")],
     }),
   };
-}
-
-/** `net_admin` and `CAP_NET_ADMIN` are the same; sorted, each once. */
-export function capabilities(names: readonly string[]): string[] {
-  const full = names.map((name) => {
-    const upper = name.trim().toUpperCase();
-    return upper === "ALL" || upper.startsWith("CAP_") ? upper : `CAP_${upper}`;
-  });
-  return [...new Set(full)].sort();
 }
 
 function placement(flags: Flags): PlacementJson {

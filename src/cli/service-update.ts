@@ -1,9 +1,22 @@
 /** `service update`: what the flags change in the spec that the daemon has. */
 import { failure } from "../lib/errors.ts";
-import type { ContainerSpecJson, ServiceSpecJson, TaskTemplateJson } from "./engine-types.ts";
-import type { Flags } from "./flag.ts";
+import type {
+  ContainerSpecJson,
+  ServiceSpecJson,
+  TaskTemplateJson,
+} from "../specs/engine-types.ts";
 import {
   capabilities,
+  hostLine,
+  parseMount,
+  parsePort,
+  parsePreference,
+  parseUlimit,
+  portJson,
+} from "../specs/service-values.ts";
+import { labelMap, shellWords } from "../specs/values.ts";
+import type { Flags } from "./flag.ts";
+import {
   cpus,
   environment,
   healthcheck,
@@ -12,15 +25,6 @@ import {
   taggedImage,
   updateConfig,
 } from "./service-spec.ts";
-import {
-  hostLine,
-  parseMount,
-  parsePort,
-  parsePreference,
-  parseUlimit,
-  portJson,
-} from "./service-values.ts";
-import { labelMap, shellWords } from "./values.ts";
 
 /** Objects that the flags name and only the daemon knows. */
 export interface UpdateContext {

@@ -10,7 +10,12 @@ const readable = [
   "/events",
 ];
 const changing: Readonly<Record<string, readonly string[]>> = {
-  POST: ["/services/create", `/services/${name}/update`, `/nodes/${name}/update`],
+  POST: [
+    ...["/networks/create", "/secrets/create", "/configs/create"],
+    "/services/create",
+    `/services/${name}/update`,
+    `/nodes/${name}/update`,
+  ],
   DELETE: [`/services/${name}`],
 };
 const only = (paths: readonly string[]) => new RegExp(`^(?:${paths.join("|")})$`);

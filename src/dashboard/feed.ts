@@ -2,8 +2,10 @@
 import type { Backend } from "../api/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { messageOf } from "../lib/errors.ts";
-import { lookEveryMs } from "./limits.ts";
-import { changeBetween, OverviewWriter } from "./overview.ts";
+import type { NodeLoad } from "../model/node.ts";
+import { loadEveryMs, lookEveryMs } from "./limits.ts";
+import { Message } from "./message.ts";
+import { changeBetween, type OverviewMaps, OverviewWriter, overviewOf } from "./overview.ts";
 import type { Overview, OverviewChange } from "./page/overview.ts";
 
 export type FeedMessage =
@@ -11,16 +13,20 @@ export type FeedMessage =
   | { readonly kind: "change"; readonly change: OverviewChange }
   /** The cluster cannot be read, and why; the next message of another kind says that it can again. */
   | { readonly kind: "trouble"; readonly message: string };
-type Viewer = (message: FeedMessage) => void;
+type Viewer = (message: Message) => void;
 
 export class Feed {
   readonly #backend: Backend;
   readonly #clock: Clock;
   readonly #viewers = new Set<Viewer>();
   readonly #writer = new OverviewWriter();
-  #last: Overview | null = null;
+  #last: OverviewMaps | null = null;
+  /** The whole for those who come next; null: to be written. */
+  #whole: Message | null = null;
   #trouble = "";
   #looking = false;
+  #loads: ReadonlyMap<string, NodeLoad> = new Map();
+  #loadsReadAt = 0;
   #forget: () => void = () => {};
 
   constructor(backend: Backend, clock: Clock) {
@@ -31,7 +37,7 @@ export class Feed {
   /** Tells the whole at once, or as soon as it is known, and each change after that. Returns what ends it. */
   watch(viewer: Viewer): () => void {
     this.#viewers.add(viewer);
-    if (this.#last !== null) viewer({ kind: "overview", overview: this.#last });
+    if (this.#last !== null) viewer(this.#wholeOf(this.#last));
     if (!this.#looking) void this.#look();
     return () => {
       this.#viewers.delete(viewer);
@@ -49,7 +55,7 @@ export class Feed {
       this.#tell(this.#writer.write(await this.#rows()));
     } catch (error) {
       const message = messageOf(error);
-      if (message !== this.#trouble) this.#send({ kind: "trouble", message });
+      if (message !== this.#trouble) this.#send(written({ kind: "trouble", message }));
       this.#trouble = message;
       this.#last = null;
     }
@@ -61,23 +67,42 @@ export class Feed {
     this.#forget = this.#clock.wakeAt(after(started, lookEveryMs), () => void this.#look());
   }
 
-  #tell(overview: Overview): void {
+  #tell(now: OverviewMaps): void {
     const last = this.#last;
-    this.#last = overview;
+    this.#last = now;
     this.#trouble = "";
-    if (last === null) {
-      this.#send({ kind: "overview", overview });
-      return;
-    }
-    const change = changeBetween(last, overview);
-    if (change !== null) this.#send({ kind: "change", change });
+    const change = last === null ? null : changeBetween(last, now);
+    if (last !== null && change === null) return;
+    this.#whole = null;
+    this.#send(change === null ? this.#wholeOf(now) : written({ kind: "change", change }));
   }
 
-  #send(message: FeedMessage): void {
+  #wholeOf(maps: OverviewMaps): Message {
+    this.#whole ??= written({ kind: "overview", overview: overviewOf(maps) });
+    return this.#whole;
+  }
+
+  #send(message: Message): void {
     for (const viewer of this.#viewers) viewer(message);
   }
 
+  /** Reads the nodes' load in the background, so that a slow leader does not hold up the rest. */
+  #lookAtLoads(): void {
+    const now = this.#clock.now();
+    if (Math.abs(now - this.#loadsReadAt) < loadEveryMs) return;
+    this.#loadsReadAt = now;
+    this.#backend.nodes.loads().then(
+      (loads) => {
+        this.#loads = loads;
+      },
+      () => {
+        this.#loads = new Map();
+      },
+    );
+  }
+
   async #rows() {
+    this.#lookAtLoads();
     const { nodes, services, tasks, networks, secrets, configs } = this.#backend;
     const [nodeRows, managers, serviceRows, taskRows, networkRows, secretRows, configRows] =
       await Promise.all([
@@ -91,7 +116,12 @@ export class Feed {
       ]);
     return {
       ...{ nodes: nodeRows, managers, services: serviceRows, tasks: taskRows },
+      loads: this.#loads,
       ...{ networks: networkRows, secrets: secretRows, configs: configRows },
     };
   }
+}
+
+function written(message: FeedMessage): Message {
+  return new Message(`data: ${JSON.stringify(message)}\n\n`);
 }

@@ -1,7 +1,7 @@
 /** Makes the overview that browsers get from the managers' own rows, and finds what has changed since the last. */
 import type { ManagerStatus } from "../api/backend.ts";
 import type { Network } from "../model/network.ts";
-import type { Node } from "../model/node.ts";
+import type { Node, NodeLoad } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
 import { isJob, type Service } from "../model/service.ts";
 import { placeText, type Task } from "../model/task.ts";
@@ -9,11 +9,11 @@ import { isTerminal } from "../model/task-state.ts";
 import {
   type FileRow,
   kinds,
+  type LoadRow,
   type NetworkRow,
   type NodeRow,
   type Overview,
   type OverviewChange,
-  type Rows,
   type ServiceRow,
   type TaskRow,
 } from "./page/overview.ts";
@@ -21,6 +21,7 @@ import {
 export interface ClusterRows {
   readonly nodes: readonly Node[];
   readonly managers: readonly ManagerStatus[];
+  readonly loads: ReadonlyMap<string, NodeLoad>;
   readonly services: readonly Service[];
   readonly tasks: readonly Task[];
   readonly networks: readonly Network[];
@@ -28,17 +29,26 @@ export interface ClusterRows {
   readonly configs: readonly Secret[];
 }
 
-/** Rows that did not change since `before` are the same objects, so that a change is found without comparing their fields. */
+/** The rows of each kind by id, as the server keeps them. */
+export type OverviewMaps = {
+  readonly [Kind in keyof Overview]: ReadonlyMap<string, Overview[Kind][string]>;
+};
+
+/** Rows that did not change since the last look are the same objects, so that a change is found without comparing their fields. */
 export class OverviewWriter {
   readonly #made = new WeakMap<object, unknown>();
+  #loads: { readonly of: ClusterRows["loads"]; readonly rows: OverviewMaps["loads"] } | null = null;
 
-  write(rows: ClusterRows): Overview {
+  write(rows: ClusterRows): OverviewMaps {
     const managers = new Map(rows.managers.map((status) => [status.nodeId, status]));
-    const live = rows.tasks.filter(isShown);
+    if (this.#loads?.of !== rows.loads) {
+      this.#loads = { of: rows.loads, rows: byId([...rows.loads].map(loadRow)) };
+    }
     return {
       nodes: byId(rows.nodes.map((node) => nodeRow(node, managers.get(node.id)))),
+      loads: this.#loads.rows,
       services: byId(rows.services.map((one) => this.#once(one, serviceRow))),
-      tasks: byId(live.map((one) => this.#once(one, taskRow))),
+      tasks: byId(rows.tasks.filter(isShown).map((one) => this.#once(one, taskRow))),
       networks: byId(rows.networks.map((one) => this.#once(one, networkRow))),
       secrets: byId(rows.secrets.map((one) => this.#once(one, fileRow))),
       configs: byId(rows.configs.map((one) => this.#once(one, fileRow))),
@@ -54,17 +64,26 @@ export class OverviewWriter {
   }
 }
 
+/** As browsers get it. */
+export function overviewOf(maps: OverviewMaps): Overview {
+  const overview: Record<string, unknown> = {};
+  for (const kind of kinds) overview[kind] = Object.fromEntries(maps[kind]);
+  return overview as unknown as Overview;
+}
+
 /** The rows that lead from `before` to `after`; null when nothing changed. */
-export function changeBetween(before: Overview, after: Overview): OverviewChange | null {
+export function changeBetween(before: OverviewMaps, after: OverviewMaps): OverviewChange | null {
   const change: Record<string, Record<string, unknown>> = {};
   for (const kind of kinds) {
-    const rows: Record<string, unknown> = {};
-    const [old, now] = [before[kind], after[kind]];
-    for (const id in now) {
-      if (old[id] !== now[id] && !isSame(old[id], now[id])) rows[id] = now[id];
+    const [old, now]: ReadonlyMap<string, unknown>[] = [before[kind], after[kind]];
+    if (old === undefined || now === undefined || old === now) continue;
+    const rows: [string, unknown][] = [];
+    for (const [id, row] of now) {
+      const last = old.get(id);
+      if (last !== row && !isSame(last, row)) rows.push([id, row]);
     }
-    for (const id in old) if (now[id] === undefined) rows[id] = null;
-    if (Object.keys(rows).length > 0) change[kind] = rows;
+    for (const id of old.keys()) if (!now.has(id)) rows.push([id, null]);
+    if (rows.length > 0) change[kind] = Object.fromEntries(rows);
   }
   return Object.keys(change).length === 0 ? null : change;
 }
@@ -94,6 +113,12 @@ function nodeRow(node: Node, manager: ManagerStatus | undefined): NodeRow {
   };
 }
 
+function loadRow([id, { cpuShare, memoryShare }]: readonly [string, NodeLoad]): LoadRow {
+  // The page shows whole per cent: smaller changes are none.
+  const whole = (share: number) => Math.round(share * 100) / 100;
+  return { id, cpu: whole(cpuShare), memory: whole(memoryShare) };
+}
+
 function serviceRow(service: Service): ServiceRow {
   const { spec, updateStatus } = service;
   const { mode } = spec;
@@ -114,11 +139,16 @@ function serviceRow(service: Service): ServiceRow {
     ),
     networkIds: spec.task.networks.map(({ target }) => target),
     secrets: spec.task.container.secrets.map(({ name }) => name),
+    configs: spec.task.container.configs.map(({ name }) => name),
+    volumes: spec.task.container.mounts.flatMap(({ kind, source }) =>
+      kind === "volume" && source !== null ? [source] : [],
+    ),
     update:
       isJob(spec) || !updateStatus
         ? null
         : { state: updateStatus.state, message: updateStatus.message },
     updatedAt: service.meta.updatedAt,
+    specVersion: service.specVersion,
   };
 }
 
@@ -133,6 +163,7 @@ function taskRow(task: Task): TaskRow {
     desired: task.desired,
     error: status.error ?? "",
     since: status.at,
+    specVersion: task.specVersion,
     nanoCpus: spec.reservations?.nanoCpus ?? 0,
     memoryBytes: spec.reservations?.memoryBytes ?? 0,
   };
@@ -146,10 +177,8 @@ function fileRow({ id, spec, meta }: Secret): FileRow {
   return { id, name: spec.name, updatedAt: meta.updatedAt };
 }
 
-function byId<Row extends { readonly id: string }>(rows: readonly Row[]): Rows<Row> {
-  const found: Record<string, Row> = Object.create(null);
-  for (const row of rows) found[row.id] = row;
-  return found;
+function byId<Row extends { readonly id: string }>(rows: readonly Row[]): ReadonlyMap<string, Row> {
+  return new Map(rows.map((row) => [row.id, row]));
 }
 
 /** For nodes, whose rows are made anew each time: they depend on who leads. */

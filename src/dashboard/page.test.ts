@@ -13,6 +13,9 @@ if (!hasBrowser) process.stdout.write("SKIPPED: the dashboard's page, as there i
 /** Where pictures go that somebody wants to look at. */
 const pictures = process.env["SHOAL_PICTURES"];
 
+/** A telephone's page does not have to be scrolled sideways. */
+const fits = "document.documentElement.scrollWidth <= 390";
+
 /** For each test: a browser is slow where other tests run beside it. */
 const timeoutMs = 90_000;
 
@@ -41,6 +44,9 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     await browser.evaluate(`location.hash = "#/services/${ids.service}"`);
     await browser.untilShown("Why each task is where it is");
     await look("service");
+    await browser.resize(390, 800);
+    await browser.until(fits);
+    await browser.resize(1280, 800);
     await browser.evaluate(`document.querySelector("[name=replicas]").value = "5"`);
     await browser.click("Scale");
     await browser.untilShown("3 tasks more of web");
@@ -74,14 +80,17 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
         `performance.getEntriesByType("navigation")[0].startTime + performance.now()`,
       );
       await look("large");
-      expect(await browser.evaluate(`document.querySelectorAll(".task").length`)).toBeGreaterThan(
-        5000,
-      );
+      // Rows on the screen are drawn, and the others when they come there.
+      const drawn = (card: string) => `document.querySelector("${card} .tasks path") !== null`;
+      expect(await browser.evaluate(drawn(".node:first-child"))).toBe(true);
+      expect(await browser.evaluate(drawn(".node:last-child"))).toBe(false);
+      await browser.evaluate("scrollTo(0, document.body.scrollHeight)");
+      await browser.until(drawn(".node:last-child"));
+      await browser.evaluate("scrollTo(0, 0)");
       if (pictures !== undefined) process.stdout.write(`opened in ${Math.round(ms)} ms\n`);
       await browser.resize(390, 800, true);
       await look("telephone");
-      const wide = "document.documentElement.scrollWidth > innerWidth";
-      expect(await browser.evaluate(wide)).toBe(false);
+      await browser.until(fits);
     } finally {
       await large.close();
     }

@@ -68,15 +68,28 @@ test("requests without a session, from other sites, and to other parts of the AP
   expect(foreign.status).toBe(403);
 });
 
+test("stack files are read for who is signed in, and what is wrong with one is told", async () => {
+  const headers = await signedIn();
+  const body = (text: string) => JSON.stringify({ name: "s", text, files: {} });
+  const read = await post("/stack", body("services: { a: { image: b } }"), headers);
+  expect(await read.json()).toMatchObject({ services: [{ name: "s_a" }] });
+  const broken = await post("/stack", body("a: b: c"), headers);
+  expect([broken.status, await broken.text()]).toEqual([400, expect.stringContaining("line 1")]);
+  expect((await post("/stack", "no JSON", headers)).status).toBe(400);
+  expect((await post("/stack", body(""), {})).status).toBe(401);
+});
+
 test("the page's part of the API", () => {
   const allowed = [
     ["GET", "/services/web"],
     ["POST", "/services/web/update"],
+    ["POST", "/secrets/create"],
     ["DELETE", "/services/web"],
     ["POST", "/nodes/n1/update"],
   ] as const;
   const refused = [
     ["POST", "/containers/create"],
+    ["GET", "/secrets/key"],
     ["DELETE", "/nodes/n1"],
     ["GET", "/services/web/update"],
     ["POST", "/swarm/leave"],

@@ -17,15 +17,18 @@ import { after, type Clock } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError, statusOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { isAllowed } from "./allowed.ts";
-import { Feed, type FeedMessage } from "./feed.ts";
+import { Feed } from "./feed.ts";
 import {
   keepAliveEveryMs,
   linksEveryMs,
   signInBytesMax,
+  stackBytesMax,
   unsentBytesMax,
   viewersMax,
 } from "./limits.ts";
+import { gzipHead, Message } from "./message.ts";
 import { linkMs, SignIn, sessionMs } from "./sign-in.ts";
+import { planOf, readSource } from "./stack-plan.ts";
 
 export interface DashboardOptions {
   readonly host: string;
@@ -35,6 +38,8 @@ export interface DashboardOptions {
   readonly backend: Backend;
   /** Answers requests to the Engine API. */
   readonly engineApi: RequestListener;
+  /** Reads stack files. Throws ShoalError("invalid"). */
+  readonly readYaml: (text: string) => unknown;
   /** Folders with the page's files; the first that has one counts. */
   readonly folders: readonly string[];
   readonly clock: Clock;
@@ -133,7 +138,13 @@ class Site {
         "not signed in: run `shoal dashboard` on a manager and open its link",
       );
     }
-    if (method === "GET" && path === "/stream") return this.#stream(response);
+    if (method === "POST" && path === "/stack") {
+      const source = readSource(await smallBody(request, stackBytesMax));
+      const plan = planOf(source, this.#options.readYaml);
+      response.writeHead(200, { "content-type": "application/json" });
+      return void response.end(JSON.stringify(plan));
+    }
+    if (method === "GET" && path === "/stream") return this.#stream(request, response);
     if (path.startsWith("/api/") && isAllowed(method, path.slice("/api".length))) {
       request.url = (request.url ?? "").slice("/api".length);
       return this.#options.engineApi(request, response);
@@ -169,7 +180,7 @@ class Site {
   async #enter(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { backend, clock, tls } = this.#options;
     const secret = await this.#secret();
-    const link = await smallBody(request);
+    const link = await smallBody(request, signInBytesMax);
     const now = clock.now();
     const isLink = this.#signIn.isValid(
       "link",
@@ -236,19 +247,22 @@ class Site {
       .map((manager) => ({ ...manager, address: manager.address.replace(/:\d+$/, "") }));
   }
 
-  #stream(response: ServerResponse): void {
+  #stream(request: IncomingMessage, response: ServerResponse): void {
     if (this.#viewers.size >= viewersMax) {
       throw failure("unavailable", `${viewersMax} browsers watch already; close one`);
     }
     const { clock } = this.#options;
     this.#viewers.add(response);
-    response.writeHead(200, { "content-type": "text/event-stream", "cache-control": "no-store" });
-    const write = (text: string) => {
+    const isPacked = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
+    response.writeHead(200, {
+      ...{ "content-type": "text/event-stream", "cache-control": "no-store" },
+      ...(isPacked && { "content-encoding": "gzip" }),
+    });
+    if (isPacked) response.write(gzipHead);
+    const send = (message: Message) => {
       if (response.writableLength > unsentBytesMax) response.destroy();
-      else response.write(text);
+      else response.write(isPacked ? message.packed : message.text);
     };
-    const send = (message: FeedMessage | { kind: "managers"; links: readonly string[] }) =>
-      write(`data: ${JSON.stringify(message)}\n\n`);
     const every = (ms: number, work: () => void) => {
       let forget = () => {};
       const next = () => {
@@ -260,13 +274,13 @@ class Site {
     };
     const links = () => {
       this.#links().then(
-        (found) => send({ kind: "managers", links: found }),
+        (links) => send(new Message(`data: ${JSON.stringify({ kind: "managers", links })}\n\n`)),
         () => {},
       );
     };
     const ends = [
       this.#feed.watch(send),
-      every(keepAliveEveryMs, () => write(": \n\n")),
+      every(keepAliveEveryMs, () => send(new Message(": \n\n"))),
       every(linksEveryMs, links),
     ];
     response.once("close", () => {
@@ -298,12 +312,14 @@ function requireOwnPage(request: IncomingMessage, method: string): void {
   );
 }
 
-async function smallBody(request: IncomingMessage): Promise<string> {
+async function smallBody(request: IncomingMessage, bytesMax: number): Promise<string> {
   const pieces: Buffer[] = [];
   let bytes = 0;
   for await (const piece of request as AsyncIterable<Buffer>) {
     bytes += piece.length;
-    if (bytes > signInBytesMax) throw failure("invalid", "signing in: the request is too long");
+    if (bytes > bytesMax) {
+      throw failure("invalid", `the request has more than ${bytesMax} bytes`);
+    }
     pieces.push(piece);
   }
   return Buffer.concat(pieces).toString("utf8");

@@ -14,9 +14,9 @@ import { checkName, checkNameIsFree } from "./container-names.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
 import { checkRequest, containerOf, type RequestContext } from "./container-request.ts";
 import type { ContainerTable } from "./container-table.ts";
-import { inheritedMounts } from "./inherited-mounts.ts";
+import { withInherited } from "./inherited-mounts.ts";
 import { withPossibleLimits } from "./kernel-limits.ts";
-import type { Turns } from "./turns.ts";
+import type { KeyedQueue } from "./keyed-queue.ts";
 import type { Volumes } from "./volumes.ts";
 
 const idBytes = 32;
@@ -27,7 +27,7 @@ export interface CreatorOptions {
   readonly volumes: Volumes;
   readonly networks: ContainerNetworks;
   /** By container. */
-  readonly turns: Turns;
+  readonly turns: KeyedQueue;
   /** Of containers that name none; null: json-file. */
   readonly logDriver: TaskSpec["logDriver"];
 }
@@ -52,7 +52,8 @@ export class ContainerCreator {
     }
     const { image, warnings } = await this.#findImage(request);
     const { spec, inherited, ...resolved } = await this.#resolve(request).catch(withoutNotFound);
-    const { host, warnings: limitWarnings } = await withPossibleLimits(resolved.host, context.host);
+    const possible = await withPossibleLimits(resolved.host.resources, context.host);
+    const host = { ...resolved.host, resources: possible.resources };
     await checkRequest(context.host, { ...request, spec }, image);
     // In the same turn as the last look at image and names: from here on both are held.
     if (context.images.find(image.id) === null) {
@@ -80,7 +81,7 @@ export class ContainerCreator {
       inherited,
     );
     await this.#options.turns.take(id, () => this.#write({ ...made, host }, image));
-    return { id, warnings: [...warnings, ...limitWarnings] };
+    return { id, warnings: [...warnings, ...possible.warnings] };
   }
 
   async #findImage({
@@ -108,10 +109,11 @@ export class ContainerCreator {
     const containers = table.containers();
     const owner = containers.find(({ id }) => id === joinedId(joined.networkMode));
     const hostname = owner?.hostname ?? (host.utsMode === "host" ? context.host.hostname() : null);
+    const { own, inherited } = withInherited(host.volumesFrom, spec.mounts, containers);
     return {
       host: { ...joined, endpoints },
-      spec: hostname === null ? spec : { ...spec, hostname },
-      inherited: inheritedMounts(host.volumesFrom, spec.mounts, containers),
+      spec: { ...spec, mounts: own, hostname: hostname ?? spec.hostname },
+      inherited,
     };
   }
 

@@ -1,19 +1,20 @@
 /** Networks that a container gets and loses after it was made (`docker network connect`). */
+import type { NetworkName } from "../api/container-backend.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
-import type { EndpointConfig, HostConfig } from "../model/host-config.ts";
+import { byGatewayPriority, type EndpointConfig, type HostConfig } from "../model/host-config.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
+import type { KeyedQueue } from "./keyed-queue.ts";
 import { aliasOf, withLinks } from "./links.ts";
 import { type CreateContext, writeEtcFiles } from "./native-create.ts";
-import type { Turns } from "./turns.ts";
 
 export interface EndpointsOptions {
   readonly table: ContainerTable;
   readonly networks: ContainerNetworks;
   readonly context: CreateContext;
   /** By container. */
-  readonly turns: Turns;
+  readonly turns: KeyedQueue;
 }
 
 export class ContainerEndpoints {
@@ -41,17 +42,30 @@ export class ContainerEndpoints {
           `endpoint with name ${entry.container.name} already exists in network ${endpoint.networkName}`,
         );
       }
-      await this.#change(entry, host, [...host.endpoints, endpoint]);
+      await this.#change(entry, host, byGatewayPriority([...host.endpoints, endpoint]));
     });
   }
 
-  async disconnect(id: string, network: string): Promise<void> {
+  async disconnect(id: string, network: NetworkName): Promise<void> {
     await this.#options.turns.take(id, async () => {
       const entry = this.#options.table.require(id);
       const host = hostOf(entry.container);
-      const left = host.endpoints.filter(({ networkId }) => networkId !== network);
+      const left = host.endpoints.filter(({ networkId }) => networkId !== network.id);
       if (left.length < host.endpoints.length) return await this.#change(entry, host, left);
-      throw failure("internal", `container ${id} is not connected to the network ${network}`);
+      if (host.networkMode === network.name && network.name === "host") {
+        throw failure(
+          "invalid",
+          "cannot disconnect container from host network - container was created in host network mode",
+        );
+      }
+      // Scripts leave this network before they connect the container to another one.
+      const isOnNone = host.networkMode === "none" && host.endpoints.length === 0;
+      if (isOnNone && network.name === "none") return;
+      const the = entry.container.state === "running" ? "" : "the ";
+      throw failure(
+        "internal",
+        `container ${id} is not connected to ${the}network ${network.name}`,
+      );
     });
   }
 

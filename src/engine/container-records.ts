@@ -32,6 +32,8 @@ export interface ContainerRecords {
   closeSharedMemory(containerId: string): Promise<void>;
   /** The directory of a container: its log, and the core's `upper` and `work`. */
   directoryOf(containerId: string): string;
+  /** The layer below every image's: files that programs expect in each container. It is there after `load`. */
+  readonly baseLayer: string;
   /** Bytes that are free on the disk of the records. */
   freeBytes(): Promise<number>;
   /** The record and all files of the container. */

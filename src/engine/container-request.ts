@@ -3,6 +3,7 @@ import { platformProblem } from "../image/config.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { signalName } from "../lib/signals.ts";
 import type { Container } from "../model/container.ts";
 import type { Image } from "../model/image.ts";
 import { logOptionsOf } from "../model/log-options.ts";
@@ -10,12 +11,12 @@ import type { PublishedPort } from "../model/port.ts";
 import type { Limits } from "../model/resources.ts";
 import type { Labels } from "../model/stored.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../model/task.ts";
+import type { TaskDevices } from "../model/task-devices.ts";
 import { type ContainerDefaults, withDefaults } from "./container-defaults.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./container-records.ts";
 import { healthcheckOf } from "./health.ts";
 import { mountPointsOf } from "./mount-points.ts";
 import { argumentsOf } from "./oci-spec.ts";
-import { signalName } from "./signals.ts";
 import { type ContainerUser, findUser } from "./user.ts";
 import type { VolumeStore } from "./volume-store.ts";
 
@@ -39,6 +40,8 @@ export interface ContainerRequest {
   /** True: no network namespace of its own. */
   readonly hostNetwork: boolean;
   readonly ports: readonly PublishedPort[];
+  /** Devices of the node that it gets; absent: none. */
+  readonly devices?: TaskDevices;
 }
 
 /** The engine's options that this needs. */
@@ -135,7 +138,7 @@ export function containerOf(
     labels: { ...image.config.labels, ...spec.labels, ...request.labels },
     createdAt: clock.now(),
     ...argumentsOf(image.config, spec),
-    env: settingsOf([...image.config.env, ...spec.env]),
+    env: settingsOf(spec.env, image.config.env),
     workingDir: spec.dir || image.config.workingDir,
     user: spec.user ?? image.config.user,
     hostname,
@@ -170,12 +173,18 @@ export function containerOf(
     networks: request.networks,
     hostNetwork: request.hostNetwork,
     ports: request.ports,
+    ...(request.devices !== undefined && { devices: request.devices }),
   };
 }
 
-/** The last entry of each variable. A name alone takes one away, and is shown as it was asked for. What docker sets by itself is added to each program. */
-function settingsOf(entries: readonly string[]): readonly string[] {
-  return [...new Map(entries.map((entry) => [entry.replace(/=.*/s, ""), entry])).values()];
+/** The last entry of each variable, and after these what the image alone has. A name alone takes one away, and is shown as it was asked for. What docker sets by itself is added to each program. */
+function settingsOf(own: readonly string[], image: readonly string[]): readonly string[] {
+  const nameOf = (entry: string) => entry.replace(/=.*/s, "");
+  const byName = (entries: readonly string[]) =>
+    new Map(entries.map((entry) => [nameOf(entry), entry]));
+  const asked = byName(own);
+  const inherited = [...byName(image).values()].filter((entry) => !asked.has(nameOf(entry)));
+  return [...asked.values(), ...inherited];
 }
 
 function stopSignalOf(spec: ContainerSpec, image: Image): string {

@@ -1,6 +1,6 @@
 /** One run of a container that a user made: what it needs before its program starts, and what is given back after its end. */
 import { after, type Clock } from "../lib/clock.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
 import { joinsOf } from "./container-joins.ts";
@@ -8,7 +8,7 @@ import type { ContainerNetworks } from "./container-networks.ts";
 import { userOf } from "./container-request.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
 import { withLinks } from "./links.ts";
-import { isNative, type NativeCore } from "./native-core.ts";
+import { isNative, type NativeCore, NativeError } from "./native-core.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
 import { despiteDeaths } from "./patient-core.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
@@ -39,7 +39,9 @@ export class ContainerRuns {
     const { id } = entry.container;
     const joins = joinsOf(entry.container, table.containers());
     const { image, user } = await this.#imageOf(entry.container);
-    const connection = await this.#despiteDeaths(() => networks.connect(entry.container));
+    const connection = await this.#despiteDeaths(() => networks.connect(entry.container)).catch(
+      notNetworked,
+    );
     // The error of an earlier start goes: a daemon that finds the container running takes it over.
     table.change(entry, { ...connection, error: "" });
     // It has to know the networks, too.
@@ -56,7 +58,7 @@ export class ContainerRuns {
     });
     table.change(entry, { pid });
     await this.#despiteDeaths(() => this.openAttachments(id));
-    await this.#despiteDeaths(() => networks.attach(id));
+    await this.#despiteDeaths(() => networks.attach(id)).catch(notNetworked);
   }
 
   /** Starts the program of a container that is prepared: once, however often the core dies. */
@@ -92,15 +94,15 @@ export class ContainerRuns {
     });
   }
 
-  /** Gives back networks, volumes and what the core has of it; its files stay. */
-  async release(entry: Entry): Promise<void> {
+  /** Gives back networks, volumes and, unless `staysInCore`, what the core has of it; its files stay. */
+  async release(entry: Entry, staysInCore = false): Promise<void> {
     const { networks, context, log } = this.#options;
     const { id } = entry.container;
     const isFree = networks.release(id);
     // The next start, or the next meeting with the core, tries again.
     const tell = (error: unknown) =>
       log.warn({ id, error: messageOf(error) }, "giving back what a container had failed");
-    await this.delete(entry).catch(tell);
+    if (!staysInCore) await this.delete(entry).catch(tell);
     await isFree;
     await context.volumes.rest(entry.container);
     if (entry.container.host?.ipcMode === "shareable") {
@@ -125,4 +127,10 @@ export class ContainerRuns {
     if (image === null) throw failure("not-found", `No such image: ${imageId}`);
     return { image, user: await userOf(images, image, user, spec.groups) };
   }
+}
+
+/** Docker's words for a start that its networks prevent. */
+function notNetworked(error: unknown): never {
+  if (!(error instanceof ShoalError) || error instanceof NativeError) throw error;
+  throw failure(error.code, `failed to set up container networking: ${error.message}`, error);
 }

@@ -1,10 +1,10 @@
 /** Stopping a container: it is asked with a signal, killed when it takes too long, and its end is waited for. */
 import { after, type Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { signalNumber } from "../lib/signals.ts";
 import { shortIdDigits } from "./container-request.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
-import { signalNumber } from "./signals.ts";
 
 /** How long a container may take to end after SIGKILL, in milliseconds. */
 const killTimeoutMs = 10_000;
@@ -24,11 +24,23 @@ export class Stopper {
 
   /** Null: the container's own signal and grace. One that does not run is left alone. */
   async stop(id: string, graceMs: number | null, signal: string | null): Promise<void> {
+    if (await this.#end(id, graceMs, signal)) this.#options.table.publish(id, "stop", {});
+  }
+
+  /** Ends it at once. Nobody is told that it was stopped, as in docker. */
+  async kill(id: string): Promise<void> {
+    await this.#end(id, 0, null);
+  }
+
+  /** False: it did not run. */
+  async #end(id: string, graceMs: number | null, signal: string | null): Promise<boolean> {
     const entry = this.#options.table.find(id);
-    if (entry === undefined || entry.exit !== null || entry.container.state !== "running") return;
+    if (entry === undefined || entry.exit !== null || entry.container.state !== "running") {
+      return false;
+    }
     const grace = graceMs ?? entry.container.stopTimeoutSeconds * 1_000;
     if (grace > 0) await this.#signal(entry, signal ?? entry.container.stopSignal, false);
-    if (grace > 0 && (await this.#endsWithin(entry, grace))) return this.#stopped(id);
+    if (grace > 0 && (await this.#endsWithin(entry, grace))) return true;
     await this.#signal(entry, "SIGKILL", true);
     if (!(await this.#endsWithin(entry, killTimeoutMs))) {
       throw failure(
@@ -36,7 +48,7 @@ export class Stopper {
         `stopping container ${id.slice(0, shortIdDigits)}: it did not end ${killTimeoutMs} ms after SIGKILL; a process may hang in the kernel`,
       );
     }
-    this.#stopped(id);
+    return true;
   }
 
   async #signal(entry: Entry, signal: string, all: boolean): Promise<void> {
@@ -69,9 +81,5 @@ export class Stopper {
     } finally {
       cancel();
     }
-  }
-
-  #stopped(id: string): void {
-    this.#options.table.publish(id, "stop", {});
   }
 }

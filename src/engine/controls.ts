@@ -5,32 +5,35 @@ import type {
   ContainerEnd,
   ContainerUsage,
   CreateRequest,
+  NetworkName,
   ProgramStream,
   ResourceChange,
   StopRequest,
   TerminalSize,
 } from "../api/container-backend.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { signalName, signalNumber } from "../lib/signals.ts";
 import type { Container } from "../model/container.ts";
 import type { EndpointConfig } from "../model/host-config.ts";
 import type { ContainerCreator } from "./container-creator.ts";
 import type { ContainerEndpoints } from "./container-endpoints.ts";
 import { findByReference } from "./container-lookup.ts";
 import { checkName, checkNameIsFree } from "./container-names.ts";
-import type { ContainerRecords } from "./container-records.ts";
+import type { ContainerRecords, HostFacts } from "./container-records.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
 import type { Engine } from "./engine.ts";
+import { withPossibleLimits } from "./kernel-limits.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import { resourceUpdateOf } from "./resource-update.ts";
-import { signalName, signalNumber } from "./signals.ts";
 import type { UserContainers } from "./user-containers.ts";
 
 export interface ControlsOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
   readonly records: ContainerRecords;
-  readonly engine: Pick<Engine, "start" | "stop" | "remove">;
+  readonly host: Pick<HostFacts, "exists">;
+  readonly engine: Pick<Engine, "start" | "stop" | "kill" | "remove">;
   readonly creator: ContainerCreator;
   readonly endpoints: ContainerEndpoints;
   readonly users: UserContainers;
@@ -54,7 +57,7 @@ export class Controls implements ContainerControl {
     await this.#options.endpoints.connect(this.#find(reference).container.id, endpoint);
   }
 
-  async disconnect(reference: string, networkId: string, force: boolean): Promise<void> {
+  async disconnect(reference: string, network: NetworkName, force: boolean): Promise<void> {
     const { table, endpoints } = this.#options;
     let id = "";
     try {
@@ -63,7 +66,7 @@ export class Controls implements ContainerControl {
       if (force) return;
       throw error;
     }
-    await endpoints.disconnect(id, networkId);
+    await endpoints.disconnect(id, network);
   }
 
   async start(reference: string): Promise<boolean> {
@@ -108,20 +111,21 @@ export class Controls implements ContainerControl {
   }
 
   async kill(reference: string, signal: string): Promise<void> {
+    await this.#kill(reference, signal).catch(prefixed(`cannot kill container: ${reference}`));
+  }
+
+  async #kill(reference: string, signal: string): Promise<void> {
     const name = signalName(signal || "SIGKILL");
     const entry = this.#find(reference);
     const { container } = entry;
     if (!isActive(container)) {
-      throw failure(
-        "conflict",
-        `cannot kill container: ${reference}: container ${container.id} is not running`,
-      );
+      throw failure("conflict", `container ${container.id} is not running`);
     }
     const isKill = signalNumber(name) === signalNumber("SIGKILL");
     const isEnd = isKill || signalNumber(name) === signalNumber(container.stopSignal);
     if (isEnd && (await this.#letEnd(entry))) return;
     if (isKill) {
-      await this.#options.engine.stop(container.id, 0, name);
+      await this.#options.engine.kill(container.id);
       return;
     }
     await this.#options.native.call("kill", {
@@ -183,16 +187,23 @@ export class Controls implements ContainerControl {
     if (name === oldName) {
       throw failure("invalid", "Renaming a container with the same name as its current name");
     }
-    checkName(name);
-    checkNameIsFree(name, this.#options.table.containers());
+    try {
+      checkName(name);
+      checkNameIsFree(name, this.#options.table.containers());
+    } catch (error) {
+      prefixed("Error when allocating new name")(error);
+    }
     await this.#change(entry, { name });
     this.#publish(entry, "rename", { oldName: `/${oldName}` });
     await this.#options.endpoints.renamed(entry.container.id);
   }
 
-  async update(reference: string, change: ResourceChange): Promise<void> {
+  async update(reference: string, asked: ResourceChange): Promise<readonly string[]> {
     const entry = this.#find(reference);
     const { id, state } = entry.container;
+    const weights = { blockWeight: asked.blockWeight ?? 0, blockWeightDevices: [] };
+    const possible = await withPossibleLimits(weights, this.#options.host);
+    const change = { ...asked, blockWeight: possible.resources.blockWeight || null };
     const { container, resources } = resourceUpdateOf(entry.container, change);
     if (state === "running") {
       await this.#options.native
@@ -204,6 +215,7 @@ export class Controls implements ContainerControl {
     }
     await this.#change(entry, container);
     this.#publish(entry, "update", {});
+    return possible.warnings;
   }
 
   async remove(
@@ -214,14 +226,14 @@ export class Controls implements ContainerControl {
     const { container } = entry;
     if (isActive(container)) {
       if (!force) {
-        const state = container.paused ? "paused" : container.restarting ? "restarting" : "running";
-        throw failure(
-          "conflict",
-          `cannot remove container "${reference}": container is ${state}: stop the container before removing or force remove`,
-        );
+        const state = container.restarting ? "restarting" : "running";
+        const why = container.paused
+          ? "container is paused and must be unpaused first"
+          : `container is ${state}: stop the container before removing or force remove`;
+        throw failure("conflict", `cannot remove container "/${container.name}": ${why}`);
       }
       // So that who waits for it hears of its end, and not only that it is gone.
-      if (!(await this.#letEnd(entry))) await this.#options.engine.stop(container.id, 0);
+      if (!(await this.#letEnd(entry))) await this.#options.engine.kill(container.id);
     }
     await this.#options.engine.remove(container.id, force, !volumes);
   }
@@ -319,6 +331,14 @@ export class Controls implements ContainerControl {
   #publish({ container }: { container: Container }, action: string, more: Record<string, string>) {
     this.#options.table.publish(container.id, action, more);
   }
+}
+
+/** Throws an error again, after what was being done. */
+function prefixed(doing: string): (error: unknown) => never {
+  return (error) => {
+    if (!(error instanceof ShoalError)) throw error;
+    throw failure(error.code, `${doing}: ${error.message}`, error);
+  };
 }
 
 /** Runs, or is about to run again. */

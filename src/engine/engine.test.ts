@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { emptyRun } from "../image/config.ts";
+import { signalName } from "../lib/signals.ts";
 import type { ImageConfig } from "../model/image.ts";
 import { withDefaultLog } from "../model/log-options.ts";
 import type { ContainerSpec, HealthConfig } from "../model/task.ts";
@@ -9,7 +10,6 @@ import { hostsFile, mergeResolvConf, parseResolvConf, resolvConfFile } from "./e
 import { healthcheckOf, nativeHealthcheck } from "./health.ts";
 import { argumentsOf, environmentOf, ociSpec } from "./oci-spec.ts";
 import { instantNs } from "./rfc3339.ts";
-import { signalName } from "./signals.ts";
 import { parsePs } from "./top.ts";
 import { findUser } from "./user.ts";
 

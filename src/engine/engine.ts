@@ -1,5 +1,6 @@
 /** Containers of one machine: made from images, run by the native core, found again after any crash. */
 import type { ContainerControl, ExecBackend } from "../api/container-backend.ts";
+import { imageActor } from "../image/image-event.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure, messageOf } from "../lib/errors.ts";
@@ -22,12 +23,12 @@ import { Controls } from "./controls.ts";
 import { createEventLog, type EventLog } from "./event-log.ts";
 import { execUser, type ReadContainerFile } from "./exec-user.ts";
 import { Execs } from "./execs.ts";
+import { KeyedQueue } from "./keyed-queue.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
 import { patientCore } from "./patient-core.ts";
 import { PendingAttachments } from "./pending-attachments.ts";
 import { TaskContainers } from "./task-containers.ts";
 import { type Top, topOf } from "./top.ts";
-import { Turns } from "./turns.ts";
 import { UserContainers } from "./user-containers.ts";
 import type { VolumeStore } from "./volume-store.ts";
 import { Volumes } from "./volumes.ts";
@@ -92,6 +93,8 @@ export interface Engine {
   start(id: string): Promise<Container>;
   /** Asks with `signal`, kills after `graceMs`, and waits for the end. Null: the container's own signal and grace. */
   stop(id: string, graceMs: number | null, signal?: string | null): Promise<void>;
+  /** Ends it at once, and waits for that. */
+  kill(id: string): Promise<void>;
   /** Resolves when it ended. Rejects not-found when there is no such container, or it is removed before. */
   wait(id: string, signal: AbortSignal): Promise<ContainerExit>;
   /** Of one that was started; resolves once it is known whether it works: when it is healthy or unhealthy, has no health check, or has ended. Rejects as `wait`. */
@@ -148,7 +151,7 @@ class NativeEngine implements Engine {
       volumes: this.volumes,
       context: { ...options, volumes: this.volumes },
       attachments: new PendingAttachments(),
-      turns: new Turns(),
+      turns: new KeyedQueue(),
       onEnd: (id: string) => this.execs.endAll(id),
     };
     this.#tasks = new TaskContainers({
@@ -161,8 +164,7 @@ class NativeEngine implements Engine {
     const runs = new ContainerRuns(parts);
     this.#users = new UserContainers({ ...parts, runs });
     this.control = new Controls({
-      ...parts,
-      engine: this,
+      ...{ ...parts, host, engine: this },
       users: this.#users,
       endpoints: new ContainerEndpoints(parts),
       creator: new ContainerCreator({
@@ -194,8 +196,7 @@ class NativeEngine implements Engine {
       this.events.publish({
         type: "image",
         action: event.action,
-        actorId: event.imageId,
-        attributes: { name: event.name },
+        ...imageActor(event, this.#options.images.find(event.imageId)?.config.labels ?? {}),
         scope: "local",
       }),
     );
@@ -257,6 +258,10 @@ class NativeEngine implements Engine {
 
   async stop(id: string, graceMs: number | null, signal: string | null = null): Promise<void> {
     await this.#stopper.stop(id, graceMs, signal);
+  }
+
+  async kill(id: string): Promise<void> {
+    await this.#stopper.kill(id);
   }
 
   async wait(id: string, signal: AbortSignal): Promise<ContainerExit> {

@@ -8,7 +8,14 @@ export const resolverAddress = "127.0.0.11";
 /** Docker's placeholder for the address of the node. */
 const hostGatewayWord = /^host-gateway(?=\s)/;
 
-/** Text of /etc/hosts: docker's own lines, extra ones as given, then each address with the host's name. `gateway` leads to the node. */
+/** The names of a container in its /etc/hosts: the whole one, and its first part where there are several (moby libnetwork makeHostsRecs). */
+export function hostNames(hostname: string, domain: string): string {
+  const whole = domain === "" ? hostname : `${hostname}.${domain}`;
+  const dot = whole.indexOf(".");
+  return dot < 0 ? whole : `${whole} ${whole.slice(0, dot)}`;
+}
+
+/** Text of /etc/hosts: docker's own lines, extra ones as given, then each address with the host's names. `gateway` leads to the node. */
 export function hostsFile(
   hostname: string,
   addresses: readonly string[],

@@ -18,6 +18,8 @@ export interface EventLog {
   publish(event: Omit<EngineEvent, "timeNs">): void;
   /** Remembered events from `sinceNs`, then live ones until `untilNs` or `signal`. */
   read(query: EventQuery): AsyncIterable<EngineEvent>;
+  /** Events since the start, and who listens. */
+  counts(): { readonly published: number; readonly listeners: number };
 }
 
 /** An empty log. */
@@ -25,12 +27,15 @@ export function createEventLog(clock: Clock): EventLog {
   const held: EngineEvent[] = [];
   const listeners = new Set<(event: EngineEvent) => void>();
   let lastNs = 0n;
+  let published = 0;
   return {
+    counts: () => ({ published, listeners: listeners.size }),
     publish(event) {
       const nowNs = BigInt(clock.now()) * nsPerMs;
       // Two events of one millisecond keep their order.
       lastNs = nowNs > lastNs ? nowNs : lastNs + 1n;
       const full: EngineEvent = { ...event, timeNs: lastNs };
+      published += 1;
       held.push(full);
       if (held.length > eventsMax) held.shift();
       for (const listener of [...listeners]) listener(full);

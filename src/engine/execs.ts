@@ -16,6 +16,7 @@ import type { HostFacts } from "./container-records.ts";
 import type { ContainerTable } from "./container-table.ts";
 import { type NativeCore, NativeError } from "./native-core.ts";
 import { mergedEnvironment, ociProcess } from "./oci-process.ts";
+import { cannotBeRun } from "./start-failure.ts";
 import type { ContainerUser } from "./user.ts";
 
 /** Execs that are remembered; beyond, those that do not run are forgotten, oldest first. */
@@ -44,7 +45,6 @@ export class Execs implements ExecBackend {
     const { table } = this.#options;
     const container = this.#running(reference);
     if (request.command.length === 0) throw failure("invalid", "No exec command specified");
-    await this.#options.userOf(container, request.user);
     this.#makeRoom();
     const id = randomBytes(32).toString("hex");
     this.#execs.set(id, {
@@ -84,10 +84,15 @@ export class Execs implements ExecBackend {
     const container = this.#running(exec.containerId);
     this.#change(id, { state: "running" });
     const { request } = exec;
+    const process = await this.#processOf(container, request).catch((error: unknown) => {
+      // As docker: an unknown user is told when the program starts.
+      this.ended(id, notExecutable);
+      throw error;
+    });
     const call = {
       containerId: container.id,
       execId: id,
-      process: await this.#processOf(container, request),
+      process,
       consoleSize: request.terminal ? (attached?.size ?? request.size) : null,
     };
     table.publish(container.id, `exec_start: ${request.command.join(" ")}`, { execID: id });
@@ -95,7 +100,7 @@ export class Execs implements ExecBackend {
       return await this.#begin(call, request, attached !== null);
     } catch (error) {
       const text = error instanceof NativeError ? error.reason : messageOf(error);
-      const code = /permission denied|EACCES/i.test(text) ? notExecutable : notFound;
+      const code = cannotBeRun(text) ? notExecutable : notFound;
       this.ended(id, code);
       if (!(error instanceof ShoalError) || error.code === "unavailable") throw error;
       throw failure("invalid", `OCI runtime exec failed: ${text}`, error);

@@ -4,8 +4,21 @@ import type { Container } from "../model/container.ts";
 import type { Mount } from "../model/task.ts";
 import { findByReference } from "./container-lookup.ts";
 
-/** Mounts of the containers in `volumesFrom`, without those whose place `own` takes. Throws in docker's words. */
-export function inheritedMounts(
+/** `own`, and after it the mounts of the containers in `volumesFrom`. One with a source keeps its place, and an anonymous volume leaves it to them. Throws in docker's words. */
+export function withInherited(
+  volumesFrom: readonly string[],
+  own: readonly Mount[],
+  containers: readonly Container[],
+): { readonly own: readonly Mount[]; readonly inherited: readonly Mount[] } {
+  const isAnonymous = ({ kind, source }: Mount) => kind === "volume" && source === null;
+  const fixed = own.filter((mount) => !isAnonymous(mount));
+  const inherited = inheritedMounts(volumesFrom, fixed, containers);
+  const covered = new Set(inherited.map(({ target }) => target));
+  const left = own.filter((mount) => !isAnonymous(mount) || !covered.has(mount.target));
+  return { own: left, inherited };
+}
+
+function inheritedMounts(
   volumesFrom: readonly string[],
   own: readonly Mount[],
   containers: readonly Container[],
@@ -19,7 +32,7 @@ export function inheritedMounts(
       throw failure("invalid", "volumes-from specification cannot be an empty string");
     }
     if (!["", "ro", "rw", "z", "Z"].includes(mode)) {
-      throw failure("invalid", `invalid mode for volumes-from: ${mode}`);
+      throw failure("invalid", `invalid mode: ${mode}`);
     }
     for (const { isAnonymous, hostPath, ...mount } of findByReference(containers, reference)
       .mounts) {

@@ -1,6 +1,6 @@
 /** Goal: a limit that the kernel lacks is left out with a warning, and no other. How: kernels as the files that they have. */
 import { expect, test } from "vitest";
-import { aHostConfig, someHostResources } from "../model/testing/host-config.ts";
+import { someHostResources } from "../model/testing/host-config.ts";
 import { withPossibleLimits } from "./kernel-limits.ts";
 
 const groups = "/sys/fs/cgroup/blkio";
@@ -17,7 +17,7 @@ test.each([
   ["a kernel without weights", [groups], 0, 2],
 ])("%s", async (_name, files: readonly string[], weight, warnings) => {
   const exists = (path: string) => Promise.resolve(files.includes(path));
-  const kept = await withPossibleLimits(aHostConfig({ resources: weights }), { exists });
-  expect(kept.host.resources).toMatchObject({ blockWeight: weight, cpuShares: 5 });
+  const kept = await withPossibleLimits(weights, { exists });
+  expect(kept.resources).toMatchObject({ blockWeight: weight, cpuShares: 5 });
   expect(kept.warnings).toHaveLength(warnings);
 });

@@ -2,6 +2,7 @@
 import type { ImageStore } from "../image/image-store.ts";
 import type { Container } from "../model/container.ts";
 import { hostGateway } from "../model/defaults.ts";
+import { plainHostConfig } from "../model/host-config.ts";
 import type { Image } from "../model/image.ts";
 import { logOptionsOf } from "../model/log-options.ts";
 import type { Mount } from "../model/task.ts";
@@ -10,6 +11,7 @@ import { joinedId } from "./container-joins.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./container-records.ts";
 import {
   canAskItself,
+  hostNames,
   hostnameFile,
   hostsFile,
   mergeResolvConf,
@@ -49,7 +51,8 @@ export async function prepareCreate(
   { image, user, files, joins }: CreateParts,
 ): Promise<NativeCreate> {
   const { images, records, host } = context;
-  const { id, spec, limits, hostname, hostNetwork = false, host: options } = container;
+  const { id, spec, limits, hostname, hostNetwork = false, host: options, devices } = container;
+  const asked = options ?? (devices && { ...plainHostConfig, ...devices });
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
   const layers = images.layerDirectories(image);
@@ -73,13 +76,13 @@ export async function prepareCreate(
       files: files.map(({ target }, index) => ({ target, path: filePaths[index] ?? "" })),
       joins,
       ...(await sharedMemoryOf(records, container)),
-      ...(options !== undefined && {
-        host: options,
-        hostParts: await findHostParts(options, mounts, host),
+      ...(asked !== undefined && {
+        host: asked,
+        hostParts: await findHostParts(asked, mounts, host),
       }),
     }),
     rootfs: {
-      layers,
+      layers: [records.baseLayer, ...layers],
       directory: `${records.directoryOf(id)}/rootfs`,
       ...(options !== undefined && { keep: true }),
     },
@@ -143,8 +146,7 @@ export async function writeEtcFiles(
   const isHosts = hostNetwork && spec.hosts.length === 0;
   const addresses = networks.flatMap(({ address, ingress }) => (ingress ? [] : address));
   const isOnlyLocal = networks.every(({ networkName }) => networkName === "bridge");
-  const domain = container.host?.domainname ?? "";
-  const names = domain === "" ? hostname : `${hostname}.${domain} ${hostname}`;
+  const names = hostNames(hostname, container.host?.domainname ?? "");
   const paths = await records.writeFiles(container.id, {
     hosts: isHosts
       ? await host.hostsFile()

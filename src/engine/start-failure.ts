@@ -13,6 +13,11 @@ export interface StartFailure {
   readonly error: ShoalError;
 }
 
+/** True for a file that is there and cannot be run: without permission, or a directory. */
+export function cannotBeRun(text: string): boolean {
+  return /permission denied|EACCES|is a directory|EISDIR/i.test(text);
+}
+
 export function startFailure(error: unknown): StartFailure {
   // Refusals of the engine itself are in docker's words already.
   if (error instanceof ShoalError && !(error instanceof NativeError)) {
@@ -20,7 +25,7 @@ export function startFailure(error: unknown): StartFailure {
   }
   const reason = error instanceof NativeError ? error.reason : messageOf(error);
   const text = `failed to create task for container: OCI runtime create failed: ${reason}`;
-  if (/permission denied|EACCES/i.test(text)) {
+  if (cannotBeRun(text)) {
     return { exitCode: notExecutable, error: failure("invalid", text, error) };
   }
   if (/not a directory|ENOTDIR/i.test(text)) {

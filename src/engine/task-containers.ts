@@ -108,13 +108,15 @@ export class TaskContainers {
     const { id } = entry.container;
     if (entry.container.state !== "created") return entry.container;
     entry.busy++;
+    // Before the start: a quick program must not end before it has begun.
+    const startedAt = clock.now();
     try {
       await native.call("start", { containerId: id });
       if (entry.container.state === "created") {
         const checked = nativeHealthcheck(entry.container.healthcheck) !== null;
         table.change(entry, {
           state: "running",
-          startedAt: clock.now(),
+          startedAt,
           health: checked ? { status: "starting", failingStreak: 0, results: [] } : null,
         });
         await records.save(entry.container, false);

@@ -1,12 +1,14 @@
 /** Goal: a container that a user makes lives as docker's do. How: an engine over a fake core, whose daemon ends and begins again. */
 import { text } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
+import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { HostConfig } from "../model/host-config.ts";
 import { aMount, aTaskSpec } from "../model/testing/rows.ts";
 import { settle } from "../worker/testing/fake-clock.ts";
 import { EngineWorld } from "./testing/engine-world.ts";
 
+const anEndpoint = { aliases: [], address: null, mac: null, links: [], driverOptions: {} };
 const never = new AbortController().signal;
 const streams = { stdin: true, stdout: true, stderr: true };
 const restart = (name: "always" | "unless-stopped" | "on-failure", most = 0) => ({
@@ -52,7 +54,7 @@ test("it starts again, and is removed with its anonymous volume", async () => {
   await control.remove(id, { force: true, volumes: true });
   expect(await world.container(id)).toBeUndefined();
   expect([world.volumes.size, world.records.size, world.core.containers.size]).toEqual([0, 0, 0]);
-  expect(world.events.slice(-5)).toEqual(["start", "kill", "die", "stop", "destroy"]);
+  expect(world.events.slice(-4)).toEqual(["start", "kill", "die", "destroy"]);
 });
 
 test.each([
@@ -123,6 +125,115 @@ test("names are docker's, and each belongs to one container", async () => {
   expect(other?.name).toMatch(/^[a-z]+_[a-z]+$/);
   const missing = world.create({ volumesFrom: ["nobody"] }, { name: "x" });
   await expect(missing).rejects.toMatchObject({ code: "invalid" });
+});
+
+test("what a container's state forbids is refused in docker's words", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create();
+  await world.create({}, { name: "db" });
+  const force = { force: false, volumes: false };
+  await expect(control.kill("web", "")).rejects.toThrow(
+    `cannot kill container: web: container ${id} is not running`,
+  );
+  await expect(control.kill("x", "")).rejects.toThrow(
+    "cannot kill container: x: No such container: x",
+  );
+  await expect(control.rename("web", "db")).rejects.toThrow(
+    'Error when allocating new name: Conflict. The container name "/db" is already in use',
+  );
+  await control.start(id);
+  await expect(control.remove(id, force)).rejects.toThrow(
+    'cannot remove container "/web": container is running: stop the container before removing or force remove',
+  );
+  await control.pause(id);
+  await expect(control.remove("web", force)).rejects.toThrow(
+    'cannot remove container "/web": container is paused and must be unpaused first',
+  );
+});
+
+test("docker kill ends a container, and nobody is told that it was stopped", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create();
+  await control.start(id);
+  await control.kill(id, "");
+  expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 137 });
+  expect(world.events.slice(-3)).toEqual(["start", "kill", "die"]);
+});
+
+test("volumes of other containers take the place of anonymous ones, and of no others", async () => {
+  const world = await EngineWorld.open();
+  const volume = (source: string | null, target: string) =>
+    aMount({ kind: "volume", source, target });
+  const withMounts = (mounts: readonly ReturnType<typeof volume>[]) => ({
+    spec: { ...aTaskSpec().container, image: "busybox", mounts },
+  });
+  await world.create({}, { name: "src", ...withMounts([volume("a", "/a"), volume("b", "/b")]) });
+  const own = [volume(null, "/a"), volume("mine", "/b"), volume(null, "/c")];
+  const id = await world.create({ volumesFrom: ["src"] }, { name: "dst", ...withMounts(own) });
+  const { mounts = [] } = (await world.container(id)) ?? {};
+  const found = mounts.map(({ isAnonymous, source, target }) => [
+    target,
+    isAnonymous ? "anonymous" : source,
+  ]);
+  expect(found.toSorted()).toEqual([
+    ["/a", "a"],
+    ["/b", "mine"],
+    ["/c", "anonymous"],
+  ]);
+});
+
+test.each([
+  ["host", "host", "cannot disconnect container from host network - container was created in"],
+  ["host", "lan", /^container \w+ is not connected to the network lan$/],
+  ["none", "lan", /^container \w+ is not connected to the network lan$/],
+])("a container on %s does not leave %s", async (networkMode, name, message) => {
+  const world = await EngineWorld.open();
+  await world.create({ networkMode });
+  const left = world.engine.control.disconnect("web", { id: `id-${name}`, name }, false);
+  await expect(left).rejects.toThrow(message);
+});
+
+test("a container without a network leaves none, as scripts do before they connect it", async () => {
+  const world = await EngineWorld.open();
+  await world.create();
+  const { control } = world.engine;
+  await expect(control.disconnect("web", { id: "0", name: "none" }, false)).resolves.toBe(
+    undefined,
+  );
+});
+
+test("a network with a higher gateway priority comes before those that a container has", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create({ networkMode: "lan" });
+  for (const [networkName, gatewayPriority] of [
+    ["lan", 0],
+    ["slow", 0],
+    ["fast", 1],
+  ] as const) {
+    await control.connect("web", {
+      ...anEndpoint,
+      networkId: networkName,
+      networkName,
+      gatewayPriority,
+    });
+  }
+  const endpoints = (await world.container(id))?.host?.endpoints ?? [];
+  expect(endpoints.map(({ networkName }) => networkName)).toEqual(["fast", "lan", "slow"]);
+});
+
+test("a start that the networks prevent says so in docker's words", async () => {
+  const world = await EngineWorld.open();
+  const id = await world.create();
+  world.networkProblem = failure(
+    "internal",
+    "Bind for 0.0.0.0:80 failed: port is already allocated",
+  );
+  const message = `failed to set up container networking: ${world.networkProblem.message}`;
+  await expect(world.engine.control.start(id)).rejects.toThrow(message);
+  expect(await world.container(id)).toMatchObject({ state: "created", error: message });
 });
 
 describe("restart policies", () => {
@@ -217,7 +328,27 @@ test("on a full disk nothing new begins, and what runs can be stopped and remove
   await control.remove(goes, { force: true, volumes: false });
   const left = (await world.engine.list()).map(({ name, state }) => `${name} ${state}`);
   expect(left).toEqual(["ends exited", "waits created"]);
-  expect(world.core.containers.size).toBe(0);
+  expect([...world.core.containers.keys()]).toEqual([ends]);
+});
+
+test("an end that a full disk did not take is told to the next daemon by the core", async () => {
+  const world = await EngineWorld.open();
+  const ended = await world.create({}, { name: "ended" });
+  const again = await world.create(restart("on-failure"), { name: "again" });
+  for (const id of [ended, again]) await world.engine.control.start(id);
+  world.diskFull = true;
+  for (const id of [ended, again]) world.core.end(id, 7);
+  expect(await world.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
+  // Its next start finds no room either, and is tried again.
+  await world.clock.pass(100);
+  expect(await world.container(again)).toMatchObject({ state: "exited", restarting: true });
+  world.leave();
+  world.diskFull = false;
+  await world.begin();
+  expect(await world.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
+  expect(world.records.get(ended)).toMatchObject({ state: "exited", exitCode: 7 });
+  await world.clock.pass(100);
+  expect(await world.container(again)).toMatchObject({ state: "running", restartCount: 1 });
 });
 
 describe("a new daemon", () => {

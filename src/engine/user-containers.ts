@@ -11,11 +11,11 @@ import type { ContainerRecords } from "./container-records.ts";
 import type { ContainerRuns } from "./container-runs.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
 import { nativeHealthcheck } from "./health.ts";
+import type { KeyedQueue } from "./keyed-queue.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import { nextWaitMs, restartWaitMs, startsWithDaemon } from "./restarts.ts";
 import { startFailure } from "./start-failure.ts";
-import type { Turns } from "./turns.ts";
 import type { Volumes } from "./volumes.ts";
 
 export interface UserContainersOptions {
@@ -27,7 +27,7 @@ export interface UserContainersOptions {
   readonly runs: ContainerRuns;
   readonly attachments: PendingAttachments;
   /** By container. */
-  readonly turns: Turns;
+  readonly turns: KeyedQueue;
   readonly clock: Clock;
   readonly log: Log;
   /** Told of each end before anybody else. */
@@ -44,6 +44,8 @@ interface Life {
   waitedMs: number;
   /** Its user restarts it: its end is not the end of it. */
   isBetweenRuns: boolean;
+  /** The disk was full when it ended: the core alone can tell the end to the next daemon. */
+  isEndUnwritten: boolean;
 }
 
 export class UserContainers {
@@ -133,7 +135,7 @@ export class UserContainers {
         return this.#goOn(entry, there, isFirst);
       }
       await this.#end(entry, there?.exit ?? lostExit(this.#options.clock.now()));
-    } else {
+    } else if (!this.#lifeOf(id).isEndUnwritten) {
       // Its start was given up when the core died, or its end is known.
       await this.#options.runs.delete(entry);
     }
@@ -155,9 +157,11 @@ export class UserContainers {
     try {
       await runs.prepare(entry);
       life.expectsEnd = true;
+      // Before the start: a quick program must not end before it has begun.
+      const startedAt = clock.now();
       await runs.start(id);
       entry.exit = null;
-      table.change(entry, runOf(before, clock.now()));
+      table.change(entry, runOf(before, startedAt));
       // One that starts again by itself has to be known as running after a crash of the machine.
       await records.save(entry.container, before.host?.restart.name !== "no");
       table.publish(id, "start", {});
@@ -176,7 +180,7 @@ export class UserContainers {
       ...{ state: before.state, restarting: false, health: null, pid: 0 },
       ...{ networks: [], ports: [], exitCode, error: error.message },
     });
-    await runs.release(entry);
+    await runs.release(entry, this.#lifeOf(before.id).isEndUnwritten);
     attachments.end(before.id);
     try {
       if (before.host?.autoRemove) await this.#remove(entry, false);
@@ -204,12 +208,14 @@ export class UserContainers {
     };
     try {
       await records.save({ ...ended, ...changes }, true);
+      life.isEndUnwritten = false;
     } catch (error) {
       // A full disk must not hide an end.
       log.error({ id, error: messageOf(error) }, "recording an exit failed");
+      life.isEndUnwritten = true;
     }
     this.#options.onEnd(id);
-    await runs.release(entry);
+    await runs.release(entry, life.isEndUnwritten);
     entry.exit = exitOf(exit, ended.error);
     entry.container = { ...entry.container, ...changes };
     table.publish(id, "die", dieAttributes(entry.container));
@@ -242,13 +248,14 @@ export class UserContainers {
     life.cancelRestart = cancel;
   }
 
-  /** A core or a network that is away, or a container whose namespaces it shares and that starts too, says nothing about it. */
+  /** A core or a network that is away, a full disk, or a container whose namespaces it shares and that starts too, says nothing about it. */
   #isTemporary({ container: { host } }: Entry, error: unknown): boolean {
     const others = [host?.networkMode, host?.pidMode, host?.ipcMode].map((mode) =>
       this.#options.table.find(joinedId(mode ?? "") ?? ""),
     );
     return (
       (error instanceof ShoalError && error.code === "unavailable") ||
+      /no space left on device/i.test(messageOf(error)) ||
       others.some((other) => other?.container.restarting === true)
     );
   }
@@ -321,7 +328,10 @@ export class UserContainers {
   #lifeOf(id: string): Life {
     const known = this.#lives.get(id);
     if (known !== undefined) return known;
-    const life = { expectsEnd: false, cancelRestart: null, waitedMs: 0, isBetweenRuns: false };
+    const life: Life = {
+      ...{ expectsEnd: false, cancelRestart: null, waitedMs: 0 },
+      ...{ isBetweenRuns: false, isEndUnwritten: false },
+    };
     this.#lives.set(id, life);
     return life;
   }

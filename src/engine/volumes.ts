@@ -13,7 +13,7 @@ import {
   volumeOfMount,
 } from "../model/volume.ts";
 import type { EventLog } from "./event-log.ts";
-import { Turns } from "./turns.ts";
+import { KeyedQueue } from "./keyed-queue.ts";
 import type { VolumeStore } from "./volume-store.ts";
 
 export interface VolumesOptions {
@@ -29,7 +29,7 @@ export class Volumes {
   readonly #options: VolumesOptions;
   readonly #volumes = new Map<string, Volume>();
   /** By volume: two containers that start together fill it once. */
-  readonly #turns = new Turns();
+  readonly #turns = new KeyedQueue();
 
   constructor(options: VolumesOptions) {
     this.#options = options;

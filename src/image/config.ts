@@ -1,7 +1,7 @@
 /** An image's configuration (OCI image-spec config.md, docker's v1 format is the same): read from JSON, and written for an import. */
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
-import type { Image, ImageConfig } from "../model/image.ts";
+import type { Image, ImageConfig, SharedStep } from "../model/image.ts";
 import type { HealthConfig } from "../model/task.ts";
 import { isDigest } from "./content-store.ts";
 import { listOf, parseJson, recordOf, recordOrNull, stringOr } from "./json.ts";
@@ -12,6 +12,8 @@ export type ConfigFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes">;
 
 /** Most layers that one image may have; overlayfs and docker's own limit is near it. */
 export const layersMax = 127;
+/** Others than Shoal pass over it. */
+const stepsField = "shoal.build.steps.v1";
 
 /** Parses and checks a configuration. `what` names it in errors. Throws ShoalError("invalid"). */
 export function parseConfig(bytes: Uint8Array, what: string): ConfigFile {
@@ -41,6 +43,7 @@ export function parseConfig(bytes: Uint8Array, what: string): ConfigFile {
     diffIds,
     config: parseRun(run, what),
     history: parseHistory(json["history"], what),
+    ...parseSteps(json[stepsField]),
   };
 }
 
@@ -79,6 +82,7 @@ export function writeConfig(file: ConfigFile): Uint8Array {
       comment: step.comment || undefined,
       empty_layer: step.emptyLayer || undefined,
     })),
+    [stepsField]: file.buildSteps,
   };
   return new TextEncoder().encode(JSON.stringify(json));
 }
@@ -177,6 +181,19 @@ function parseHistory(value: unknown, what: string): Image["history"] {
       emptyLayer: record["empty_layer"] === true,
     };
   });
+}
+
+/** Steps of the image's build; those that cannot be read only cost time, so they are passed over. */
+function parseSteps(value: unknown): Pick<ConfigFile, "buildSteps"> {
+  if (!Array.isArray(value)) return {};
+  const steps = value.filter(
+    (step: Partial<SharedStep> | null): step is SharedStep =>
+      typeof step?.key === "string" &&
+      (step.diffId === null || isDigest(String(step.diffId))) &&
+      Number.isSafeInteger(step.createdAt) &&
+      typeof step.description === "string",
+  );
+  return { buildSteps: steps };
 }
 
 function instantOf(value: unknown): InstantMs | null {

@@ -14,8 +14,8 @@ export interface ContentStore {
   adopt(file: string, digest: Digest): Promise<void>;
   /** The bytes, checked against the digest. Throws not-found, or internal naming the file when they do not match. */
   get(digest: Digest): Promise<Uint8Array>;
-  /** The bytes from `offset` on, as they lie there; a removal does not cut them off. Throws not-found. */
-  open(digest: Digest, offset: number): Promise<AsyncIterable<Uint8Array>>;
+  /** The bytes from `offset` to before `end`, as they lie there; a removal does not cut them off. Throws not-found. */
+  open(digest: Digest, offset: number, end?: number): Promise<AsyncIterable<Uint8Array>>;
   /** Where the blob's file is. */
   path(digest: Digest): string;
   /** Forgets a blob; nothing there is fine. */

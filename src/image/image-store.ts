@@ -2,7 +2,7 @@
 import type { Image, ImageConfig, ImageStep, ImageUsage } from "../model/image.ts";
 import type { PushedTag } from "../model/registry.ts";
 import type { ConfigFile } from "./config.ts";
-import type { Digest } from "./content-store.ts";
+import type { ContentStore, Digest } from "./content-store.ts";
 import type { BlobSource, Descriptor, ImageTarget, PullProgress } from "./registry.ts";
 
 /** A container's hold on an image. */
@@ -81,8 +81,18 @@ export interface PruneOptions {
 }
 export type RemovedImage = { readonly untagged: string } | { readonly deleted: string };
 
+/** The store of blobs for others than images: equal bytes are there once. What they keep is theirs to name (`neededElsewhere` of the store's options). */
+export interface SharedBlobs
+  extends Pick<ContentStore, "has" | "put" | "adopt" | "get" | "open" | "path"> {
+  /** Brings a blob from a registry, as a pull does. */
+  fetch(descriptor: Descriptor, source: BlobSource, signal: AbortSignal): Promise<void>;
+  /** Removes those of `digests` that nobody needs any more. */
+  drop(digests: readonly Digest[]): Promise<void>;
+}
+
 /** References are an id, a unique prefix of one, or a name. Errors are ShoalErrors in docker's words. */
 export interface ImageStore {
+  readonly blobs: SharedBlobs;
   list(): Promise<readonly Image[]>;
   /** With a platform (`linux/arm64`), an image for another one is not found; so in all that follows. */
   get(reference: string, platform?: string | null): Promise<Image>;

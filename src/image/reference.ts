@@ -56,6 +56,15 @@ export function parseReference(text: string): Reference {
   return { domain, path, tag, digest };
 }
 
+/** True for the name of a repository without its registry, `team/app`. */
+export function isRepositoryPath(path: string): boolean {
+  return path.length <= nameLengthMax && path.split("/").every((part) => pathPattern.test(part));
+}
+
+export function isTag(text: string): boolean {
+  return tagPattern.test(text);
+}
+
 /** The reference with `latest` where it names neither tag nor digest. */
 export function withDefaultTag(reference: Reference): Reference {
   return reference.tag === null && reference.digest === null

@@ -1,9 +1,9 @@
-/** The words for time. Only io/ and sim/ implement Clock; everybody else is handed one, or a value. */
+/** The words for time. Few implement Clock; everybody else is handed one, or a value. */
 
 /** Milliseconds since the epoch, read only from a Clock. Branded so that a duration cannot pass for it. */
 export type InstantMs = number & { readonly __brand: "InstantMs" };
 
-/** The only source of time. Implementations: io/host/system-clock.ts and sim/world.ts. */
+/** The only source of time. Implementations: io/host/system-clock.ts, sim/world.ts, and manager/rehearsal.ts for a time of its own. */
 export interface Clock {
   /** Wall-clock time. */
   now(): InstantMs;
@@ -19,4 +19,9 @@ export function latest(a: InstantMs, b: InstantMs): InstantMs {
 /** The instant `durationMs` after `at`. */
 export function after(at: InstantMs, durationMs: number): InstantMs {
   return (at + durationMs) as InstantMs;
+}
+
+/** Resolves once the time has passed. */
+export function sleep(clock: Clock, durationMs: number): Promise<void> {
+  return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));
 }

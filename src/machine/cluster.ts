@@ -1,8 +1,17 @@
 /** Clusters of machines: NAME-m1… are managers, NAME-w1… workers, all in one swarm. */
 import { failure, messageOf } from "../lib/errors.ts";
+import { HeartbeatNote } from "./heartbeat-note.ts";
 import { startsAtOnceMax } from "./limits.ts";
 import type { CreateOptions, CreateRequest, Machines } from "./provision.ts";
-import { checkMachineName, type MachineRecord, type SwarmPlan } from "./record.ts";
+import {
+  type CreateStep,
+  checkMachineName,
+  type HostAccess,
+  type MachineRecord,
+  type MachineSize,
+  type SwarmPlan,
+  stepWords,
+} from "./record.ts";
 
 /** Port of the swarm's own connections (design section 7). */
 const swarmPort = 2377;
@@ -17,6 +26,16 @@ export interface ClusterRequest {
   readonly images: readonly string[];
   readonly daemonArguments: readonly string[];
   readonly daemonEnvironment: readonly string[];
+  readonly size?: MachineSize | null;
+  readonly diskMb?: number | null;
+  /** Of managers or workers alone. */
+  readonly roles?: Readonly<Record<"manager" | "worker", RoleSettings>>;
+}
+export interface RoleSettings {
+  readonly daemonArguments: readonly string[];
+  readonly size: MachineSize | null;
+  /** Hosts that are there already, one a machine; empty for machines that are made. */
+  readonly hosts: readonly (HostAccess & { readonly address: string })[];
 }
 export interface ClusterOptions {
   readonly keepOnFailure: boolean;
@@ -63,18 +82,30 @@ export async function createCluster(
   options: ClusterOptions,
 ): Promise<readonly MachineRecord[]> {
   const wanted = clusterMachines(request.name, request.managers, request.workers);
-  const create = { keepOnFailure: options.keepOnFailure, progress: () => {} };
-  await eachAtOnce(wanted, startsAtOnceMax, async ({ name, role }) => {
+  const { features } = machines.driver(request.driver);
+  const create = {
+    keepOnFailure: options.keepOnFailure,
+    // A machine with a system of its own takes minutes.
+    progress: (name: string, step: CreateStep): void => {
+      if (features.system) options.say(`(${name}) ${stepWords[step]}...`);
+    },
+  };
+  await eachAtOnce(wanted, features.startsAtOnce, async ({ name, role }) => {
     const startedAt = Date.now();
+    const settings = request.roles?.[role];
+    const host = settings?.hosts[Number(/\d+$/.exec(name)?.[0]) - 1];
     await createOrResume(machines, create, {
       name,
       role,
       driver: request.driver,
-      address: null,
+      address: host?.address ?? null,
+      host: host ?? null,
+      size: settings?.size ?? request.size ?? null,
+      diskMb: request.diskMb ?? null,
       subnet: request.subnet,
       swarm: null,
       cluster: request.name,
-      daemonArguments: request.daemonArguments,
+      daemonArguments: [...request.daemonArguments, ...(settings?.daemonArguments ?? [])],
       daemonEnvironment: request.daemonEnvironment,
     });
     options.say(`${name} runs (${seconds(startedAt)})`);
@@ -89,7 +120,7 @@ export async function createCluster(
   const driver = machines.driver(first.driver);
   const tokens = await machines.api.joinTokens(driver.url(first));
   const remote = `${driver.address(first)}:${swarmPort}`;
-  await eachAtOnce(others, startsAtOnceMax, async (record) => {
+  await eachAtOnce(others, features.startsAtOnce, async (record) => {
     const startedAt = Date.now();
     const token = record.role === "manager" ? tokens.manager : tokens.worker;
     await enter(machines, record, create, async () => ({ kind: "join", token, remote }));
@@ -115,6 +146,7 @@ export async function removeCluster(
   await eachAtOnce(members, members.length, async (record) => {
     await machines.remove(record.name, force);
   });
+  await new HeartbeatNote(machines.store, name).forget();
 }
 
 /** Does the same to every machine of a cluster at the same time. Throws `not-found` when it has none. */
@@ -198,7 +230,8 @@ async function enter(
   await machines.resume(record.name, options);
 }
 
-async function membersOf(machines: Machines, name: string): Promise<MachineRecord[]> {
+/** Managers first. Throws `not-found` when there is none. */
+export async function membersOf(machines: Machines, name: string): Promise<MachineRecord[]> {
   const members = (await machines.store.list()).filter((record) => record.cluster === name);
   if (members.length === 0) throw failure("not-found", `cluster "${name}" does not exist`);
   return members;

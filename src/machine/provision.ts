@@ -10,8 +10,8 @@ import {
 } from "./address-pool.ts";
 import type { Driver } from "./driver.ts";
 import type { EngineApi } from "./engine-api.ts";
+import { Faults } from "./faults/faults.ts";
 import {
-  apiReadyMs,
   daemonAbsentMs,
   daemonStartsMax,
   joinRetryMs,
@@ -19,13 +19,19 @@ import {
   listTimeoutMs,
   pingMs,
   pollMs,
+  slowJoinRetryMs,
+  slowPingMs,
+  slowPollMs,
 } from "./limits.ts";
 import { pause } from "./process.ts";
 import {
   type CreateStep,
   checkMachineName,
   createSteps,
+  type HostAccess,
+  labelsOf,
   type MachineRecord,
+  type MachineSize,
   type MachineState,
   recordVersion,
   type SwarmPlan,
@@ -44,6 +50,10 @@ export interface CreateRequest {
   readonly role: "manager" | "worker" | null;
   readonly daemonArguments: readonly string[];
   readonly daemonEnvironment: readonly string[];
+  readonly size?: MachineSize | null;
+  readonly diskMb?: number | null;
+  /** Of a machine that is there already; `address` is its address or name then. */
+  readonly host?: HostAccess | null;
 }
 
 export interface CreateOptions {
@@ -63,6 +73,8 @@ export interface MachineView {
   readonly swarm: string;
   /** Version of its engine, "" when not known. */
   readonly version: string;
+  /** Of its engine. */
+  readonly labels: readonly string[];
   /** "" when all is well. */
   readonly errors: string;
   readonly responseMs: number;
@@ -77,12 +89,14 @@ export interface MachinesParts {
 export class Machines {
   readonly store: MachineStore;
   readonly api: EngineApi;
+  readonly faults: Faults;
   readonly #drivers: readonly Driver[];
 
   constructor(parts: MachinesParts) {
     this.store = parts.store;
     this.api = parts.api;
     this.#drivers = parts.drivers;
+    this.faults = new Faults(parts.store, (name) => this.driver(name));
   }
 
   /**
@@ -121,6 +135,9 @@ export class Machines {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
       await this.#refuse(record, "Running");
+      if ((await this.driver(record.driver).state(record)) === "Paused") {
+        await this.faults.beforePowerOff(name);
+      }
       await this.#powerOn(record);
     });
   }
@@ -129,6 +146,7 @@ export class Machines {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
       await this.#refuse(record, "Stopped");
+      await this.faults.beforePowerOff(name);
       await this.driver(record.driver).stop(record);
     });
   }
@@ -137,6 +155,7 @@ export class Machines {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
       await this.#refuse(record, "Stopped");
+      await this.faults.beforePowerOff(name);
       await this.driver(record.driver).kill(record);
     });
   }
@@ -144,18 +163,50 @@ export class Machines {
   async restart(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
+      await this.faults.beforePowerOff(name);
       await this.driver(record.driver).stop(record);
       await this.#powerOn(record);
     });
   }
-  /** Starts shoald again in a running machine whose API does not answer, and waits for it. */
+  /** Installs Shoal again where a machine has a system of its own; else starts shoald when its API does not answer. */
   async provision(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
       await this.#refuse(record, "Stopped");
       const driver = this.driver(record.driver);
+      if (driver.features.system) {
+        await driver.upgrade(record);
+        return await this.#untilReady(record);
+      }
       if (await this.api.ping(driver.url(record), pingMs)) return;
       if ((await driver.daemonPid(record)) === null) await driver.startDaemon(record);
+      await this.#untilReady(record);
+    });
+  }
+
+  /** Gives a running machine this box's Shoal; its containers go on. */
+  async upgrade(name: string): Promise<void> {
+    await this.store.locked(name, async () => {
+      const record = await this.store.get(name);
+      await this.#refuse(record, "Stopped");
+      await this.driver(record.driver).upgrade(record);
+      await this.#untilReady(record);
+    });
+  }
+
+  /** Gives a running machine's API another certificate. Throws `failed-precondition` when it has none. */
+  async renewCertificates(name: string): Promise<void> {
+    await this.store.locked(name, async () => {
+      const record = await this.store.get(name);
+      await this.#refuse(record, "Stopped");
+      const driver = this.driver(record.driver);
+      if (driver.renewCertificates === undefined) {
+        throw failure(
+          "failed-precondition",
+          `machine ${name}: the API of the ${driver.name} driver is a socket of this box and has no certificate`,
+        );
+      }
+      await driver.renewCertificates(record);
       await this.#untilReady(record);
     });
   }
@@ -174,6 +225,7 @@ export class Machines {
         if (!force && !(await this.store.names()).includes(name)) await this.store.get(name);
       } else {
         try {
+          await this.faults.heal([name]);
           await this.driver(record.driver).remove(record);
         } catch (error) {
           if (!force) throw error;
@@ -210,6 +262,7 @@ export class Machines {
       url: power === "Running" ? driver.url(record) : "",
       swarm: "",
       version: "",
+      labels: labelsOf(record),
       errors: unfinished,
     };
     if (power !== "Running") return { ...known, responseMs: Date.now() - startedAt };
@@ -256,7 +309,11 @@ export class Machines {
       }
       const subnet = parseSubnet(subnetText);
       const others = await this.store.list();
-      const taken = new Set(others.map((other) => formatAddress(parseAddress(other.address))));
+      const taken = new Set(
+        others
+          .filter(({ host }) => host === undefined || host === null)
+          .map((other) => formatAddress(parseAddress(other.address))),
+      );
       const indexes = new Set(others.map((other) => other.index));
       let index = 1;
       while (indexes.has(index)) index += 1;
@@ -268,7 +325,9 @@ export class Machines {
         step: createSteps[0],
         error: null,
         index,
-        address: chooseAddress(subnet, taken, request.address),
+        address: request.host
+          ? (request.address ?? "")
+          : chooseAddress(subnet, taken, request.address),
         prefixLength: subnet.prefixLength,
         gateway: gatewayOf(subnet),
         cluster: request.cluster,
@@ -276,6 +335,9 @@ export class Machines {
         swarm: request.swarm,
         daemonArguments: request.daemonArguments,
         daemonEnvironment: request.daemonEnvironment,
+        size: request.size ?? null,
+        diskMb: request.diskMb ?? null,
+        host: request.host ?? null,
       };
       if (network === null) await this.store.saveNetwork({ version: 1, subnet: subnetText });
       await this.store.save(record);
@@ -362,7 +424,7 @@ export class Machines {
         return;
       } catch (error) {
         if (tries >= joinTriesMax || !isPassing(error)) throw error;
-        await pause(joinRetryMs);
+        await pause(driver.features.slow ? slowJoinRetryMs : joinRetryMs);
         // The join may have gone through although its answer did not.
         if (await this.api.inSwarm(url)) return;
       }
@@ -376,15 +438,23 @@ export class Machines {
 
   async #untilReady(record: MachineRecord): Promise<void> {
     const driver = this.driver(record.driver);
-    const deadline = Date.now() + apiReadyMs;
+    const { readyMs, startWork, slow: isSlow } = driver.features;
+    let deadline = Date.now() + readyMs;
+    const before = await driver.workSeconds(record);
+    let seen = 0;
     const daemons = new Set<number>();
     let lastSeen = Date.now();
     for (;;) {
-      if (await this.api.ping(driver.url(record), pingMs)) return;
+      if (await this.api.ping(driver.url(record), isSlow ? slowPingMs : pingMs)) return;
       const pid = await driver.daemonPid(record);
       if (pid !== null) {
         daemons.add(pid);
         lastSeen = Date.now();
+      }
+      const work = (await driver.workSeconds(record)) - before;
+      if (startWork !== null && work - seen >= startWork.stepSeconds) {
+        seen = work;
+        if (work < startWork.maxSeconds) deadline = Date.now() + readyMs;
       }
       const why =
         (await driver.state(record)) !== "Running"
@@ -394,7 +464,7 @@ export class Machines {
             : Date.now() - lastSeen > daemonAbsentMs
               ? "shoald has ended"
               : Date.now() > deadline
-                ? `the API at ${driver.url(record)} does not answer after ${apiReadyMs / 1000} s`
+                ? `the API at ${driver.url(record)} does not answer after ${readyMs / 1000} s`
                 : null;
       if (why !== null) {
         throw failure(
@@ -402,11 +472,12 @@ export class Machines {
           `waiting for machine ${record.name}: ${why}. Its last words: ${await driver.logTail(record)}`,
         );
       }
-      await pause(pollMs);
+      await pause(isSlow ? slowPollMs : pollMs);
     }
   }
 
   async #powerOffAfter(record: MachineRecord, cause: unknown): Promise<void> {
+    if (!this.driver(record.driver).features.power) return;
     try {
       await this.driver(record.driver).kill(record);
     } catch (error) {

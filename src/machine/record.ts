@@ -1,6 +1,6 @@
 /** The saved record of a machine: `machines/NAME/machine.json`. */
 import { failure } from "../lib/errors.ts";
-import { machineNameLengthMax } from "./limits.ts";
+import { diskMbMin, machineNameLengthMax, memoryMbMin } from "./limits.ts";
 
 /** Of the file format; a file with another version is refused, never guessed at. */
 export const recordVersion = 1;
@@ -8,6 +8,14 @@ export const recordVersion = 1;
 /** Steps of create in their order; each is saved when it is done, so that create can go on where it stopped. */
 export const createSteps = ["check", "resources", "start", "ready", "swarm"] as const;
 export type CreateStep = (typeof createSteps)[number];
+/** Words for users before each step. */
+export const stepWords: Readonly<Record<CreateStep, string>> = {
+  check: "Running pre-create checks",
+  resources: "Creating machine",
+  start: "Starting machine",
+  ready: "Waiting for the API",
+  swarm: "Configuring swarm",
+};
 
 /** The swarm settings of a machine at its creation. */
 export type SwarmPlan =
@@ -39,10 +47,29 @@ export interface MachineRecord {
   readonly daemonArguments: readonly string[];
   /** `NAME=VALUE` for shoald. */
   readonly daemonEnvironment: readonly string[];
+  /** Of a machine with hardware of its own; null or absent for the driver's choice. */
+  readonly size?: MachineSize | null;
+  /** Size of a netns machine's own disk; null or absent: its state is on the box's. */
+  readonly diskMb?: number | null;
+  /** How ssh reaches a machine that was there before; null or absent for all others. */
+  readonly host?: HostAccess | null;
+}
+
+export interface HostAccess {
+  readonly user: string;
+  readonly sshPort: number;
+  /** Null for the keys that ssh finds by itself. */
+  readonly keyFile: string | null;
+  readonly apiPort: number;
+}
+
+export interface MachineSize {
+  readonly processors: number;
+  readonly memoryMb: number;
 }
 
 /** States of a machine, in docker-machine's words (libmachine/state). */
-export type MachineState = "Running" | "Stopped" | "Error" | "Timeout";
+export type MachineState = "Running" | "Paused" | "Stopped" | "Error" | "Timeout";
 
 /** Throws `invalid` unless `name` can be a machine: docker-machine's characters, and short enough for a host name. */
 export function checkMachineName(name: string): void {
@@ -58,6 +85,37 @@ export function checkMachineName(name: string): void {
       `invalid machine name ${JSON.stringify(name)}: ${name.length} characters, at most ${machineNameLengthMax} fit a host name`,
     );
   }
+}
+
+/** Labels of the machine's engine, as `NAME=VALUE`. */
+export function labelsOf({ daemonArguments }: MachineRecord): readonly string[] {
+  return daemonArguments.flatMap((word) => /^--label=(.*)$/s.exec(word)?.[1] ?? []);
+}
+
+/** Reads `1g` or `768m` and a number of processors; null when neither is said. Throws `invalid`. */
+export function parseSize(memory: string | null, processors: number | null): MachineSize | null {
+  if (memory === null && processors === null) return null;
+  const [, number, unit] = /^(\d{1,7})([mg])b?$/i.exec(memory ?? "512m") ?? [];
+  const memoryMb = Number(number) * (unit?.toLowerCase() === "g" ? 1024 : 1);
+  if (!(memoryMb >= memoryMbMin)) {
+    throw failure(
+      "invalid",
+      `memory ${memory}: say it as 1g or 768m, and at least ${memoryMbMin}m, which a kernel and shoald need`,
+    );
+  }
+  if (processors !== null && (processors < 1 || processors > 64)) {
+    throw failure("invalid", `${processors} processors: say 1 to 64`);
+  }
+  return { memoryMb, processors: processors ?? 1 };
+}
+
+/** Reads the size of a disk, as `2g`. Throws `invalid`. */
+export function parseDisk(text: string | null): number | null {
+  if (text === null) return null;
+  const [, number, unit] = /^(\d{1,7})([mg])b?$/i.exec(text) ?? [];
+  const diskMb = Number(number) * (unit?.toLowerCase() === "g" ? 1024 : 1);
+  if (diskMb >= diskMbMin) return diskMb;
+  throw failure("invalid", `disk ${text}: say it as 2g or 512m, and at least ${diskMbMin}m`);
 }
 
 /** Reads a record from the text of `file`. Throws `internal` with the file's name when it is not one. */

@@ -4,6 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { deltaCommand } from "./delta.ts";
 import type { Machines } from "./provision.ts";
 import { scp } from "./scp.ts";
 
@@ -33,4 +34,20 @@ test("a sender that has ended before the receiver starts has sent all the same",
   } finally {
     rmSync(folder, { recursive: true });
   }
+});
+
+test("rsync reaches machines by the words that enter them, and copies folders only when told to", () => {
+  const enter = ["node", "/a b/shoal", "machine", "ssh"];
+  const [from, to] = [
+    { machine: null, path: "/x" },
+    { machine: "m1", path: "/y" },
+  ];
+  const words = deltaCommand(from, to, { recursive: true, quiet: true, enter });
+  expect(words.slice(words.indexOf("--rsh"))).toEqual([
+    ...["--rsh", "node '/a b/shoal' machine ssh", "--", "/x", "m1:/y"],
+  ]);
+  expect(words).toContain("--recursive");
+  expect(deltaCommand(to, from, { recursive: false, quiet: true, enter })).not.toContain(
+    "--recursive",
+  );
 });

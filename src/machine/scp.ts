@@ -13,12 +13,12 @@ export interface CopyPlace {
   readonly path: string;
 }
 
-/** Reads `[NAME:]PATH`. A colon after a slash belongs to the path. */
+/** Reads `[NAME:]PATH`. A colon after a slash belongs to the path, and `localhost` is this box, as for docker-machine. */
 export function parsePlace(text: string): CopyPlace {
   const match = /^([a-zA-Z0-9][a-zA-Z0-9\-.]*):(.*)$/s.exec(text);
   const machine = match?.[1];
   if (match === null || machine === undefined) return { machine: null, path: text };
-  return { machine, path: match[2] === "" ? "." : (match[2] ?? ".") };
+  return { machine: machine === "localhost" ? null : machine, path: match[2] || "." };
 }
 
 /** Sends a file as it is, or with -r a folder as tar; the first line says the mode. Arguments: path, "file" or "tree". */

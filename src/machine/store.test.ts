@@ -152,6 +152,7 @@ it("copy places, shell words, mountinfo and identities are read", () => {
   expect(parsePlace("m1:/a:b")).toEqual({ machine: "m1", path: "/a:b" });
   expect(parsePlace("/a:b")).toEqual({ machine: null, path: "/a:b" });
   expect(parsePlace("m1:")).toEqual({ machine: "m1", path: "." });
+  expect(parsePlace("localhost:/a")).toEqual({ machine: null, path: "/a" });
   expect(shellQuote("it's")).toBe("'it'\\''s'");
   expect(
     hierarchies(

@@ -36,6 +36,10 @@ export class MachineStore {
     this.hash = createHash("sha256").update(this.path).digest("hex").slice(0, 8);
   }
 
+  /** Folder of the certificates for APIs over TCP, with docker's names for the client's. */
+  get certificates(): string {
+    return join(this.path, "certs");
+  }
   /** Everything of a machine is below this. */
   directory(name: string): string {
     return join(this.path, "machines", name);
@@ -82,7 +86,11 @@ export class MachineStore {
   async get(name: string): Promise<MachineRecord> {
     checkMachineName(name);
     const record = await this.find(name);
-    if (record === null) throw failure("not-found", `Docker machine "${name}" does not exist`);
+    if (record === null)
+      throw failure(
+        "not-found",
+        `Docker machine "${name}" does not exist. Use "shoal machine ls" to list machines. Use "shoal machine create" to add a new one.`,
+      );
     return record;
   }
   /** All records that can be read; `broken` gets the name and error of every other. */
@@ -144,7 +152,7 @@ export class MachineStore {
 }
 
 /** Replaces `file` so that after a crash it holds either all of the old text or all of the new. */
-async function saveAtomically(file: string, text: string): Promise<void> {
+export async function saveAtomically(file: string, text: string): Promise<void> {
   const temporary = `${file}.tmp-${process.pid}`;
   const handle = await open(temporary, "w", 0o600);
   try {

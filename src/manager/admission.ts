@@ -11,9 +11,11 @@ import { updateRow } from "../store/actions.ts";
 import type { Store } from "../store/types.ts";
 import type { JoinReply, JoinRequest, RenewReply, RenewRequest } from "../wire/session.ts";
 import type { CertificateAuthority, Identity } from "./ca/authority.ts";
-import { roleOfToken } from "./ca/join-token.ts";
+import { admissionOf } from "./ca/join-token.ts";
 import { issuerOf } from "./ca/root-rotation.ts";
 import { commit } from "./control/commit.ts";
+import { useJoinToken } from "./control/join-tokens.ts";
+import { retryOnConflict } from "./control/retry-on-conflict.ts";
 import { joinNode, theCluster } from "./control/swarm.ts";
 import { managersOf } from "./dispatcher/node-rows.ts";
 import type { RaftNode } from "./raft-node.ts";
@@ -42,15 +44,29 @@ export async function admitNode(
   checkJoin(request);
   await raft.linearize();
   const cluster = theCluster(store.view());
-  const role = roleOfToken(cluster, request.token);
+  const { role, made } = admissionOf(cluster, request.token, clock.now());
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;
   const clusterAddress = reachableAddress(request.clusterAddress, seenAddress);
   const certificatePem = await certifyNode(cluster, id, role, request.csrPem, authority, clock);
   const address = clusterAddress.replace(/:\d+$/, "");
-  const { availability } = request;
-  const node = { id, role, availability, address, clusterAddress, raftId };
-  await commit(raft, joinNode(node, store.view().index), id);
+  const availability = made?.availability ?? request.availability;
+  const labels = made?.labels ?? {};
+  const node = { id, role, availability, labels, address, clusterAddress, raftId };
+  await retryOnConflict(
+    async () => {
+      const view = store.view();
+      const join = joinNode(node, view.index);
+      if (made === null) return join;
+      // Others may have used the token up meanwhile.
+      const present = theCluster(view);
+      const { made: left } = admissionOf(present, request.token, clock.now());
+      return left === null ? join : [...join, ...useJoinToken(present, left)];
+    },
+    async (group) => {
+      await commit(raft, group, id);
+    },
+  );
   log.info({ nodeId: id, role, clusterAddress }, "node joined");
   return {
     nodeId: id,

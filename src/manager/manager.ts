@@ -23,8 +23,10 @@ import type { Controller } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
 import { membershipLookMs } from "./limits.ts";
+import { networkSecretsController } from "./network-secrets.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
+import { rebalanceController } from "./placement/rebalance.ts";
 import { nextMembershipStep } from "./raft-membership.ts";
 import type { RaftNode } from "./raft-node.ts";
 import { createRolesController } from "./roles.ts";
@@ -79,8 +81,10 @@ class ClusterManager implements Manager {
       nodeAddressController,
       networkRemovalController,
       placementController,
+      rebalanceController,
       createRolesController(() => raftMembers(this.raft)),
       rootRotationController,
+      networkSecretsController,
     ];
   }
 

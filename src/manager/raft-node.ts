@@ -2,6 +2,7 @@
 import { assert, present } from "../lib/assert.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
+import { Histogram } from "../lib/histogram.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type {
@@ -17,6 +18,7 @@ import type {
 } from "../raft/types.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
 import { decodeBody, decodeStore, encodeStore } from "../wire/codec.ts";
+import { requireTables } from "./earlier-managers.ts";
 import { diskLookMs, diskReserveBytes, tickMs } from "./limits.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
@@ -54,6 +56,8 @@ export interface RaftNode extends Proposer {
   transferLeadership(to: PeerId): void;
   /** Resolves when this manager's store holds everything that was committed when it was asked. Rejects with ShoalError("unavailable"). */
   linearize(): Promise<void>;
+  /** From a proposal to its commit here, in seconds. */
+  readonly latency: Histogram;
 }
 
 /** The Raft of one manager on `options.core`, which is made with asyncStorageWrites. Nothing happens before start(). */
@@ -62,6 +66,7 @@ export function createRaftNode(options: RaftNodeOptions): RaftNode {
 }
 
 class StoreRaftNode implements RaftNode {
+  readonly latency: Histogram = new Histogram();
   readonly #options: RaftNodeOptions;
   readonly #driver: RaftDriver;
   readonly #proposals: Proposals;
@@ -159,7 +164,12 @@ class StoreRaftNode implements RaftNode {
         `writing to the cluster's state: the disk of this manager's Raft log has less than ${diskReserveBytes} bytes left; free some room`,
       );
     }
-    return await this.#proposals.propose(groups);
+    const { clock, store } = this.#options;
+    requireTables(store.view(), groups);
+    const begun = clock.now();
+    const committed = await this.#proposals.propose(groups);
+    this.latency.observe(Math.max(0, clock.now() - begun) / 1000);
+    return committed;
   }
 
   async linearize(): Promise<void> {

@@ -1,4 +1,6 @@
 /** The cluster itself: one row, named "default". */
+import type { StoredNetworkSecrets } from "./encryption.ts";
+import type { JoinToken } from "./join-token.ts";
 import type { Labels, Stored } from "./stored.ts";
 
 export interface ClusterSpec {
@@ -11,6 +13,8 @@ export interface ClusterSpec {
   readonly electionTick: number;
   readonly heartbeatTick: number;
   readonly heartbeatPeriodNs: number;
+  /** True once an update named the period. Otherwise docker's default is only shown, and silent nodes are down sooner. */
+  readonly heartbeatIsSet?: boolean;
   readonly nodeCertExpiryNs: number;
   readonly autoLockManagers: boolean;
   /** Another number than before asks for another root certificate. */
@@ -52,12 +56,16 @@ export interface Cluster extends Stored {
   /** The root that takes the place of `rootCa` when every node has a certificate of it; it signs already. */
   readonly nextRoot?: NextRoot | null;
   readonly joinTokens: { readonly worker: string; readonly manager: string };
+  /** Those that users made; absent: none. A rotation of the root certificate ends them. */
+  readonly madeTokens?: readonly JoinToken[];
   /** Key that a stopped manager needs to start again; absent without autolock. */
   readonly unlockKey?: string | null;
   readonly addressPools: readonly string[];
   /** Prefix length of the subnets cut from the pools. */
   readonly subnetSize: number;
   readonly dataPathPort: number;
+  /** For encrypted networks; null or absent while there is none. */
+  readonly networkSecrets?: StoredNetworkSecrets | null;
   /** Ids of nodes that were removed: their certificates are refused. */
   readonly removedNodes: readonly string[];
 }

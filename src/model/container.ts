@@ -5,6 +5,7 @@ import type { PublishedPort } from "./port.ts";
 import type { Limits } from "./resources.ts";
 import type { Labels } from "./stored.ts";
 import type { ContainerSpec, HealthConfig, Mount } from "./task.ts";
+import type { TaskDevices } from "./task-devices.ts";
 
 export interface ContainerHealth {
   readonly status: "starting" | "healthy" | "unhealthy";
@@ -75,6 +76,12 @@ export interface Container {
     readonly gateway: string;
     readonly mac: string;
     readonly aliases: readonly string[];
+    /** Absent: none. */
+    readonly ipv6?: {
+      readonly address: string;
+      readonly prefixLength: number;
+      readonly gateway: string;
+    };
     /** True for the network of published ports, which containers do not use themselves. Absent: false. */
     readonly ingress?: boolean;
     /** Name of its interface. Absent: `eth` and its place. */
@@ -86,6 +93,8 @@ export interface Container {
   readonly ports?: readonly PublishedPort[];
   /** Of a container that a user made; absent: a task's. Only those with it start again after their end. */
   readonly host?: HostConfig;
+  /** Devices of a task; absent: none. */
+  readonly devices?: TaskDevices;
   /** Starts that its restart policy has made since it was last started by hand; absent: none. */
   readonly restartCount?: number;
   /** True: it has ended, and its restart policy starts it again soon. Absent: false. */

@@ -76,9 +76,14 @@ test("env values, and of mounts source, target, labels and driver options, are e
 test.each([
   [
     "{{.Nope}}",
-    `template: expansion:1:2: executing "expansion" at <.Nope>: can't evaluate field Nope in type template.Context`,
+    `template: expansion:1:2: executing "expansion" at <.Nope>: can't evaluate field Nope in type *template.Context`,
   ],
   ["a\n{{.Service.Nope}}", "template: expansion:2:2: executing"],
+  [
+    "{{.Task.Nope}}",
+    "can't evaluate field Nope in type struct { ID string; Name string; Slot string }",
+  ],
+  ["{{.Node.Platform.Nope}}", "can't evaluate field Nope in type template.Platform"],
   ["{{.Service.Labels.nope}}", 'map has no entry for key "nope"'],
   ["{{.Service.Name", "template: expansion:1: unclosed action"],
   ["{{nope}}", 'template: expansion:1: function "nope" not defined'],

@@ -24,15 +24,19 @@ export function expandContainerSpec(
   node: ExpandedNode,
 ): ContainerSpec {
   const values = valuesOf(task, node);
-  const expand = (what: string, text: string) => expandText(what, text, values, {});
+  const expand = (what: string, text: string, detail = "") =>
+    expandText(what, text, values, {}, detail);
   return {
     ...spec,
     env: spec.env.map((entry) => {
       const valueAt = entry.indexOf("=") + 1;
-      return entry.slice(0, valueAt) + expand("env", entry.slice(valueAt));
+      const value = expand("env", entry.slice(valueAt), `expanding env ${JSON.stringify(entry)}: `);
+      return entry.slice(0, valueAt) + value;
     }),
     hostname: spec.hostname === null ? null : expand("hostname", spec.hostname),
-    mounts: spec.mounts.map((mount) => expandMount(mount, (text) => expand("mounts", text))),
+    mounts: spec.mounts.map((mount) =>
+      expandMount(mount, (part, text) => expand("mounts", text, `expanding ${part}: `)),
+    ),
   };
 }
 
@@ -96,18 +100,26 @@ export function sampleContainerSpec({ name, labels, task }: ServiceSpec): Contai
   return expandContainerSpec(task.container, sample, node);
 }
 
-function expandMount(mount: Mount, expand: (text: string) => string): Mount {
-  const { volume } = mount;
-  const expandAll = (texts: Readonly<Record<string, string>>) =>
-    Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, expand(text)]));
+function expandMount(mount: Mount, expand: (part: string, text: string) => string): Mount {
+  const { volume, source, target } = mount;
+  const expandAll = (part: string, texts: Readonly<Record<string, string>>) =>
+    Object.fromEntries(
+      Object.entries(texts).map(([key, text]) => {
+        const entry = `${JSON.stringify(key)}=${JSON.stringify(text)}`;
+        return [key, expand(`${part}: expanding map entry ${entry}`, text)];
+      }),
+    );
   return {
     ...mount,
-    source: mount.source === null ? null : expand(mount.source),
-    target: expand(mount.target),
+    source: source === null ? null : expand(`mount source ${JSON.stringify(source)}`, source),
+    target: expand(`mount target ${JSON.stringify(target)}`, target),
     volume: volume && {
       ...volume,
-      labels: expandAll(volume.labels),
-      driver: volume.driver && { ...volume.driver, options: expandAll(volume.driver.options) },
+      labels: expandAll("volume labels", volume.labels),
+      driver: volume.driver && {
+        ...volume.driver,
+        options: expandAll("volume driver config", volume.driver.options),
+      },
     },
   };
 }
@@ -138,17 +150,25 @@ function expandText(
   text: string,
   values: object,
   functions: Readonly<Record<string, TemplateFunction>>,
+  detail = "",
 ): string {
   // Almost every text is none.
-  return text.includes("{{") ? readTemplate(text, dialectOf(what, functions))(values) : text;
+  return text.includes("{{")
+    ? readTemplate(text, dialectOf(what, functions, detail))(values)
+    : text;
 }
 
-function dialectOf(what: string, functions: Readonly<Record<string, TemplateFunction>>): Dialect {
+/** `detail` is what docker says of the place in `what` that is wrong, before the reason. */
+function dialectOf(
+  what: string,
+  functions: Readonly<Record<string, TemplateFunction>>,
+  detail = "",
+): Dialect {
   return {
     name: "expansion",
     functions: { ...goFunctions, ...functions },
     fieldOf,
-    errorOf: (why) => failure("invalid", `expanding ${what} failed: ${why}`),
+    errorOf: (why) => failure("invalid", `expanding ${what} failed: ${detail}${why}`),
   };
 }
 
@@ -161,6 +181,18 @@ function fieldOf(value: unknown, name: string): unknown {
   if (typeof value === "object" && value !== null && Object.hasOwn(value, name)) {
     return (value as Readonly<Record<string, unknown>>)[name];
   }
-  const type = typeof value === "object" ? "template.Context" : typeof value;
+  const type = typeof value === "object" ? goTypeOf(value) : typeof value;
   throw new Mistake(`can't evaluate field ${name} in type ${type}`);
+}
+
+/** Go's name of the type, which docker's messages have. */
+function goTypeOf(value: object | null): string {
+  const fields = Object.keys(value ?? {});
+  if (fields.includes("Service")) return "*template.Context";
+  if (fields.includes("OS")) return "template.Platform";
+  const last = { Labels: "map[string]string", Platform: "template.Platform" } as const;
+  const typed = fields.map(
+    (name) => `${name} ${name in last ? last[name as keyof typeof last] : "string"}`,
+  );
+  return `struct { ${typed.join("; ")} }`;
 }

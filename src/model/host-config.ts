@@ -15,10 +15,19 @@ export interface EndpointConfig {
   readonly aliases: readonly string[];
   /** Fixed address; null: a free one each time that it starts. */
   readonly address: string | null;
+  /** Fixed IPv6 address. Absent: the one that goes with its IPv4 address. */
+  readonly ipv6Address?: string;
   readonly mac: string | null;
   /** `CONTAINER:ALIAS`. */
   readonly links: readonly string[];
   readonly driverOptions: Readonly<Record<string, string>>;
+  /** The way out leads through the network with the highest one. Absent: 0. */
+  readonly gatewayPriority?: number;
+}
+
+/** Endpoints in the order of their priorities; those with the same one stay as they are. */
+export function byGatewayPriority(endpoints: readonly EndpointConfig[]): readonly EndpointConfig[] {
+  return endpoints.toSorted(({ gatewayPriority: a = 0 }, { gatewayPriority: b = 0 }) => b - a);
 }
 /** A device of the node in the container. */
 export interface DeviceMapping {
@@ -120,3 +129,58 @@ export interface HostConfig {
   /** Of its terminal when it starts, in characters; absent: the kernel's. */
   readonly terminalSize?: { readonly rows: number; readonly columns: number };
 }
+
+/** The options of `docker run` without any. */
+export const plainHostConfig: HostConfig = {
+  restart: { name: "no", maximumRetryCount: 0 },
+  autoRemove: false,
+  privileged: false,
+  networkMode: "bridge",
+  endpoints: [],
+  pidMode: "",
+  ipcMode: "",
+  utsMode: "",
+  cgroupnsMode: "",
+  usernsMode: "",
+  ports: [],
+  publishAll: false,
+  exposedPorts: [],
+  binds: [],
+  volumesFrom: [],
+  volumeDriver: "",
+  resources: {
+    memoryReservationBytes: 0,
+    memorySwapBytes: 0,
+    memorySwappiness: null,
+    oomKillDisable: false,
+    cpuShares: 0,
+    cpuPeriod: 0,
+    cpuQuota: 0,
+    cpuRealtimePeriod: 0,
+    cpuRealtimeRuntime: 0,
+    cpusetCpus: "",
+    cpusetMems: "",
+    blockWeight: 0,
+    blockWeightDevices: [],
+    blockReadBytes: [],
+    blockWriteBytes: [],
+    blockReadOperations: [],
+    blockWriteOperations: [],
+  },
+  devices: [],
+  deviceCgroupRules: [],
+  deviceRequests: [],
+  shmBytes: 0,
+  cgroupParent: "",
+  securityOptions: [],
+  maskedPaths: null,
+  readonlyPaths: null,
+  runtime: "",
+  domainname: "",
+  annotations: {},
+  storageOptions: {},
+  attachStdin: false,
+  attachStdout: true,
+  attachStderr: true,
+  stdinOnce: false,
+};

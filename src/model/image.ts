@@ -47,6 +47,17 @@ export interface Image {
     readonly comment: string;
     readonly emptyLayer: boolean;
   }[];
+  /** Steps of its build, for builds on other nodes. */
+  readonly buildSteps?: readonly SharedStep[];
+}
+/** A step of a build that need not be done again where its layer is. */
+export interface SharedStep {
+  /** Stands for all that the step depended on. */
+  readonly key: string;
+  /** Null: it changed no file. */
+  readonly diffId: string | null;
+  readonly createdAt: InstantMs;
+  readonly description: string;
 }
 /** The comment of images without name that hold the layers of a build's steps for later builds. */
 export const buildCacheComment = "shoal.build-cache";

@@ -31,6 +31,15 @@ export interface NodeDescription {
   readonly routes: readonly string[];
   /** Absent from nodes of earlier releases: they cannot follow a rotation of the root certificate. */
   readonly certificate?: HeldCertificate;
+  /** Why its kernel cannot encrypt networks between nodes; null: it can. Absent from nodes of earlier releases, which cannot. */
+  readonly encryptionProblem?: string | null;
+}
+/** How busy a machine is, each from 0 to 1. */
+export interface NodeLoad {
+  /** Of all its processors together. */
+  readonly cpuShare: number;
+  /** Memory that its programs could not have any more. */
+  readonly memoryShare: number;
 }
 export interface NodeSpec {
   readonly name: string;

@@ -1,6 +1,9 @@
 /** Secrets and configs: files that the managers keep and tasks read. */
 import type { Labels, Stored } from "./stored.ts";
 
+/** `auto`: the content may change under the name, and services that use it follow. Without it only labels change, as in docker. */
+export const renewLabel = "shoal.renew";
+
 interface FileSpec {
   readonly name: string;
   readonly labels: Labels;
@@ -12,9 +15,12 @@ interface FileSpec {
 /** Its data never leaves the managers but to nodes with a task that uses it, and is never on their disks. */
 export interface Secret extends Stored {
   readonly spec: FileSpec;
+  /** The name under which this was the content until a newer one took its place; absent: it is not replaced. */
+  readonly contentOf?: string;
 }
 export interface Config extends Stored {
   readonly spec: FileSpec;
+  readonly contentOf?: string;
 }
 export type SecretSpec = Secret["spec"];
 export type ConfigSpec = Config["spec"];

@@ -113,4 +113,10 @@ export interface Service extends Stored {
   readonly job?: JobStatus;
   /** Null until the allocator has looked at it. */
   readonly endpoint: Endpoint | null;
+  /** When a secret or config that it uses got new content and `spec` followed; null or absent: its user wrote `spec` since. */
+  readonly renewedAt?: InstantMs | null;
+  /** By slot, the node that it stays on (label shoal.sticky). Absent: none. */
+  readonly homes?: Readonly<Record<string, string>>;
+  /** A user asked for its tasks to be moved to where there is room, and some are still to move. Absent: false. */
+  readonly isRebalancing?: boolean;
 }

@@ -174,6 +174,10 @@ export interface Attachment {
   /** 02:42 and the address (as Docker's overlay). */
   readonly mac: string;
   readonly aliases: readonly string[];
+  /** Absent: none. */
+  readonly ipv6?: { readonly address: string; readonly prefixLength: number };
+  /** The network is encrypted between nodes. Absent: it is not. */
+  readonly encrypted?: true;
 }
 export interface PastFailure {
   readonly nodeId: string;
@@ -203,6 +207,10 @@ export interface Task extends Stored {
   readonly startNotBefore: InstantMs | null;
   /** With desired `ready`: the task whose end this one waits for. */
   readonly waitsFor: string | null;
+  /** The running task of its slot that it takes over from: that one stops once this one runs. Absent: none. */
+  readonly replaces?: string;
+  /** The task of a higher priority that it was stopped for; absent: none. */
+  readonly madeRoomFor?: { readonly name: string; readonly priority: number };
   /** Recent failures of earlier tasks of its slot and spec, whose rows may be gone; absent: none. */
   readonly pastFailures?: readonly PastFailure[];
   readonly status: TaskStatus;

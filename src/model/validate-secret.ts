@@ -1,6 +1,6 @@
 /** Validation of secrets, configs and references to them before they are stored, in swarmkit's words (swarmkit manager/controlapi). */
 import { failure, type ShoalError } from "../lib/errors.ts";
-import type { SecretSpec } from "./secret.ts";
+import { renewLabel, type SecretSpec } from "./secret.ts";
 import type { FileReference } from "./task.ts";
 
 /** The word for one in messages. */
@@ -24,6 +24,10 @@ export function validateFileSpec(noun: FileNoun, spec: SecretSpec): void {
     throw invalid(
       "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]",
     );
+  }
+  const renews = spec.labels[renewLabel];
+  if (renews !== undefined && renews !== "auto" && renews !== "off") {
+    throw invalid(`invalid label ${renewLabel}=${renews}: it is auto or off`);
   }
   const bytes = bytesOf(spec.data);
   const limit = dataBytesLimit[noun];

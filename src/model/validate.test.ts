@@ -80,6 +80,10 @@ const bad = [
   ],
   [aServiceSpec("w", { labels: { "shoal.schedule": "0 0 * * *" } }), "is for jobs only"],
   [
+    aServiceSpec("w", { labels: { "shoal.drain": "later" } }),
+    "invalid label shoal.drain=later: it is start-first or stop-first",
+  ],
+  [
     aServiceSpec("w", { mode: job, labels: { "shoal.schedule": "daily" } }),
     "invalid label shoal.schedule=daily: it has five fields",
   ],
@@ -98,6 +102,12 @@ const bad = [
   [container({ image: "f".repeat(64) }), "is not a valid repository/tag"],
   [container({ env: ["=x"] }), "invalid environment variable: =x"],
   [container({ stopGraceNs: -1 }), "stop-grace-period cannot be negative"],
+  [aServiceSpec("web", { labels: { "shoal.restart.delay_max": "5" } }), '"5" is no duration'],
+  [container({ stopSignal: "FOO" }), "invalid stop signal: FOO"],
+  [
+    aServiceSpec("web", { mode: { kind: "replicated", replicas: 100_001 } }),
+    "100001 replicas are too many: a service has at most 100000",
+  ],
   [container({ stopSignal: "!" }), "invalid stop signal: !"],
   [container({ hostname: "a b" }), "invalid hostname: a b"],
   [container({ health: { ...health, test: ["RUN", "x"] } }), 'or ["CMD-SHELL", COMMAND], not'],

@@ -2,14 +2,19 @@
 
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import { parseCidr, parseIpv4 } from "../lib/ipv4.ts";
+import { isSignal } from "../lib/signals.ts";
+import { checkClientAddressLabels } from "./client-address.ts";
 import type { ClusterSpec } from "./cluster.ts";
 import { parseConstraints } from "./constraint.ts";
 import { nsPerMs, nsPerSecond } from "./defaults.ts";
+import { validateDependsOn } from "./depends-on.ts";
 import { sampleContainerSpec } from "./expand.ts";
 import { logOptionsOf } from "./log-options.ts";
 import type { NetworkSpec } from "./network.ts";
 import type { NodeSpec } from "./node.ts";
+import { checkPlacementLabels } from "./placement-labels.ts";
 import type { Resources } from "./resources.ts";
+import { validateRestartDelay } from "./restart-delay.ts";
 import { scheduleLabel, scheduleOf } from "./schedule.ts";
 import { isJob, type ServiceSpec, type UpdateConfig } from "./service.ts";
 import type {
@@ -20,12 +25,15 @@ import type {
   RestartPolicy,
   TaskSpec,
 } from "./task.ts";
+import { taskDevicesOf } from "./task-devices.ts";
 import { validateMountedVolume, volumeOfMount } from "./volume.ts";
 
 /** Longest name of a service or a network, in characters: it becomes a DNS label. */
 export const nameLengthMax = 63;
 /** Longest host name of Linux, in bytes (HOST_NAME_MAX). */
 export const hostnameBytesMax = 64;
+/** Most tasks of one service: one digit too many must not fill the memory of every manager. */
+const replicasMax = 100_000;
 /** Smallest CPU share that may be asked for, in billionths of a CPU. */
 const nanoCpusMin = 1_000_000;
 /** Least memory that may be asked for, in bytes: 4 MiB. */
@@ -38,7 +46,7 @@ export function validateServiceSpec(spec: ServiceSpec): void {
   requireName(spec.name);
   validateTaskSpec({ ...spec.task, container: expanded(spec) });
   validateMode(spec);
-  validateSchedule(spec);
+  validateLabels(spec);
   if (isJob(spec)) {
     // Nothing of a job runs on that an update could replace step by step.
     if (spec.update !== null) throw invalid("Jobs may not have an update config");
@@ -51,8 +59,13 @@ export function validateServiceSpec(spec: ServiceSpec): void {
   }
 }
 
-function validateSchedule(spec: ServiceSpec): void {
+function validateLabels(spec: ServiceSpec): void {
   try {
+    checkPlacementLabels(spec.labels);
+    validateDependsOn(spec.labels);
+    checkClientAddressLabels(spec);
+    validateRestartDelay(spec.labels);
+    taskDevicesOf(spec.labels);
     if (scheduleOf(spec.labels) === null || isJob(spec)) return;
   } catch (error) {
     throw invalid(messageOf(error));
@@ -66,6 +79,11 @@ function validateMode({ mode, task }: ServiceSpec): void {
       if (!isCount(mode.replicas)) {
         throw invalid(`Number of replicas must be non-negative, not ${mode.replicas}`);
       }
+      if (mode.replicas > replicasMax) {
+        throw invalid(
+          `${mode.replicas} replicas are too many: a service has at most ${replicasMax}`,
+        );
+      }
       return;
     case "replicated-job":
       if (!isCount(mode.maxConcurrent)) {
@@ -73,6 +91,11 @@ function validateMode({ mode, task }: ServiceSpec): void {
       }
       if (!isCount(mode.totalCompletions)) {
         throw invalid(`Total completed jobs must not be negative: ${mode.totalCompletions}`);
+      }
+      if (mode.totalCompletions > replicasMax) {
+        throw invalid(
+          `${mode.totalCompletions} completions are too many: a job has at most ${replicasMax}`,
+        );
       }
       return;
     case "global":
@@ -219,10 +242,7 @@ function validateContainerSpec(spec: ContainerSpec): void {
   if (spec.stopGraceNs !== null && spec.stopGraceNs < 0) {
     throw invalid("ContainerSpec: stop-grace-period cannot be negative");
   }
-  if (
-    spec.stopSignal !== null &&
-    !/^(?:(?:SIG)?[A-Z][A-Z0-9+-]*|[1-9]\d?)$/i.test(spec.stopSignal)
-  ) {
+  if (spec.stopSignal !== null && !isSignal(spec.stopSignal)) {
     throw invalid(`ContainerSpec: invalid stop signal: ${spec.stopSignal}`);
   }
   if (spec.hostname !== null) validateHostname(spec.hostname);

@@ -15,6 +15,7 @@ export function clusterHandlers(parts: {
   readonly taskLogs: ClusterHandlers["logs"];
   readonly blobs: ClusterHandlers["blobs"];
   readonly engine: ClusterHandlers["engine"];
+  readonly networkCheck: ClusterHandlers["networkCheck"];
 }): ClusterHandlers {
   function managerHere(): Manager {
     const manager = parts.parts()?.manager;
@@ -58,6 +59,7 @@ export function clusterHandlers(parts: {
       return node?.description?.certificate?.key === key;
     },
     engine: parts.engine,
+    networkCheck: parts.networkCheck,
     isRemoved(nodeId: string) {
       const manager = parts.parts()?.manager;
       if (manager === undefined) return false;

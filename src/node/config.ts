@@ -59,11 +59,25 @@ export interface Config {
   /** Where this node's own networks get their subnets from; empty: the defaults. */
   readonly defaultAddressPools: readonly AddressPool[];
   /** Where the dashboard is served; null: nowhere. */
-  readonly dashboard: { readonly host: string; readonly port: number } | null;
+  readonly dashboard: ServedAddress | null;
+  /** Where Prometheus finds this node's figures; null: nowhere. */
+  readonly metrics: ServedAddress | null;
+  /** The registry of this node; null: it has none. */
+  readonly registry: RegistryConfig | null;
   readonly coreBinary: string;
   readonly pidFile: string | null;
   /** How long a stop may take before the process ends anyway. */
   readonly shutdownTimeoutMs: number;
+}
+export type ServedAddress = { readonly host: string; readonly port: number };
+export interface RegistryConfig {
+  readonly host: string;
+  readonly port: number;
+  /** Null: in the clear on loopback, and elsewhere the node's certificate of the swarm. */
+  readonly tls: Pick<TlsFiles, "cert" | "key"> | null;
+  /** File of users; null: whoever reaches the port may push. */
+  readonly passwords: string | null;
+  readonly pullThrough: boolean;
 }
 export interface AddressPool {
   /** CIDR. */
@@ -143,7 +157,9 @@ function configOf(settings: Settings): Config {
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
-    dashboard: dashboardOf(settings.text("dashboard")),
+    dashboard: addressOf("dashboard", settings.text("dashboard")),
+    metrics: addressOf("metrics-addr", settings.text("metrics-addr")),
+    registry: registryOf(settings),
     coreBinary: settings.text("core") ?? ownPrograms().core,
     pidFile: settings.text("pidfile"),
     shutdownTimeoutMs: (settings.count("shutdown-timeout") ?? defaultShutdownSeconds) * 1000,
@@ -286,11 +302,31 @@ function parseHost(text: string): ApiAddress {
 }
 
 /** `ADDRESS:PORT`, `[ADDRESS]:PORT`, or `:PORT` for all addresses. */
-function dashboardOf(text: string | null): Config["dashboard"] {
+function addressOf(name: string, text: string | null): ServedAddress | null {
   if (text === null) return null;
   const [, host, port = ""] = /^([^:[\]]*|\[[0-9A-Fa-f:]+\]):(\d{1,5})$/.exec(text) ?? [];
-  if (host === undefined || !isPort(port)) throw invalid("dashboard", text, "ADDRESS:PORT");
+  if (host === undefined || !isPort(port)) throw invalid(name, text, "ADDRESS:PORT");
   return { host: host.replace(/^\[|\]$/g, "") || "0.0.0.0", port: Number(port) };
+}
+
+function registryOf(settings: Settings): RegistryConfig | null {
+  const where = addressOf("registry", settings.text("registry"));
+  const [cert, key, passwords] = ["tlscert", "tlskey", "htpasswd"].map((name) =>
+    settings.text(`registry-${name}`),
+  );
+  const pullThrough = settings.switch("registry-pull-through") ?? false;
+  if (where === null) {
+    if (!cert && !key && !passwords && !pullThrough) return null;
+    throw failure("invalid", "the registry- settings need --registry ADDRESS:PORT");
+  }
+  if (Boolean(cert) !== Boolean(key)) {
+    throw failure(
+      "invalid",
+      "the registry needs --registry-tlscert and --registry-tlskey together",
+    );
+  }
+  const tls = cert && key ? { cert, key } : null;
+  return { ...where, tls, passwords: passwords ?? null, pullThrough };
 }
 
 function isPort(text: string): boolean {

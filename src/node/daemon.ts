@@ -6,8 +6,9 @@ import { createApiServer } from "../api/server.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import { normalized } from "../image/platform.ts";
 import { openBuilder } from "../io/build/builder.ts";
+import { answers } from "../io/cluster/client.ts";
 import { PeerBlobs } from "../io/content/peer-blobs.ts";
-import { findPeers, type PeerOptions } from "../io/content/peer-images.ts";
+import { findNamed, findPeers } from "../io/content/peer-images.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
 import { hostInfo } from "../io/host/info.ts";
@@ -17,6 +18,7 @@ import { acceptWebSocket } from "../io/host/web-socket.ts";
 import { RegistryClient } from "../io/registry/client.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
+import type { NetworkCheckRequest } from "../wire/session.ts";
 import type { TaskImages } from "../worker/task-images.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
@@ -29,8 +31,11 @@ import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { type Config, version } from "./config.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
-import { describeNode, openEngine } from "./open-engine.ts";
+import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
+import { describeNode, encryptionProbe, openEngine } from "./open-engine.ts";
+import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener } from "./open-worker.ts";
+import { managersAsPeers } from "./peers.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
 import { copiesAside, swarmFiles } from "./swarm-state.ts";
 import { createTaskImages } from "./task-images.ts";
@@ -49,55 +54,52 @@ export async function startDaemon(
   const clock = systemClock;
   const random = systemRandom;
   const startedAtMs = clock.now();
-  await mkdir(dataRoot, { recursive: true, mode: 0o711 });
-  await mkdir(execRoot, { recursive: true, mode: 0o711 });
+  for (const root of [dataRoot, execRoot]) await mkdir(root, { recursive: true, mode: 0o711 });
   const unlock = await lockDirectory(dataRoot);
-  const [engineId, host] = await Promise.all([engineIdOf(dataRoot), hostInfo()]);
+  const [engineId, host] = await Promise.all([engineIdOf(dataRoot), hostInfo(dataRoot)]);
 
   let openedSwarm: SwarmNode | null = null;
-  const { supervisor, native, patient, images, records, files, commit, ...parts } =
+  const { supervisor, native, patient, images, repositories, records, files, commit, ...parts } =
     await openEngine({
       ...{ config, log, clock, random, engineId, host },
       swarm: () => openedSwarm,
     });
   const { engine, networks, ownNetworks, bridge, publish } = parts;
-  const registries = new RegistryClient({
-    settings: { ...config, certificatesDirectory: "/etc/docker/certs.d" },
-    environment: process.env,
-    clock,
-    random,
-  });
+  const registries = registryClientOf(config, () => openedSwarm);
   const peerBlobs = new PeerBlobs(images, clock);
+  const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
+  const pulledImages = metrics?.countedImages(images) ?? images;
   const worker = createWorkerOpener({
-    images: findTaskImages(images, registries, () => swarm, log),
+    images: findTaskImages(pulledImages, registries, () => swarm, host.architecture, log),
     networks,
-    engine,
-    clock,
-    random,
-    log,
+    engine: metrics?.timedEngine() ?? engine,
+    ...{ clock, random, log },
   });
+  const encryption = encryptionProbe(native);
   const swarm = createSwarmNode({
     files: swarmFiles(dataRoot),
     clock,
     random,
     log,
-    describe: (dataPathAddress) => describeNode(config, host, dataPathAddress),
+    describe: (dataPathAddress) => describeNode(config, host, dataPathAddress, encryption),
     openAgent: (options) => worker.openAgent(options),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (digest, query, address, response) => peerBlobs.answer(digest, query, address, response),
     engine: (connection) => api.takeManager(connection),
+    networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),
     beforeLeave: () => networks.leaveCluster(),
     onFatal,
   });
   openedSwarm = swarm;
   const swarmEvents = createSwarmEvents(engine.events);
   swarm.onManager((manager) => swarmEvents.follow(manager));
+  swarm.onManager((manager) => metrics?.follow(manager));
 
   const info = async () => {
     const copies = await copiesAside(dataRoot);
     return systemInfo({ engineId, config, host, native, startedAtMs, copies });
   };
-  const registry = createRegistryBackend(registries, images, (name) => {
+  const registry = createRegistryBackend(registries, pulledImages, (name) => {
     const manager = swarm.managerOrNull();
     return manager === null ? null : pinnedImage(manager.store.view(), name);
   });
@@ -115,12 +117,14 @@ export async function startDaemon(
     log,
   });
   const dashboard = new NodeDashboard(clock, log);
+  const own = createEngineBackend({ engine, images, files, commit, swarm, info });
   const backend = {
     dashboard,
     registry,
-    builds,
+    builds: metrics?.countedBuilds(builds) ?? builds,
     elsewhere: createElsewhereBackend(swarm, engine),
-    ...createEngineBackend({ engine, images, files, commit, swarm, info }),
+    ...own,
+    containers: metrics?.timedContainers(own.containers) ?? own.containers,
     ...createClusterBackend({
       swarm,
       clock,
@@ -135,17 +139,24 @@ export async function startDaemon(
       }),
     }),
   };
-  const api = createApiServer({ backend, log, clock, acceptWebSocket });
+  const onAnswered = metrics?.onAnswered ?? null;
+  const api = createApiServer({ backend, log, clock, acceptWebSocket, onAnswered });
   await swarm.resume();
   networks.start();
   const unlink = await openApiSockets(api, config, log);
   await dashboard.open(config, backend, api.answer);
+  await metrics?.open(backend);
+  const closeRegistry = await openRegistry({
+    ...{ config, repositories, images, client: registries, swarm, clock, log },
+  });
   if (config.pidFile !== null) await writeFile(config.pidFile, `${process.pid}\n`);
   log.info({ hosts: config.hosts, version }, "API listening");
   return {
     async stop() {
       await unlink();
+      await closeRegistry();
       await dashboard.close();
+      await metrics?.close();
       await api.close();
       await swarm.stop();
       networks.stop();
@@ -159,28 +170,40 @@ export async function startDaemon(
   };
 }
 
+/** Null where the settings ask for none: then their code is not loaded. */
+async function metricsOf(options: NodeMetricsOptions): Promise<NodeMetrics | null> {
+  if (options.config.metrics === null) return null;
+  const { NodeMetrics: Opened } = await import("./node-metrics.ts");
+  return new Opened(options);
+}
+
+function registryClientOf(config: Config, swarm: () => SwarmNode | null): RegistryClient {
+  const swarmRoot = (host: string) => {
+    const addresses = swarm()?.local().managers ?? [];
+    const isManager = addresses.some(({ address }) => address.replace(/:\d+$/, "") === host);
+    return isManager ? (swarm()?.identity().caPem ?? null) : null;
+  };
+  const settings = { ...config, certificatesDirectory: "/etc/docker/certs.d", swarmRoot };
+  return new RegistryClient({
+    ...{ settings, environment: process.env, clock: systemClock, random: systemRandom },
+  });
+}
+
 /** Images of tasks: from a manager that has them, else from their registry. */
 function findTaskImages(
   images: ImageStore,
   client: RegistryClient,
   swarm: () => SwarmNode,
+  architecture: string,
   log: Log,
 ): TaskImages {
-  const peers: PeerOptions = {
-    // A service's image is pinned by a manager, which then has it.
-    addresses: () =>
-      swarm()
-        .local()
-        .managers.map(({ address }) => address)
-        .filter((address) => address !== swarm().state()?.clusterAddress),
-    identity: () => swarm().identity(),
-    port: () => swarm().state()?.clusterAddress.split(":").at(-1) ?? "",
-    clock: systemClock,
-  };
+  // A service's image is pinned by a manager, which then has it.
+  const peers = managersAsPeers(swarm);
   return createTaskImages({
     images,
     client,
     peers: (digest, signal) => findPeers(peers, digest, signal),
+    named: (name, signal) => findNamed(peers, name, `linux/${architecture}`, signal),
     clock: systemClock,
     log,
   });

@@ -3,6 +3,7 @@ import { readFile } from "node:fs/promises";
 import type { RequestListener } from "node:http";
 import type { Backend, DashboardBackend } from "../api/backend.ts";
 import { type Dashboard, openDashboard } from "../dashboard/server.ts";
+import { readYaml } from "../io/files/yaml.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -38,6 +39,7 @@ export class NodeDashboard implements DashboardBackend {
       tls: tls === null ? null : { cert: await read(tls.cert), key: await read(tls.key) },
       backend,
       engineApi,
+      readYaml,
       folders: ownPrograms().page,
       clock: this.#clock,
       log: this.#log,

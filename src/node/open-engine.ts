@@ -15,12 +15,14 @@ import { createContainerRecords } from "../io/containers/records.ts";
 import { readSmallFile } from "../io/containers/small-file.ts";
 import { createVolumeStore } from "../io/containers/volume-store.ts";
 import { createHostFacts, hostFacts } from "../io/host/facts.ts";
-import { type HostInfo, ipv4Routes, mtuOf } from "../io/host/info.ts";
+import { type HostInfo, interfaceNames, ipv4Routes, mtuOf } from "../io/host/info.ts";
 import { openImageStore } from "../io/images/store.ts";
 import { packed } from "../io/native/archives.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
 import { type CoreSupervisor, spawnCore } from "../io/native/core-supervisor.ts";
+import { Repositories } from "../io/registry-server/repositories.ts";
 import type { Clock } from "../lib/clock.ts";
+import { ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { nsPerSecond } from "../model/defaults.ts";
@@ -51,6 +53,8 @@ export interface NodeEngine {
   /** The core, waited for while it starts again. */
   readonly patient: NativeCore;
   readonly images: ImageStore;
+  /** Of the node's registry; their blobs lie among those of the images. */
+  readonly repositories: Repositories;
   readonly bridge: LocalNetwork;
   readonly ownNetworks: OwnNetworks;
   readonly networks: NodeNetworks;
@@ -63,14 +67,16 @@ export interface NodeEngine {
 
 /** Starts the core, and opens all that containers need. */
 export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
-  const { config, log, clock, random, engineId, host, swarm } = options;
+  const { config, log, clock, random, engineId, swarm } = options;
   const { dataRoot, execRoot } = config;
   const socketPath = join(execRoot, "core.sock");
   const { coreBinary: binary, cgroupParent } = config;
   const supervisor = await spawnCore({ binary, execRoot, socketPath, cgroupParent, log });
   const native = connectNative({ socketPath, log });
   const patient = patientCore(native, clock);
-  const images = await openImages(config, native, host, clock, log);
+  const repositories = new Repositories(dataRoot);
+  await repositories.open();
+  const images = await openImages(options, native, repositories);
   const apiSocket = config.hosts.find((host) => host.kind === "unix")?.path ?? null;
   const bridge = await openLocalNetwork(
     dataRoot,
@@ -82,7 +88,10 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     dataRoot,
     bridge,
     pools: config.defaultAddressPools.length > 0 ? config.defaultAddressPools : defaultPools,
-    routes: () => ipv4Routes(uplinkPrefix),
+    machine: async () => ({
+      routes: await ipv4Routes(uplinkPrefix),
+      interfaces: await interfaceNames(),
+    }),
     clock,
     random,
   });
@@ -119,7 +128,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     native: patient,
     images,
     get: (reference) => engine.get(reference),
-    directoryOf: records.directoryOf,
+    records,
     mountDirectory: join(execRoot, "roots"),
     holdVolumes: (container) => engine.volumes.hold(container),
   });
@@ -133,6 +142,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     native,
     patient,
     images,
+    repositories,
     bridge,
     ownNetworks,
     networks,
@@ -145,11 +155,9 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
 }
 
 async function openImages(
-  config: Config,
+  { config, host, clock, log }: EngineOptions,
   native: NativeClient,
-  host: HostInfo,
-  clock: Clock,
-  log: Log,
+  repositories: Repositories,
 ): Promise<ImageStore> {
   return await openImageStore({
     dataRoot: config.dataRoot,
@@ -168,6 +176,7 @@ async function openImages(
     log,
     machine: host.architecture,
     downloadsMax: config.maxConcurrentDownloads,
+    neededElsewhere: (digest) => repositories.needs(digest),
   });
 }
 
@@ -176,6 +185,7 @@ export async function describeNode(
   config: Config,
   host: HostInfo,
   dataPathAddress: string,
+  encryptionProblem: () => Promise<string | null>,
 ): Promise<NodeDescription> {
   return {
     hostname: config.nodeName ?? systemHostname(),
@@ -188,6 +198,21 @@ export async function describeNode(
     dataPathAddress,
     underlayMtu: await mtuOf(dataPathAddress),
     routes: await ipv4Routes(uplinkPrefix),
+    encryptionProblem: await encryptionProblem(),
+  };
+}
+
+/** Tells why the kernel cannot encrypt networks, or null. It is tried once. */
+export function encryptionProbe(native: NativeCore): () => Promise<string | null> {
+  let features: { readonly encryption: string | null } | null = null;
+  return async () => {
+    try {
+      features ??= await native.call("network-features", {});
+      return features.encryption;
+    } catch (error) {
+      if (!(error instanceof ShoalError)) throw error;
+      return "its container core does not answer";
+    }
   };
 }
 

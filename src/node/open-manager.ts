@@ -20,6 +20,7 @@ import { deferEntriesMax, electionTicks, heartbeatTicks } from "../manager/limit
 import { createManager, type Manager } from "../manager/manager.ts";
 import { peerObjection } from "../manager/raft-identity.ts";
 import { createRaftNode, peerAddresses } from "../manager/raft-node.ts";
+import type { ClusterSpec } from "../model/cluster.ts";
 import { defaultClusterSpec } from "../model/defaults.ts";
 import { bootstrap } from "../raft/bootstrap.ts";
 import { createRaft } from "../raft/core.ts";
@@ -59,8 +60,13 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   await mkdir(directory, { recursive: true, mode: 0o700 });
   if (options.begun && !options.founding) await refuseLostLog(directory);
   const cipher = await openDataKeyCipher(options.keyFile);
-  const storage = await openRaftLog({ directory, log, cipher });
   const store = createStore();
+  const specOf = (): ClusterSpec => {
+    const [cluster] = store.view().table("clusters").all();
+    return cluster?.spec ?? defaultClusterSpec;
+  };
+  const oldSnapshotsMax = (): number => specOf().keepOldSnapshots;
+  const storage = await openRaftLog({ directory, log, cipher, oldSnapshotsMax });
   /** A leader keeps this manager's rows up to date. */
   let hasLeader = (): boolean => false;
   const mayNotBe = byCertificate((nodeId, peer) =>
@@ -102,8 +108,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       // Once all sockets were read, and all timers and finished syncs served.
       endOfTurn: setImmediate,
       snapshotPolicy: () => {
-        const [cluster] = store.view().table("clusters").all();
-        const spec = cluster?.spec ?? defaultClusterSpec;
+        const spec = specOf();
         // Entries under an old data key keep that key alive: they are covered soon.
         const stale = storage.staleThrough();
         const isDue = stale !== null && stale <= store.view().index;

@@ -2,6 +2,7 @@
 import type { Engine } from "../engine/engine.ts";
 import { untilQuiet } from "../io/containers/clients.ts";
 import { openWorkerDb } from "../io/files/worker-db.ts";
+import { createLoadMeter } from "../io/host/load.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
@@ -55,6 +56,7 @@ export function createWorkerOpener(parts: {
         random,
         log: log.child({ part: "agent" }),
         describe: options.describe,
+        load: createLoadMeter(clock),
         onMembership: (membership) => options.onMembership({ kind: "membership", ...membership }),
         onRegistered() {
           registered();

@@ -14,7 +14,11 @@ test("networks are there again after a restart; one that cannot be kept is not m
   const open = async () =>
     await OwnNetworks.open({
       ...{ dataRoot, bridge: aLocalNetwork(), pools: defaultPools },
-      ...{ routes: async () => [], clock: systemClock, random: systemRandom },
+      ...{
+        machine: async () => ({ routes: [], interfaces: [] }),
+        clock: systemClock,
+        random: systemRandom,
+      },
     });
   const spec = (name: string): LocalNetworkSpec => ({
     ...{ name, labels: {}, driver: "bridge", driverOptions: {}, internal: false },

@@ -9,6 +9,7 @@ import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import {
   type LocalNumbers,
   localNetworkOf,
+  type MachineNetworks,
   planLocalNetwork,
   type SubnetPool,
 } from "../overlay-net/plan-local.ts";
@@ -26,8 +27,7 @@ export interface OwnNetworksOptions {
   readonly dataRoot: string;
   readonly bridge: LocalNetwork;
   readonly pools: readonly SubnetPool[];
-  /** The machine's own, CIDR. */
-  readonly routes: () => Promise<readonly string[]>;
+  readonly machine: () => Promise<MachineNetworks>;
   readonly clock: Clock;
   readonly random: Random;
 }
@@ -67,8 +67,8 @@ export class OwnNetworks {
   async create(asked: LocalNetworkSpec): Promise<OwnNetwork> {
     const spec = this.#configured(asked);
     const { clock, pools, random } = this.#options;
-    const routes = await this.#options.routes();
-    const planned = planLocalNetwork(spec, this.all(), routes, pools);
+    const machine = await this.#options.machine();
+    const planned = planLocalNetwork(spec, this.all(), machine, pools);
     if (planned instanceof ShoalError) throw planned;
     const numbers = spec.configOnly ? null : planned;
     const id = localNetworkId(random.id(), spec.name);
@@ -110,7 +110,8 @@ export class OwnNetworks {
       throw failure("not-found", `configuration network "${spec.configFrom}" not found`);
     }
     const { configOnly: _, name: __, internal: ___, attachable: ____, ...settings } = source.spec;
-    return { ...spec, ...settings, labels: { ...settings.labels, ...spec.labels } };
+    const { driver } = spec;
+    return { ...spec, ...settings, driver, labels: { ...settings.labels, ...spec.labels } };
   }
 
   /** One write after the other, each with all that there is by then. */

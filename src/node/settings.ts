@@ -70,6 +70,7 @@ const settings: readonly Setting[] = [
   { ...text("log-level", 'debug, info, warn or error (default "info")'), short: "l" },
   { key: "log-opts", flag: "log-opt", kind: "map", help: "Options of that log driver" },
   { ...text("max-concurrent-downloads", "Layers pulled at once (default 3)"), kind: "count" },
+  text("metrics-addr", "Serve Prometheus metrics at ADDRESS:PORT (default: off)"),
   list(
     "node-generic-resources",
     "node-generic-resource",
@@ -77,6 +78,14 @@ const settings: readonly Setting[] = [
   ),
   text("node-name", "Name of this node (default: the host's name)"),
   { ...text("pidfile", "Path of the daemon's PID file"), short: "p" },
+  text("registry", "Serve a registry of images at ADDRESS:PORT (default: off)"),
+  text("registry-htpasswd", "File of its users, from htpasswd -B (default: everybody may push)"),
+  {
+    ...text("registry-pull-through", "Fetch from Docker Hub what nobody pushed to it"),
+    kind: "switch",
+  },
+  text("registry-tlscert", "Path to its TLS certificate (default: the node's own in the swarm)"),
+  text("registry-tlskey", "Path to its TLS key"),
   list("registry-mirrors", "registry-mirror", "Mirror that is asked before Docker Hub"),
   { ...text("shutdown-timeout", "Seconds that a stop may take (default 15)"), kind: "count" },
   { ...text("storage-driver", "Only overlay2"), short: "s", only: "overlay2" },

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { certificateAuthority, createNodeKey, validityOf } from "../io/cluster/certificates.ts";
+import { openedText } from "../io/cluster/locked-keys.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { silentLog } from "../lib/log.ts";
@@ -71,6 +72,7 @@ function open(dataRoot: string): SwarmNode {
     },
     taskLogs: async function* () {},
     blobs: async () => {},
+    networkCheck: async () => ({}),
     engine: () => {},
     onFatal: (error) => {
       throw error;
@@ -368,13 +370,12 @@ test("autolock: a restarted manager needs the key, takes over a new one, and lea
   const [cluster] = first.manager().store.view().table("clusters").all();
   const { meta, ...row } = cluster ?? (undefined as never);
   const unlockKey = `SWMKEY-1-${"B".repeat(43)}`;
-  const before = roots.map(pem);
   await first
     .manager()
     .raft.propose([
       [{ table: "clusters", kind: "put", row: { ...row, unlockKey }, expect: meta.version }],
     ]);
-  await eventually(() => roots.every((root, at) => pem(root) !== before[at]));
+  await eventually(() => roots.every((root) => openedText(pem(root), unlockKey, root) !== null));
   again = await restart(again, roots[1] ?? "");
   await expect(again.unlock(key)).rejects.toThrow("invalid key provided");
   await again.unlock(unlockKey);

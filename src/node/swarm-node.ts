@@ -43,6 +43,7 @@ export interface SwarmNodeOptions
   readonly blobs: ClusterHandlers["blobs"];
   /** Another manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
+  readonly networkCheck: ClusterHandlers["networkCheck"];
   /** Gives back what containers of users have of the swarm, while its managers can still be asked. */
   readonly beforeLeave: () => Promise<void>;
 }
@@ -100,6 +101,7 @@ class NodeInSwarm implements SwarmNode {
         taskLogs: options.taskLogs,
         blobs: options.blobs,
         engine: options.engine,
+        networkCheck: options.networkCheck,
       }),
       changes: this.#changes,
       saves: new SerialQueue(),

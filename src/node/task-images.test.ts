@@ -18,6 +18,7 @@ let client: RegistryClient;
 let here: Set<string>;
 let pulls: string[];
 let told: string[];
+let named: Map<string, { readonly id: string; readonly createdAt: number }>;
 let peers: { readonly digest: string; readonly source: BlobSource }[];
 let images: TaskImages;
 
@@ -45,8 +46,10 @@ beforeEach(async () => {
   pulls = [];
   told = [];
   peers = [];
+  named = new Map();
   const store: Pick<ImageStore, "find" | "pull" | "holds"> = {
-    find: (name) => (here.has(name) ? ({ id: name } as ReturnType<ImageStore["find"]>) : null),
+    find: (name) =>
+      here.has(name) ? ({ id: name, createdAt: 2 } as ReturnType<ImageStore["find"]>) : null,
     holds: () => false,
     async *pull(name, source, { signal: ends }) {
       pulls.push(name);
@@ -61,6 +64,7 @@ beforeEach(async () => {
     peers: async function* () {
       yield* peers;
     },
+    named: async (name) => named.get(name) ?? null,
     clock: systemClock,
     log: silentLog,
   });
@@ -77,7 +81,8 @@ test("an image that is missing comes, once for all tasks that want it", async ()
   const image = `${registry.host}/a:1`;
   await Promise.all([fetch(image), fetch(image), fetch(image)]);
   expect(pulls).toEqual([image]);
-  expect(told).toEqual([`pulling ${image}`]);
+  // A busy machine hears of the layers, too.
+  expect(told.filter((message) => message === `pulling ${image}`)).toHaveLength(1);
 });
 
 test("a pinned image or an id that is here is not asked for; a missing id is nobody's", async () => {
@@ -113,7 +118,7 @@ test("an unknown image is refused with the registry's reason", async () => {
   const reason = `manifest for ${name}:none not found: manifest unknown: manifest unknown`;
   await expect(fetch(`${name}:none`)).rejects.toMatchObject({
     code: "not-found",
-    message: `No such image: ${name}:none (registry: ${reason})`,
+    message: `No such image: ${name}:none (registry: ${reason}; nodes: no manager has it)`,
   });
 });
 
@@ -141,4 +146,30 @@ test("a pinned image comes from another node, from the next one when that fails"
   await fetch(`mine:1@${digest}`);
   expect(pulls).toEqual([`mine@${digest}`, `mine@${digest}`]);
   expect(registry.asked).toEqual([]);
+});
+
+test("a name without digest comes from a manager that has it; what is here only when that is newer", async () => {
+  const bytes = new Uint8Array();
+  const asked: string[] = [];
+  const source: BlobSource = {
+    blob: () => Promise.reject(failure("unavailable", "gone")),
+    async manifest(reference) {
+      asked.push(reference);
+      return { descriptor: { mediaType: "", digest, size: 0 }, bytes };
+    },
+  };
+  peers = [{ digest, source }];
+  // The registry knows none of them.
+  const nameOf = (name: string) => `${registry.host}/${name}:own`;
+  here.add(nameOf("old")).add(nameOf("fresh"));
+  named.set(nameOf("missing"), { id: digest, createdAt: 1 });
+  named.set(nameOf("old"), { id: digest, createdAt: 3 });
+  named.set(nameOf("fresh"), { id: digest, createdAt: 2 });
+  await fetch(nameOf("missing"));
+  expect(registry.asked).toEqual([]);
+  expect(asked).toEqual([digest]);
+  await fetch(nameOf("old"));
+  expect(asked).toEqual([digest, digest]);
+  await fetch(nameOf("fresh"));
+  expect(asked).toEqual([digest, digest]);
 });

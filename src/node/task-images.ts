@@ -1,6 +1,12 @@
 /** Images of tasks: what a registry or another node has comes by itself (moby daemon/cluster/executor/container/adapter.go). */
 import type { ImageStore } from "../image/image-store.ts";
-import { familiar, familiarName, parseReference, withDefaultTag } from "../image/reference.ts";
+import {
+  familiar,
+  familiarName,
+  parseReference,
+  type Reference,
+  withDefaultTag,
+} from "../image/reference.ts";
 import type { BlobSource } from "../image/registry.ts";
 import { abortable } from "../io/content/abortable.ts";
 import type { RegistryClient } from "../io/registry/client.ts";
@@ -8,7 +14,9 @@ import { Repository } from "../io/registry/repository.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import type { Image } from "../model/image.ts";
 import { readRegistryAuth } from "../model/registry-auth.ts";
+import type { NamedImage } from "../wire/session.ts";
 import type { TaskImages } from "../worker/task-images.ts";
 
 /** How long a registry may take to find an image of which this node has one by that name. */
@@ -29,92 +37,86 @@ export interface TaskImagesOptions {
     digest: string,
     signal: AbortSignal,
   ) => AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
+  /** The image that the managers have by a name, for this node's platform. */
+  readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
   readonly clock: Clock;
   readonly log: Log;
 }
 
 export function createTaskImages(options: TaskImagesOptions): TaskImages {
-  const { images, client, peers, clock, log } = options;
+  const { images, client, peers, named, clock, log } = options;
   /** One pull for all tasks that want the same with the same credentials. */
   const running = new Map<string, Promise<void>>();
   const askedAt = new Map<string, InstantMs>();
 
   async function pull(container: Container, tell: Tell, signal: AbortSignal): Promise<void> {
     const reference = withDefaultTag(parseReference(container.image));
-    const { digest } = reference;
-    const here = images.find(container.image) !== null;
+    const own = images.find(container.image);
     const name = familiar({ ...reference, digest: null, tag: reference.tag });
-    if (!here) tell(`pulling ${name}`);
-    if (digest !== null && (await fromPeers(familiarName(reference), digest, tell, signal))) return;
-    if (here && client.isAway(reference.domain)) return;
+    if (own === null) tell(`pulling ${name}`);
+    const missing = own === null ? await fromNodes(reference, null, tell, signal) : "";
+    if (missing === null) return;
+    const renew = async () => {
+      if (own !== null) await fromNodes(reference, own, tell, signal);
+    };
+    if (own !== null && client.isAway(reference.domain)) return await renew();
     const credentials = readRegistryAuth(container.registryAuth);
     const source = new Repository(client, reference, credentials, images);
     try {
-      await take(familiar(reference), source, here ? renewalMs : null, tell, signal);
+      await take(
+        options,
+        familiar(reference),
+        source,
+        own === null ? null : renewalMs,
+        tell,
+        signal,
+      );
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof ShoalError)) throw error;
       if (error.code === "unavailable") client.wasSilent(reference.domain);
+      if (own === null) {
+        const reason = `registry: ${error.message}; nodes: ${missing}`;
+        throw failure("not-found", `No such image: ${name} (${reason})`, error);
+      }
       // A local image is used, as in docker: an image that was loaded on each node has no registry.
-      if (here) return log.debug({ image: name, error: error.message }, "no newer image was found");
-      const nodes = digest === null ? "" : `; nodes: nobody has ${digest}`;
-      throw failure(
-        "not-found",
-        `No such image: ${name} (registry: ${error.message}${nodes})`,
-        error,
-      );
+      log.debug({ image: name, error: error.message }, "no newer image was found");
+      await renew();
     }
   }
 
-  /** True when another node had it. */
-  async function fromPeers(
-    name: string,
-    digest: string,
+  /** Takes what the reference stands for from a node that has it, unless `own` is as new. Answers null, or why no node gave it. */
+  async function fromNodes(
+    reference: Reference,
+    own: Image | null,
     tell: Tell,
     signal: AbortSignal,
-  ): Promise<boolean> {
-    for await (const peer of peers(digest, signal)) {
+  ): Promise<string | null> {
+    const name = familiar(reference);
+    const found = reference.digest === null ? await named(name, signal) : null;
+    const pin = reference.digest ?? found?.id;
+    if (pin === undefined) return "no manager has it";
+    if (own !== null && (own.createdAt ?? 0) >= (found?.createdAt ?? 0)) return null;
+    let reason = `nobody has ${pin}`;
+    for await (const { digest, source } of peers(pin, signal)) {
       try {
-        await take(`${name}@${peer.digest}`, peer.source, null, tell, signal);
-        return true;
+        if (reference.digest !== null) {
+          await take(options, `${familiarName(reference)}@${digest}`, source, null, tell, signal);
+        } else {
+          const tagged: BlobSource = {
+            manifest: (_tag, ends) => source.manifest(digest, ends),
+            blob: (descriptor, offset, ends) => source.blob(descriptor, offset, ends),
+          };
+          await take(options, name, tagged, null, tell, signal);
+        }
+        return null;
       } catch (error) {
         signal.throwIfAborted();
-        log.warn({ image: name, digest, error: messageOf(error) }, "a node's image did not come");
+        reason = messageOf(error);
+        log.warn({ image: name, pin, error: reason }, "a node's image did not come");
       }
     }
-    return false;
-  }
-
-  /** `findMs`: how long finding it may take; null: as long as the source is patient. */
-  async function take(
-    reference: string,
-    source: BlobSource,
-    findMs: number | null,
-    tell: Tell,
-    signal: AbortSignal,
-  ): Promise<void> {
-    const late = new AbortController();
-    const stop = () => late.abort(failure("unavailable", "the registry took too long to answer"));
-    const forget = findMs === null ? () => {} : clock.wakeAt(after(clock.now(), findMs), stop);
-    const either = AbortSignal.any([signal, late.signal]);
-    const layers = new Map<string, boolean>();
-    let toldAt = clock.now();
-    try {
-      const options = { platform: null, signal: either };
-      for await (const { id, status, current } of images.pull(reference, source, options)) {
-        // The first line comes when the manifest is there.
-        forget();
-        if (current === null && id !== "" && !status.startsWith("Pulling from")) {
-          layers.set(id, status === "Pull complete" || status === "Already exists");
-        }
-        if (clock.now() < after(toldAt, tellEveryMs)) continue;
-        toldAt = clock.now();
-        const done = [...layers.values()].filter(Boolean).length;
-        tell(`pulling ${reference.replace(/@.*/, "")}: ${done} of ${layers.size} layers`);
-      }
-    } finally {
-      forget();
-    }
+    return reason;
   }
 
   return {
@@ -152,4 +154,37 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       }
     },
   };
+}
+
+/** `findMs`: how long finding it may take; null: as long as the source is patient. */
+async function take(
+  { images, clock }: Pick<TaskImagesOptions, "images" | "clock">,
+  reference: string,
+  source: BlobSource,
+  findMs: number | null,
+  tell: Tell,
+  signal: AbortSignal,
+): Promise<void> {
+  const late = new AbortController();
+  const stop = () => late.abort(failure("unavailable", "the registry took too long to answer"));
+  const forget = findMs === null ? () => {} : clock.wakeAt(after(clock.now(), findMs), stop);
+  const either = AbortSignal.any([signal, late.signal]);
+  const layers = new Map<string, boolean>();
+  let toldAt = clock.now();
+  try {
+    const options = { platform: null, signal: either };
+    for await (const { id, status, current } of images.pull(reference, source, options)) {
+      // The first line comes when the manifest is there.
+      forget();
+      if (current === null && id !== "" && !status.startsWith("Pulling from")) {
+        layers.set(id, status === "Pull complete" || status === "Already exists");
+      }
+      if (clock.now() < after(toldAt, tellEveryMs)) continue;
+      toldAt = clock.now();
+      const done = [...layers.values()].filter(Boolean).length;
+      tell(`pulling ${reference.replace(/@.*/, "")}: ${done} of ${layers.size} layers`);
+    }
+  } finally {
+    forget();
+  }
 }

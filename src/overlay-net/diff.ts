@@ -1,6 +1,13 @@
 /** The steps from the networks and ports the kernel has to those that are wanted: in an order that never leads to a wrong place. */
 import { portKey } from "../model/port.ts";
-import type { NativePort, NativeSandbox, NativeTarget, NetworkOp } from "../wire/native.ts";
+import type {
+  NativeEncryption,
+  NativePort,
+  NativeSandbox,
+  NativeTarget,
+  NetworkOp,
+} from "../wire/native.ts";
+import { asKnown, encryptionSteps } from "./encryption.ts";
 import { type NetworkState, sandboxPrefix, type WantedPort, type WantedSandbox } from "./plan.ts";
 import { publishedPort } from "./published-ports.ts";
 
@@ -8,6 +15,8 @@ import { publishedPort } from "./published-ports.ts";
 export interface KernelState {
   readonly sandboxes: readonly NativeSandbox[];
   readonly ports: readonly NativePort[];
+  /** Absent: nothing is encrypted. */
+  readonly encryption?: NativeEncryption | undefined;
 }
 
 /**
@@ -20,7 +29,8 @@ export function diffNetworks(
   want: NetworkState,
   before: NetworkState | null = null,
 ): readonly NetworkOp[] {
-  const first: NetworkOp[] = [];
+  const encryption = encryptionSteps(have.encryption, want.encryption);
+  const first: NetworkOp[] = [...encryption.first];
   const last: NetworkOp[] = [];
   const there = new Map(have.sandboxes.map((item) => [item.sandbox, item]));
   for (const { sandbox } of have.sandboxes) {
@@ -38,19 +48,29 @@ export function diffNetworks(
         first.push({ op: "sandbox-remove", sandbox });
         kept = null;
       }
-      first.push({ op: "sandbox-add", sandbox }, { op: "bridge-add", sandbox, ...wanted.bridge });
+      first.push({ op: "sandbox-add", sandbox });
+      if (wanted.bridge !== null) first.push({ op: "bridge-add", sandbox, ...wanted.bridge });
       if (wanted.vxlan !== null) first.push({ op: "vxlan-add", sandbox, ...wanted.vxlan });
     }
-    first.push(...uplinkSteps(wanted, kept));
+    const uplink = uplinkSteps(wanted, kept);
+    first.push(...uplink);
+    if (wanted.ipv6 !== undefined && (uplink.length > 0 || kept?.ipv6 !== wanted.ipv6)) {
+      first.push({ op: "ipv6-add", sandbox, address: wanted.ipv6 });
+    }
     const paths = pathSteps(wanted, kept);
-    const ports = before?.sandboxes.get(sandbox)?.ports ?? [];
+    const ports = before === null ? null : (before.sandboxes.get(sandbox)?.ports ?? []);
     first.push(...paths.first, ...endpointSteps(wanted, kept, ports));
     first.push(...serviceSteps(wanted, kept));
     last.push(...paths.last);
   }
   // A port leads nowhere once the way into its sandbox has been taken away, also when there is another at once.
   const cut = first.some(({ op }) => op === "sandbox-remove" || op === "uplink-remove");
-  return [...first, ...publicationSteps(have.ports, want.published, cut), ...last];
+  return [
+    ...first,
+    ...publicationSteps(have.ports, want.published, cut),
+    ...last,
+    ...encryption.last,
+  ];
 }
 
 /** The kernel's state once `want` is in force. */
@@ -58,24 +78,32 @@ export function asDumped(want: NetworkState): KernelState {
   return {
     sandboxes: [...want.sandboxes.values()].map((item) => ({
       sandbox: item.sandbox,
-      bridge: { address: item.bridge.address, mtu: item.bridge.mtu },
-      vxlan: item.vxlan,
+      bridge: item.bridge && { address: item.bridge.address, mtu: item.bridge.mtu },
+      vxlan: item.vxlan && deviceOf(item.vxlan),
       ports: item.ports.map((port) => port.port),
       fdb: [...item.fdb].map(([mac, remote]) => ({ mac, remote })),
       neighbours: [...item.neighbours].map(([address, mac]) => ({ address, mac })),
       uplink: item.uplink,
       services: [...item.services].map(([address, backends]) => ({ address, backends })),
+      ...(item.ipv6 !== undefined && { ipv6: item.ipv6 }),
     })),
     ports: [...want.published.values()].map(({ sandbox: _, userId: __, ...port }) => port),
+    encryption: asKnown(want.encryption),
   };
+}
+
+function deviceOf({
+  encrypted: _,
+  ...device
+}: NonNullable<WantedSandbox["vxlan"]>): NativeSandbox["vxlan"] {
+  return device;
 }
 
 function sameDevices(have: NativeSandbox, want: WantedSandbox): boolean {
   const { bridge, vxlan } = have;
   return (
-    bridge !== null &&
-    bridge.address === want.bridge.address &&
-    bridge.mtu === want.bridge.mtu &&
+    bridge?.address === want.bridge?.address &&
+    bridge?.mtu === want.bridge?.mtu &&
     vxlan?.vni === want.vxlan?.vni &&
     vxlan?.local === want.vxlan?.local &&
     vxlan?.port === want.vxlan?.port &&
@@ -92,7 +120,8 @@ function uplinkSteps(
     known?.device === want?.device &&
     known?.address === want?.address &&
     known?.subnet === want?.subnet &&
-    known?.masquerade === want?.masquerade
+    known?.masquerade === want?.masquerade &&
+    known?.routed === want?.routed
   ) {
     return [];
   }
@@ -105,13 +134,18 @@ function uplinkSteps(
 function endpointSteps(
   want: WantedSandbox,
   have: NativeSandbox | null,
-  before: readonly WantedPort[],
+  before: readonly WantedPort[] | null,
 ): readonly NetworkOp[] {
   const { sandbox } = want;
-  const gateways = new Map(before.map(({ gateway, port }) => [port, gateway]));
-  // A container that has lost the network by which it got out gets out by another.
-  const isRerouted = ({ gateway, port }: WantedPort) =>
-    gateway !== null && gateways.has(port) && gateways.get(port) !== gateway;
+  const wayOf = ({ gateway, ipv6 }: WantedPort) => `${gateway} ${ipv6?.gateway}`;
+  const ways = new Map(before?.map((port) => [port.port, wayOf(port)]));
+  // A container that has lost the network by which it got out gets out by another. By the ingress network it does once its service keeps clients'
+  // addresses, which may have been decided while nobody was here.
+  const isRerouted = (port: WantedPort) =>
+    (port.gateway !== null || (port.ipv6?.gateway ?? null) !== null) &&
+    (before === null
+      ? want.uplink?.masquerade === true
+      : ways.has(port.port) && ways.get(port.port) !== wayOf(port));
   const known = new Set(have?.ports ?? []);
   const wanted = new Set(want.ports.map((port) => port.port));
   return [
@@ -180,16 +214,21 @@ function publicationSteps(
 ): readonly NetworkOp[] {
   const ops: NetworkOp[] = [];
   const known = new Map(have.map((item) => [portKey(publishedPort(item)), item] as const));
-  for (const [key, { targets: _, ...port }] of known) {
+  for (const [key, { targets: _, keepsClient: __, ...port }] of known) {
     if (!want.has(key)) ops.push({ op: "port-remove", ...port });
   }
   for (const [key, { userId: _, ...port }] of want) {
-    const targets = known.get(key)?.targets;
-    if (cut || targets === undefined || !sameList(targets.map(textOf), port.targets.map(textOf))) {
-      ops.push({ op: "port-put", ...port });
-    }
+    if (cut || !leadsSameWay(known.get(key), port)) ops.push({ op: "port-put", ...port });
   }
   return ops;
+}
+
+function leadsSameWay(have: NativePort | undefined, want: NativePort): boolean {
+  if (have === undefined || !sameList(have.targets.map(textOf), want.targets.map(textOf))) {
+    return false;
+  }
+  // Without targets the kernel has no rule that could tell.
+  return want.targets.length === 0 || have.keepsClient === want.keepsClient;
 }
 
 function textOf({ address, port }: NativeTarget): string {

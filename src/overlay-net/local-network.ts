@@ -2,7 +2,9 @@
 import { assert } from "../lib/assert.ts";
 import { parseIpv4 } from "../lib/ipv4.ts";
 import type { Attachment } from "../model/task.ts";
+import type { NativeMacvlan } from "../wire/native.ts";
 import { macOf } from "./addresses.ts";
+import { type Ipv6Subnet, ipv6On } from "./ipv6.ts";
 
 export interface LocalNetwork {
   readonly id: string;
@@ -23,22 +25,33 @@ export interface LocalNetwork {
   readonly internal: boolean;
   /** True: its containers reach the world, but not each other. */
   readonly isolated: boolean;
+  /** Absent: it has IPv4 alone. */
+  readonly ipv6?: Ipv6Subnet;
+  /** Present: its containers stand beside an interface of the machine, which has neither ports nor an address for them. */
+  readonly macvlan?: NativeMacvlan;
+  /** Name of the node's interface that leads to it. Absent: one by its number. */
+  readonly deviceName?: string;
+  /** True: containers leave the node with their own addresses. Absent: with the node's. */
+  readonly routed?: true;
   /** Address of the node that ports are open on which name none; null: every one. */
   readonly portAddress: string | null;
 }
 
-/** An address on a node's own network as its user has it. */
+/** An address on a node's own network as its user has it. `ipv6Address`: the one that the user asked for. */
 export function localAttachment(
-  network: Pick<LocalNetwork, "id" | "subnet">,
+  network: Pick<LocalNetwork, "id" | "subnet" | "ipv6">,
   address: string,
+  ipv6Address?: string,
 ): Attachment {
   const value = parseIpv4(address);
   assert(value !== null, `${address} is an IPv4 address`);
+  const ipv6 = ipv6On(network, address);
   return {
     networkId: network.id,
     address,
     prefixLength: Number(network.subnet.split("/")[1]),
     mac: macOf(value),
     aliases: [],
+    ...(ipv6 !== undefined && { ipv6: { ...ipv6, address: ipv6Address ?? ipv6.address } }),
   };
 }

@@ -2,6 +2,7 @@
 import type { Network } from "../model/network.ts";
 import type { ResolverZone } from "../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
+import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import type { UserAttachment } from "./network-user.ts";
 
@@ -37,19 +38,23 @@ export function zoneOf(
     for (const { networkId, address, aliases } of virtualAddresses) {
       if (networkId !== network.id) continue;
       virtual.add(key);
-      for (const name of [serviceName, ...aliases]) services.add(name, address, serviceTtlSeconds);
+      for (const one of addressesOf({ address, ipv6: ipv6On(network, address) })) {
+        for (const name of [serviceName, ...aliases]) services.add(name, one, serviceTtlSeconds);
+      }
     }
   }
   for (const peer of peers) {
     if (!peer.named || peer.networkId !== network.id) continue;
-    containers.add(peer.containerName, peer.address, taskTtlSeconds);
-    for (const name of [peer.serviceName, ...peer.aliases]) {
-      if (name === "") continue;
-      if (!virtual.has(peer.serviceId)) services.add(name, peer.address, taskTtlSeconds);
-      others.add(`tasks.${name}`, peer.address, taskTtlSeconds);
+    for (const address of addressesOf({ ...peer, ipv6: ipv6On(network, peer.address) })) {
+      containers.add(peer.containerName, address, taskTtlSeconds);
+      for (const name of [peer.serviceName, ...peer.aliases]) {
+        if (name === "") continue;
+        if (!virtual.has(peer.serviceId)) services.add(name, address, taskTtlSeconds);
+        others.add(`tasks.${name}`, address, taskTtlSeconds);
+      }
+      others.add(shortIdOf(peer.taskId), address, taskTtlSeconds);
+      others.add(peer.hostname, address, taskTtlSeconds);
     }
-    others.add(shortIdOf(peer.taskId), peer.address, taskTtlSeconds);
-    others.add(peer.hostname, peer.address, taskTtlSeconds);
   }
   // A container whose host is called as a service does not take its clients away.
   const records = [containers, services, others].flatMap((names, at, all) =>
@@ -67,7 +72,10 @@ export function zoneOf(
 export interface NamedContainer {
   /** Its own name first, then what else it is called. */
   readonly names: readonly string[];
-  readonly attachments: readonly Pick<UserAttachment, "networkId" | "address" | "aliases">[];
+  readonly attachments: readonly Pick<
+    UserAttachment,
+    "networkId" | "address" | "aliases" | "ipv6"
+  >[];
 }
 
 /** The zone of a network of this node alone: names, aliases, short ids and hosts of its containers. */
@@ -78,10 +86,14 @@ export function localZoneOf(
   const all = new Names();
   const own = new Names();
   for (const { names, attachments } of containers) {
-    for (const { networkId, address, aliases } of attachments) {
-      if (networkId !== network.id) continue;
-      for (const name of names.slice(0, 1)) own.add(name, address, taskTtlSeconds);
-      for (const name of [...names, ...aliases]) all.add(name, address, taskTtlSeconds);
+    for (const attachment of attachments) {
+      if (attachment.networkId !== network.id) continue;
+      for (const address of addressesOf(attachment)) {
+        for (const name of names.slice(0, 1)) own.add(name, address, taskTtlSeconds);
+        for (const name of [...names, ...attachment.aliases]) {
+          all.add(name, address, taskTtlSeconds);
+        }
+      }
     }
   }
   const records = all.records();
@@ -108,10 +120,22 @@ export function linkZoneOf(
       const [target = "", alias = target] = link.split(":");
       const linked = containers.find((container) => container.names.includes(target));
       const there = linked?.attachments.find((item) => item.networkId === networkId);
-      if (there !== undefined) names.add(alias, there.address, taskTtlSeconds);
+      if (there === undefined) continue;
+      for (const address of addressesOf(there)) names.add(alias, address, taskTtlSeconds);
     }
   }
   return { networkId: id, networkName: "links", revision: 0, records: names.records() };
+}
+
+/** Of IPv4 and, where it has one, of IPv6. */
+function addressesOf({
+  address,
+  ipv6,
+}: {
+  readonly address: string;
+  readonly ipv6?: UserAttachment["ipv6"] | undefined;
+}): readonly string[] {
+  return ipv6 === undefined ? [address] : [address, ipv6.address];
 }
 
 class Names {

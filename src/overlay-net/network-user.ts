@@ -2,6 +2,7 @@
 import type { Network } from "../model/network.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { Attachment } from "../model/task.ts";
+import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 
 export interface UserAttachment extends Attachment {
@@ -35,11 +36,60 @@ export function gatewaysOf(
   ]);
 }
 
+/** As `gatewaysOf`, for IPv6. */
+export function ipv6GatewaysOf(
+  networks: readonly Network[],
+  locals: readonly LocalNetwork[],
+): ReadonlyMap<string, string> {
+  const all = [
+    ...networks.map(({ id, ipv6, spec: { internal } }) => ({ id, internal, ipv6 })),
+    ...locals,
+  ];
+  return new Map(
+    all.flatMap(({ id, internal, ipv6 }) =>
+      internal || ipv6 === undefined ? [] : [[id, ipv6.gateway] as const],
+    ),
+  );
+}
+
+/** Users with the IPv6 addresses that follow from those of IPv4, which are all that managers tell. */
+export function withIpv6(
+  users: readonly NetworkUser[],
+  networks: readonly Network[],
+): readonly NetworkUser[] {
+  const dual = new Map(
+    networks.flatMap((network) =>
+      network.ipv6 === undefined ? [] : [[network.id, network] as const],
+    ),
+  );
+  if (dual.size === 0) return users;
+  return users.map((user) => ({
+    ...user,
+    attachments: user.attachments.map((attachment) => {
+      const network = dual.get(attachment.networkId);
+      const ipv6 = network && ipv6On(network, attachment.address);
+      return ipv6 === undefined ? attachment : { ...attachment, ipv6 };
+    }),
+  }));
+}
+
 /** Where a user's default route leads. */
 export interface WayOut {
   readonly attachment: UserAttachment;
   readonly gateway: string;
+  /** By the ingress network. Absent: false. */
+  readonly isIngress?: true;
 }
+/** The way out of a task whose ports show the client's address: answers leave by the network that the requests came by. `gateway` is this node's address there. */
+export function answerWay(
+  user: Pick<NetworkUser, "attachments">,
+  ingressId: string,
+  gateway: string,
+): WayOut | null {
+  const attachment = user.attachments.find(({ networkId }) => networkId === ingressId);
+  return attachment === undefined ? null : { attachment, gateway, isIngress: true };
+}
+
 /** By the first network that leads out; null when none does. */
 export function wayOut(
   user: Pick<NetworkUser, "attachments">,

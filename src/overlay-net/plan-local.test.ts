@@ -20,7 +20,8 @@ function asked(over: Partial<LocalNetworkSpec> = {}): LocalNetworkSpec {
   };
 }
 function plan(over: Partial<LocalNetworkSpec>, others = [bridge], routes: string[] = []) {
-  const planned = planLocalNetwork(asked(over), others, routes, pools);
+  const machine = { routes, interfaces: ["lo", "eth0"] };
+  const planned = planLocalNetwork(asked(over), others, machine, pools);
   return planned instanceof ShoalError ? `${planned.code}: ${planned.message}` : planned;
 }
 const option = (name: string, value: string) => ({
@@ -59,10 +60,67 @@ test.each([
   [{ subnet: "10.1.0.0/24", addressRange: "10.0.0.0/8" }, /bigger than its parent subnet/],
   [option("driver.mtu", "many"), /^invalid: failed to parse com.docker.network.driver.mtu value/],
   [option("bridge.enable_icc", "maybe"), /^invalid: .*"maybe" \(it is true or false\)/],
-  [option("bridge.enable_ip_masquerade", "false"), /^not-implemented: /],
-  [option("bridge.name", "br9"), /^not-implemented: .*com.docker.network.bridge.name/],
+  [
+    { ...option("bridge.enable_ip_masquerade", "false"), ipv6: { subnet: null, gateway: null } },
+    /^not-implemented: .*together with IPv6/,
+  ],
+  [option("bridge.gateway_mode_ipv4", "routed"), /^not-implemented: .*gateway_mode_ipv4=routed/],
+  [option("bridge.name", "a bridge"), /^invalid: .*"a bridge" \(it is the name of an interface/],
+  [option("bridge.name", "shoal-local2"), /^invalid: /],
+  [option("bridge.inhibit_ipv4", "true"), /^not-implemented: .*inhibit_ipv4/],
 ])("%j is refused", (over, why) => {
   expect(plan(over)).toMatch(why);
+});
+
+describe("a network beside an interface of the machine", () => {
+  const macvlan = (options: Record<string, string>) => ({
+    driver: "macvlan" as const,
+    driverOptions: options,
+  });
+  const other = (mode: "bridge" | "passthru") =>
+    aLocalNetwork({
+      ...{ name: "lan", number: 1, subnet: "10.9.0.0/24" },
+      macvlan: { parent: "eth0", mode },
+    });
+  test.each([
+    [{}, /^0$/],
+    [{ parent: "eth0" }, /^0$/],
+    [{ parent: "eth0.50" }, /^0$/],
+    [{ parent: "lo" }, /^invalid: loopback interface is not a valid macvlan parent link/],
+    [{ parent: "eth7" }, /^invalid: invalid subinterface vlan name eth7/],
+    [{ parent: "eth7.50" }, /^invalid: -o parent interface was not found on the host: eth7/],
+    [{ parent: "eth0.5.5" }, /^invalid: invalid subinterface vlan name/],
+    [{ parent: "eth0.x" }, /^invalid: unable to parse a valid vlan id from: x/],
+    [{ parent: "eth0.4095" }, /^invalid: vlan id must be between 1-4094, received: 4095/],
+    [{ macvlan_mode: "l2" }, /^invalid: requested macvlan mode 'l2' is not valid/],
+    [{ "com.docker.network.bridge.name": "br0" }, /^not-implemented: .*bridge.name/],
+  ])("%j", (options, answer) => {
+    const planned = plan(macvlan(options), []);
+    expect(typeof planned === "string" ? planned : "0").toMatch(answer);
+  });
+  test.each([
+    ["bridge", "bridge", /^0$/],
+    ["bridge", "passthru", /^forbidden: cannot use mode passthru, macvlan network lan is already/],
+    ["passthru", "private", /^forbidden: macvlan network lan is already using .* in mode passthru/],
+  ] as const)("%s beside %s", (first, second, answer) => {
+    const planned = plan(macvlan({ parent: "eth0", macvlan_mode: second }), [other(first)]);
+    expect(typeof planned === "string" ? planned : "0").toMatch(answer);
+  });
+  test.each([
+    [{ parent: "eth0" }, { parent: "eth0", mode: "bridge" }, false],
+    [{ macvlan_mode: "private" }, { parent: null, mode: "private" }, true],
+  ])("%j leads out: %j", (options, wanted, internal) => {
+    const numbers = { number: 1, subnet: "10.1.0.0/24", gateway: "10.1.0.1" };
+    const network = localNetworkOf("id", asked(macvlan(options)), numbers);
+    expect(network).toMatchObject({ macvlan: wanted, internal, mtu: 65_535 });
+  });
+});
+
+test("two networks cannot have one device", () => {
+  const first = aLocalNetwork({ name: "a", deviceName: "br-web" });
+  expect(plan(option("bridge.name", "br-web"), [first])).toMatch(
+    /^forbidden: cannot create network net: conflicts with network a: networks have same bridge name/,
+  );
 });
 
 test("a network is made as its options say", () => {
@@ -71,6 +129,8 @@ test("a network is made as its options say", () => {
     "com.docker.network.driver.mtu": "1400",
     "com.docker.network.bridge.enable_icc": "false",
     "com.docker.network.bridge.host_binding_ipv4": "127.0.0.1",
+    "com.docker.network.bridge.name": "br-web",
+    "com.docker.network.bridge.enable_ip_masquerade": "false",
     "of.somebody.else": "kept",
   };
   const spec = asked({ driverOptions, internal: true, reservedAddresses: { r: "10.1.0.5" } });
@@ -78,5 +138,6 @@ test("a network is made as its options say", () => {
     ...{ id: "id", name: "net", ...numbers, addressRange: null, isStatic: false },
     ...{ reservedAddresses: ["10.1.0.5"], internal: true },
     ...{ mtu: 1400, isolated: true, portAddress: "127.0.0.1" },
+    ...{ deviceName: "br-web", routed: true },
   });
 });

@@ -3,7 +3,9 @@ import { failure, ShoalError } from "../lib/errors.ts";
 import { type Cidr, formatCidr, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import type { LocalNetworkSpec } from "../model/network.ts";
 import { firstFreeSubnet } from "./addresses.ts";
+import { planIpv6, subnetOfNumber } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
+import { parentProblem, readMacvlan } from "./plan-macvlan.ts";
 import { checkSubnet, planGateway, type Taken } from "./subnets.ts";
 
 /** Longest prefix that leaves an address for a container. */
@@ -21,7 +23,16 @@ const reachOption = `${bridge}.enable_icc`;
 const masqueradeOption = `${bridge}.enable_ip_masquerade`;
 const portAddressOption = `${bridge}.host_binding_ipv4`;
 const gatewayModeOption = `${bridge}.gateway_mode_ipv4`;
-const known = [mtuOption, reachOption, masqueradeOption, portAddressOption, gatewayModeOption];
+const nameOption = `${bridge}.name`;
+const known: Readonly<Record<LocalNetworkSpec["driver"], readonly string[]>> = {
+  bridge: [
+    ...[mtuOption, reachOption, masqueradeOption, portAddressOption, gatewayModeOption],
+    nameOption,
+  ],
+  macvlan: [mtuOption],
+};
+/** Names of interfaces that a user may choose: `shoal` begins those that nobody has chosen. */
+const deviceNames = /^(?!shoal|\.{1,2}$)[\w.-]{1,15}$/;
 /** Go's strconv.ParseBool. */
 const booleans: Readonly<Record<string, boolean>> = {
   ...{ "1": true, t: true, T: true, TRUE: true, true: true, True: true },
@@ -34,17 +45,35 @@ export interface SubnetPool {
   readonly size: number;
 }
 /** The numbers that a node gives a network for life. */
-export type LocalNumbers = Pick<LocalNetwork, "number" | "subnet" | "gateway">;
+export type LocalNumbers = Pick<LocalNetwork, "number" | "subnet" | "gateway" | "ipv6">;
 
-/** Numbers for a network that somebody asks for beside `others`, or why it cannot be. `routes` are the machine's own, CIDR. */
+/** Routes and interfaces that a machine has beside our networks. */
+export interface MachineNetworks {
+  /** CIDR. */
+  readonly routes: readonly string[];
+  /** Names of its interfaces. */
+  readonly interfaces: readonly string[];
+}
+
+/** Numbers for a network that somebody asks for beside `others`, or why it cannot be. */
 export function planLocalNetwork(
   spec: LocalNetworkSpec,
   others: readonly LocalNetwork[],
-  routes: readonly string[],
+  { interfaces, routes }: MachineNetworks,
   pools: readonly SubnetPool[],
 ): LocalNumbers | ShoalError {
   const options = readOptions(spec);
   if (options instanceof ShoalError) return options;
+  const { deviceName, macvlan } = options;
+  const problem = macvlan === undefined ? null : parentProblem(macvlan, others, interfaces);
+  if (problem !== null) return problem;
+  const namesake = others.find((other) => other.deviceName === deviceName);
+  if (deviceName !== undefined && namesake !== undefined) {
+    return failure(
+      "forbidden",
+      `cannot create network ${spec.name}: conflicts with network ${namesake.name}: networks have same bridge name`,
+    );
+  }
   if (others.length > localNetworksMax) {
     return failure(
       "unavailable",
@@ -65,7 +94,19 @@ export function planLocalNetwork(
   const numbers = new Set(others.map(({ number }) => number));
   let number = 1;
   while (numbers.has(number)) number++;
-  return { number, subnet: formatCidr(subnet), gateway };
+  const planned = { number, subnet: formatCidr(subnet), gateway };
+  if (spec.ipv6 === undefined) return planned;
+  const taken6 = new Map(
+    others.flatMap(({ ipv6, name }) => (ipv6 === undefined ? [] : [[name, ipv6.subnet] as const])),
+  );
+  const ipv6 = planIpv6(
+    spec.name,
+    spec.ipv6,
+    { block: subnet, gateway },
+    subnetOfNumber(number),
+    taken6,
+  );
+  return ipv6 instanceof ShoalError ? ipv6 : { ...planned, ipv6 };
 }
 
 /** The network as the node makes it. Its spec was planned before. */
@@ -83,7 +124,8 @@ export function localNetworkOf(
     addressRange: spec.addressRange,
     reservedAddresses: Object.values(spec.reservedAddresses),
     isStatic: spec.subnet !== null,
-    internal: spec.internal,
+    // Without a parent nothing leads out.
+    internal: spec.internal || options.macvlan?.parent === null,
     ...options,
   };
 }
@@ -105,11 +147,15 @@ function freeSubnet(
   return failure("invalid", "all predefined address pools have been fully subnetted");
 }
 
-type Options = Pick<LocalNetwork, "mtu" | "isolated" | "portAddress">;
+type Options = Pick<
+  LocalNetwork,
+  "mtu" | "isolated" | "portAddress" | "macvlan" | "deviceName" | "routed"
+>;
 
-function readOptions({ driverOptions: options }: LocalNetworkSpec): Options | ShoalError {
+function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
+  const options = spec.driverOptions;
   const unknown = Object.keys(options).find(
-    (name) => name.startsWith("com.docker.network.") && !known.includes(name),
+    (name) => name.startsWith("com.docker.network.") && !known[spec.driver].includes(name),
   );
   if (unknown !== undefined) {
     return failure(
@@ -117,9 +163,15 @@ function readOptions({ driverOptions: options }: LocalNetworkSpec): Options | Sh
       `network create: the driver option ${unknown} is not supported; leave it out`,
     );
   }
-  const mtu = Number(options[mtuOption] ?? mtuDefault);
+  // Beside an interface of the machine it is that one's at most.
+  const mtu = Number(options[mtuOption] ?? (spec.driver === "macvlan" ? mtuMax : mtuDefault));
   if (!Number.isInteger(mtu) || mtu < mtuMin || mtu > mtuMax) {
     return unparsed(mtuOption, options, `a number of bytes from ${mtuMin} to ${mtuMax}`);
+  }
+  if (spec.driver === "macvlan") {
+    const macvlan = readMacvlan(spec);
+    if (macvlan instanceof ShoalError) return macvlan;
+    return { mtu, isolated: false, portAddress: null, macvlan };
   }
   for (const name of [reachOption, masqueradeOption]) {
     const text = options[name];
@@ -127,10 +179,19 @@ function readOptions({ driverOptions: options }: LocalNetworkSpec): Options | Sh
       return unparsed(name, options, "true or false");
     }
   }
-  if (booleans[options[masqueradeOption] ?? "true"] === false) {
+  const routed = booleans[options[masqueradeOption] ?? "true"] === false;
+  if (routed && spec.ipv6 !== undefined) {
     return failure(
       "not-implemented",
-      `network create: ${masqueradeOption}=false is not supported: containers leave this machine with its address`,
+      `network create: ${masqueradeOption}=false is not supported together with IPv6`,
+    );
+  }
+  const deviceName = options[nameOption];
+  if (deviceName !== undefined && !deviceNames.test(deviceName)) {
+    return unparsed(
+      nameOption,
+      options,
+      "the name of an interface: 1 to 15 letters, digits, dots and dashes, not shoal and more",
     );
   }
   const mode = options[gatewayModeOption] ?? "nat";
@@ -146,6 +207,8 @@ function readOptions({ driverOptions: options }: LocalNetworkSpec): Options | Sh
     mtu,
     isolated: booleans[options[reachOption] ?? "true"] === false,
     portAddress: address === "0.0.0.0" ? null : address,
+    ...(deviceName !== undefined && { deviceName }),
+    ...(routed && { routed }),
   };
 }
 

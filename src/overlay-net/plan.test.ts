@@ -103,6 +103,25 @@ describe("plan", () => {
     expect(portName("a".repeat(64)).length).toBeLessThan(16);
   });
 
+  test("on a network with IPv6 each address has its counterpart: of containers, services and paths", () => {
+    const ipv6 = { subnet: "fd00::/64", gateway: "fd00::1" };
+    const state = plan({
+      networks: [{ ...network, ipv6 }],
+      peers: [peer(2, "n1"), peer(3, "n2")],
+      endpoints: [web],
+      users: [task({ hostPorts: [{ ...published, mode: "host" }] })],
+    });
+    const sandbox = state.sandboxes.get("ov-001001");
+    expect(sandbox?.ipv6).toBe("fd00::1/64");
+    expect(sandbox?.ports).toMatchObject([{ ipv6: { address: "fd00::2/64", gateway: "fd00::1" } }]);
+    expect([...(sandbox?.neighbours.keys() ?? [])]).toEqual(["10.0.1.3", "fd00::3"]);
+    expect(Object.fromEntries(sandbox?.services ?? [])).toEqual({
+      "10.0.1.200": ["10.0.1.2", "10.0.1.3"],
+      "fd00::c8": ["fd00::2", "fd00::3"],
+    });
+    expect([...state.published.keys()]).toEqual(["tcp/8080", "tcp/:::8080"]);
+  });
+
   test("a task without container has its sandbox, and no port yet", () => {
     const state = plan({ users: [task({ containerId: null })] });
     expect(state.sandboxes.get("ov-001001")?.ports).toEqual([]);
@@ -177,6 +196,56 @@ describe("plan", () => {
     ]);
   });
 
+  test("with the client's address, a port leads to all tasks or to those of the node, and answers leave by the ingress network", () => {
+    const attachments = [on("ingress", "10.0.0.4"), on("net", "10.0.1.2")];
+    const own = { ...published, mode: "host", published: 8090 } as const;
+    const peers = [ownIngress, ingressPeer(3, "n2"), ingressPeer(4, "n1", { taskId: "t2" })];
+    const stateOf = (clientAddress?: "keep" | "local", networks = all) =>
+      plan({
+        networks,
+        peers,
+        endpoints: [
+          { ...web, ingressPorts: [{ ...published, ...(clientAddress && { clientAddress }) }] },
+        ],
+        users: [task({ attachments, hostPorts: [own] })],
+      });
+    const seen = (state: NetworkState) =>
+      [...state.published.values()].map(({ port, targets, keepsClient = false }) => {
+        return [port, targets.map(({ address }) => address).join(), keepsClient];
+      });
+    const gateways = (state: NetworkState) =>
+      [...state.sandboxes.values()].flatMap(({ ports }) => ports.map(({ gateway }) => gateway));
+    const [nat, keep, local] = [stateOf(), stateOf("keep"), stateOf("local")];
+    const both = "10.0.0.3,10.0.0.4";
+    expect(seen(nat)).toEqual([
+      [8080, both, false],
+      [8090, "10.0.1.2", false],
+    ]);
+    expect(seen(keep)).toEqual([
+      [8080, both, true],
+      [8090, "10.0.0.4", true],
+    ]);
+    expect(seen(local)[0]).toEqual([8080, "10.0.0.4", true]);
+    expect([nat, keep, local].map(gateways)).toEqual([
+      [null, "10.0.1.1"],
+      ["10.0.0.9", null],
+      ["10.0.0.9", null],
+    ]);
+    const ipv6 = { subnet: "fd00::/64", gateway: "fd00::1" };
+    expect(gateways(stateOf("keep", [{ ...network, ipv6 }, ingress]))).toEqual(["10.0.0.9", null]);
+    // The containers of a service that is changed stay, and get the other way out.
+    for (const [from, to, by] of [
+      [nat, keep, "10.0.0.9"],
+      [keep, nat, "10.0.1.1"],
+      [null, keep, "10.0.0.9"],
+    ] as const) {
+      const ops = diffNetworks(asDumped(from ?? keep), to, from);
+      const moved = ops.flatMap((op) => (op.op === "endpoint-add" ? [op.gateway] : []));
+      expect(moved).toEqual([by]);
+      expect(diffNetworks(asDumped(to), to, to)).toEqual([]);
+    }
+  });
+
   test("host ports lead to their task by its way out; who comes second is refused", () => {
     const port: PublishedPort = { ...published, mode: "host" };
     const state = plan({
@@ -216,6 +285,7 @@ function apply(have: KernelState, ops: readonly NetworkOp[]): KernelState {
       else ports.set(`${protocol}/${port}`, { protocol, port, targets: op.targets });
       continue;
     }
+    if (op.op === "encryption-put" || op.op === "encryption-remove") continue;
     if (op.op === "sandbox-remove" || op.op === "uplink-remove") {
       for (const [key, port] of ports) ports.set(key, { ...port, targets: [] });
     }
@@ -303,6 +373,13 @@ describe("diff", () => {
     plan({ ...everything, peers: [{ ...ownIngress, address: "10.0.0.8" }] }),
     plan({ networks: [{ ...network, spec: internal.spec }] }),
     plan({ users: [task({ hostPorts: [{ ...published, mode: "host" }] })] }),
+    ...[{ macvlan: { parent: null, mode: "bridge" } as const }, { routed: true as const }].map(
+      (kind) =>
+        plan({
+          locals: [{ ...local, ...kind }],
+          users: [task({ attachments: [localAttachment(local, "172.17.0.2")] })],
+        }),
+    ),
   ];
   test("from any state to any state, and then nothing is left to do", () => {
     for (const from of states) {

@@ -1,12 +1,24 @@
 /** From what a node was assigned to the networks and ports it should have: pure, so that the same rule runs in the simulator. */
 import { assert } from "../lib/assert.ts";
 import { formatIpv4, overlaps, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
+import { isEncrypted, type NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
 import type { PublishedPort } from "../model/port.ts";
+import type { NativeMacvlan } from "../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
+import { encryptedPort, planEncryption, type WantedEncryption } from "./encryption.ts";
 import { groupBy } from "./group-by.ts";
+import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
-import { gatewaysOf, type NetworkUser, type WayOut, wayOut } from "./network-user.ts";
+import {
+  answerWay,
+  gatewaysOf,
+  ipv6GatewaysOf,
+  type NetworkUser,
+  type WayOut,
+  wayOut,
+  withIpv6,
+} from "./network-user.ts";
 import { publishHost, publishIngress, type WantedPublication } from "./published-ports.ts";
 
 export interface PlanInput {
@@ -20,6 +32,8 @@ export interface PlanInput {
   /** Networks that this node has for itself. */
   readonly locals: readonly LocalNetwork[];
   readonly users: readonly NetworkUser[];
+  /** For encrypted networks. Absent: not known yet. */
+  readonly secrets?: NetworkSecrets;
 }
 export interface WantedPort {
   /** Name of the veth in the sandbox. */
@@ -35,18 +49,29 @@ export interface WantedPort {
   readonly gateway: string | null;
   /** It reaches no other such port. Absent: false. */
   readonly isolated?: true;
+  /** Absent: it has IPv4 alone. */
+  readonly ipv6?: { readonly address: string; readonly gateway: string | null };
+  /** Absent: it is a port of the sandbox's bridge. */
+  readonly macvlan?: NativeMacvlan;
 }
 /** One network on this node. */
 export interface WantedSandbox {
   readonly sandbox: string;
   readonly networkId: string;
-  readonly bridge: { readonly address: string; readonly mac: string | null; readonly mtu: number };
+  /** Null for a network whose containers stand beside an interface of the machine. */
+  readonly bridge: {
+    readonly address: string;
+    readonly mac: string | null;
+    readonly mtu: number;
+  } | null;
   /** Null for a network of this node alone. */
   readonly vxlan: {
     readonly vni: number;
     readonly local: string;
     readonly port: number;
     readonly mtu: number;
+    /** Absent: packets are sent as they are. */
+    readonly encrypted?: true;
   } | null;
   /** Null for an internal network. */
   readonly uplink: {
@@ -54,6 +79,7 @@ export interface WantedSandbox {
     readonly address: string;
     readonly subnet: string;
     readonly masquerade: boolean;
+    readonly routed?: true;
   } | null;
   readonly ports: readonly WantedPort[];
   /** MAC -> VTEP of its node; remote endpoints only. */
@@ -62,10 +88,14 @@ export interface WantedSandbox {
   readonly neighbours: ReadonlyMap<string, string>;
   /** Virtual address -> addresses of the tasks that serve it. */
   readonly services: ReadonlyMap<string, readonly string[]>;
+  /** The bridge's address, with its prefix length. Absent: it has IPv4 alone. */
+  readonly ipv6?: string;
 }
 export interface NetworkState {
   /** By name. */
   readonly sandboxes: ReadonlyMap<string, WantedSandbox>;
+  /** Null: no network is encrypted. */
+  readonly encryption: WantedEncryption | null;
   /** By port key. */
   readonly published: ReadonlyMap<string, WantedPublication>;
   /** Ports that somebody else has already, by the user who wants one. */
@@ -103,19 +133,30 @@ export function planNetworks(input: PlanInput): NetworkState {
   const peersOf = groupBy(input.peers, (peer) => peer.networkId);
   const links = new LinkAddresses();
   const gateways = gatewaysOf(input.networks, input.locals);
-  const ways = new Map(input.users.map((user) => [user, wayOut(user, gateways)]));
+  const users = withIpv6(input.users, input.networks);
+  const answers = answerWays({ ...input, users }, peersOf);
+  const ways = new Map(users.map((user) => [user, answers.get(user.id) ?? wayOut(user, gateways)]));
   const isUsed = (id: string) =>
     input.users.some(({ attachments }) => attachments.some(({ networkId }) => networkId === id));
+  const gateways6 = ipv6GatewaysOf(input.networks, input.locals);
+  const ways6 = new Map(users.map((user) => [user, wayOut(user, gateways6)]));
+  const macvlans = new Set(input.locals.filter(({ macvlan }) => macvlan).map(({ id }) => id));
+  /** The machine cannot lead its ports to containers that stand beside its interfaces. */
+  const reachable = (all: ReadonlyMap<NetworkUser, WayOut | null>) =>
+    new Map([...all].map(([user, way]) => [user, isOn(way, macvlans) ? null : way] as const));
   const portsOn = (id: string, mtu: number) =>
-    [...ways].flatMap(([user, way]) => portOf(user, id, mtu, way));
+    [...ways].flatMap(([user, way]) => portOf(user, id, mtu, way, ways6.get(user) ?? null));
 
   for (const network of input.locals) {
     const address = links.take(network.number);
     if (!isUsed(network.id)) continue;
     const sandbox = localSandboxName(network);
-    const ports = portsOn(network.id, network.mtu).map((port) =>
-      network.isolated ? { ...port, isolated: true as const } : port,
-    );
+    const { isolated, macvlan } = network;
+    const ports = portsOn(network.id, network.mtu).map((port) => ({
+      ...port,
+      ...(isolated && { isolated: true as const }),
+      ...(macvlan !== undefined && { macvlan }),
+    }));
     sandboxes.set(sandbox, localSandbox(network, address, ports));
   }
   for (const network of input.networks.toSorted((a, b) => a.vni - b.vni)) {
@@ -129,7 +170,12 @@ export function planNetworks(input: PlanInput): NetworkState {
       sandbox: sandboxName(vni),
       networkId: id,
       bridge,
-      vxlan: { vni, local: input.localAddress, port: input.dataPathPort, mtu },
+      vxlan: {
+        ...{ vni, local: input.localAddress, mtu },
+        ...(isEncrypted(network)
+          ? { port: encryptedPort(input.dataPathPort), encrypted: true }
+          : { port: input.dataPathPort }),
+      },
       uplink: spec.internal
         ? null
         : {
@@ -140,8 +186,15 @@ export function planNetworks(input: PlanInput): NetworkState {
           },
       ports: portsOn(id, mtu),
       fdb: new Map(remote.map((peer) => [peer.mac, peer.nodeAddress])),
-      neighbours: new Map(remote.map((peer) => [peer.address, peer.mac])),
-      services: servicesOn(id, peers, input.endpoints),
+      neighbours: new Map(
+        remote.flatMap(({ address, mac }) =>
+          bothOf(network, address).map((one) => [one, mac] as const),
+        ),
+      ),
+      services: servicesOn(network, peers, input.endpoints),
+      ...(network.ipv6 !== undefined && {
+        ipv6: `${network.ipv6.gateway}/${prefixOf(network.ipv6.subnet)}`,
+      }),
     });
   }
   const ingress = input.networks.find(
@@ -151,10 +204,41 @@ export function planNetworks(input: PlanInput): NetworkState {
   const published = new Map<string, WantedPublication>();
   if (ingress !== undefined) {
     const sandbox = shared.get(ingress.id);
-    publishIngress(published, peersOf.get(ingress.id) ?? [], input.endpoints, sandbox);
+    const peers = peersOf.get(ingress.id) ?? [];
+    publishIngress(published, input.nodeId, peers, input.endpoints, sandbox);
   }
-  const refused = publishHost(published, ways, shared);
-  return { sandboxes, published, refused };
+  const refused = publishHost(published, reachable(ways), reachable(ways6), shared);
+  const here = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
+  return { sandboxes, encryption: planEncryption(input, here), published, refused };
+}
+
+function isOn(way: WayOut | null, networkIds: ReadonlySet<string>): boolean {
+  return way !== null && networkIds.has(way.attachment.networkId);
+}
+
+/** By task, the ways out of those that serve a port which shows the client's address. */
+function answerWays(
+  { endpoints, networks, nodeId, users }: PlanInput,
+  peersOf: ReadonlyMap<string, readonly NetworkPeer[]>,
+): ReadonlyMap<string, WayOut> {
+  const found = new Map<string, WayOut>();
+  const keeping = new Set(
+    endpoints
+      .filter(({ ingressPorts }) => ingressPorts.some((port) => port.clientAddress !== undefined))
+      .map(({ key }) => key),
+  );
+  const ingress = networks.find(({ spec }) => spec.ingress);
+  const peers = peersOf.get(ingress?.id ?? "") ?? [];
+  const own = ownPeer(peers, nodeId);
+  if (ingress === undefined || own === undefined || keeping.size === 0) return found;
+  const tasks = new Set(
+    peers.filter(({ serviceId }) => keeping.has(serviceId)).map(({ taskId }) => taskId),
+  );
+  for (const user of users) {
+    const way = tasks.has(user.id) ? answerWay(user, ingress.id, own.address) : null;
+    if (way !== null) found.set(user.id, way);
+  }
+  return found;
 }
 
 /** Sandboxes, by network, in whose subnets another one has addresses, too: users choose subnets on their node without asking the managers. */
@@ -177,23 +261,30 @@ function withSharedAddresses(
   return found;
 }
 
-/** A network of this node alone has no paths and no services: it is a bridge with a way out. */
+/** A network of this node alone has no paths and no services: it is a bridge with a way out, or has neither. */
 function localSandbox(
-  { id, gateway, internal, mtu, number, subnet }: LocalNetwork,
+  network: LocalNetwork,
   address: string,
   ports: readonly WantedPort[],
 ): WantedSandbox {
-  const device = `${uplinkPrefix}-${localName(number)}`;
-  return {
-    sandbox: localSandboxName({ number }),
-    networkId: id,
-    bridge: { address: `${gateway}/${prefixOf(subnet)}`, mac: null, mtu },
+  const { gateway, ipv6, mtu, number, routed, subnet } = network;
+  const common = {
+    sandbox: localSandboxName(network),
+    networkId: network.id,
     vxlan: null,
-    uplink: internal ? null : { device, address, subnet, masquerade: false },
     ports,
     fdb: new Map(),
     neighbours: new Map(),
     services: new Map(),
+  };
+  if (network.macvlan !== undefined) return { ...common, bridge: null, uplink: null };
+  const device = network.deviceName ?? `${uplinkPrefix}-${localName(number)}`;
+  const uplink = { device, address, subnet, masquerade: false, ...(routed && { routed }) };
+  return {
+    ...common,
+    bridge: { address: `${gateway}/${prefixOf(subnet)}`, mac: null, mtu },
+    uplink: network.internal ? null : uplink,
+    ...(ipv6 !== undefined && { ipv6: `${ipv6.gateway}/${prefixOf(ipv6.subnet)}` }),
   };
 }
 
@@ -205,12 +296,23 @@ function bridgeOf(
 ): WantedSandbox["bridge"] | null {
   const prefix = prefixOf(subnet);
   if (!spec.ingress) return { address: `${gateway}/${prefix}`, mac: null, mtu };
-  const own = peers.find((peer) => peer.taskId === "" && peer.nodeId === nodeId);
+  const own = ownPeer(peers, nodeId);
   return own === undefined ? null : { address: `${own.address}/${prefix}`, mac: own.mac, mtu };
 }
 
+/** The node itself on the ingress network; undefined before it has an address there. */
+function ownPeer(peers: readonly NetworkPeer[], nodeId: string): NetworkPeer | undefined {
+  return peers.find((peer) => peer.taskId === "" && peer.nodeId === nodeId);
+}
+
+/** An address and, where the network has IPv6, the one that goes with it. */
+function bothOf(network: Network, address: string): readonly string[] {
+  const ipv6 = ipv6On(network, address);
+  return ipv6 === undefined ? [address] : [address, ipv6.address];
+}
+
 function servicesOn(
-  networkId: string,
+  network: Network,
   peers: readonly NetworkPeer[],
   endpoints: readonly ServiceEndpoint[],
 ): WantedSandbox["services"] {
@@ -221,8 +323,11 @@ function servicesOn(
   );
   for (const { key, virtualAddresses } of endpoints) {
     for (const item of virtualAddresses) {
-      if (item.networkId !== networkId) continue;
-      services.set(item.address, (serving.get(key) ?? []).map((peer) => peer.address).sort());
+      if (item.networkId !== network.id) continue;
+      const backends = (serving.get(key) ?? []).map((peer) => bothOf(network, peer.address));
+      for (const [at, address] of bothOf(network, item.address).entries()) {
+        services.set(address, backends.flatMap((both) => both[at] ?? []).sort());
+      }
     }
   }
   return services;
@@ -233,6 +338,7 @@ function portOf(
   networkId: string,
   mtu: number,
   way: WayOut | null,
+  way6: WayOut | null,
 ): readonly WantedPort[] {
   const at = user.attachments.findIndex((item) => item.networkId === networkId);
   const attachment = user.attachments[at];
@@ -246,6 +352,12 @@ function portOf(
       mac: attachment.mac,
       mtu,
       gateway: way?.attachment === attachment ? way.gateway : null,
+      ...(attachment.ipv6 !== undefined && {
+        ipv6: {
+          address: `${attachment.ipv6.address}/${attachment.ipv6.prefixLength}`,
+          gateway: way6?.attachment === attachment ? way6.gateway : null,
+        },
+      }),
     },
   ];
 }

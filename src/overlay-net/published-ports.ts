@@ -12,9 +12,10 @@ export interface WantedPublication extends NativePort {
   readonly sandbox?: string;
 }
 
-/** Ports that are open on every node lead to every task that serves. */
+/** Ports that are open on every node lead to every task that serves, or to those of this node alone. */
 export function publishIngress(
   published: Map<string, WantedPublication>,
+  nodeId: string,
   peers: readonly NetworkPeer[],
   endpoints: readonly ServiceEndpoint[],
   sandbox: string | undefined,
@@ -26,41 +27,64 @@ export function publishIngress(
   for (const { key, ingressPorts } of endpoints) {
     for (const port of ingressPorts) {
       if (port.published === 0 || published.has(portKey(port))) continue;
-      const targets = (serving.get(key) ?? []).map((peer) => peer.address).sort();
+      const isTarget = (peer: NetworkPeer): boolean =>
+        port.clientAddress !== "local" || peer.nodeId === nodeId;
+      const addresses = (serving.get(key) ?? []).filter(isTarget).map((peer) => peer.address);
+      const targets = addresses.sort().map((address) => ({ address, port: port.target }));
+      const keepsClient = port.clientAddress !== undefined;
       published.set(
         portKey(port),
-        publication(
-          port,
-          targets.map((address) => ({ address, port: port.target })),
-          null,
-          sandbox,
-        ),
+        publication(port, targets, { userId: null, sandbox, keepsClient }),
       );
     }
   }
 }
 
-/** Answers the ports that somebody else has already. `sandboxes`, by network: those to name. */
+/**
+ * Answers the ports that somebody else has already. `sandboxes`, by network: those to name.
+ * `ipv6Ways`: of those who have IPv6, too. What is open on every address is then open on every IPv6 address as well.
+ */
 export function publishHost(
   published: Map<string, WantedPublication>,
   ways: ReadonlyMap<NetworkUser, WayOut | null>,
+  ipv6Ways: ReadonlyMap<NetworkUser, WayOut | null>,
   sandboxes: ReadonlyMap<string, string>,
 ): ReadonlyMap<string, PublishedPort> {
   const refused = new Map<string, PublishedPort>();
   const open = new OpenPorts([...published.values()].map(publishedPort));
-  for (const [{ id, hostPorts }, way] of ways) {
+  for (const [user, way] of ways) {
+    const { id, hostPorts } = user;
+    const ipv6 = ipv6Ways.get(user)?.attachment.ipv6;
     for (const port of hostPorts) {
       if (open.bar(port)) {
         refused.set(id, port);
-      } else if (way !== null) {
-        open.add(port);
+        continue;
+      }
+      const isOfIpv6 = isIpv6(port.hostAddress ?? "");
+      if (way !== null && !isOfIpv6) {
         const target = { address: way.attachment.address, port: port.target };
         const sandbox = sandboxes.get(way.attachment.networkId);
-        published.set(portKey(port), publication(port, [target], id, sandbox));
+        const how = { userId: id, sandbox, keepsClient: way.isIngress === true };
+        published.set(portKey(port), publication(port, [target], how));
       }
+      // Behind that of IPv4, whose socket reserves the port for both.
+      if (ipv6 !== undefined && (isOfIpv6 || port.hostAddress === undefined)) {
+        const one = { ...port, hostAddress: port.hostAddress ?? anyIpv6Address };
+        const target = { address: ipv6.address, port: port.target };
+        const how = { userId: id, sandbox: undefined, keepsClient: false };
+        published.set(portKey(one), publication(one, [target], how));
+      }
+      if (way !== null || ipv6 !== undefined) open.add(port);
     }
   }
   return refused;
+}
+
+/** Every IPv6 address of the machine. */
+const anyIpv6Address = "::";
+
+export function isIpv6(address: string): boolean {
+  return address.includes(":");
 }
 
 type OpenPort = Pick<PublishedPort, "protocol" | "published" | "hostAddress">;
@@ -100,10 +124,19 @@ export function publishedPort({
 function publication(
   { protocol, published, hostAddress }: PublishedPort,
   targets: readonly NativeTarget[],
-  userId: string | null,
-  sandbox: string | undefined,
+  how: {
+    readonly userId: string | null;
+    readonly sandbox: string | undefined;
+    readonly keepsClient: boolean;
+  },
 ): WantedPublication {
-  const address = hostAddress === undefined ? {} : { address: hostAddress };
-  const where = sandbox === undefined ? {} : { sandbox };
-  return { protocol, port: published, ...address, ...where, targets, userId };
+  return {
+    protocol,
+    port: published,
+    ...(hostAddress !== undefined && { address: hostAddress }),
+    ...(how.sandbox !== undefined && { sandbox: how.sandbox }),
+    targets,
+    ...(how.keepsClient && { keepsClient: true }),
+    userId: how.userId,
+  };
 }

@@ -1,5 +1,5 @@
 /** Why a task is not on a node: in one line for all nodes, and node by node. */
-import { type Candidate, candidateOf, ranksBefore } from "./candidate.ts";
+import { type Candidate, candidateOf, orderFor, reservedShare } from "./candidate.ts";
 import { filters, refusingFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
 import { requirementsOf, type TaskRequirements } from "./task-requirements.ts";
@@ -48,26 +48,35 @@ export function verdictsOn(
   views: readonly NodeView[],
 ): readonly NodeVerdict[] {
   const requirements = requirementsOf(task);
+  const order = orderFor(requirements);
   const candidates = views.map((view) => candidateOf(view, requirements));
   const fitting = candidates
     .filter((candidate) => refusingFilter(requirements, candidate) === null)
-    .sort((a, b) => (ranksBefore(a, b) ? -1 : 1));
+    .sort((a, b) => (order(a, b) ? -1 : 1));
   const refusing = candidates
     .filter((candidate) => refusingFilter(requirements, candidate) !== null)
     .sort((a, b) => (a.node.id < b.node.id ? -1 : 1));
   return [
-    ...fitting.map((candidate, position) => welcome(candidate, position, fitting.length)),
+    ...fitting.map((candidate, position) =>
+      welcome(candidate, position, fitting.length, requirements.company.isPacked),
+    ),
     ...refusing.map((candidate) => refusal(requirements, candidate)),
   ];
 }
 
-function welcome(candidate: Candidate, position: number, of: number): NodeVerdict {
+function welcome(
+  candidate: Candidate,
+  position: number,
+  of: number,
+  isPacked: boolean,
+): NodeVerdict {
+  const reserved = isPacked ? `${Math.round(100 * reservedShare(candidate))} % reserved, ` : "";
   const failures = candidate.failures === 0 ? "" : `, ${candidate.failures} recent failures`;
   return {
     ...named(candidate),
     fits: true,
     filter: null,
-    reason: `fits, rank ${position + 1} of ${of}: ${candidate.serviceTasks} other tasks of this service, ${candidate.activeTasks} other tasks in all${failures}`,
+    reason: `fits, rank ${position + 1} of ${of}: ${reserved}${candidate.serviceTasks} other tasks of this service, ${candidate.activeTasks} other tasks in all${failures}`,
   };
 }
 

@@ -1,6 +1,7 @@
 /** Filters that keep a task off a node, in their order, each with its reason for the user (swarmkit manager/scheduler/filter.go). */
 
 import { formatConstraint } from "../model/constraint.ts";
+import { canEncrypt } from "../model/encryption.ts";
 import { countOf } from "../model/generic-resources.ts";
 import type { Candidate } from "./candidate.ts";
 import { firstUnmet, nodeValue } from "./constraint.ts";
@@ -92,6 +93,14 @@ const hostPort: NodeFilter = {
     `another task on it has port ${requirements.hostPorts.filter((port) => hostPorts.has(port)).join(", ")}`,
 };
 
+const encryption: NodeFilter = {
+  name: "encryption",
+  admits: ({ isEncrypted }, { node }) => !isEncrypted || canEncrypt(node),
+  explain: (nodeCount) => `encrypted networks not supported on ${nodes(nodeCount)}`,
+  refusal: (_demand, { node }) =>
+    `it has an encrypted network, and ${node.description?.encryptionProblem ?? "the node is of an earlier release"}`,
+};
+
 const maxReplicas: NodeFilter = {
   name: "max replicas",
   admits: (requirements, { serviceTasks }) =>
@@ -101,14 +110,32 @@ const maxReplicas: NodeFilter = {
     `it has ${serviceTasks} tasks of the service, at most ${requirements.maxReplicas} are allowed`,
 };
 
+const company: NodeFilter = {
+  name: "affinity",
+  admits: ({ company: { near, apart }, serviceName }, { services, shunned }) =>
+    near.every((name) => services.has(name)) &&
+    !apart.some((name) => services.has(name)) &&
+    !shunned.has(serviceName),
+  explain: (nodeCount) => `service affinity not satisfied on ${nodes(nodeCount)}`,
+  refusal: ({ company: { near, apart } }, { services }) => {
+    const missing = near.find((name) => !services.has(name));
+    if (missing !== undefined) return `it has no task of ${missing}`;
+    const present = apart.find((name) => services.has(name));
+    if (present !== undefined) return `it has a task of ${present}`;
+    return "a task on it is to be apart from this service";
+  },
+};
+
 /** The first that refuses is the one that is told. */
 export const filters: readonly NodeFilter[] = [
   ready,
   resources,
   constraints,
   platform,
+  encryption,
   hostPort,
   maxReplicas,
+  company,
 ];
 
 /** The first filter that keeps the group off the node; null when it may go there. */

@@ -2,6 +2,7 @@
 import { after, type InstantMs } from "../lib/clock.ts";
 import { without } from "../model/generic-resources.ts";
 import type { Node } from "../model/node.ts";
+import { companyOf } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
 import { type GenericResource, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
@@ -20,6 +21,10 @@ export interface NodeView {
   readonly activeTasks: number;
   /** The same by service id. */
   readonly tasksOf: ReadonlyMap<string, number>;
+  /** Names of the services that these tasks are of, lower-cased. */
+  readonly services: ReadonlySet<string>;
+  /** Names of services that these tasks are to be apart from. */
+  readonly shunned: ReadonlySet<string>;
   /** Tasks that failed or were rejected there within `failureMemoryMs`, by `groupKey`. */
   readonly failuresOf: ReadonlyMap<string, number>;
   /** Ports that tasks have open on it for themselves, by portKey. */
@@ -33,20 +38,37 @@ export function groupKey(task: Pick<Task, "serviceId" | "specVersion">): string 
   return `${task.serviceId}/${task.specVersion}`;
 }
 
+/** The tasks of a node that has none, made once: a large cluster has many such nodes. */
+const noTasks: Omit<NodeView, "node" | "free" | "freeGeneric"> = {
+  activeTasks: 0,
+  tasksOf: new Map(),
+  services: new Set(),
+  shunned: new Set(),
+  failuresOf: new Map(),
+  hostPorts: new Set(),
+  goodUntil: null,
+};
+
 const firstOccupying = rankOf("assigned");
 const lastOccupying = rankOf("running");
 
 /** The view of a node with these tasks, which are all rows that name it. */
 export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): NodeView {
   const total = node.description?.resources ?? noResources;
+  const rows = [...tasks];
+  if (rows.length === 0) {
+    return { node, free: total, freeGeneric: node.description?.genericResources ?? [], ...noTasks };
+  }
   let { nanoCpus, memoryBytes } = total;
   const taken: GenericResource[] = [];
   let activeTasks = 0;
   const tasksOf = new Map<string, number>();
   const failuresOf = new Map<string, number>();
   const hostPorts = new Set<string>();
+  const services = new Set<string>();
+  const shunned = new Set<string>();
   let goodUntil: InstantMs | null = null;
-  for (const task of tasks) {
+  for (const task of rows) {
     if (task.attached !== undefined) continue;
     if (occupies(task)) {
       nanoCpus -= task.spec.reservations?.nanoCpus ?? 0;
@@ -56,6 +78,8 @@ export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): N
       if (isMeantToRun(task)) {
         activeTasks++;
         count(tasksOf, task.serviceId);
+        services.add(task.serviceName.toLowerCase());
+        for (const name of companyOf(task.serviceLabels).apart) shunned.add(name);
       }
     } else if (isFailure(task)) {
       const forgottenAt = after(task.status.appliedAt ?? task.status.at, failureMemoryMs);
@@ -70,6 +94,8 @@ export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): N
     freeGeneric: without(node.description?.genericResources ?? [], taken),
     activeTasks,
     tasksOf,
+    services,
+    shunned,
     failuresOf,
     hostPorts,
     goodUntil,

@@ -533,3 +533,61 @@ describe("generic resources", () => {
     expect(unplaced).toHaveLength(1);
   });
 });
+
+describe("services beside others", () => {
+  const of = (name: string, labels: Record<string, string> = {}): Partial<Task> => ({
+    serviceId: name,
+    serviceName: name,
+    serviceLabels: labels,
+  });
+  const nodes = [
+    view(aNode("a"), [running("db", { ...of("db"), nodeId: "a" })]),
+    view(aNode("b"), [
+      running("secret", { ...of("vault", { "shoal.anti-affinity": "web" }), nodeId: "b" }),
+    ]),
+    view(aNode("c")),
+  ];
+
+  test.each<[string, Partial<Task>, number[]]>([
+    ["near another go where that one is", of("api", { "shoal.affinity": "DB" }), [3, 0, 0]],
+    [
+      "apart from another go elsewhere",
+      of("api", { "shoal.anti-affinity": "db, vault" }),
+      [0, 0, 3],
+    ],
+    ["from which another is to be apart do, too", of("web"), [1, 0, 2]],
+    ["apart from themselves go one to a node", of("x", { "shoal.anti-affinity": "x" }), [1, 1, 1]],
+  ])("%s", (_name, over, wanted) => {
+    expect(counts(many(3, over), nodes)).toEqual(wanted);
+  });
+
+  test("come behind those that they are to be near to", () => {
+    const waiting = [
+      pending("1", of("web", { "shoal.affinity": "api" })),
+      pending("2", of("api", { "shoal.affinity": "cache" })),
+      pending("3", of("cache")),
+    ];
+    const { placements } = schedule(waiting, nodes);
+    expect(placements.map(({ nodeId }) => nodeId)).toEqual(["c", "c", "c"]);
+  });
+
+  test("say what is missing", () => {
+    const task = pending("t", of("api", { "shoal.affinity": "cache" }));
+    expect(schedule([task], nodes).unplaced[0]?.reason).toBe(
+      "no suitable node (service affinity not satisfied on 3 nodes)",
+    );
+    expect(verdictsOn(task, nodes)[0]?.reason).toBe("it has no task of cache");
+  });
+});
+
+test("a packed service fills the fullest node that has room, then the next", () => {
+  const cpus = (count: number) =>
+    aTaskSpec({ reservations: { nanoCpus: count * 1e9, memoryBytes: 0 } });
+  const nodes = [
+    view(aNode("a")),
+    view(aNode("b"), [running("x", { nodeId: "b", spec: cpus(2) })]),
+    view(aNode("c"), [running("y", { nodeId: "c", spec: cpus(4) })]),
+  ];
+  const serviceLabels = { "shoal.placement": "binpack" };
+  expect(counts(many(3, { spec: cpus(1), serviceLabels }), nodes)).toEqual([1, 2, 0]);
+});

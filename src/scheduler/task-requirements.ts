@@ -1,6 +1,7 @@
 /** The requirements of a group of like tasks, read once for the group. */
 import { messageOf } from "../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../model/constraint.ts";
+import { type Company, companyOf } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { count, groupKey, hostPortsOf } from "./node-view.ts";
@@ -8,6 +9,9 @@ import { count, groupKey, hostPortsOf } from "./node-view.ts";
 export interface TaskRequirements {
   readonly serviceId: string;
   readonly groupKey: string;
+  /** Lower-cased. */
+  readonly serviceName: string;
+  readonly company: Company;
   readonly reservations: Resources;
   readonly genericReservations: readonly GenericReservation[];
   readonly constraints: readonly Constraint[];
@@ -16,10 +20,12 @@ export interface TaskRequirements {
   readonly platforms: readonly Platform[];
   /** 0: no limit. */
   readonly maxReplicas: number;
-  /** Labels to spread over, outermost first. */
+  /** `node.labels.X` and `engine.labels.X` to spread over, outermost first; other preferences are passed over. */
   readonly spreadOver: readonly string[];
   /** Ports that the task itself opens on its node, by portKey; one whose number the node chooses is not among them. */
   readonly hostPorts: readonly string[];
+  /** It has a network that is encrypted between nodes. */
+  readonly isEncrypted: boolean;
   /** Recent failures of its slot by node. */
   readonly failuresOn: ReadonlyMap<string, number>;
 }
@@ -29,7 +35,17 @@ export interface Platform {
 }
 
 export function requirementsOf(
-  task: Pick<Task, "serviceId" | "specVersion" | "spec" | "hostPorts" | "pastFailures">,
+  task: Pick<
+    Task,
+    | "serviceId"
+    | "serviceName"
+    | "serviceLabels"
+    | "specVersion"
+    | "spec"
+    | "hostPorts"
+    | "pastFailures"
+    | "attachments"
+  >,
 ): TaskRequirements {
   const placement = task.spec.placement;
   const failuresOn = new Map<string, number>();
@@ -37,15 +53,33 @@ export function requirementsOf(
   return {
     serviceId: task.serviceId,
     groupKey: groupKey(task),
+    serviceName: task.serviceName.toLowerCase(),
+    company: companyOf(task.serviceLabels),
     reservations: task.spec.reservations ?? noResources,
     genericReservations: task.spec.genericReservations,
     ...constraintsOf(placement?.constraints ?? []),
     platforms: placement?.platforms ?? [],
     maxReplicas: placement?.maxReplicas ?? 0,
-    spreadOver: placement?.spreadOver ?? [],
+    spreadOver: (placement?.spreadOver ?? []).filter(isLabel),
     hostPorts: hostPortsOf(task),
+    isEncrypted: task.attachments.some(({ encrypted }) => encrypted === true),
     failuresOn,
   };
+}
+
+/** Tasks of one kind are refused by the same nodes, but for what depends on their service. */
+export function kindOf(requirements: TaskRequirements): string {
+  const { reservations, constraintError } = requirements;
+  const { genericReservations, constraints, platforms, spreadOver, hostPorts } = requirements;
+  const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${requirements.isEncrypted ? " encrypted" : ""}`;
+  const lists = [genericReservations, constraints, platforms, spreadOver, hostPorts];
+  // Most services ask for nothing else, and each of them comes here.
+  if (constraintError === null && lists.every((list) => list.length === 0)) return size;
+  return `${size} ${JSON.stringify([constraintError, ...lists])}`;
+}
+
+function isLabel(descriptor: string): boolean {
+  return /^(node|engine)\.labels\../i.test(descriptor);
 }
 
 /** Specs are checked before they are stored; one that slipped through must wait with a reason, not stop the leader. */

@@ -1,8 +1,11 @@
 /** The indexes of each table, and which of them are unique. */
 import type { Cluster } from "../model/cluster.ts";
+import { dependenciesOf } from "../model/depends-on.ts";
 import { lacksEndpoint } from "../model/endpoint.ts";
+import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
+import { rebalanceLabel } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
@@ -40,10 +43,23 @@ export const tableIndexes: TableIndexes = {
     config: { unique: null, valuesOf: (row: Service) => idsOf(row.spec.task.container.configs) },
     // Two services that were given one port from one view: the later one is to be given another.
     published: { unique: "stale", valuesOf: ingressPortsOf },
+    // Names of services that its tasks wait for.
+    dependency: {
+      unique: null,
+      valuesOf: (row: Service) => [
+        ...new Set(dependenciesOf(row.spec.labels).flatMap(({ serviceNames }) => serviceNames)),
+      ],
+    },
     // One value, "yes": who gives endpoints must not look at every service.
     "lacks-endpoint": {
       unique: null,
       valuesOf: (row: Service) => (lacksEndpoint(row) ? ["yes"] : []),
+    },
+    // One value, "yes": asked for by a user, or always by a label.
+    rebalances: {
+      unique: null,
+      valuesOf: (row: Service) =>
+        row.isRebalancing === true || row.spec.labels[rebalanceLabel] === "auto" ? ["yes"] : [],
     },
   },
   tasks: {
@@ -77,6 +93,14 @@ export const tableIndexes: TableIndexes = {
   },
   configs: {
     name: { unique: "name-taken", valuesOf: (row: Config) => [row.spec.name.toLowerCase()] },
+  },
+  hostedManifests: {
+    repository: { unique: null, valuesOf: (row: HostedManifest) => [row.repository] },
+    // Two pushes of one tag at the same time: the later one is to take it from the other.
+    tag: {
+      unique: "stale",
+      valuesOf: ({ repository, tags }: HostedManifest) => tags.map((tag) => `${repository}:${tag}`),
+    },
   },
 };
 

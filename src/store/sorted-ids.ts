@@ -1,42 +1,57 @@
 /** A set of ids that is read in order: writes are cheap, and the sorting waits until somebody reads. */
 import { assert } from "../lib/assert.ts";
 
-/** From so many waiting ids on, one merge is cheaper than one insertion each. */
-const insertEachMax = 16;
+/** From so many waiting ids on, one pass over all is cheaper than one insertion or removal each. */
+const changeEachMax = 16;
 
 export class SortedIds {
-  /** In order, without what waits in `#added`. */
+  /** In order, without what waits in `#added`, and still with what waits in `#removed`. */
   #sorted: string[] = [];
   /** Not in `#sorted` yet, in the order they came. */
   readonly #added = new Set<string>();
+  /** Still in `#sorted`. */
+  readonly #removed = new Set<string>();
 
   get size(): number {
-    return this.#sorted.length + this.#added.size;
+    return this.#sorted.length - this.#removed.size + this.#added.size;
   }
 
   /** Adds an id that is not in the set. */
   add(id: string): void {
-    this.#added.add(id);
+    if (!this.#removed.delete(id)) this.#added.add(id);
   }
 
   /** Takes out an id that is in the set. */
   delete(id: string): void {
     if (this.#added.delete(id)) return;
-    const position = lowerBound(this.#sorted, id);
-    assert(this.#sorted[position] === id, `id ${id} is in the set it leaves`);
-    this.#sorted.splice(position, 1);
+    const isThere = this.#sorted[lowerBound(this.#sorted, id)] === id && !this.#removed.has(id);
+    assert(isThere, `id ${id} is in the set it leaves`);
+    this.#removed.add(id);
   }
 
   /** All ids in order. The array is the set's own: it changes with the next write. */
   read(): readonly string[] {
-    if (this.#added.size === 0) return this.#sorted;
-    if (this.#added.size <= insertEachMax) {
+    if (this.#removed.size > 0) this.#takeOut();
+    if (this.#added.size > 0) this.#putIn();
+    return this.#sorted;
+  }
+
+  #takeOut(): void {
+    if (this.#removed.size <= changeEachMax) {
+      for (const id of this.#removed) this.#sorted.splice(lowerBound(this.#sorted, id), 1);
+    } else {
+      this.#sorted = this.#sorted.filter((id) => !this.#removed.has(id));
+    }
+    this.#removed.clear();
+  }
+
+  #putIn(): void {
+    if (this.#added.size <= changeEachMax) {
       for (const id of this.#added) this.#sorted.splice(lowerBound(this.#sorted, id), 0, id);
     } else {
       this.#sorted = merge(this.#sorted, [...this.#added].sort());
     }
     this.#added.clear();
-    return this.#sorted;
   }
 }
 

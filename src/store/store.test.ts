@@ -414,5 +414,6 @@ test("50,000 tasks are applied, read in order, saved and loaded", () => {
   const copy = createStore();
   copy.load(store.save());
   expect(copy.digest()).toBe(store.digest());
-  expect(tableNames.map((name) => copy.view().table(name).size)).toEqual([0, 0, 0, count, 0, 0, 0]);
+  const sizes = tableNames.map((name) => copy.view().table(name).size);
+  expect(sizes).toEqual([0, 0, 0, count, 0, 0, 0, 0]);
 });

@@ -67,6 +67,7 @@ class ReplicatedStore implements Store {
         networks: this.#rows("networks"),
         secrets: this.#rows("secrets"),
         configs: this.#rows("configs"),
+        hostedManifests: this.#rows("hostedManifests"),
       },
     };
   }

@@ -16,6 +16,7 @@ export const tableNames: readonly TableName[] = [
   "networks",
   "secrets",
   "configs",
+  "hostedManifests",
 ];
 
 export function emptyTables(): TableSet {
@@ -27,6 +28,7 @@ export function emptyTables(): TableSet {
     networks: new Table<Tables["networks"]>(tableIndexes.networks),
     secrets: new Table<Tables["secrets"]>(tableIndexes.secrets),
     configs: new Table<Tables["configs"]>(tableIndexes.configs),
+    hostedManifests: new Table<Tables["hostedManifests"]>(tableIndexes.hostedManifests),
   };
 }
 

@@ -1,6 +1,7 @@
 /** The replicated tables as everybody sees them: rows, actions, changes, views. */
 import type { InstantMs } from "../lib/clock.ts";
 import type { Cluster } from "../model/cluster.ts";
+import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import type { Config, Secret } from "../model/secret.ts";
@@ -16,6 +17,7 @@ export interface Tables {
   networks: Network;
   secrets: Secret;
   configs: Config;
+  hostedManifests: HostedManifest;
 }
 export type TableName = keyof Tables;
 
@@ -56,11 +58,20 @@ export type Change = {
 export interface Indexes {
   clusters: "name";
   nodes: "hostname";
-  services: "name" | "network" | "secret" | "config" | "published" | "lacks-endpoint";
+  services:
+    | "name"
+    | "network"
+    | "secret"
+    | "config"
+    | "published"
+    | "dependency"
+    | "lacks-endpoint"
+    | "rebalances";
   tasks: "service" | "node" | "network" | "slot" | "waits-for" | "state";
   networks: "name" | "vni" | "subnet" | "ingress";
   secrets: "name";
   configs: "name";
+  hostedManifests: "repository" | "tag";
 }
 export interface TableView<T extends TableName> {
   readonly size: number;

@@ -17,6 +17,7 @@ export function createView(tables: TableSet, index: number, isCurrent: () => boo
     networks: createTableView<"networks">(tables.networks, fresh),
     secrets: createTableView<"secrets">(tables.secrets, fresh),
     configs: createTableView<"configs">(tables.configs, fresh),
+    hostedManifests: createTableView<"hostedManifests">(tables.hostedManifests, fresh),
   };
   return {
     index,

@@ -55,7 +55,7 @@ export function decodeStore(data: Uint8Array): StoreSnapshot {
     throw failure("invalid", "decoding a snapshot: it holds no tables");
   }
   // Earlier releases had no tables for these.
-  const tables = { secrets: [], configs: [], ...snapshot["tables"] };
+  const tables = { secrets: [], configs: [], hostedManifests: [], ...snapshot["tables"] };
   return { ...snapshot, tables } as unknown as StoreSnapshot;
 }
 

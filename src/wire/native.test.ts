@@ -117,6 +117,7 @@ const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }
     masquerade: true,
   },
   "uplink-remove": { op: "uplink-remove", sandbox: "n1", device: "shoal001001" },
+  "ipv6-add": { op: "ipv6-add", sandbox: "n1", address: "fd00::1/64" },
   "service-put": {
     op: "service-put",
     sandbox: "n1",
@@ -130,6 +131,7 @@ const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }
     port: 8080,
     address: "127.0.0.1",
     targets: [{ address: "10.0.1.5", port: 80 }],
+    keepsClient: true,
   },
   "port-remove": {
     op: "port-remove",
@@ -145,6 +147,15 @@ const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }
     port: 4789,
     mtu: 1450,
   },
+  "encryption-put": {
+    op: "encryption-put",
+    port: 4790,
+    local: "192.168.0.2",
+    remotes: [remote],
+    secrets: [{ number: 7, secret: "0f".repeat(32) }],
+    sending: 7,
+  },
+  "encryption-remove": { op: "encryption-remove" },
   "endpoint-add": {
     op: "endpoint-add",
     sandbox: "n1",
@@ -155,6 +166,7 @@ const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }
     mac: "02:42:0a:00:01:05",
     mtu: 1450,
     gateway: "10.0.1.1",
+    ipv6: { address: "fd00::5/64", gateway: null },
   },
   "endpoint-remove": { op: "endpoint-remove", sandbox: "n1", port: "v1" },
   "fdb-put": { op: "fdb-put", sandbox: "n1", mac, remote },
@@ -174,6 +186,14 @@ const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: 
   pids: { id: 8, call: "pids", containerId },
   network: { id: 9, call: "network", ops: Object.values(ops) },
   "network-dump": { id: 10, call: "network-dump" },
+  "network-features": { id: 29, call: "network-features" },
+  "network-probe": {
+    id: 28,
+    call: "network-probe",
+    sandbox: "n1",
+    targets: [{ address: "10.0.1.6", bytes: 84 }],
+    timeoutMs: 1000,
+  },
   resolver: {
     id: 11,
     call: "resolver",
@@ -309,6 +329,7 @@ const results: NativeResults = {
           masquerade: true,
         },
         services: [{ address: "10.0.1.9", backends: ["10.0.1.5", "10.0.1.6"] }],
+        ipv6: "fd00::1/64",
       },
       {
         sandbox: "n2",
@@ -327,9 +348,13 @@ const results: NativeResults = {
         port: 8080,
         address: "127.0.0.1",
         targets: [{ address: "10.0.1.5", port: 80 }],
+        keepsClient: true,
       },
     ],
+    encryption: { port: 4790, local: "192.168.0.2", remotes: [remote], secrets: [7], sending: 7 },
   },
+  "network-features": { encryption: null },
+  "network-probe": { answered: [true] },
   resolver: {},
   unpack: { digest: gzipDigest, ...tar },
   shutdown: {},
@@ -357,7 +382,10 @@ const results: NativeResults = {
     },
     systemCpuNs: 9_000_000_000,
     onlineCpus: 2,
-    memory: { usageBytes: 2_097_152, inactiveFileBytes: 4096, limitBytes: 67_108_864 },
+    memory: {
+      ...{ usageBytes: 2_097_152, inactiveFileBytes: 4096, limitBytes: 67_108_864 },
+      details: { anon: 1_048_576, inactive_file: 4096 },
+    },
     pids: { current: 2, limit: 100 },
     block: { readBytes: 4096, writeBytes: 0, reads: 1, writes: 0 },
     networks: [

@@ -3,6 +3,7 @@
  * One frame = u32 big-endian length + UTF-8 JSON. Every field is always present; absence is null.
  * native/crates/protocol is the Rust half; native/testdata/*.json are checked from both sides.
  */
+import type { NetworkSecret } from "../model/encryption.ts";
 import type { OciProcess, OciSpec } from "./oci.ts";
 
 export const nativeVersion = 1;
@@ -122,6 +123,8 @@ export interface NativeStats {
     readonly usageBytes: number;
     readonly inactiveFileBytes: number;
     readonly limitBytes: number;
+    /** The kernel's `memory.stat`, whose names depend on the version of control groups. Absent: a core of an earlier release. */
+    readonly details?: Readonly<Record<string, number>>;
   };
   readonly pids: { readonly current: number; readonly limit: number | null };
   readonly block: {
@@ -177,8 +180,12 @@ export type NetworkOp =
       /** `a.b.c.d/len` */
       readonly subnet: string;
       readonly masquerade: boolean;
+      /** True: containers leave this machine with their own addresses. Absent: with the machine's. */
+      readonly routed?: true;
     }
   | { readonly op: "uplink-remove"; readonly sandbox: string; readonly device: string }
+  /** The bridge has this IPv6 address, too, `fd00::1/64`, and what uses the uplink may use it by IPv6. After both. */
+  | { readonly op: "ipv6-add"; readonly sandbox: string; readonly address: string }
   /** New connections to `address` go to the backends in turn; those that there are stay where they are. */
   | {
       readonly op: "service-put";
@@ -192,11 +199,13 @@ export type NetworkOp =
       readonly op: "port-put";
       readonly protocol: "tcp" | "udp" | "sctp";
       readonly port: number;
-      /** The one address of this machine that it is open on; absent: every one. Two ports of one number with different addresses are two ports. */
+      /** The one address of this machine that it is open on; absent: every one of IPv4; `::`: every one of IPv6. Two ports of one number with different addresses are two ports. One of IPv6 has one target. */
       readonly address?: string;
       /** The sandbox that the targets are in; absent: told from their addresses. */
       readonly sandbox?: string;
       readonly targets: readonly NativeTarget[];
+      /** True: the targets see the client's address although the sandbox's uplink masquerades. Absent: false. */
+      readonly keepsClient?: true;
     }
   | {
       readonly op: "port-remove";
@@ -212,7 +221,15 @@ export type NetworkOp =
       readonly local: string;
       readonly port: number;
       readonly mtu: number;
+      /** True: packets to this UDP port leave and arrive encrypted, or not at all. Absent: as they are. */
+      readonly encrypted?: true;
     }
+  /** The keys between this node and the remote ones; they take the place of all before. */
+  | ({ readonly op: "encryption-put" } & Omit<NativeEncryption, "secrets"> & {
+        readonly secrets: readonly NetworkSecret[];
+      })
+  /** After the last device whose packets are encrypted. */
+  | { readonly op: "encryption-remove" }
   /** veth pair: `port` on br0 of the sandbox, `name` in the container's namespace, up, addressed, with `mac`; the container's default route, unless `gateway` is null. */
   | {
       readonly op: "endpoint-add";
@@ -226,6 +243,10 @@ export type NetworkOp =
       readonly gateway: string | null;
       /** True: it reaches the bridge, but no other port that is isolated. Absent: false. */
       readonly isolated?: boolean;
+      /** Its address, with its prefix length, and its default route, unless that is null. Absent: it has no IPv6. */
+      readonly ipv6?: { readonly address: string; readonly gateway: string | null };
+      /** Present: no veth pair, but an interface beside one of the machine's. The sandbox has no bridge then. */
+      readonly macvlan?: NativeMacvlan;
     }
   | { readonly op: "endpoint-remove"; readonly sandbox: string; readonly port: string }
   /** Static, permanent, REPLACE: `mac` is behind the node at `remote`. */
@@ -249,6 +270,25 @@ export type NetworkOp =
     }
   | { readonly op: "neighbour-remove"; readonly sandbox: string; readonly address: string };
 
+/** Encryption between this node and others. */
+export interface NativeEncryption {
+  /** UDP port whose packets are encrypted. */
+  readonly port: number;
+  readonly local: string;
+  readonly remotes: readonly string[];
+  /** Numbers of the secrets that packets may arrive with. */
+  readonly secrets: readonly number[];
+  /** Number of the one that they are sent with. */
+  readonly sending: number;
+}
+
+/** Parent and mode of a network's macvlan interfaces. */
+export interface NativeMacvlan {
+  /** The machine's interface; null: an own one of the sandbox, which leads nowhere. */
+  readonly parent: string | null;
+  readonly mode: "private" | "vepa" | "bridge" | "passthru";
+}
+
 export interface NativeTarget {
   readonly address: string;
   readonly port: number;
@@ -261,6 +301,8 @@ export interface NativePort {
   readonly address?: string;
   /** In the order of address and port. */
   readonly targets: readonly NativeTarget[];
+  /** As for port-put. */
+  readonly keepsClient?: true;
 }
 
 /** The kernel's networks, read back by dump, in the words of NetworkOp. */
@@ -273,7 +315,7 @@ export interface NativeSandbox {
     readonly port: number;
     readonly mtu: number;
   } | null;
-  /** Names of the veth ports on br0. */
+  /** Names of the veth ports on br0; without a bridge those of containers that have their interface beside one of the machine's. */
   readonly ports: readonly string[];
   readonly fdb: readonly { readonly mac: string; readonly remote: string }[];
   readonly neighbours: readonly { readonly address: string; readonly mac: string }[];
@@ -282,9 +324,12 @@ export interface NativeSandbox {
     readonly address: string;
     readonly subnet: string;
     readonly masquerade: boolean;
+    readonly routed?: true;
   } | null;
   /** By address; backends in the order of their addresses. */
   readonly services: readonly { readonly address: string; readonly backends: readonly string[] }[];
+  /** The bridge's address, with its prefix length. Absent: none. */
+  readonly ipv6?: string;
 }
 
 /** Names of one network, as of one revision of the cluster's state. */
@@ -293,7 +338,7 @@ export interface ResolverZone {
   /** The network's name, so that NAME.NETWORK answers. */
   readonly networkName: string;
   readonly revision: number;
-  /** Lower-cased name -> IPv4 addresses. */
+  /** Lower-cased name -> addresses, of IPv4 and IPv6. */
   readonly records: readonly {
     readonly name: string;
     readonly addresses: readonly string[];
@@ -314,7 +359,7 @@ export interface ResolverClient {
 /** How an archive that the core writes is compressed. */
 export type NativePacking = "none" | "gzip";
 export interface NativeUnpacked {
-  /** Of the archive as it came. */
+  /** Of the archive as it came. This and `diffId` are empty for files that joined a directory. */
   readonly digest: string;
   /** Of the uncompressed tar, as its length. */
   readonly diffId: string;
@@ -391,6 +436,17 @@ export type NativeRequest = {
   /** Applied in order; goes on after a failure and tells each one. */
   | { readonly call: "network"; readonly ops: readonly NetworkOp[] }
   | { readonly call: "network-dump" }
+  /** Tried at each call. */
+  | { readonly call: "network-features" }
+  /** Pings out of a sandbox; null: out of this machine itself. */
+  | {
+      readonly call: "network-probe";
+      readonly sandbox: string | null;
+      /** `bytes`: of the whole IP packet. */
+      readonly targets: readonly { readonly address: string; readonly bytes: number }[];
+      /** For all of them together. */
+      readonly timeoutMs: number;
+    }
   /** Upserts zones and clients, then removes; kept on disk so that a restarted core answers at once. */
   | {
       readonly call: "resolver";
@@ -464,7 +520,13 @@ export interface NativeResults {
   readonly "network-dump": {
     readonly sandboxes: readonly NativeSandbox[];
     readonly ports: readonly NativePort[];
+    /** Without remotes and secrets when it is not what was put last. Absent: nothing is encrypted. */
+    readonly encryption?: NativeEncryption;
   };
+  /** Why the kernel cannot encrypt packets between nodes; null: it can. */
+  readonly "network-features": { readonly encryption: string | null };
+  /** One for each target, in order. */
+  readonly "network-probe": { readonly answered: readonly boolean[] };
   readonly resolver: Record<string, never>;
   readonly unpack: NativeUnpacked;
   readonly diff: NativePacked;

@@ -1,6 +1,7 @@
 /** The protocol between a node's agent and a manager, over one mutual-TLS websocket at /session. */
+import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
-import type { NodeDescription, NodeRole } from "../model/node.ts";
+import type { NodeDescription, NodeLoad, NodeRole } from "../model/node.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Config, Secret } from "../model/secret.ts";
@@ -21,7 +22,8 @@ export type ToManager =
       /** Every status the agent holds; the manager may have missed some. */
       readonly statuses: readonly StatusReport[];
     }
-  | { readonly kind: "heartbeat"; readonly sequence: number }
+  /** `load` comes now and then, and not from agents of earlier releases. */
+  | { readonly kind: "heartbeat"; readonly sequence: number; readonly load?: NodeLoad }
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
   /** The assignments of this revision are in force here (networks, names and peers included). */
@@ -47,6 +49,8 @@ export type ToAgent =
       readonly dataPathPort: number;
       /** Absent from managers of earlier releases. */
       readonly root?: TrustedRoot;
+      /** For a node that has an encrypted network; it keeps them in memory alone. Absent: it has none, or there are none yet. */
+      readonly networkSecrets?: NetworkSecrets;
     }
   | { readonly kind: "assign-all"; readonly revision: number; readonly set: AssignmentSet }
   | {
@@ -103,7 +107,11 @@ export interface ServiceEndpoint {
     readonly aliases: readonly string[];
   }[];
   /** Open on every node. */
-  readonly ingressPorts: readonly PublishedPort[];
+  readonly ingressPorts: readonly IngressPort[];
+}
+export interface IngressPort extends PublishedPort {
+  /** Its tasks see the client's address; with `local` those of the node that was asked, with `keep` all of them. Absent: neither. */
+  readonly clientAddress?: "keep" | "local";
 }
 /** The part of a task its node acts on: what changes only in the managers' books is left out. */
 export interface AssignedTask {
@@ -144,6 +152,13 @@ export interface NetworkPeer {
 }
 
 /** Manager to node, and joiner to manager: plain HTTPS on the same port, JSON bodies. Paths and bodies. */
+/** The image that a node has by a name. */
+export interface NamedImage {
+  readonly id: string;
+  /** Null: the image does not say. */
+  readonly createdAt: number | null;
+}
+
 export const clusterPaths = {
   /** GET, no certificate needed: {certificatePem}. The joiner pins it by the token's digest. */
   ca: "/shoal/v1/ca",
@@ -159,11 +174,46 @@ export const clusterPaths = {
   logs: "/shoal/v1/logs",
   /** GET with a manager's certificate and `Upgrade: shoal-engine`, on any node: the node's API for containers of tasks. */
   engine: "/shoal/v1/engine",
-  /** GET …/sha256:HEX?offset=N with any node's certificate, on any node: the blob's bytes; 429 {holders} while it is busy. */
+  /** GET …/sha256:HEX?offset=N with any node's certificate, on any node: the blob's bytes; 429 {holders} while it is busy. GET …/?name=NAME&platform=P: NamedImage. */
   blobs: "/shoal/v1/blobs",
+  /** POST NetworkCheckRequest with a manager's certificate, on any node: NetworkCheckReply. */
+  networkCheck: "/shoal/v1/network-check",
   /** POST AttachmentRequest with any node's certificate, for containers that users made on it. */
   attachments: "/shoal/v1/attachments",
 } as const;
+/** Other nodes to which a node is to try its ways. */
+export interface NetworkCheckRequest {
+  readonly peers: readonly {
+    readonly nodeId: string;
+    /** `host:port`. */
+    readonly clusterAddress: string;
+    readonly dataPathAddress: string;
+    /** Its own on the ingress network; null: none. */
+    readonly ingressAddress: string | null;
+  }[];
+  /** The network whose entries are looked at; null: all. */
+  readonly networkId: string | null;
+}
+export interface NetworkCheckReply {
+  readonly peers: readonly PeerCheck[];
+  /** Entries that the kernel lacks of the node's networks, and those that it has beyond them. */
+  readonly missing: number;
+  readonly stale: number;
+  /** Why the node cannot make its networks as they are to be; null: it can. */
+  readonly problem: string | null;
+}
+/** Which ways to another node work; null: not tried. */
+export interface PeerCheck {
+  readonly nodeId: string;
+  /** Its cluster port. */
+  readonly connects: boolean;
+  /** Pings from the node's own network, and from behind it as containers send them. */
+  readonly direct: boolean;
+  readonly forwarded: boolean | null;
+  /** Pings through VXLAN, and those that are as long as packets on its networks may be. */
+  readonly overlay: boolean | null;
+  readonly longest: boolean | null;
+}
 export interface JoinRequest {
   readonly token: string;
   readonly csrPem: string;

@@ -5,7 +5,8 @@ import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { Semaphore } from "../lib/semaphore.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
-import type { NodeDescription } from "../model/node.ts";
+import type { NetworkSecrets } from "../model/encryption.ts";
+import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { type AssignedTask, sessionVersion, type ToAgent } from "../wire/session.ts";
 import {
@@ -28,7 +29,10 @@ import type { WorkerDb } from "./worker-db.ts";
 /** Revision of the assignment of nothing when a node leaves; managers count from 1. */
 const leftRevision = 0;
 
-export type AgentMembership = Omit<Extract<ToAgent, { readonly kind: "membership" }>, "kind">;
+export type AgentMembership = Omit<
+  Extract<ToAgent, { readonly kind: "membership" }>,
+  "kind" | "networkSecrets"
+>;
 
 export interface AgentOptions {
   readonly nodeId: string;
@@ -44,6 +48,8 @@ export interface AgentOptions {
   readonly random: Random;
   readonly log: Log;
   readonly describe: () => Promise<NodeDescription>;
+  /** How busy this machine is, for people who look at the cluster; null while there is nothing new. Absent: not told. */
+  readonly load?: () => NodeLoad | null;
   /** Where managers are and what this node is meant to be; to be kept for the next start. */
   readonly onMembership: (membership: AgentMembership) => void;
   /** The cluster has on record that this node is ready. Each session. */
@@ -84,6 +90,8 @@ class WorkerAgent implements Agent {
   #assignments: AssignmentState = noAssignments;
   #managers: readonly string[];
   #dataPathPort = defaultDataPathPort;
+  /** Never on disk. */
+  #networkSecrets: NetworkSecrets | undefined;
   #description: NodeDescription | null = null;
   /** The cluster address that this node reported last. */
   #clusterAddress: string;
@@ -129,6 +137,7 @@ class WorkerAgent implements Agent {
         if (connected) this.#reports.restarted();
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
+      load: options.load ?? (() => null),
       clock: options.clock,
       random: options.random,
       log: options.log,
@@ -213,14 +222,17 @@ class WorkerAgent implements Agent {
   #receive(message: ToAgent): void {
     switch (message.kind) {
       case "membership": {
-        const { kind: _, ...membership } = message;
+        const { kind: _, networkSecrets, ...membership } = message;
         this.#managers = membership.managers;
         this.#options.onMembership(membership);
-        if (membership.dataPathPort !== this.#dataPathPort) {
+        const hasOtherSecrets = !isSameSecrets(networkSecrets, this.#networkSecrets);
+        this.#networkSecrets = networkSecrets;
+        const hasOtherPort = membership.dataPathPort !== this.#dataPathPort;
+        if (hasOtherPort) {
           this.#dataPathPort = membership.dataPathPort;
           this.#write("the data path port", this.#options.db.saveDataPathPort(this.#dataPathPort));
-          this.#assignNetworks();
         }
+        if (hasOtherPort || hasOtherSecrets) this.#assignNetworks();
         return;
       }
       case "registered":
@@ -345,6 +357,7 @@ class WorkerAgent implements Agent {
       networks: [...state.networks.values()],
       peers: [...state.peers.values()],
       endpoints: [...state.endpoints.values()],
+      ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
       ...(state.isTold && { places: placesOf(state.tasks.values()) }),
     });
   }
@@ -421,4 +434,8 @@ function placesOf(tasks: Iterable<AssignedTask>): readonly HeldPlace[] {
       ? []
       : attachments.map(({ networkId }) => ({ taskId, containerId: attached.id, networkId })),
   );
+}
+
+function isSameSecrets(a: NetworkSecrets | undefined, b: NetworkSecrets | undefined): boolean {
+  return JSON.stringify(a) === JSON.stringify(b);
 }

@@ -1,6 +1,7 @@
 /** The assignments of this node: complete sets and differences from a manager become changes of the database. */
 import type { Network } from "../model/network.ts";
 import type { Config, Secret } from "../model/secret.ts";
+import { completeAssignAll, completeAssignDiff } from "../wire/complete-assignments.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint, ToAgent } from "../wire/session.ts";
 import type { AssignmentChange, WorkerState } from "./worker-db.ts";
 
@@ -51,7 +52,7 @@ export function restoredState(state: WorkerState): AssignmentState {
 
 /** Applies a complete set: tasks that it lacks are no longer assigned. */
 export function applyComplete(before: AssignmentState, message: AssignAll): AssignmentUpdate {
-  const { set, revision } = message;
+  const { set, revision } = completeAssignAll(message);
   const next: AssignmentState = {
     revision,
     tasks: new Map(set.tasks.map((item) => [item.id, item])),
@@ -84,7 +85,7 @@ export function applyIncremental(
   message: AssignDiff,
 ): AssignmentUpdate | null {
   if (message.from !== before.revision) return null;
-  const { put, remove, revision } = message;
+  const { put, remove, revision } = completeAssignDiff(message);
   return {
     state: {
       revision,

@@ -230,6 +230,78 @@ test("two containers cannot have one fixed address", async () => {
   node.stop();
 });
 
+const dual = { ...back, ipv6: { subnet: "fd00::/64", gateway: "fd00::1" } };
+
+test("a network with IPv6 gives each container both addresses, names and ports", async () => {
+  const { node, start, ops, zones } = networkWorld([aLocalNetwork({ id: "local" }), dual]);
+  start();
+  const run = async (
+    id: string,
+    endpoint: Partial<EndpointConfig>,
+    ports: PublishedPort[] = [],
+  ) => {
+    const endpoints = [{ ...onBack, ...endpoint }];
+    const { networks } = await node.containers.connect(container(id, { endpoints, ports }));
+    await node.containers.attach(id);
+    return [networks[0]?.address, networks[0]?.ipv6?.address, networks[0]?.ipv6?.gateway];
+  };
+  const ports = [port(80, 8080), port(80, 8081, "fc01::1")];
+  expect(await run("a", { ipv6Address: "fd00::3" }, ports)).toEqual([
+    "10.1.0.2",
+    "fd00::3",
+    "fd00::1",
+  ]);
+  // 10.1.0.3 goes with the address that the first one has by choice.
+  expect(await run("b", {})).toEqual(["10.1.0.4", "fd00::4", "fd00::1"]);
+  expect(opened(ops())).toEqual(["*:8080", ":::8080", "fc01::1:8081"]);
+  expect(ops()).toContainEqual({ op: "ipv6-add", sandbox: "ov-local1", address: "fd00::1/64" });
+  expect(ops().at(-1)).toMatchObject({ ipv6: { address: "fd00::4/64", gateway: "fd00::1" } });
+  const records = zones().findLast(({ networkId }) => networkId === "b1")?.records;
+  expect(records?.find(({ name }) => name === "b")?.addresses).toEqual(["10.1.0.4", "fd00::4"]);
+  for (const ipv6Address of ["fd00::1", "fd00::3", "fd00::4"]) {
+    await expect(run("c", { ipv6Address })).rejects.toThrow("Address already in use");
+  }
+  await expect(run("c", { address: "10.1.0.3" })).rejects.toThrow("Address already in use");
+  const only = container("d", { ports: [port(80, 8082, "fc01::1")] });
+  await expect(node.containers.connect(only)).rejects.toThrow(/d has no IPv6 address; connect it/);
+  node.stop();
+});
+
+test("beside an interface of the machine a container has no ports, and the swarm does not wait for that interface", async () => {
+  const lan = aLocalNetwork({
+    ...{ id: "b2", name: "lan", number: 2, subnet: "10.2.0.0/24", gateway: "10.2.0.1" },
+    macvlan: { parent: "eth0", mode: "bridge" },
+  });
+  const world = networkWorld([aLocalNetwork({ id: "local" }), lan]);
+  const { applied, events, networks, node, ops, setRefuse, start } = world;
+  start();
+  const onLan = { ...onBridge, networkId: "b2", networkName: "lan" };
+  const made = container("a", { endpoints: [onLan], ports: [port(80, 8080)] });
+  expect(await node.containers.connect(made)).toMatchObject({
+    networks: [{ address: "10.2.0.2", gateway: "10.2.0.1" }],
+    ports: [],
+  });
+  setRefuse((op) => {
+    const message = "eth0 was not found on this machine";
+    const failure = { code: "not-found", errno: null, message, doing: "joining" } as const;
+    return op.op === "endpoint-add" ? failure : null;
+  });
+  await expect(node.containers.attach("a")).rejects.toThrow("joining: eth0 was not found");
+  const assignment = { nodeId: "n1", localAddress: "", dataPathPort: 4789, peers: [] };
+  networks.assign({ ...assignment, revision: 3, networks: [], endpoints: [] });
+  await world.clock.pass(0);
+  expect(applied).toEqual([3]);
+  setRefuse(() => null);
+  await node.containers.attach("a");
+  expect(ops().map((op) => op.op)).not.toContain("bridge-add");
+  expect(ops().at(-1)).toMatchObject({
+    ...{ op: "endpoint-add", gateway: "10.2.0.1" },
+    macvlan: { parent: "eth0", mode: "bridge" },
+  });
+  expect(events).toEqual(["connect lan"]);
+  node.stop();
+});
+
 test("networks are found by name, id and its beginning", async () => {
   const { node } = networkWorld();
   const find = async (networkName: string) =>

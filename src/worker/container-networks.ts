@@ -9,8 +9,15 @@ import type { EngineEvent } from "../model/event.ts";
 import type { EndpointConfig, HostConfig } from "../model/host-config.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { Attachment } from "../model/task.ts";
+import { type Ipv6Subnet, ipv6On, ipv6Problem } from "../overlay-net/ipv6.ts";
 import { type LocalNetwork, localAttachment } from "../overlay-net/local-network.ts";
-import { gatewaysOf, type UserAttachment, wayOut } from "../overlay-net/network-user.ts";
+import {
+  gatewaysOf,
+  ipv6GatewaysOf,
+  type UserAttachment,
+  wayOut,
+} from "../overlay-net/network-user.ts";
+import { isIpv6 } from "../overlay-net/published-ports.ts";
 import { ContainerPlaces, type PlaceManagers } from "./container-places.ts";
 import { noFailures } from "./network-failures.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
@@ -35,7 +42,9 @@ interface KnownNetwork {
   readonly id: string;
   readonly name: string;
   readonly gateway: string;
-  readonly driver: "bridge" | "overlay";
+  readonly driver: "bridge" | "macvlan" | "overlay";
+  readonly subnet: string;
+  readonly ipv6?: Ipv6Subnet;
 }
 
 export class UserContainerNetworks implements ContainerNetworks {
@@ -57,10 +66,20 @@ export class UserContainerNetworks implements ContainerNetworks {
       const reference = endpoint.networkId || endpoint.networkName;
       const network = this.#findLocal(reference);
       if (network === undefined) {
+        if (endpoint.ipv6Address !== undefined) {
+          throw failure(
+            "not-implemented",
+            `network ${reference}: a fixed IPv6 address on a network of the cluster is not supported; leave out --ip6`,
+          );
+        }
         const { id, name } = await this.#options.managers.find(reference);
         return { ...endpoint, networkId: id, networkName: name };
       }
-      const problem = addressProblem(network, endpoint.address);
+      const problem =
+        addressProblem(network, endpoint.address) ??
+        (endpoint.ipv6Address === undefined
+          ? null
+          : ipv6Problem(network.ipv6, endpoint.ipv6Address));
       if (problem !== null) {
         throw failure(
           "invalid",
@@ -79,10 +98,10 @@ export class UserContainerNetworks implements ContainerNetworks {
     const attachments = networks.map((attachment): UserAttachment => {
       const { address, gateway, networkId, networkName: name } = attachment;
       const network = this.#options.locals().find((local) => local.id === networkId);
-      const driver = network === undefined ? "overlay" : "bridge";
-      found.push({ id: networkId, name, gateway, driver });
+      const driver = network === undefined ? "overlay" : driverOf(network);
+      found.push({ id: networkId, name, gateway, driver, subnet: network?.subnet ?? "" });
       if (network === undefined) this.#places.adopt(container, attachment);
-      else this.#options.users.addressesOf(network).hold(id, address);
+      else this.#options.users.addressesOf(network).hold(id, address, attachment.ipv6?.address);
       const endpoint = host.endpoints.find((one) => one.networkId === networkId);
       return { ...attachment, links: endpoint?.links ?? [] };
     });
@@ -172,10 +191,17 @@ export class UserContainerNetworks implements ContainerNetworks {
   /** A network that the container is on. */
   #known(networkId: string): KnownNetwork {
     const local = this.#options.locals().find(({ id }) => id === networkId);
-    if (local !== undefined) return { ...local, driver: "bridge" };
+    if (local !== undefined) return { ...local, driver: driverOf(local) };
     const { networks } = this.#options.reconciler.assignment;
-    const { gateway = "", spec } = networks.find(({ id }) => id === networkId) ?? {};
-    return { id: networkId, name: spec?.name ?? networkId, gateway, driver: "overlay" };
+    const row = networks.find(({ id }) => id === networkId);
+    return {
+      id: networkId,
+      name: row?.spec.name ?? networkId,
+      driver: "overlay",
+      gateway: row?.gateway ?? "",
+      subnet: row?.subnet ?? "",
+      ...(row?.ipv6 && { ipv6: row.ipv6 }),
+    };
   }
 
   /** Places on the networks of the cluster that the container names and is not on yet, or not under its present name. */
@@ -200,12 +226,15 @@ export class UserContainerNetworks implements ContainerNetworks {
     before: readonly UserAttachment[],
     given: ReadonlyMap<string, Attachment>,
   ): readonly UserAttachment[] {
-    const taken = new Set(before.map((attachment, at) => attachment.interfaceName ?? `eth${at}`));
+    const had = before.map((attachment, at) => ({
+      ...attachment,
+      interfaceName: attachment.interfaceName ?? `eth${at}`,
+    }));
+    const taken = new Set(had.map(({ interfaceName }) => interfaceName));
     return endpoints.map((endpoint) => {
-      const known = before.find(({ networkId }) => networkId === endpoint.networkId);
+      const known = had.find(({ networkId }) => networkId === endpoint.networkId);
       if (known !== undefined) return known;
-      const attachment =
-        given.get(endpoint.networkId) ?? this.#takeLocal(id, endpoint.networkId, endpoint.address);
+      const attachment = given.get(endpoint.networkId) ?? this.#takeLocal(id, endpoint);
       let number = 0;
       while (taken.has(`eth${number}`)) number++;
       const interfaceName = `eth${number}`;
@@ -215,24 +244,36 @@ export class UserContainerNetworks implements ContainerNetworks {
     });
   }
 
-  #takeLocal(id: string, networkId: string, address: string | null): Attachment {
+  #takeLocal(id: string, { address, ipv6Address, networkId }: EndpointConfig): Attachment {
     const network = this.#findLocal(networkId);
     if (network === undefined) throw failure("not-found", `network ${networkId} not found`);
-    return localAttachment(network, this.#options.users.addressesOf(network).take(id, address));
+    const taken = this.#options.users.addressesOf(network).take(id, address, ipv6Address);
+    return localAttachment(network, taken, ipv6Address);
   }
 
   /** Ports are open before the container starts, or it does not start. One without a way out has none. */
   async #openPorts({ id, name }: Container, host: HostConfig): Promise<void> {
     const { locals, reconciler, users } = this.#options;
-    const way = wayOut(
-      { attachments: users.get(id)?.attachments ?? [] },
-      gatewaysOf(reconciler.assignment.networks, locals()),
-    );
+    const user = { attachments: users.get(id)?.attachments ?? [] };
+    const way = wayOut(user, gatewaysOf(reconciler.assignment.networks, locals()));
     if (way === null) return;
-    const { portAddress = null } = locals().find(({ id }) => id === way.attachment.networkId) ?? {};
+    const network = locals().find(({ id }) => id === way.attachment.networkId);
+    // Its ports are open at its own address, and the machine has none for it.
+    if (network?.macvlan !== undefined) return;
+    const portAddress = network?.portAddress ?? null;
     const asked = [...host.ports, ...(host.publishAll ? exposed(host) : [])].map((port) =>
       portAddress === null ? port : { hostAddress: portAddress, ...port },
     );
+    const unreachable = asked.find(({ hostAddress = "" }) => isIpv6(hostAddress));
+    if (
+      unreachable !== undefined &&
+      wayOut(user, ipv6GatewaysOf(reconciler.assignment.networks, locals())) === null
+    ) {
+      throw failure(
+        "invalid",
+        `port ${unreachable.target} cannot be published on ${unreachable.hostAddress}: container ${name} has no IPv6 address; connect it to a network that was made with --ipv6`,
+      );
+    }
     for (;;) {
       users.takePorts(id, asked);
       const failures = asked.length > 0 ? await reconciler.applyFor(id) : noFailures;
@@ -251,9 +292,12 @@ export class UserContainerNetworks implements ContainerNetworks {
     if (user === null) return none;
     return {
       ports: user.hostPorts,
-      networks: user.attachments.map(({ links: _, ...attachment }) => {
-        const { gateway, name } = this.#known(attachment.networkId);
-        return { ...attachment, networkName: name, gateway };
+      networks: user.attachments.map(({ ipv6: chosen, links: _, ...attachment }) => {
+        const network = this.#known(attachment.networkId);
+        const { gateway, ipv6: own, name } = network;
+        const ipv6 = chosen ?? ipv6On(network, attachment.address);
+        const six = ipv6 && { ipv6: { ...ipv6, gateway: own?.gateway ?? "" } };
+        return { ...attachment, networkName: name, gateway, ...six };
       }),
     };
   }
@@ -273,6 +317,10 @@ export class UserContainerNetworks implements ContainerNetworks {
     for (const one of before) if (!isIn(now, one)) publish("disconnect", one);
     for (const one of now) if (!isIn(before, one)) publish("connect", one);
   }
+}
+
+function driverOf({ macvlan }: LocalNetwork): KnownNetwork["driver"] {
+  return macvlan === undefined ? "bridge" : "macvlan";
 }
 
 /** The reason why a container cannot have this address on the network, in docker's words; null when it can. */

@@ -5,6 +5,7 @@ import type { Engine } from "../engine/engine.ts";
 import type { Clock } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { type ContainerSpec, taskName } from "../model/task.ts";
+import { taskDevicesOf } from "../model/task-devices.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import { containerIdOf } from "./container-id.ts";
 import type { Executor } from "./executor.ts";
@@ -101,6 +102,7 @@ function requestOf(
   files: () => readonly ContainerFile[],
 ): ContainerRequest {
   const name = taskName(task);
+  const devices = taskDevicesOf(task.serviceLabels);
   return {
     id: containerIdOf(task.id),
     name,
@@ -119,5 +121,6 @@ function requestOf(
     networks: networking.networks,
     hostNetwork: networking.host,
     ports: networking.ports,
+    ...(devices !== null && { devices }),
   };
 }

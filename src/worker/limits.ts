@@ -24,6 +24,8 @@ export const redirectsMax = 3;
 export const describeMs = 20_000;
 /** How often the kernel's networks are read back and compared. */
 export const networkReconcileMs = 60_000;
+/** The time after which a difference from the kernel's networks is looked for again, before it is told. */
+export const driftConfirmMs = 1_000;
 /** How often it is tried to open a port that a process of this machine has. */
 export const takenPortMs = 10_000;
 /** Operations in one call to the core. */

@@ -1,9 +1,10 @@
 /** Addresses and ports that a node gives by itself. */
 import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
-import { type Cidr, formatIpv4, type Ipv4, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
+import { formatIpv4, type Ipv4, parseIpv4 } from "../lib/ipv4.ts";
 import type { PublishedPort } from "../model/port.ts";
 import { AddressPool } from "../overlay-net/addresses.ts";
+import { blockOf, counterpart, counterpartOf } from "../overlay-net/ipv6.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import type { OpenPorts } from "../overlay-net/published-ports.ts";
 
@@ -15,6 +16,8 @@ const lastChosenPort = 60_999;
 export class LocalAddresses {
   readonly #local: LocalNetwork;
   readonly #held = new Map<string, Ipv4>();
+  /** IPv6 addresses that users asked for; those of others go with their IPv4 addresses. */
+  readonly #chosen = new Map<string, string>();
   #cursor: Ipv4;
 
   constructor(local: LocalNetwork) {
@@ -22,22 +25,37 @@ export class LocalAddresses {
     this.#cursor = addressOf(local.gateway);
   }
 
-  /** The user has this address from an earlier life of the process. */
-  hold(userId: string, address: string): void {
+  /** The user has these addresses from an earlier life of the process. */
+  hold(userId: string, address: string, ipv6?: string): void {
     const value = addressOf(address);
+    const { ipv6: own, subnet } = this.#local;
+    if (own !== undefined && ipv6 !== undefined) {
+      const isChosen = ipv6 !== counterpart(own.subnet, blockOf(subnet), address);
+      if (isChosen) this.#chosen.set(userId, ipv6);
+    }
     this.#held.set(userId, value);
     // The search goes on behind what was given out, so that a freed address rests.
     this.#cursor = Math.max(this.#cursor, value);
   }
 
-  /** The address that the user asks for; null: a free one. The same each time, until it is released. */
-  take(userId: string, wanted: string | null = null): string {
+  /** The address that the user asks for; null: a free one. The same each time, until it is released. `ipv6`: the one that it asks for beside it. */
+  take(userId: string, wanted: string | null = null, ipv6?: string): string {
     const known = this.#held.get(userId);
     if (known !== undefined) return formatIpv4(known);
     const gateway = addressOf(this.#local.gateway);
+    // An IPv6 address that a user chose keeps others from the IPv4 address that it goes with.
+    const used = [...this.#held.values(), ...this.#counterparts([...this.#chosen.values()])];
+    const isTaken = (address: Ipv4): boolean => address === gateway || used.includes(address);
+    if (ipv6 !== undefined) {
+      if ([...this.#chosen.values()].includes(ipv6) || this.#counterparts([ipv6]).some(isTaken)) {
+        throw failure("forbidden", "Address already in use");
+      }
+      this.#chosen.set(userId, ipv6);
+    }
     if (wanted !== null) {
       const address = addressOf(wanted);
-      if (address === gateway || [...this.#held.values()].includes(address)) {
+      if (isTaken(address)) {
+        this.#chosen.delete(userId);
         throw failure("forbidden", "Address already in use");
       }
       this.#held.set(userId, address);
@@ -45,12 +63,13 @@ export class LocalAddresses {
     }
     const { addressRange, reservedAddresses, subnet: text } = this.#local;
     const subnet = blockOf(text);
-    const pool = new AddressPool(subnet, gateway, this.#cursor, this.#held.values(), {
+    const pool = new AddressPool(subnet, gateway, this.#cursor, used, {
       range: addressRange === null ? subnet : blockOf(addressRange),
       reserved: reservedAddresses.map(addressOf),
     });
     const address = pool.take();
     if (address === null) {
+      this.#chosen.delete(userId);
       throw failure(
         "unavailable",
         `network ${this.#local.name}: no free address in ${this.#local.subnet}: ${this.#held.size} containers have one`,
@@ -63,6 +82,16 @@ export class LocalAddresses {
 
   release(userId: string): void {
     this.#held.delete(userId);
+    this.#chosen.delete(userId);
+  }
+
+  /** IPv4 addresses whose IPv6 addresses these are. */
+  #counterparts(addresses: readonly string[]): readonly Ipv4[] {
+    const { ipv6, subnet } = this.#local;
+    if (ipv6 === undefined) return [];
+    return addresses.flatMap(
+      (address) => counterpartOf(ipv6.subnet, blockOf(subnet), address) ?? [],
+    );
   }
 }
 
@@ -88,12 +117,6 @@ export function numberPorts(
     }
     throw failure("unavailable", `no free port for ${port.target}/${port.protocol} on this node`);
   });
-}
-
-function blockOf(subnet: string): Cidr {
-  const parsed = parseCidr(subnet);
-  assert(parsed !== null, `${subnet} is a subnet`);
-  return parsed.block;
 }
 
 /** The port with the first free number of its range. */

@@ -7,8 +7,12 @@ import type { NativeFailure, NetworkOp } from "../wire/native.ts";
 export interface NetworkFailures {
   /** By sandbox: everybody on that network waits. */
   readonly sandboxes: ReadonlyMap<string, string>;
+  /** At most one: everybody on an encrypted network waits. */
+  readonly encryption: ReadonlyMap<string, string>;
   /** By container. */
   readonly endpoints: ReadonlyMap<string, string>;
+  /** By container: an interface beside one that the machine may have lost. The swarm does not wait for it. */
+  readonly macvlans: ReadonlyMap<string, string>;
   /** Ports that a process of this machine has, by port key. */
   readonly taken: ReadonlyMap<string, string>;
   /** By port key: not open for another reason. */
@@ -22,7 +26,9 @@ export interface NetworkFailures {
 }
 export const noFailures: NetworkFailures = {
   sandboxes: new Map(),
+  encryption: new Map(),
   endpoints: new Map(),
+  macvlans: new Map(),
   taken: new Map(),
   ports: new Map(),
   services: new Map(),
@@ -35,7 +41,9 @@ export function failuresOf(
   refusals: readonly { readonly op: NetworkOp; readonly failure: NativeFailure }[],
 ): Omit<NetworkFailures, "names" | "refused"> {
   const sandboxes = new Map<string, string>();
+  const encryption = new Map<string, string>();
   const endpoints = new Map<string, string>();
+  const macvlans = new Map<string, string>();
   const taken = new Map<string, string>();
   const ports = new Map<string, string>();
   const services = new Map<string, string>();
@@ -43,7 +51,7 @@ export function failuresOf(
     const why = `${failure.doing}: ${failure.message}`;
     switch (op.op) {
       case "endpoint-add":
-        endpoints.set(op.containerId, why);
+        (op.macvlan === undefined ? endpoints : macvlans).set(op.containerId, why);
         break;
       case "port-put":
       case "port-remove":
@@ -53,15 +61,21 @@ export function failuresOf(
       case "service-remove":
         services.set(op.address, why);
         break;
+      case "encryption-put":
+      case "encryption-remove":
+        encryption.set(op.op, why);
+        break;
       default:
         sandboxes.set(op.sandbox, why);
     }
   }
-  return { sandboxes, endpoints, taken, ports, services };
+  return { sandboxes, encryption, endpoints, macvlans, taken, ports, services };
 }
 
 /** All that keeps a revision from being in force. A port that a process of this machine has is not ours to open: nobody waits for it. */
 export function blocking(failures: NetworkFailures): readonly string[] {
-  const { sandboxes, endpoints, ports, services, names } = failures;
-  return [sandboxes, endpoints, ports, services, names].flatMap((reasons) => [...reasons.values()]);
+  const { sandboxes, encryption, endpoints, ports, services, names } = failures;
+  return [sandboxes, encryption, endpoints, ports, services, names].flatMap((reasons) => [
+    ...reasons.values(),
+  ]);
 }

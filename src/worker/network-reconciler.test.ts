@@ -272,3 +272,48 @@ test("a container whose names are refused waits alone", async () => {
   await networks.attach(other, containerIdOf("t2"));
   node.stop();
 });
+
+test("what the kernel has lost since is counted, and put right at once", async () => {
+  const { node, start, clock, networks, ops, setDump, setRefuse } = networkWorld();
+  start();
+  networks.assign(assigned(1, [peer(3)]));
+  await networks.prepare(task);
+  const made = ops().length;
+  const check = async () => {
+    const reply = node.check({ peers: [], networkId: "net" }, async () => true);
+    await clock.pass(1_000);
+    const { missing, stale, problem } = await reply;
+    return { missing, stale, problem };
+  };
+  // The kernel says that it has nothing of the sandbox.
+  setDump([]);
+  expect(await check()).toEqual({ missing: made, stale: 0, problem: null });
+  await clock.pass(0);
+  expect(ops()).toHaveLength(2 * made);
+  setRefuse((op) =>
+    op.op === "fdb-put" ? { code: "invalid", errno: null, message: "no", doing: "x" } : null,
+  );
+  networks.assign(assigned(2, [peer(3), peer(4)]));
+  expect(await check()).toEqual({ missing: 0, stale: 0, problem: "x: no" });
+  node.stop();
+});
+
+test("the doctor tells of entries that are still wrong at a second look only", async () => {
+  const { node, start, clock, setDump } = networkWorld();
+  start();
+  const stale = {
+    ...{ sandbox: "ov-00ffff", bridge: null, vxlan: null, uplink: null },
+    ...{ ports: [], fdb: [], neighbours: [], services: [] },
+  };
+  const examine = async (between: () => void) => {
+    setDump([stale]);
+    const found = node.check({ peers: [], networkId: null }, () => Promise.resolve(true));
+    await clock.pass(0);
+    between();
+    await clock.pass(1_000);
+    return await found;
+  };
+  expect(await examine(() => setDump([]))).toMatchObject({ missing: 0, stale: 0, problem: null });
+  expect(await examine(() => {})).toMatchObject({ missing: 0, stale: 1, problem: null });
+  node.stop();
+});

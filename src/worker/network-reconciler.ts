@@ -1,12 +1,15 @@
 /** Reconciles the kernel's networks and the resolver's names with what a node's tasks and containers need, one pass at a time. */
 import type { NativeCore } from "../engine/native-core.ts";
-import { after, type Clock } from "../lib/clock.ts";
+import { after, type Clock, sleep } from "../lib/clock.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { asDumped, diffNetworks, type KernelState } from "../overlay-net/diff.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { type NetworkState, planNetworks, sandboxPrefix } from "../overlay-net/plan.ts";
+import type { NetworkOp } from "../wire/native.ts";
+import type { NetworkCheckReply } from "../wire/session.ts";
 import {
+  driftConfirmMs,
   networkOpsMax,
   networkReconcileMs,
   retryMsMax,
@@ -120,13 +123,55 @@ export class NetworkReconciler {
 
   /** Resolves when a pass that knows the user has made what it needs; ports are looked at by who asked for them. Rejects with the reason that keeps it waiting. */
   async applyFor(userId: string): Promise<NetworkFailures> {
-    const outcome = await new Promise<Outcome>((resolve) => {
-      this.#waiters.push({ pass: this.#pass + 1, resolve });
-      this.kick();
-    });
+    const outcome = await this.#nextPass();
     const why = outcome.all ?? this.#why(userId, outcome.want, outcome.failures);
     if (why !== null) throw failure("unavailable", why);
     return outcome.all === null ? outcome.failures : noFailures;
+  }
+
+  /** How the kernel differs from what was last in force, of one network or of all. It is put right at once. */
+  async findDrift(
+    networkId: string | null,
+  ): Promise<Pick<NetworkCheckReply, "missing" | "stale" | "problem">> {
+    if (!this.#started) return { missing: 0, stale: 0, problem: "the node is still starting" };
+    const first = await this.#compareAnew(networkId);
+    if (first.ops.length === 0) return { missing: 0, stale: 0, problem: first.problem };
+    // Tasks that come and go change the kernel while it is read: only what differs still is wrong.
+    await sleep(this.#options.clock, driftConfirmMs);
+    const second = await this.#compareAnew(networkId);
+    const seen = new Set(first.ops.map((op) => JSON.stringify(op)));
+    const ops = second.ops.filter((op) => seen.has(JSON.stringify(op)));
+    const stale = ops.filter(({ op }) => op.endsWith("-remove")).length;
+    if (ops.length > 0) {
+      this.#have = null;
+      this.kick();
+    }
+    return { missing: ops.length - stale, stale, problem: second.problem };
+  }
+
+  /** The operations that the kernel's real state lacks, of one network or of all. */
+  async #compareAnew(
+    networkId: string | null,
+  ): Promise<{ readonly ops: readonly NetworkOp[]; readonly problem: string | null }> {
+    // Earlier wishes are carried out first, so that they do not count as missing.
+    const outcome = await this.#nextPass();
+    const want = this.#before;
+    // A failure is told by its reason, not counted.
+    const problem = outcome.all ?? (this.#told || null);
+    if (problem !== null || want === null) return { ops: [], problem };
+    const isAsked = (op: NetworkOp): boolean =>
+      networkId === null ||
+      ("sandbox" in op && want.sandboxes.get(op.sandbox ?? "")?.networkId === networkId);
+    const have = await this.#options.native.call("network-dump", {});
+    return { ops: diffNetworks(have, want, want).filter(isAsked), problem };
+  }
+
+  /** The outcome of the next pass that begins. */
+  async #nextPass(): Promise<Outcome> {
+    return await new Promise<Outcome>((resolve) => {
+      this.#waiters.push({ pass: this.#pass + 1, resolve });
+      this.kick();
+    });
   }
 
   #reconcileLater(): void {
@@ -193,7 +238,8 @@ export class NetworkReconciler {
       if (missing.length === 0) this.#tellApplied(assignment.revision);
       if (missing.length > 0) return this.#retryLater(missing);
       this.#retryMs = retryMsMin;
-      if (failures.taken.size > 0) this.#retryLater([...failures.taken.values()], takenPortMs);
+      const others = [...failures.taken.values(), ...failures.macvlans.values()];
+      if (others.length > 0) this.#retryLater(others, takenPortMs);
       else this.#told = "";
     } catch (error) {
       this.#have = null;
@@ -220,8 +266,13 @@ export class NetworkReconciler {
       this.#before = want;
       // Sandboxes of somebody else stay in what we have; ours are told by what is wanted.
       const foreign = have.sandboxes.filter((item) => !item.sandbox.startsWith(sandboxPrefix));
-      const { sandboxes, ports } = asDumped(want);
-      this.#have = { sandboxes: [...foreign, ...sandboxes], ports };
+      const { sandboxes, ports, encryption } = asDumped(want);
+      this.#have = {
+        sandboxes: [...foreign, ...sandboxes],
+        ports,
+        // Without secrets the kernel's stayed as they were.
+        encryption: want.encryption === null ? undefined : (encryption ?? have.encryption),
+      };
     }
     return failuresOf(failed);
   }
@@ -242,7 +293,9 @@ export class NetworkReconciler {
     }
     const { containerId } = user;
     if (containerId === null) return null;
-    return failures.endpoints.get(containerId) ?? failures.names.get(containerId) ?? null;
+    const { endpoints, macvlans, names } = failures;
+    const told = [endpoints, macvlans, names].map((reasons) => reasons.get(containerId));
+    return told.find((why) => why !== undefined) ?? null;
   }
 
   #networkProblem(id: string, want: NetworkState, failures: NetworkFailures): string | null {
@@ -252,7 +305,10 @@ export class NetworkReconciler {
     if (name === undefined) return `network ${id} is not known here yet`;
     const wanted = [...want.sandboxes.values()].find(({ networkId }) => networkId === id);
     if (wanted === undefined) return `network ${name}: this node has no address on it yet`;
-    const failed = failures.sandboxes.get(wanted.sandbox) ?? failures.names.get(id);
+    const failed =
+      failures.sandboxes.get(wanted.sandbox) ??
+      (wanted.vxlan?.encrypted ? failures.encryption.values().next().value : undefined) ??
+      failures.names.get(id);
     return failed === undefined ? null : `network ${name}: ${failed}`;
   }
 

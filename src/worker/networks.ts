@@ -1,5 +1,6 @@
 /** The contract that makes a worker's networks: network-reconciler.ts in the kernel, the simulator in memory. */
 import type { Container } from "../model/container.ts";
+import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
@@ -13,6 +14,8 @@ export interface NetworkAssignment {
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];
   readonly endpoints: readonly ServiceEndpoint[];
+  /** For encrypted networks; absent: no manager has told them since this process began. */
+  readonly secrets?: NetworkSecrets;
   /** Places on cluster networks that managers hold for users' containers of this node; absent: none has told them since this process began. */
   readonly places?: readonly HeldPlace[];
 }

@@ -6,8 +6,10 @@ import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
+import type { NetworkCheckReply, NetworkCheckRequest } from "../wire/session.ts";
 import { UserContainerNetworks } from "./container-networks.ts";
 import type { PlaceManagers } from "./container-places.ts";
+import { checkNetworks } from "./network-check.ts";
 import { NetworkReconciler } from "./network-reconciler.ts";
 import { NetworkUsers } from "./network-users.ts";
 import type { Networks } from "./networks.ts";
@@ -17,6 +19,11 @@ export interface NodeNetworks {
   readonly containers: ContainerNetworks;
   /** Ids of the tasks and containers that are attached to a network. */
   usersOf(networkId: string): readonly string[];
+  /** Tries the ways to other nodes; `connects` tells whether a cluster port is open. */
+  check(
+    request: NetworkCheckRequest,
+    connects: (address: string) => Promise<boolean>,
+  ): Promise<NetworkCheckReply>;
   /** For the agent of a swarm that this node is in. It takes the place of the one before. */
   ofTasks(): Networks;
   /** Containers of users give back their places on networks of the cluster, which this node is about to leave. */
@@ -49,6 +56,8 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
   return {
     containers,
     leaveCluster: () => containers.leaveCluster(),
+    check: (request, connects) =>
+      checkNetworks({ native: options.native, reconciler, connects }, request),
     usersOf: (networkId) => users.on(networkId).map(({ id }) => id),
     ofTasks() {
       tasks?.releaseAll();

@@ -3,6 +3,7 @@ import { after, type Clock } from "../lib/clock.ts";
 import { messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import type { NodeLoad } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ToAgent, ToManager } from "../wire/session.ts";
 import {
@@ -25,6 +26,8 @@ export interface SessionOptions {
   readonly receive: (message: ToAgent) => void;
   readonly onState: (connected: boolean) => void;
   readonly onGoodbye: (reason: GoodbyeReason) => void;
+  /** Null while there is nothing new to tell. */
+  readonly load: () => NodeLoad | null;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -202,8 +205,10 @@ export class Session {
       channel.close(`heartbeat ${this.#heartbeat} was not answered in ${periodMs} ms`);
       return;
     }
-    channel.send({ kind: "heartbeat", sequence: ++this.#heartbeat });
     const { clock } = this.#options;
+    const load = this.#options.load();
+    const sequence = ++this.#heartbeat;
+    channel.send({ kind: "heartbeat", sequence, ...(load !== null && { load }) });
     this.#cancelTimer = clock.wakeAt(after(clock.now(), periodMs), () =>
       this.#beat(channel, periodMs),
     );

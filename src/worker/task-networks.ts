@@ -1,6 +1,7 @@
 /** Networks of a node's tasks: the attachments that the managers gave, and those that the node adds. */
 import { failure, messageOf } from "../lib/errors.ts";
 import { type Attachment, taskName } from "../model/task.ts";
+import { ipv6On } from "../overlay-net/ipv6.ts";
 import { type LocalNetwork, localAttachment } from "../overlay-net/local-network.ts";
 import { gatewaysOf, wayOut } from "../overlay-net/network-user.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -151,6 +152,8 @@ export class TaskNetworks implements Networks {
       networks: attachments.map(({ networkId, ...attachment }) => {
         const isLocal = networkId === this.#bridge.id;
         const row = rows.get(networkId);
+        const network = isLocal ? this.#bridge : row;
+        const ipv6 = network && ipv6On(network, attachment.address);
         return {
           networkId,
           networkName: isLocal ? this.#bridge.name : (row?.spec.name ?? networkId),
@@ -159,6 +162,7 @@ export class TaskNetworks implements Networks {
           gateway: isLocal ? this.#bridge.gateway : (row?.gateway ?? ""),
           mac: attachment.mac,
           aliases: attachment.aliases,
+          ...(ipv6 && { ipv6: { ...ipv6, gateway: network?.ipv6?.gateway ?? "" } }),
           ...(row?.spec.ingress && { ingress: true }),
         };
       }),

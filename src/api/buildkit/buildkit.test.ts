@@ -57,6 +57,16 @@ test.each([false, true])(
   },
 );
 
+test("a cache for other nodes is pushed under its own name", async () => {
+  const cacheTo = [{ type: "registry", attributes: { ref: "reg:5000/x:cache", mode: "max" } }];
+  const { error } = await buildOver(served.socketPath, { files, cacheTo });
+  expect(error).toBeNull();
+  expect(served.world.calls.slice(-2)).toMatchObject([
+    { name: "builds.name", value: "reg:5000/x:cache" },
+    { name: "registry.push", value: { name: "reg:5000/x", tag: "cache" } },
+  ]);
+});
+
 test("a failure says the lines of the Dockerfile that it is about", async () => {
   const options = { filename: "fails" };
   const { error, details, lines } = await buildOver(served.socketPath, { files, options });
@@ -72,6 +82,7 @@ test.each([
   [{ options: { nonsense: "1" } }, "the build option nonsense=1 is not supported"],
   [{ options: { platform: "linux/a,linux/b" } }, "several platforms at once"],
   [{ options: { "context:a": "oci-layout://x" } }, "type oci-layout is not supported"],
+  [{ cacheTo: [{ type: "gha", attributes: {} }] }, "--cache-to type=gha is not supported"],
   [{ outputs: [{ type: "x", attributes: {} }] }, "the output type=x is not supported"],
   [{ outputs: [{ type: "moby", attributes: { y: "1" } }] }, "the output option y=1"],
 ])("%j is refused by name", async (build, message) => {

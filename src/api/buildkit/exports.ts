@@ -30,11 +30,51 @@ export function checkOutputs(outputs: readonly Output[]): void {
       throw failure("not-implemented", `the output type=${type} is not supported`);
     }
     for (const [name, value] of Object.entries(attributes)) {
-      const isKnown = name === "name" || name === "push" || name === "tar";
-      if (meaningless.has(name) || (isKnown && !(name === "tar" && value === "false"))) continue;
+      if (meaningless.has(name) || ["name", "push", "tar"].includes(name)) continue;
+      // Layers of these are plain tars.
+      const isArchive = type === "docker" || type === "oci";
+      const isPlain = isArchive && attributes["compression"] === "uncompressed";
+      if (isPlain && (name === "compression" || name === "force-compression")) continue;
       throw failure("not-implemented", `the output option ${name}=${value} is not supported`);
     }
   }
+}
+
+export function checkCacheExports(exports: readonly Output[]): void {
+  for (const { type, attributes } of exports) {
+    if (type === "local") {
+      if (!attributes["dest"]) throw failure("invalid", "--cache-to type=local needs a dest");
+      continue;
+    }
+    if (type !== "registry") {
+      throw failure("not-implemented", `--cache-to type=${type} is not supported`);
+    }
+    if (!attributes["ref"]) throw failure("invalid", "--cache-to type=registry needs a ref");
+  }
+}
+
+/** Hands over the image, which tells of its steps, as `--cache-to` asks: pushed, or into a directory of the client. Answers the values that clients read. */
+export async function exportCache(
+  exports: readonly Output[],
+  context: Exporting,
+): Promise<Readonly<Record<string, string>>> {
+  const values: Record<string, string> = {};
+  for (const [number, { type, attributes }] of exports.entries()) {
+    const report = new ExportReport(context.progress, `cache ${number}`);
+    if (type === "local") {
+      await report.step("exporting cache to client directory", async () => {
+        const directory = context.session.directory(`local:${attributes["dest"]}`);
+        values["cache.manifest"] = JSON.stringify(await context.image.storeIn(directory));
+      });
+      continue;
+    }
+    const name = attributes["ref"] ?? "";
+    await report.step("exporting cache to registry", async () => {
+      await context.image.name(name);
+      await push(name, context, report);
+    });
+  }
+  return values;
 }
 
 /** Makes all outputs; answers the values that clients read. */
@@ -44,23 +84,42 @@ export async function makeOutputs(
 ): Promise<Readonly<Record<string, string>>> {
   const { image } = context;
   const names: string[] = [];
+  let descriptor = "";
   for (const [number, output] of outputs.entries()) {
-    names.push(...(await makeOutput(number, output, context)));
+    if (isDirectory(output)) {
+      const report = new ExportReport(context.progress, `output ${number}`);
+      await report.step(`exporting to ${output.type} image format`, async () => {
+        const written = await image.storeIn(context.session.directory("export"));
+        descriptor = Buffer.from(JSON.stringify(written)).toString("base64");
+      });
+      names.push(...tagsOf(output));
+    } else names.push(...(await makeOutput(number, output, context)));
   }
   return {
     "containerimage.digest": image.id,
     "containerimage.config.digest": image.id,
+    ...(descriptor !== "" && { "containerimage.descriptor": descriptor }),
     ...(names.length > 0 && { "image.name": names.join(",") }),
   };
 }
 
+/** An image as a directory in place of an archive. */
+function isDirectory({ type, attributes }: Output): boolean {
+  return (type === "docker" || type === "oci") && attributes["tar"] === "false";
+}
+
+function tagsOf({ attributes }: Output): readonly string[] {
+  return (attributes["name"] ?? "").split(",").filter((name) => name !== "");
+}
+
 async function makeOutput(
   number: number,
-  { type, attributes }: Output,
+  output: Output,
   { image, session, backend, progress, signal }: Exporting,
 ): Promise<readonly string[]> {
   const report = new ExportReport(progress, `output ${number}`);
-  const tags = (attributes["name"] ?? "").split(",").filter((name) => name !== "");
+  const { type, attributes } = output;
+  const tags = tagsOf(output);
   if (type === "local") {
     await report.step("exporting to client directory", () =>
       report.part("copying files", () =>

@@ -77,11 +77,7 @@ class Receiver {
           if (status === null) this.#isListed = true;
           else this.#files.push(status);
         } else if (type === packet.data) {
-          const file = this.#arriving.get(id);
-          if (file === undefined) throw failure("invalid", `file ${id} was not asked for`);
-          if (data.byteLength === 0) file.isWhole = true;
-          else file.chunks.push(data);
-          this.#heldBytes += data.byteLength;
+          this.#take(id, data);
         } else if (type === packet.error) {
           throw failure("invalid", `reading the client's files: ${Buffer.from(data)}`);
         } else if (type === packet.end) {
@@ -100,6 +96,18 @@ class Receiver {
       this.#failure ??= failure("unavailable", "reading the client's files: the client has gone");
       this.#changed();
     }
+  }
+
+  #take(id: number, data: Uint8Array): void {
+    const file = this.#arriving.get(id);
+    if (file === undefined) {
+      // An empty file is passed without being read, and its last packet comes later.
+      if (id < this.#next) return;
+      throw failure("invalid", `file ${id} was not asked for`);
+    }
+    if (data.byteLength === 0) file.isWhole = true;
+    else file.chunks.push(data);
+    this.#heldBytes += data.byteLength;
   }
 
   /** The next file; null: that was the last. */
@@ -126,8 +134,11 @@ class Receiver {
   }
 
   pass(id: number): void {
-    const status = this.#files[id];
-    if (this.#arriving.delete(id) && status !== undefined) this.#askedBytes -= status.size;
+    const file = this.#arriving.get(id);
+    if (file === undefined) return;
+    this.#arriving.delete(id);
+    this.#askedBytes -= this.#files[id]?.size ?? 0;
+    for (const { byteLength } of file.chunks) this.#heldBytes -= byteLength;
   }
 
   async #askAhead(turn: number): Promise<void> {

@@ -3,7 +3,8 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import type { Duplex } from "node:stream";
 import { failure } from "../../lib/errors.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import type { BuildFile } from "../build-backend.ts";
+import type { BlobDirectory, BuildFile } from "../build-backend.ts";
+import { clientDirectory } from "./client-directory.ts";
 import { receivedFiles, sendFiles } from "./file-sync.ts";
 import { bytesOf, Caller, connectionOf, RpcError } from "./grpc.ts";
 import { encode } from "./protobuf.ts";
@@ -73,6 +74,11 @@ export class ClientSession {
     return connectionOf(call, () => call.end());
   }
 
+  /** A directory of blobs: `local:PATH` for a cache, `export` for an output. */
+  directory(id: string): BlobDirectory {
+    return clientDirectory(this.#caller, id);
+  }
+
   async credentials(host: string): Promise<RegistryCredentials | null> {
     const path = "/moby.filesync.v1.Auth/Credentials";
     const found = await known(
@@ -122,11 +128,12 @@ async function known<T>(answer: Promise<T>): Promise<T | null> {
   }
 }
 
-/** Values as headers can carry them. */
+/** Values as headers can carry them: in UTF-8, which every client reads. Only new ones decode what has control characters. */
 function headerOf(name: string, values: readonly string[]): OutgoingHttpHeaders {
   if (values.length === 0) return {};
-  const isPlain = values.every((value) => /^[\x20-\x7e]*$/.test(value));
-  if (isPlain) return { [name]: [...values] };
+  const isPlain = values.every((value) => !/\p{Cc}/u.test(value));
+  // Node writes each character of a header as one byte.
+  if (isPlain) return { [name]: values.map((value) => Buffer.from(value).toString("latin1")) };
   return { [name]: values.map(encodeURIComponent), [`${name}-encoded`]: "1" };
 }
 

@@ -1,12 +1,13 @@
 /** Options of BuildKit's Dockerfile frontend, as docker's build commands send them (buildx build/opt.go). */
 import { failure } from "../../lib/errors.ts";
 import type { BuildRequest } from "../build-backend.ts";
+import { inlineCacheArgument } from "../convert/build-request.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
 import type { Machine } from "../convert/host-resources.ts";
 
 /** Options that say nothing to this builder: about the client, or about its own defaults. */
 const meaningless =
-  /^(frontend\.caps|cmdline|source|hostname|contextkey|dockerfilekey|cache-from|cache-imports|multi-platform|vcs:.*|local-sessionid:.*|input-metadata:.*|build-arg:BUILDKIT_.*)$/;
+  /^(frontend\.caps|cmdline|source|hostname|contextkey|dockerfilekey|multi-platform|vcs:.*|local-sessionid:.*|input-metadata:.*|build-arg:BUILDKIT_.*)$/;
 /** Numbers and texts for the containers of the build, by their names in HostConfig. */
 const hostTexts: ReadonlyMap<string, string> = new Map([
   ["cgroup-parent", "CgroupParent"],
@@ -36,10 +37,13 @@ export function readSolveOptions(
   let usesCache = true;
   let uncachedStages: readonly string[] = [];
   let pulls = false;
+  let tellsSteps = false;
+  const cacheImages: string[] = [];
   for (const [name, value] of Object.entries(options)) {
     const rest = name.slice(name.indexOf(":") + 1);
     const text = hostTexts.get(name);
     const number = hostNumbers.get(name);
+    if (name === `build-arg:${inlineCacheArgument}`) tellsSteps = value === "1";
     if (meaningless.test(name)) continue;
     if (name.startsWith("build-arg:")) args.set(rest, value);
     else if (name.startsWith("label:")) labels[rest] = value;
@@ -51,7 +55,9 @@ export function readSolveOptions(
     else if (name === "no-cache") {
       usesCache = value !== "";
       uncachedStages = value.toLowerCase().split(",");
-    } else if (name === "image-resolve-mode") pulls = value === "pull";
+    } else if (name === "cache-from") cacheImages.push(...listOf(value));
+    else if (name === "cache-imports") cacheImages.push(...cacheImports(value));
+    else if (name === "image-resolve-mode") pulls = value === "pull";
     else if (name === "force-network-mode") host["NetworkMode"] = value;
     else if (name === "add-hosts") host["ExtraHosts"] = listOf(value);
     else if (name === "ulimit") host["Ulimits"] = listOf(value).map(ulimitOf);
@@ -68,6 +74,8 @@ export function readSolveOptions(
     labels,
     usesCache,
     uncachedStages,
+    cacheImages: [...new Set(cacheImages)],
+    tellsSteps,
     pulls,
     credentials: new Map(),
     // The image is that of each step.
@@ -91,6 +99,39 @@ function platformOf(value: string): string {
     "not-implemented",
     `building for several platforms at once (${value}) is not supported; build for one`,
   );
+}
+
+/** The images of `[{"Type":"registry","Attrs":{"ref":"app:cache"}}]`; another kind of cache only costs time. */
+function cacheImports(value: string): readonly string[] {
+  return cachesOf(value).flatMap(({ Type, Attrs }) =>
+    Type === "registry" && Attrs?.["ref"] !== undefined ? [Attrs["ref"]] : [],
+  );
+}
+
+/** Directories of the client that `--cache-from type=local` names, each with what its index leads to. */
+export function localCaches(
+  options: Readonly<Record<string, string>>,
+): readonly { readonly path: string; readonly digest: string }[] {
+  return cachesOf(options["cache-imports"] ?? "[]").flatMap(({ Type, Attrs }) => {
+    const { src: path, digest } = Attrs ?? {};
+    return Type === "local" && path && digest ? [{ path, digest }] : [];
+  });
+}
+
+interface CacheImport {
+  readonly Type?: string;
+  readonly Attrs?: Readonly<Partial<Record<string, string>>>;
+}
+
+function cachesOf(value: string): readonly CacheImport[] {
+  let given: unknown;
+  try {
+    given = JSON.parse(value);
+  } catch (error) {
+    throw failure("invalid", `cache-imports=${value} is no JSON`, error);
+  }
+  if (!Array.isArray(given)) throw failure("invalid", `cache-imports=${value} is no list`);
+  return given.map((one: CacheImport | null) => one ?? {});
 }
 
 function listOf(value: string): readonly string[] {

@@ -1,14 +1,22 @@
 /** Builds that clients run through BuildKit's protocol: each is opened by one call, carried out by a second, and exported after a third. */
 import { createHash, randomUUID } from "node:crypto";
 import { failure } from "../../lib/errors.ts";
-import type { BuildClient, BuildPlace, BuiltImage } from "../build-backend.ts";
+import type { BuildClient, BuildLine, BuildPlace, BuiltImage } from "../build-backend.ts";
 import type { ApiContext } from "../context.ts";
-import { checkOutputs, makeOutputs, type Output } from "./exports.ts";
+import {
+  checkCacheExports,
+  checkOutputs,
+  exportCache,
+  makeOutputs,
+  type Output,
+} from "./exports.ts";
 import { type Call, RpcError, rpcErrorOf } from "./grpc.ts";
+import { lintResult } from "./lint-result.ts";
+import { outlineResult, targetsResult } from "./outline-result.ts";
 import { BuildProgress } from "./progress.ts";
 import { type DecodedOf, decode, type EncodableOf, encode } from "./protobuf.ts";
 import type { ClientSession, Sessions } from "./session.ts";
-import { readSolveOptions } from "./solve-options.ts";
+import { localCaches, readSolveOptions } from "./solve-options.ts";
 
 /** How long a call waits for the build that it belongs to, in milliseconds. */
 const solveWaitMs = 5_000;
@@ -30,7 +38,9 @@ class Solve {
   readonly outputs: readonly Output[];
   readonly session: string;
   /** Places that the client wants the cache to be written to, but the image itself. */
-  readonly cacheExports: readonly string[];
+  readonly cacheExports: readonly Output[];
+  /** The image itself is such a place. */
+  readonly tellsSteps: boolean;
   readonly ended: AbortController = new AbortController();
   readonly built: Map<string, Built> = new Map();
   readonly running: Promise<unknown>[] = [];
@@ -42,8 +52,9 @@ class Solve {
     const old = exporter === "" ? [] : [{ type: exporter, attributes: exporterAttributes }];
     this.outputs = exporters.length > 0 ? exporters : old;
     this.session = session;
-    const types = (request.cache?.exports ?? []).map(({ type }) => type);
-    this.cacheExports = types.filter((type) => type !== "inline");
+    const exports = request.cache?.exports ?? [];
+    this.cacheExports = exports.filter(({ type }) => type !== "inline");
+    this.tellsSteps = exports.length > 0;
     this.returned = new Promise((resolve) => {
       this.return = resolve;
     });
@@ -91,7 +102,8 @@ export class Solves {
       const { backend } = this.#context;
       const { signal } = solve.ended;
       const parts = { image: built.image, session, backend, progress, signal };
-      return { values: await makeOutputs(solve.outputs, parts) };
+      const values = await makeOutputs(solve.outputs, parts);
+      return { values: { ...values, ...(await exportCache(solve.cacheExports, parts)) } };
     } finally {
       call.signal.removeEventListener("abort", end);
       for (const { finish } of solve.built.values()) finish();
@@ -112,6 +124,9 @@ export class Solves {
       const image = definition === null ? null : imageIn(definition);
       if (image === null) throw onlyDockerfiles("a definition");
       return { result: { ref: { id: "", definition: definitionOf(image) } } };
+    }
+    if (options["requestid"] !== undefined) {
+      return { result: { metadata: await this.#read(solve, this.progress(ref), options) } };
     }
     const id = await this.#build(solve, this.progress(ref), frontend, options, inputs);
     const image = solve.built.get(id)?.image.id ?? "";
@@ -150,9 +165,7 @@ export class Solves {
   ): Promise<string> {
     if (frontend !== "dockerfile.v0") throw onlyDockerfiles(`the frontend ${frontend}`);
     checkOutputs(solve.outputs);
-    for (const type of solve.cacheExports) {
-      throw failure("not-implemented", `--cache-to type=${type} is not supported`);
-    }
+    checkCacheExports(solve.cacheExports);
     const { backend } = this.#context;
     const { cpus, cgroupVersion } = await backend.system.info();
     const images = new Map(
@@ -163,6 +176,11 @@ export class Solves {
     );
     const asked = readSolveOptions(options, images, { cpus, cgroupVersion });
     const client = await this.#client(solve, options);
+    const session = await this.#sessions.get(solve.session);
+    const cacheDirectories = localCaches(options).map(({ path, digest }) => ({
+      digest,
+      blobs: session.directory(`local:${path}`),
+    }));
     const { signal } = solve.ended;
     return await new Promise((resolve, reject) => {
       const take = (image: BuiltImage) =>
@@ -174,7 +192,9 @@ export class Solves {
           signal.addEventListener("abort", () => finish(), { once: true });
           resolve(id);
         });
-      const request = { ...asked, context: nothing(), client, take, signal };
+      const tellsSteps = asked.tellsSteps || solve.tellsSteps;
+      const context = nothing();
+      const request = { ...asked, cacheDirectories, tellsSteps, context, client, take, signal };
       const running = backend.builds
         .build(request, (line) => progress.tell(line))
         .then((outcome) => {
@@ -183,6 +203,31 @@ export class Solves {
         .catch((error: unknown) => reject(placed(error, progress.place)));
       solve.running.push(running);
     });
+  }
+
+  /** Answers a question about the Dockerfile, without a build. */
+  async #read(
+    solve: Solve,
+    progress: BuildProgress,
+    { requestid, ...options }: FrontendOptions,
+  ): Promise<Readonly<Record<string, Uint8Array>>> {
+    const { backend } = this.#context;
+    const { cpus, cgroupVersion } = await backend.system.info();
+    const asked = readSolveOptions(options, new Map(), { cpus, cgroupVersion });
+    const client = await this.#client(solve, options);
+    const { signal } = solve.ended;
+    const request = { ...asked, context: nothing(), client, take: null, signal };
+    const tell = (line: BuildLine) => progress.tell(line);
+    if (requestid === "frontend.lint") {
+      return lintResult(await backend.builds.check(request, tell));
+    }
+    if (requestid === "frontend.outline") {
+      return outlineResult(await backend.builds.describe(request, tell));
+    }
+    if (requestid === "frontend.targets") {
+      return targetsResult(await backend.builds.describe(request, tell));
+    }
+    throw failure("not-implemented", `the request ${requestid} is not supported`);
   }
 
   async #client(solve: Solve, options: FrontendOptions): Promise<BuildClient> {

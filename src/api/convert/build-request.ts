@@ -16,6 +16,8 @@ const numbers = {
   cpuquota: "CpuQuota",
   shmsize: "ShmSize",
 } as const;
+/** The argument by which clients ask for an image that tells of its steps. */
+export const inlineCacheArgument = "BUILDKIT_INLINE_CACHE";
 const texts = {
   cpusetcpus: "CpusetCpus",
   cpusetmems: "CpusetMems",
@@ -47,6 +49,8 @@ export function readBuildQuery(
     target: query.get("target"),
     usesCache: !query.flag("nocache"),
     uncachedStages: [],
+    cacheImages: readCacheSources(query),
+    tellsSteps: args.some(([name, value]) => name === inlineCacheArgument && value === "1"),
     pulls: query.flag("pull"),
     platform: query.get("platform") || null,
     credentials: readRegistryConfig(registryConfig),

@@ -21,6 +21,12 @@ const fixedSettings = [
   ["heartbeatTick", "Raft's times are fixed: the heartbeat tick"],
 ] as const;
 
+/**
+ * Heartbeat period that GET /swarm answers while nobody has set one. `docker swarm update` sends back all that it read
+ * there, so this nanosecond tells docker's default from `--dispatcher-heartbeat 5s`.
+ */
+const unsetHeartbeatNs = defaultClusterSpec.heartbeatPeriodNs + 1;
+
 /** Reads the body of `swarm init`. */
 export function readInitRequest(body: unknown): InitRequest {
   const fields = GoJsonReader.root(body, "swarm init", "InitRequest");
@@ -100,6 +106,8 @@ function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSp
   // readGivenRoot() reads them.
   ca?.ignore("SigningCACert", "SigningCAKey");
   taskDefaults?.refuse("LogDriver", "default log drivers");
+  const heartbeatNs = dispatcher?.number("HeartbeatPeriod") || null;
+  const heartbeatIsSet = heartbeatNs === null ? null : heartbeatNs !== unsetHeartbeatNs;
   const hasLabels = fields.has("Labels");
   const labels = fields.textMap("Labels");
   const given: { -readonly [K in keyof ClusterSpec]?: ClusterSpec[K] | null } = {
@@ -111,7 +119,9 @@ function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSp
     logEntriesForSlowFollowers: raft?.number("LogEntriesForSlowFollowers", "uint64") || null,
     electionTick: raft?.number("ElectionTick") || null,
     heartbeatTick: raft?.number("HeartbeatTick") || null,
-    heartbeatPeriodNs: dispatcher?.number("HeartbeatPeriod") || null,
+    heartbeatPeriodNs:
+      heartbeatIsSet === false ? defaultClusterSpec.heartbeatPeriodNs : heartbeatNs,
+    heartbeatIsSet,
     nodeCertExpiryNs: ca?.number("NodeCertExpiry") || null,
     externalCas: ca === null ? null : ca.objects("ExternalCAs").map(readExternalCa),
     forceRotate: ca?.number("ForceRotate", "uint64") || null,
@@ -154,10 +164,14 @@ export function writeClusterInfo(cluster: Cluster): object {
   };
 }
 
-/** The swarm with its tokens. */
+/** The swarm with its tokens, as those read it who mean to update it. */
 export function writeSwarm(cluster: Cluster): object {
+  const { spec } = cluster;
+  const isDefault = spec.heartbeatPeriodNs === defaultClusterSpec.heartbeatPeriodNs;
+  const isUnset = isDefault && spec.heartbeatIsSet !== true;
+  const shown = isUnset ? { ...spec, heartbeatPeriodNs: unsetHeartbeatNs } : spec;
   return {
-    ...writeClusterInfo(cluster),
+    ...writeClusterInfo({ ...cluster, spec: shown }),
     JoinTokens: { Worker: cluster.joinTokens.worker, Manager: cluster.joinTokens.manager },
   };
 }

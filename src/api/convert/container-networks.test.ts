@@ -1,8 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { Container } from "../../model/container.ts";
+import { aHostConfig } from "../../model/testing/host-config.ts";
 import { aWorld } from "../testing/fake-world.ts";
 import {
   networkMode,
+  writeEndpoints,
   writeNetworkSettings,
   writePortMap,
   writePublishedPorts,
@@ -50,6 +52,14 @@ describe("how a container is connected", () => {
       Type: "tcp",
     });
     expect(writeNetworkSettings({ ...one, state: "exited" }, ids)).toMatchObject({ Ports: {} });
+  });
+
+  test("one that was made without a network shows those that it was connected to", () => {
+    const host = aHostConfig({ networkMode: "none" });
+    const networksOf = (networks: Container["networks"]) =>
+      Object.keys(writeEndpoints(container({ host, networks }), ids));
+    expect(networksOf([])).toEqual(["none"]);
+    expect(networksOf([{ ...bridge, networkName: "lan" }])).toEqual(["lan"]);
   });
 
   test("its address on the default network stands at the top, too", () => {

@@ -1,9 +1,11 @@
 /** How a container is connected, as `docker ps` and `docker inspect` show it. */
 import type { Container } from "../../model/container.ts";
+import type { PublishedPort } from "../../model/port.ts";
 
 /** Docker's name for the network of containers that name none. */
 const defaultNetwork = "bridge";
 const anyAddress = "0.0.0.0";
+const anyIpv6Address = "::";
 
 /** HostConfig.NetworkMode. */
 export function networkMode({ host, hostNetwork, networks }: Container): string {
@@ -19,7 +21,7 @@ export function networkMode({ host, hostNetwork, networks }: Container): string 
 export function writePublishedPorts(container: Container): readonly object[] {
   if (container.state !== "running") return [];
   return [
-    ...(container.ports ?? []).map(({ protocol, published, target, hostAddress }) => ({
+    ...openPorts(container).map(({ protocol, published, target, hostAddress }) => ({
       IP: hostAddress ?? anyAddress,
       PrivatePort: target,
       PublicPort: published,
@@ -35,13 +37,21 @@ export function writePublishedPorts(container: Container): readonly object[] {
 /** `80/tcp` -> where it is reached; null where it is only exposed. */
 export function writePortMap(container: Container): Readonly<Record<string, object[] | null>> {
   const map: Record<string, object[] | null> = {};
-  for (const { protocol, published, target, hostAddress } of container.ports ?? []) {
+  for (const { protocol, published, target, hostAddress } of openPorts(container)) {
     const key = `${target}/${protocol}`;
     const binding = { HostIp: hostAddress ?? anyAddress, HostPort: String(published) };
     map[key] = [...(map[key] ?? []), binding];
   }
   for (const port of onlyExposed(container)) map[port] = null;
   return map;
+}
+
+/** Published ports, one that is open on every address once for each family that the container has. */
+function openPorts({ networks, ports = [] }: Container): readonly PublishedPort[] {
+  if (!networks.some(({ ipv6 }) => ipv6 !== undefined && ipv6.gateway !== "")) return ports;
+  return ports.flatMap((port) =>
+    port.hostAddress === undefined ? [port, { ...port, hostAddress: anyIpv6Address }] : [port],
+  );
 }
 
 /** Exposed ports that no port of the node leads to; a container without networks has none. */
@@ -84,7 +94,8 @@ export function writeNetworkSettings(container: Container, ids: NodeNetworkIds):
 /** The networks of a container, with those that it joins when it starts; one that does not run has no addresses. */
 export function connected({ networks, state, host }: Container): Container["networks"] {
   const unset = { address: "", prefixLength: 0, gateway: "", mac: "" };
-  const there = state === "running" ? networks : networks.map((one) => ({ ...one, ...unset }));
+  const there =
+    state === "running" ? networks : networks.map(({ ipv6: _, ...one }) => ({ ...one, ...unset }));
   const ids = new Set(there.map(({ networkId }) => networkId));
   const later = (host?.endpoints ?? []).filter(({ networkId }) => !ids.has(networkId));
   return [
@@ -121,10 +132,12 @@ export function writeEndpoints(
     GlobalIPv6PrefixLen: 0,
     DNSNames: null,
   };
-  const alone = hostNetwork ? "host" : host?.networkMode === "none" ? "none" : null;
+  const networks = connected(container);
+  const isOnNone = host?.networkMode === "none" && networks.length === 0;
+  const alone = hostNetwork ? "host" : isOnNone ? "none" : null;
   if (alone !== null) return { [alone]: { ...unset, NetworkID: ids.get(alone) ?? "" } };
   return Object.fromEntries(
-    connected(container).map((network) => [
+    networks.map((network) => [
       network.networkName,
       {
         ...unset,
@@ -133,6 +146,11 @@ export function writeEndpoints(
         Gateway: network.gateway,
         IPAddress: network.address,
         IPPrefixLen: network.prefixLength,
+        ...(network.ipv6 !== undefined && {
+          IPv6Gateway: network.ipv6.gateway,
+          GlobalIPv6Address: network.ipv6.address,
+          GlobalIPv6PrefixLen: network.ipv6.prefixLength,
+        }),
       },
     ]),
   );
@@ -148,13 +166,18 @@ function writeAsked(
   if (asked === undefined) {
     return { IPAMConfig: {}, Aliases: aliases, MacAddress: mac, DNSNames: dnsNames };
   }
-  const { address, links, driverOptions } = asked;
+  const { address, driverOptions, gatewayPriority = 0, ipv6Address, links } = asked;
+  const wishes = {
+    ...(address !== null && { IPv4Address: address }),
+    ...(ipv6Address !== undefined && { IPv6Address: ipv6Address }),
+  };
   return {
-    IPAMConfig: address === null ? null : { IPv4Address: address },
+    IPAMConfig: Object.keys(wishes).length === 0 ? null : wishes,
     Links: links.length === 0 ? null : links,
     Aliases: asked.aliases.length === 0 ? null : asked.aliases,
     MacAddress: mac || (asked.mac ?? ""),
     DriverOpts: Object.keys(driverOptions).length === 0 ? null : driverOptions,
+    GwPriority: gatewayPriority,
     // The default network has no names.
     DNSNames: networkName === defaultNetwork ? null : dnsNames,
   };

@@ -12,8 +12,9 @@ export function readContainerSpec(task: GoJsonReader): ContainerSpec {
   if (fields === null) {
     throw failure("invalid", "rpc error: code = InvalidArgument desc = TaskSpec: missing runtime");
   }
-  const isolation = fields.textOrNull("Isolation");
-  if (isolation !== null && isolation !== "default") {
+  // Linux has this one only, so it is what an unset one means.
+  const isolation = fields.textOrNull("Isolation") ?? "default";
+  if (isolation !== "default") {
     throw fields.unsupported(`isolation ${isolation} is not supported on linux`);
   }
   const spec: ContainerSpec = {
@@ -84,7 +85,7 @@ export function writeContainerSpec(spec: ContainerSpec, defaults: boolean): obje
       StopGracePeriod: spec.stopGraceNs ?? (defaults ? defaultStopGraceNs : null),
       DNSConfig: writeDns(spec.dns, defaults),
       Healthcheck: spec.health && writeHealth(spec.health),
-      Isolation: spec.isolation ?? (defaults ? "default" : null),
+      Isolation: "default",
     }),
   };
 }

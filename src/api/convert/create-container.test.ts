@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { readCreateRequest } from "./create-container.ts";
 
-const machine = { cpus: 2, cgroupVersion: "2" } as const;
+const machine = { cpus: 2, cgroupVersion: "2", processors: "0-1", memoryNodes: "0" } as const;
 const read = (host: object, config: object = {}) =>
   readCreateRequest({ Image: "a", HostConfig: host, ...config }, machine);
 
@@ -38,6 +38,29 @@ describe("readCreateRequest", () => {
         maskedPaths: null,
       },
     });
+  });
+
+  test("warns of a volume driver that mounts do not heed", () => {
+    const warningsOf = (VolumeOptions: object) =>
+      read({ VolumeDriver: "local", Mounts: [{ Type: "volume", Target: "/v", VolumeOptions }] })
+        .warnings;
+    expect(warningsOf({})).toEqual([expect.stringContaining("volume-driver configuration is ign")]);
+    expect(warningsOf({ DriverConfig: { Name: "local" } })).toEqual([]);
+  });
+
+  test("the network with the highest gateway priority comes first, then that of the mode", () => {
+    const EndpointsConfig = { a: {}, b: {}, c: { GwPriority: 1 }, d: { GwPriority: -1 } };
+    const { host } = read({ NetworkMode: "b" }, { NetworkingConfig: { EndpointsConfig } }).request;
+    const found = host.endpoints.map(({ gatewayPriority, networkName }) => [
+      networkName,
+      gatewayPriority,
+    ]);
+    expect(found).toEqual([
+      ["c", 1],
+      ["b", undefined],
+      ["a", undefined],
+      ["d", -1],
+    ]);
   });
 
   const hosts: readonly (readonly [object, object])[] = [
@@ -128,6 +151,9 @@ describe("readCreateRequest", () => {
     ["Minimum memory limit allowed is 6MB", { Memory: 1 << 20 }],
     ["Minimum memoryswap limit should be larger", { Memory: 8e6, MemorySwap: 7e6 }],
     ["You should always set the Memory limit", { MemorySwap: 7e6 }],
+    ["Requested CPUs are not available - requested 1-2, available: 0-1", { CpusetCpus: "1-2" }],
+    ["Requested memory nodes are not available - requested 0,7", { CpusetMems: "0,7" }],
+    ["Invalid value x for cpuset cpus: invalid format: x", { CpusetCpus: "x" }],
     ["range of CPUs is from 0.01 to 2.00, as there are only 2 CPUs", { NanoCpus: 3e9 }],
     ["Nano CPUs and CPU Period cannot both be set", { NanoCpus: 1e9, CpuPeriod: 1000 }],
     [
@@ -188,5 +214,10 @@ describe("readCreateRequest", () => {
     });
     expect(read({ OomKillDisable: true }).request.host.resources.oomKillDisable).toBe(false);
     expect(read({ OomKillDisable: true }).warnings[0]).toMatch(/OomKillDisable discarded/);
+    const old = { ...machine, cgroupVersion: "1" } as const;
+    const warningsOf = (host: object) =>
+      readCreateRequest({ Image: "a", HostConfig: host }, old).warnings;
+    expect(warningsOf({ OomKillDisable: true })[0]).toMatch(/no memory limit is set/);
+    expect(warningsOf({ OomKillDisable: true, Memory: 1e8 })).toEqual([]);
   });
 });

@@ -10,6 +10,7 @@ import { readHealth, readUlimits } from "./container-spec.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { readHostConfig } from "./host-config.ts";
 import type { Machine } from "./host-resources.ts";
+import { readMounts } from "./mount.ts";
 import { refuseAny } from "./refusals.ts";
 import { readSecurityOptions } from "./security-options.ts";
 
@@ -30,18 +31,28 @@ export function readCreateRequest(body: unknown, machine: Machine): ReadRequest 
   const read = readHostConfig(config, host, machine);
   const spec = readSpec(config, host, read.host.volumeDriver);
   const logDriver = readLogConfig(host);
-  const mac = config.text("MacAddress");
+  const warnings = [...read.warnings, ...readLateWarnings(config, host)];
   // For Windows, for builds, or of the client itself: dockerd does nothing with them either.
   config.ignore("OnBuild", "Shell", "ArgsEscaped", "PortSpecs");
   config.ignore("name", "platform", "authconfig", "abortSignal");
   host.done();
   config.done();
-  const deprecated =
-    "The container-wide MacAddress field is now deprecated. It should be specified in EndpointsConfig instead.";
   return {
     request: { spec, limits: read.limits, logDriver, host: read.host },
-    warnings: mac === "" ? read.warnings : [...read.warnings, deprecated],
+    warnings,
   };
+}
+
+/** Warnings of fields that others have replaced. */
+function readLateWarnings(config: GoJsonReader, host: GoJsonReader): readonly string[] {
+  const isIgnored =
+    host.text("VolumeDriver") !== "" &&
+    readMounts(host).some(({ kind, volume }) => kind === "volume" && !volume?.driver?.name);
+  const volumeDriver =
+    "WARNING: the container-wide volume-driver configuration is ignored for volumes specified via 'mount'. Use '--mount type=volume,volume-driver=...' instead";
+  const mac =
+    "The container-wide MacAddress field is now deprecated. It should be specified in EndpointsConfig instead.";
+  return [...(isIgnored ? [volumeDriver] : []), ...(config.text("MacAddress") === "" ? [] : [mac])];
 }
 
 function readSpec(config: GoJsonReader, host: GoJsonReader, volumeDriver: string): ContainerSpec {

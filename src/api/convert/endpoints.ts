@@ -1,7 +1,8 @@
 /** The networks that a user's container asks for, from docker's JSON (moby daemon/container_operations.go, runconfig). */
 import { isIPv4 } from "node:net";
 import { failure, messageOf } from "../../lib/errors.ts";
-import type { EndpointConfig } from "../../model/host-config.ts";
+import { formatIpv6, parseIpv6 } from "../../lib/ipv6.ts";
+import { byGatewayPriority, type EndpointConfig } from "../../model/host-config.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 import { refuseAny } from "./refusals.ts";
 
@@ -22,21 +23,24 @@ export function isContainerMode(mode: string): boolean {
 /** Reads `EndpointSettings` of a network, also those of `docker network connect`. The network itself is not looked for. */
 export function readEndpoint(networkName: string, settings: GoJsonReader): EndpointConfig {
   const addresses = settings.object("IPAMConfig");
-  addresses?.refuse("IPv6Address", "IPv6 addresses of containers");
+  const ipv6Address = addresses?.textOrNull("IPv6Address") ?? null;
   addresses?.refuse("LinkLocalIPs", "link-local addresses of containers");
+  const gatewayPriority = settings.number("GwPriority");
   const endpoint: EndpointConfig = {
     networkId: "",
     networkName,
     aliases: settings.texts("Aliases"),
     address: addresses?.textOrNull("IPv4Address") ?? null,
+    ...(ipv6Address !== null && { ipv6Address: normalized(ipv6Address) }),
     mac: settings.textOrNull("MacAddress"),
     links: settings.texts("Links").map(readLink),
     driverOptions: settings.textMap("DriverOpts"),
+    ...(gatewayPriority !== 0 && { gatewayPriority }),
   };
   addresses?.done();
   // Of the state that an inspected container has; clients send it back.
   settings.ignore("NetworkID", "EndpointID", "Gateway", "IPAddress", "IPPrefixLen", "DNSNames");
-  settings.ignore("IPv6Gateway", "GlobalIPv6Address", "GlobalIPv6PrefixLen", "GwPriority");
+  settings.ignore("IPv6Gateway", "GlobalIPv6Address", "GlobalIPv6PrefixLen");
   settings.done();
   try {
     requireEndpoint(endpoint);
@@ -58,9 +62,7 @@ export function readEndpoints(
   const networking = config.object("NetworkingConfig");
   const asked = (networking?.entries("EndpointsConfig") ?? []).map(({ key, entry }) => {
     const name = key === "default" ? defaultNetwork : key;
-    const settings = entry.object(key);
-    const priority = settings?.number("GwPriority") ?? 0;
-    return { name, settings, priority };
+    return { name, settings: entry.object(key) };
   });
   networking?.done();
   const links = host.texts("Links").map(readLink);
@@ -80,10 +82,8 @@ export function readEndpoints(
     return [];
   }
   if (asked.length === 0) return [{ ...plainEndpoint(mode), links, mac }];
-  return asked
-    .toSorted(
-      (a, b) => b.priority - a.priority || Number(b.name === mode) - Number(a.name === mode),
-    )
+  const endpoints = asked
+    .toSorted((a, b) => Number(b.name === mode) - Number(a.name === mode))
     .map(({ name, settings }) => {
       const endpoint = settings === null ? plainEndpoint(name) : readEndpoint(name, settings);
       if (name !== mode && asked.length > 1) return endpoint;
@@ -99,6 +99,7 @@ export function readEndpoints(
         links: [...new Set([...endpoint.links, ...links])],
       };
     });
+  return byGatewayPriority(endpoints);
 }
 
 function plainEndpoint(networkName: string): EndpointConfig {
@@ -113,11 +114,18 @@ function plainEndpoint(networkName: string): EndpointConfig {
   };
 }
 
-function requireEndpoint({ networkName, address, aliases, mac }: EndpointConfig): void {
+/** An IPv6 address in the one form that addresses are compared in; another text as it is. */
+function normalized(text: string): string {
+  const address = parseIpv6(text);
+  return address === null ? text : formatIpv6(address);
+}
+
+function requireEndpoint(endpoint: EndpointConfig): void {
+  const { networkName, address, aliases, ipv6Address = null, mac } = endpoint;
   const isPredefined = networkName === defaultNetwork;
   refuseAny([
     [
-      isPredefined && address !== null,
+      isPredefined && (address !== null || ipv6Address !== null),
       "user specified IP address is supported on user defined networks only",
     ],
     [
@@ -125,6 +133,10 @@ function requireEndpoint({ networkName, address, aliases, mac }: EndpointConfig)
       "network-scoped alias is supported only for containers in user defined networks",
     ],
     [address !== null && !isIPv4(address), `invalid IPv4 address: ${address}`],
+    [
+      ipv6Address !== null && parseIpv6(ipv6Address) === null,
+      `invalid IPv6 address: ${ipv6Address}`,
+    ],
     [
       mac !== null && !/^[0-9a-f]{2}(?:[:-][0-9a-f]{2}){5}$/i.test(mac),
       `invalid MAC address ${mac}`,

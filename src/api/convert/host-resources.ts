@@ -2,15 +2,22 @@
 import type { DeviceLimit, HostResources } from "../../model/host-config.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
-import { refuseAny } from "./refusals.ts";
+import { type Refusal, refuseAny } from "./refusals.ts";
 
 /** Least memory of a container, in bytes: docker's 6 MB. */
 const memoryBytesMin: number = 6 * 1024 * 1024;
+
+const endlessMemory =
+  "OOM killer is disabled for the container, but no memory limit is set, this can result in the system running out of resources.";
 
 /** The parts of this machine that limits depend on. */
 export interface Machine {
   readonly cpus: number;
   readonly cgroupVersion: "1" | "2";
+  /** Numbers of its processors as the kernel lists them: `0-3,8`. Absent: not known, and none is refused. */
+  readonly processors?: string;
+  /** As `processors`, of its memory. */
+  readonly memoryNodes?: string;
 }
 export interface ReadResources {
   readonly limits: Limits;
@@ -18,8 +25,12 @@ export interface ReadResources {
   readonly warnings: readonly string[];
 }
 
-/** Reads the limits among the fields of a host configuration. */
-export function readResources(host: GoJsonReader, machine: Machine): ReadResources {
+/** Reads the limits among the fields of a host configuration, or of an update: that may change swap alone. */
+export function readResources(
+  host: GoJsonReader,
+  machine: Machine,
+  isUpdate = false,
+): ReadResources {
   const swappiness = host.numberOrNull("MemorySwappiness");
   const asked: HostResources = {
     memoryReservationBytes: host.number("MemoryReservation"),
@@ -47,7 +58,7 @@ export function readResources(host: GoJsonReader, machine: Machine): ReadResourc
     // Zero and everything below it is no limit.
     pids: Math.max(0, host.number("PidsLimit")),
   };
-  requireMemory(limits, asked);
+  requireMemory(limits, asked, isUpdate);
   requireCpu(limits, asked, machine);
   refuseAny([
     [
@@ -61,12 +72,19 @@ export function readResources(host: GoJsonReader, machine: Machine): ReadResourc
   ]);
   // Without an effect on linux, or removed from the API.
   host.ignore("CpuCount", "CpuPercent", "KernelMemory", "KernelMemoryTCP");
-  return { limits, ...possibleOn(machine, asked) };
+  return { limits, ...possibleOn(machine, limits, asked) };
 }
 
 /** Leaves out what this machine's kernel cannot do and docker only warns of. */
-function possibleOn(machine: Machine, asked: HostResources): Omit<ReadResources, "limits"> {
-  if (machine.cgroupVersion === "1") return { resources: asked, warnings: [] };
+function possibleOn(
+  machine: Machine,
+  { memoryBytes }: Limits,
+  asked: HostResources,
+): Omit<ReadResources, "limits"> {
+  if (machine.cgroupVersion === "1") {
+    const isEndless = asked.oomKillDisable && memoryBytes === 0;
+    return { resources: asked, warnings: isEndless ? [endlessMemory] : [] };
+  }
   const warnings = [
     ...(asked.memorySwappiness === null
       ? []
@@ -80,7 +98,11 @@ function possibleOn(machine: Machine, asked: HostResources): Omit<ReadResources,
   return { resources: { ...asked, memorySwappiness: null, oomKillDisable: false }, warnings };
 }
 
-function requireMemory({ memoryBytes: memory }: Limits, asked: HostResources): void {
+function requireMemory(
+  { memoryBytes: memory }: Limits,
+  asked: HostResources,
+  isUpdate: boolean,
+): void {
   const { memorySwapBytes: swap, memoryReservationBytes: reserved, memorySwappiness } = asked;
   refuseAny([
     [memory !== 0 && memory < memoryBytesMin, "Minimum memory limit allowed is 6MB"],
@@ -89,7 +111,7 @@ function requireMemory({ memoryBytes: memory }: Limits, asked: HostResources): v
       "Minimum memoryswap limit should be larger than memory limit, see usage",
     ],
     [
-      memory === 0 && swap > 0,
+      memory === 0 && swap > 0 && !isUpdate,
       "You should always set the Memory limit when using Memoryswap limit, see usage",
     ],
     [
@@ -106,7 +128,6 @@ function requireMemory({ memoryBytes: memory }: Limits, asked: HostResources): v
 
 function requireCpu({ nanoCpus }: Limits, asked: HostResources, machine: Machine): void {
   const { cpuPeriod, cpuQuota, cpuShares, cpuRealtimePeriod, cpuRealtimeRuntime } = asked;
-  const set = /^(?:\d+(?:-\d+)?(?:,\d+(?:-\d+)?)*)?$/;
   refuseAny([
     [
       machine.cgroupVersion === "2" && (cpuRealtimePeriod !== 0 || cpuRealtimeRuntime !== 0),
@@ -134,9 +155,41 @@ function requireCpu({ nanoCpus }: Limits, asked: HostResources, machine: Machine
       "CPU cfs period can not be less than 1ms (i.e. 1000) or larger than 1s (i.e. 1000000)",
     ],
     [cpuQuota > 0 && cpuQuota < 1_000, "CPU cfs quota can not be less than 1ms (i.e. 1000)"],
-    [!set.test(asked.cpusetCpus), `Invalid value ${asked.cpusetCpus} for cpuset cpus`],
-    [!set.test(asked.cpusetMems), `Invalid value ${asked.cpusetMems} for cpuset mems`],
+    ...setRefusals("cpus", "CPUs", asked.cpusetCpus, machine.processors),
+    ...setRefusals("mems", "memory nodes", asked.cpusetMems, machine.memoryNodes),
   ]);
+}
+
+/** Refusals of a text that is no list of numbers, and of a list with one that `available` has not. */
+function setRefusals(
+  field: "cpus" | "mems",
+  title: string,
+  asked: string,
+  available: string | undefined,
+): readonly Refusal[] {
+  const isSet = /^(?:\d+(?:-\d+)?(?:,\d+(?:-\d+)?)*)?$/.test(asked);
+  const has = available === undefined ? null : rangesOf(available);
+  const isThere = ([first, last]: Range) =>
+    has === null || has.some(([from, to]) => from <= first && last <= to);
+  return [
+    [!isSet, `Invalid value ${asked} for cpuset ${field}: invalid format: ${asked}`],
+    [
+      isSet && !rangesOf(asked).every(isThere),
+      `Requested ${title} are not available - requested ${asked}, available: ${available}`,
+    ],
+  ];
+}
+
+type Range = readonly [first: number, last: number];
+
+function rangesOf(set: string): readonly Range[] {
+  return set
+    .split(",")
+    .filter((part) => part !== "")
+    .map((part) => {
+      const [first = 0, last = first] = part.split("-").map(Number);
+      return [first, last];
+    });
 }
 
 function readDeviceLimits(

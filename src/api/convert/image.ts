@@ -29,7 +29,8 @@ export function writeImage(image: Image, storageDriver: string): object {
     RepoTags: image.tags,
     RepoDigests: image.digests,
     Parent: "",
-    Comment: image.comment,
+    // As docker: an image that says nothing has the words of its last step.
+    Comment: image.comment || (image.history.at(-1)?.comment ?? ""),
     ...(image.createdAt !== null && { Created: timeText(image.createdAt) }),
     DockerVersion: "",
     Author: image.author,

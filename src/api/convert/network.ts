@@ -1,6 +1,7 @@
 /** Networks from docker's JSON and back. */
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
+import { encryptedOption } from "../../model/encryption.ts";
 import type { LocalNetworkSpec, Network, NetworkSpec } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
@@ -12,8 +13,6 @@ import { timeText } from "./time.ts";
 
 const vniOption = "com.docker.network.driver.overlay.vxlanid_list";
 const mtuOption = "com.docker.network.driver.mtu";
-/** Drivers that docker has and we do not, yet. */
-const otherDrivers = ["macvlan", "ipvlan"];
 
 /** Reads the body of `network create`. Throws ShoalError("invalid") on a wrong shape, ("not-implemented") on an option that does not exist yet. */
 export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
@@ -30,7 +29,7 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
   if (fields.flagOrNull("EnableIPv4") === false) {
     throw fields.unsupported("networks without IPv4 are not supported yet");
   }
-  fields.refuse("EnableIPv6", "IPv6 networks");
+  const hasIpv6 = fields.flag("EnableIPv6");
   if (driver === "overlay") {
     fields.refuse("ConfigOnly", "config-only networks of the cluster");
     fields.refuse("ConfigFrom", "networks of the cluster from a config-only network");
@@ -41,9 +40,10 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
     driverOptions: fields.textMap("Options"),
     internal: fields.flag("Internal"),
     attachable: fields.flag("Attachable"),
-    ...readIpam(fields),
+    ...readIpam(fields, hasIpv6),
   };
   const ingress = fields.flag("Ingress");
+  if (ingress && hasIpv6) throw fields.unsupported("IPv6 of the ingress network is not supported");
   if (driver === "overlay") requireKnownOptions(fields, common.driverOptions);
   else if (ingress) {
     throw failure("invalid", "routing-mesh networks are of driver overlay; add `--driver overlay`");
@@ -78,15 +78,15 @@ function readConfigs(
   return { ...(configOnly && { configOnly }), ...(configFrom !== "" && { configFrom }) };
 }
 
-function readDriver(fields: GoJsonReader): "overlay" | "bridge" {
+function readDriver(fields: GoJsonReader): "overlay" | "bridge" | "macvlan" {
   const driver = fields.text("Driver") || "bridge";
-  if (driver === "overlay" || driver === "bridge") return driver;
+  if (driver === "overlay" || driver === "bridge" || driver === "macvlan") return driver;
   if (driver === "host" || driver === "null") {
     throw failure("forbidden", `only one instance of "${driver}" network is allowed`);
   }
-  if (otherDrivers.includes(driver)) {
+  if (driver === "ipvlan") {
     throw fields.unsupported(
-      `networks of driver ${driver} are not supported; use \`--driver bridge\` or \`--driver overlay\``,
+      "networks of driver ipvlan are not supported: they need a kernel with ipvlan devices (CONFIG_IPVLAN), which many have not; use `--driver macvlan`",
     );
   }
   throw failure("not-found", `plugin "${driver}" not found`);
@@ -94,19 +94,19 @@ function readDriver(fields: GoJsonReader): "overlay" | "bridge" {
 
 function requireKnownOptions(fields: GoJsonReader, options: NetworkSpec["driverOptions"]): void {
   for (const name of Object.keys(options)) {
-    if (name !== mtuOption && name !== vniOption) {
+    if (![mtuOption, vniOption, encryptedOption].includes(name)) {
       throw fields.unsupported(`the driver option ${name} is not supported yet`);
     }
   }
 }
 
 type Pool = Pick<NetworkSpec, "subnet" | "gateway" | "addressRange" | "reservedAddresses">;
-type Ipam = Pool & Pick<NetworkSpec, "ipamOptions">;
+type Ipam = Pool & Pick<NetworkSpec, "ipamOptions" | "ipv6">;
 
-function readIpam(fields: GoJsonReader): Ipam {
+function readIpam(fields: GoJsonReader, hasIpv6: boolean): Ipam {
   const none: Pool = { subnet: null, gateway: null, addressRange: null, reservedAddresses: {} };
   const ipam = fields.object("IPAM");
-  if (ipam === null) return none;
+  if (ipam === null) return { ...none, ...(hasIpv6 && { ipv6: { subnet: null, gateway: null } }) };
   const driver = ipam.text("Driver");
   if (driver !== "" && driver !== "default") {
     throw ipam.unsupported(`the IPAM driver ${driver} is not supported yet`);
@@ -123,9 +123,17 @@ function readIpam(fields: GoJsonReader): Ipam {
     return read;
   });
   ipam.done();
-  if (pools.length > 1)
+  const isOfIpv6 = ({ subnet }: Pool) => hasIpv6 && subnet?.includes(":") === true;
+  const [pool = none, ...more] = pools.filter((one) => !isOfIpv6(one));
+  const [six = none, ...more6] = pools.filter(isOfIpv6);
+  if (more.length + more6.length > 0) {
     throw ipam.unsupported("several subnets in one network are not supported yet");
-  const pool = pools[0] ?? none;
+  }
+  if (six.addressRange !== null || Object.keys(six.reservedAddresses).length > 0) {
+    throw ipam.unsupported(
+      "an ip-range and auxiliary addresses of an IPv6 subnet are not supported: its addresses go with those of IPv4",
+    );
+  }
   const needsSubnet =
     pool.gateway !== null ||
     pool.addressRange !== null ||
@@ -136,7 +144,8 @@ function readIpam(fields: GoJsonReader): Ipam {
       "invalid network config:\nmissing subnet: a gateway, an ip-range and auxiliary addresses need the subnet that they lie in",
     );
   }
-  return { ...pool, ...options };
+  const ipv6 = { subnet: six.subnet, gateway: six.gateway };
+  return { ...pool, ...options, ...(hasIpv6 && { ipv6 }) };
 }
 
 /** The one pool of a network as docker's IPAM has it. */
@@ -151,6 +160,10 @@ function writePool(
     Gateway: gateway,
     AuxiliaryAddresses: asked?.reservedAddresses,
   });
+}
+
+function ipv6Pools(ipv6: Network["ipv6"]): readonly object[] {
+  return ipv6 === undefined ? [] : [writePool(ipv6.subnet, ipv6.gateway, undefined)];
 }
 
 /** Fields that an inspection adds to a listed network. */
@@ -175,12 +188,12 @@ export function writeNetwork(network: Network, detail: NetworkDetail | null): ob
     Scope: "swarm",
     Driver: spec.driver,
     EnableIPv4: true,
-    EnableIPv6: false,
+    EnableIPv6: network.ipv6 !== undefined,
     IPAM: {
       Driver: "default",
       // The swarm keeps no empty map.
       Options: Object.keys(spec.ipamOptions ?? {}).length > 0 ? spec.ipamOptions : null,
-      Config: [writePool(network.subnet, network.gateway, spec)],
+      Config: [writePool(network.subnet, network.gateway, spec), ...ipv6Pools(network.ipv6)],
     },
     Internal: spec.internal,
     Attachable: spec.attachable,
@@ -201,7 +214,7 @@ export function writeNodeNetwork(network: LocalNetwork): object {
 
 /** A network of this node alone. */
 export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail | null): object {
-  const { asked, subnet } = network;
+  const { asked, ipv6, subnet } = network;
   return {
     Name: network.name,
     Id: network.id,
@@ -209,11 +222,14 @@ export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail |
     Scope: "local",
     Driver: network.driver,
     EnableIPv4: true,
-    EnableIPv6: false,
+    EnableIPv6: ipv6 !== undefined,
     IPAM: {
       Driver: "default",
       Options: asked?.ipamOptions ?? null,
-      Config: subnet === null ? [] : [writePool(subnet.block, subnet.gateway, asked)],
+      Config: [
+        ...(subnet === null ? [] : [writePool(subnet.block, subnet.gateway, asked)]),
+        ...ipv6Pools(ipv6),
+      ],
     },
     Internal: asked?.internal ?? false,
     Attachable: asked?.attachable ?? false,
@@ -221,7 +237,7 @@ export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail |
     ConfigFrom: { Network: asked?.configFrom ?? "" },
     ConfigOnly: asked?.configOnly ?? false,
     Containers: detail === null ? {} : containersOn(network.id, detail.containers),
-    Options: asked?.driverOptions ?? {},
+    Options: asked?.driverOptions ?? network.driverOptions ?? {},
     Labels: asked?.labels ?? {},
   };
 }
@@ -268,7 +284,10 @@ function containersOn(networkId: string, containers: readonly Container[]): Reco
         EndpointID: container.id,
         MacAddress: endpoint.mac,
         IPv4Address: `${endpoint.address}/${endpoint.prefixLength}`,
-        IPv6Address: "",
+        IPv6Address:
+          endpoint.ipv6 === undefined
+            ? ""
+            : `${endpoint.ipv6.address}/${endpoint.ipv6.prefixLength}`,
       };
     }
   }

@@ -12,6 +12,8 @@ import { writeMeta } from "./stored.ts";
 /** The abilities of all our nodes, as the plugins that docker lists. */
 const plugins = [
   { Type: "Log", Name: "json-file" },
+  { Type: "Log", Name: "local" },
+  { Type: "Network", Name: "bridge" },
   { Type: "Network", Name: "host" },
   { Type: "Network", Name: "null" },
   { Type: "Network", Name: "overlay" },

@@ -1,6 +1,7 @@
 /** Ports that a container exposes, and where they are published (moby's nat package). */
 import { isIPv4 } from "node:net";
 import { failure } from "../../lib/errors.ts";
+import { formatIpv6, parseIpv6 } from "../../lib/ipv6.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 
@@ -59,7 +60,11 @@ function readHostAddress(
 ): Pick<PublishedPort, "hostAddress"> {
   if (address === "" || address === "0.0.0.0") return {};
   if (isIPv4(address)) return { hostAddress: address };
-  throw binding.unsupported(`ports on the address ${address} are not supported: it is not IPv4`);
+  const ipv6 = parseIpv6(address);
+  // Packets from there cannot leave the loopback interface.
+  if (ipv6 === 1n) throw binding.unsupported("ports on the address ::1 are not supported");
+  if (ipv6 !== null) return { hostAddress: formatIpv6(ipv6) };
+  throw failure("invalid", `invalid IP address: ${address}`);
 }
 
 /** Reads `80`, `80/udp` or `80-82/tcp`. Throws ShoalError("invalid") in docker's words. */

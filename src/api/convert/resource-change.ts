@@ -2,28 +2,33 @@
 import type { ResourceChange } from "../container-backend.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { readContainerRestart } from "./host-config.ts";
+import { type Machine, readResources } from "./host-resources.ts";
 
-export function readResourceChange(body: unknown): ResourceChange {
+/** Throws what `docker create` says of the same limits. */
+export function readResourceChange(
+  body: unknown,
+  machine: Machine,
+): { readonly change: ResourceChange; readonly warnings: readonly string[] } {
   const fields = GoJsonReader.root(body, "container update", "UpdateConfig");
-  const number = (name: string) => fields.number(name) || null;
   const hasPolicy = (fields.object("RestartPolicy")?.text("Name") ?? "") !== "";
-  const read: ResourceChange = {
-    memoryBytes: number("Memory"),
-    memoryReservationBytes: number("MemoryReservation"),
-    memorySwapBytes: number("MemorySwap"),
-    nanoCpus: number("NanoCpus"),
-    cpuShares: number("CpuShares"),
-    cpuQuota: number("CpuQuota"),
-    cpuPeriod: number("CpuPeriod"),
-    cpus: fields.textOrNull("CpusetCpus"),
-    pids: number("PidsLimit"),
-    memoryNodes: fields.textOrNull("CpusetMems"),
-    cpuRealtimePeriod: number("CpuRealtimePeriod"),
-    cpuRealtimeRuntime: number("CpuRealtimeRuntime"),
-    blockWeight: number("BlkioWeight"),
+  const { limits, resources, warnings } = readResources(fields, machine, true);
+  const change: ResourceChange = {
+    memoryBytes: limits.memoryBytes || null,
+    memoryReservationBytes: resources.memoryReservationBytes || null,
+    memorySwapBytes: resources.memorySwapBytes || null,
+    nanoCpus: limits.nanoCpus || null,
+    cpuShares: resources.cpuShares || null,
+    cpuQuota: resources.cpuQuota || null,
+    cpuPeriod: resources.cpuPeriod || null,
+    cpus: resources.cpusetCpus || null,
+    // Here -1 takes the limit away, which is no limit to create with.
+    pids: fields.number("PidsLimit") || null,
+    memoryNodes: resources.cpusetMems || null,
+    cpuRealtimePeriod: resources.cpuRealtimePeriod || null,
+    cpuRealtimeRuntime: resources.cpuRealtimeRuntime || null,
+    blockWeight: resources.blockWeight || null,
     restart: hasPolicy ? readContainerRestart(fields) : null,
   };
-  fields.ignore("KernelMemory");
   fields.done();
-  return read;
+  return { change, warnings };
 }

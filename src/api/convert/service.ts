@@ -16,8 +16,9 @@ export function writeService(
   return omitNull({
     ...writeMeta(service),
     Spec: writeServiceSpec(spec, defaults),
+    // As docker, which fills in the present spec only.
     PreviousSpec:
-      service.previousSpec === null ? null : writeServiceSpec(service.previousSpec, defaults),
+      service.previousSpec === null ? null : writeServiceSpec(service.previousSpec, false),
     Endpoint: writeEndpoint(service, defaults),
     UpdateStatus: service.updateStatus === null ? null : writeUpdateStatus(service.updateStatus),
     JobStatus: service.job === undefined ? null : writeJobStatus(service.job),
@@ -32,8 +33,10 @@ export function writeService(
 }
 
 function writeEndpoint({ spec, endpoint }: Service, defaults: boolean): object {
+  // Docker tells no mode of a service that nothing can reach.
+  const isReachable = spec.ports.length > 0 || spec.task.networks.length > 0;
   return {
-    Spec: writeEndpointSpec(spec, defaults) ?? {},
+    Spec: (isReachable ? writeEndpointSpec(spec, defaults) : null) ?? {},
     ...omitEmpty({
       Ports: endpoint?.ports.map(writePort),
       VirtualIPs: endpoint?.virtualAddresses.map(({ networkId, address, prefixLength }) => ({

@@ -43,8 +43,7 @@ export function readTaskSpec(
 
 /** Docker's JSON of a task's spec. With `defaults`, options that were left open show what they come to. */
 export function writeTaskSpec(spec: TaskSpec, defaults: boolean): Record<string, unknown> {
-  // Docker leaves an open window out.
-  const restart = spec.restart ?? (defaults ? { ...defaultRestart, windowNs: null } : null);
+  const restart = defaults ? withDefaults(spec.restart) : spec.restart;
   return omitNull({
     ContainerSpec: writeContainerSpec(spec.container, defaults),
     Resources: writeResources(spec),
@@ -155,6 +154,16 @@ function readRestartPolicy(task: GoJsonReader): RestartPolicy | null {
   };
   policy.done();
   return read;
+}
+
+/** Each field that was left open as what it comes to; docker leaves an open window out. */
+function withDefaults(policy: RestartPolicy | null): RestartPolicy {
+  return {
+    condition: policy?.condition ?? defaultRestart.condition,
+    delayNs: policy?.delayNs ?? defaultRestart.delayNs,
+    maxAttempts: policy?.maxAttempts ?? defaultRestart.maxAttempts,
+    windowNs: policy?.windowNs ?? null,
+  };
 }
 
 function writeRestartPolicy(policy: RestartPolicy): object {

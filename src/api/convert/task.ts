@@ -1,6 +1,6 @@
 /** Tasks as docker's JSON tells them. */
 import type { Network } from "../../model/network.ts";
-import { shownSlot, type Task, type TaskStatus } from "../../model/task.ts";
+import { shownSlot, type Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
 import { writeGenericResource } from "./generic-resource.ts";
 import { writeAttachedNetwork } from "./network.ts";
@@ -47,7 +47,7 @@ function writeTask(task: Task, networks: ReadonlyMap<string, Network>): object {
     Labels: {},
     Spec: writeTaskSpec(task.spec, false),
     ...omitEmpty({ ServiceID: task.serviceId, Slot: shownSlot(task), NodeID: task.nodeId }),
-    Status: writeTaskStatus(task.status),
+    Status: writeTaskStatus(task),
     DesiredState: shownDesired(task),
     ...(task.jobIteration !== undefined && {
       JobIteration: omitEmpty({ Index: task.jobIteration }),
@@ -65,7 +65,11 @@ export function shownDesired({ jobIteration, desired, status }: Task): TaskState
   return desired === "running" || status.state === "complete" ? "complete" : desired;
 }
 
-function writeTaskStatus(status: TaskStatus): object {
+function writeTaskStatus({ status, madeRoomFor }: Task): object {
+  const yielded =
+    madeRoomFor === undefined
+      ? null
+      : `made room for ${madeRoomFor.name}, whose priority is ${madeRoomFor.priority}`;
   const container =
     status.containerId === null && status.exitCode === null
       ? null
@@ -78,7 +82,7 @@ function writeTaskStatus(status: TaskStatus): object {
     Timestamp: timeText(status.at),
     State: status.state,
     Message: status.message,
-    Err: status.error === "" ? null : status.error,
+    Err: status.error || yielded,
     ContainerStatus: container,
     PortStatus: omitEmpty({ Ports: status.ports?.map(writePort) }),
   });

@@ -39,6 +39,7 @@ export function writeUsage(
             limit: usage.memory.limitBytes,
             // The command takes from the usage what the kernel could drop, and finds it by the version's own name.
             stats: {
+              ...usage.memory.details,
               [cgroupVersion === "1" ? "total_inactive_file" : "inactive_file"]:
                 usage.memory.inactiveFileBytes,
             },

@@ -51,10 +51,10 @@ test.each(refused)("POST %s is refused", async (path, message) => {
 
 test("wait answers with the exit code, update with no warnings", async () => {
   expect((await served.call("POST", "/containers/69bb/wait")).json()).toEqual({ StatusCode: 5 });
-  const body = { Memory: 1, PidsLimit: 2, RestartPolicy: { Name: "" } };
+  const body = { Memory: 2 ** 26, PidsLimit: 2, RestartPolicy: { Name: "" } };
   const answer = await served.call("POST", "/containers/69bb/update", body);
   expect(answer.json()).toEqual({ Warnings: [] });
-  const value = { memoryBytes: 1, pids: 2, nanoCpus: null, cpus: null };
+  const value = { memoryBytes: 2 ** 26, pids: 2, nanoCpus: null, cpus: null };
   expect(served.world.calls.at(-1)).toMatchObject({ value: { value } });
   const policy = (Name: string) =>
     served.call("POST", "/v1.50/containers/69bb/update", { RestartPolicy: { Name } });
@@ -64,4 +64,13 @@ test("wait answers with the exit code, update with no warnings", async () => {
     value: { value: { memoryBytes: null, restart: { name: "always", maximumRetryCount: 0 } } },
   });
   expect((await policy("sometimes")).status).toBe(400);
+});
+
+test.each([
+  [{ Memory: 1 << 20 }, "Minimum memory limit allowed is 6MB"],
+  [{ NanoCpus: 3e9 }, "range of CPUs is from 0.01 to 2.00, as there are only 2 CPUs available"],
+  [{ CpusetCpus: "7" }, "Requested CPUs are not available - requested 7, available: 0-1"],
+])("an update with %j is refused as at the start", async (body, message) => {
+  const answer = await served.call("POST", "/containers/69bb/update", body);
+  expect(answer).toMatchObject({ status: 400, text: `${JSON.stringify({ message })}\n` });
 });

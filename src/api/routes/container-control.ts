@@ -25,8 +25,7 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
   app.post("/containers/create", async (request, reply) => {
     const query = queryOf(request);
     const platform = query.get("platform") || null;
-    const { cpus, cgroupVersion } = await backend.system.info();
-    const read = readCreateRequest(await readJson(request), { cpus, cgroupVersion });
+    const read = readCreateRequest(await readJson(request), await backend.system.info());
     // Docker's command pulls an image that is answered with 404 here.
     const { config } = await backend.images.get(read.request.spec.image, platform);
     const { host } = read.request;
@@ -72,8 +71,10 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
   });
 
   app.post("/containers/:id/update", async (request, reply) => {
-    await control.update(pathPart(request, "id"), readResourceChange(await readJson(request)));
-    return sendJson(reply, { Warnings: [] });
+    const machine = await backend.system.info();
+    const { change, warnings } = readResourceChange(await readJson(request), machine);
+    const more = await control.update(pathPart(request, "id"), change);
+    return sendJson(reply, { Warnings: [...warnings, ...more] });
   });
 
   streamRoute(app, context, "/containers/:id/attach", (request) => attach(request, false));

@@ -3,14 +3,15 @@ import type { FastifyInstance } from "fastify";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
-import { logDetailsOf } from "../../model/log-options.ts";
+import { logDetailsOf, logOptionsOf } from "../../model/log-options.ts";
 import type { Backend } from "../backend.ts";
 import { listFilters, matchingContainers, prunableContainers } from "../container-filters.ts";
 import type { ApiContext } from "../context.ts";
 import { writeContainer, writeContainerSummary } from "../convert/container.ts";
 import type { NodeNetworkIds } from "../convert/container-networks.ts";
 import { isActive } from "../convert/container-state.ts";
-import { logsContentType, readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
+import { readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
+import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { pathPart, queryOf } from "../request.ts";
 import { versionOf } from "../version.ts";
@@ -77,14 +78,20 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     const signal = clientSignal(request, reply, closing);
     const { logs, format } = readLogsQuery(queryOf(request), signal, readContainerTail);
     const container = await backend.containers.get(pathPart(request, "id"));
+    if (logOptionsOf(container.logDriver) === null) {
+      // Before the answer begins, so that it is an error and no output.
+      throw failure("not-implemented", "configured logging driver does not support reading");
+    }
     const lines = backend.containers.logs(container.id, logs);
-    const stream = openStream(reply, logsContentType(versionOf(request.originalUrl)), signal);
+    const terminal = container.spec.tty;
+    const type = streamContentType(terminal, versionOf(request.originalUrl));
+    const stream = openStream(reply, type, signal);
     const details = format.details
       ? Object.entries(logDetailsOf(container.logDriver, container))
           .map((pair) => pair.map(encodeURIComponent).join("="))
           .join(",")
       : "";
-    await writeLogs(stream, lines, format, () => details);
+    await writeLogs(stream, lines, format, () => details, terminal);
     return reply;
   });
 

@@ -4,6 +4,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import type { Network } from "../../model/network.ts";
 import type { Backend, LocalNetwork } from "../backend.ts";
+import type { NetworkName } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readEndpoint } from "../convert/endpoints.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
@@ -42,7 +43,8 @@ export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiConte
     const used = dangling === null ? null : await networksInUse(backend);
     const found = [...swarm, ...local].filter(
       (network) =>
-        networkMatches(network, filters) && (used === null || used.has(network.id) !== dangling),
+        networkMatches(network, filters) &&
+        (used === null || (isCustom(network) && !used.has(network.id)) === dangling),
     );
     return sendJson(
       reply,
@@ -77,6 +79,19 @@ export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiConte
     return sendJson(reply, writeNetwork(network, { containers, verbose }));
   });
 
+  app.get("/shoal/v1/networks/doctor", async (request, reply) => {
+    const findings = await backend.networks.examine(queryOf(request).get("network") || null);
+    return sendJson(reply, {
+      Checks: findings.map(({ check, node, peer, problem }) => ({
+        Node: node,
+        Peer: peer,
+        Check: check,
+        Problem: problem?.what ?? null,
+        Advice: problem?.advice ?? null,
+      })),
+    });
+  });
+
   app.post("/networks/create", async (request, reply) => {
     const spec = readNetworkSpec(await readJson(request));
     const { id, warning } = await backend.networks.create(spec);
@@ -109,8 +124,8 @@ export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiConte
     const container = fields.text("Container");
     const force = fields.flag("Force");
     fields.done();
-    const id = await idToLeave(backend, pathPart(request, "id"), container);
-    await backend.containers.control.disconnect(container, id, force);
+    const network = await networkToLeave(backend, pathPart(request, "id"), container);
+    await backend.containers.control.disconnect(container, network, force);
     return sendNothing(reply, 200);
   });
 
@@ -155,17 +170,22 @@ async function namesToConnect(
   return network;
 }
 
-/** The id of a network that a container is to leave; a worker may know it from the container alone. */
-async function idToLeave(backend: Backend, reference: string, container: string): Promise<string> {
+/** The network that a container is to leave; a worker may know it from the container alone. */
+async function networkToLeave(
+  backend: Backend,
+  reference: string,
+  container: string,
+): Promise<NetworkName> {
   try {
-    return (await backend.networks.get(reference)).id;
+    const network = await backend.networks.get(reference);
+    return { id: network.id, name: isSwarmNetwork(network) ? network.spec.name : network.name };
   } catch (error) {
     const { host } = await backend.containers.get(container).catch(() => ({ host: undefined }));
     const left = host?.endpoints.find(
       ({ networkId, networkName }) => networkId === reference || networkName === reference,
     );
     if (left === undefined) throw error;
-    return left.networkId;
+    return { id: left.networkId, name: left.networkName };
   }
 }
 
@@ -207,19 +227,23 @@ const expectedRefusals: ReadonlySet<ErrorCode> = new Set([
   "not-found",
 ]);
 
+/** Made by a user: docker's own networks are never dangling. */
+function isCustom(network: Network | LocalNetwork): boolean {
+  return isSwarmNetwork(network) ? !network.spec.ingress : network.asked !== undefined;
+}
+
 function networkMatches(network: Network | LocalNetwork, filters: Filters): boolean {
   if (filters.size === 0) return true;
   const swarm = isSwarmNetwork(network);
   const name = swarm ? network.spec.name : network.name;
   const asked = swarm ? network.spec : network.asked;
-  const isCustom = asked !== undefined && !(swarm && network.spec.ingress);
   return (
     matchesExactly(filters, "driver", swarm ? network.spec.driver : network.driver) &&
     matchesPattern(filters, "id", network.id) &&
     matchesPattern(filters, "name", name) &&
     matchesLabels(filters, "label", asked?.labels ?? {}) &&
     matchesExactly(filters, "scope", swarm ? "swarm" : "local") &&
-    matchesExactly(filters, "type", isCustom ? "custom" : "builtin")
+    matchesExactly(filters, "type", isCustom(network) ? "custom" : "builtin")
   );
 }
 

@@ -1,5 +1,6 @@
 /** The nodes of the swarm. */
 import type { FastifyInstance } from "fastify";
+import { failure } from "../../lib/errors.ts";
 import type { Node } from "../../model/node.ts";
 import type { ManagerStatus } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
@@ -15,6 +16,7 @@ import {
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
+import { nodeLoadsPath } from "../task-requests.ts";
 
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
 
@@ -37,6 +39,31 @@ export function nodeRoutes(app: FastifyInstance, { backend }: ApiContext): void 
       reply,
       found.map((node) => write(node, managers)),
     );
+  });
+
+  app.get(nodeLoadsPath, async (_request, reply) => {
+    const loads = [...(await backend.nodes.loads())].map(([id, { cpuShare, memoryShare }]) => [
+      id,
+      { CPU: cpuShare, Memory: memoryShare },
+    ]);
+    return sendJson(reply, Object.fromEntries(loads));
+  });
+
+  app.get("/shoal/v1/nodes/forecast", async (request, reply) => {
+    const lost = queryOf(request).all("without");
+    if (lost.length === 0) throw failure("invalid", "without: name the nodes to do without");
+    const { keepsMajority, tasks } = await backend.nodes.forecast(lost);
+    return sendJson(reply, {
+      KeepsMajority: keepsMajority,
+      Tasks: tasks.map((task) => ({
+        Name: task.name,
+        From: task.fromNodeId,
+        To: task.toNodeId,
+        AfterMs: task.afterMs,
+        Reason: task.reason,
+        Volumes: task.volumes,
+      })),
+    });
   });
 
   app.get("/nodes/:id", async (request, reply) => {

@@ -14,13 +14,8 @@ import {
   matchesPrefix,
   parseFilters,
 } from "../filters.ts";
-import {
-  logsContentType,
-  readLogsQuery,
-  readServiceTail,
-  swarmDetails,
-  writeLogs,
-} from "../logs.ts";
+import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs.ts";
+import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, registryAuthOf, versionParameter } from "../request.ts";
 import { versionOf } from "../version.ts";
@@ -87,8 +82,10 @@ export function serviceRoutes(app: FastifyInstance, { backend, closing }: ApiCon
     const { logs, format } = readLogsQuery(queryOf(request), signal, readServiceTail);
     const service = await backend.services.get(pathPart(request, "id"));
     const lines = backend.services.logs(service.id, logs);
-    const stream = openStream(reply, logsContentType(versionOf(request.originalUrl)), signal);
-    await writeLogs(stream, lines, format, swarmDetails);
+    const terminal = service.spec.task.container.tty;
+    const type = streamContentType(terminal, versionOf(request.originalUrl));
+    const stream = openStream(reply, type, signal);
+    await writeLogs(stream, lines, format, swarmDetails, terminal);
     return reply;
   });
 

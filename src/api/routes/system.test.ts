@@ -28,3 +28,18 @@ test("system df tells of the kinds that are asked for", async () => {
     message: "unknown object type: x",
   });
 });
+
+test("events are found by the beginning of those that say more", async () => {
+  const event = { type: "container", scope: "local", attributes: {}, timeNs: 1n } as const;
+  const actions = ["health_status: healthy", "exec_create: sh", "exec_die", "die"];
+  served.world.events.push(...actions.map((action) => ({ ...event, actorId: "1", action })));
+  const found = async (name: string) => {
+    const filters = encodeURIComponent(JSON.stringify({ event: [name] }));
+    const answer = await served.call("GET", `/events?until=1&filters=${filters}`);
+    return [...answer.text.matchAll(/"Action":"([^"]*)"/g)].map(([, action]) => action);
+  };
+  expect(await found("health_status")).toEqual(["health_status: healthy"]);
+  expect(await found("exec_create")).toEqual(["exec_create: sh"]);
+  expect(await found("die")).toEqual(["die"]);
+  expect(await found("exec")).toEqual([]);
+});

@@ -9,7 +9,13 @@ import { writeImageSummary } from "../convert/image.ts";
 import { swarmHeader, writeInfo, writeVersion } from "../convert/system.ts";
 import { parseTimestamp } from "../convert/time.ts";
 import { writeVolume } from "../convert/volume.ts";
-import { type Filters, matchesExactly, matchesLabels, parseFilters } from "../filters.ts";
+import {
+  type Filters,
+  matchesExactly,
+  matchesLabels,
+  matchesPrefix,
+  parseFilters,
+} from "../filters.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { queryOf } from "../request.ts";
 import { writeCachedStep } from "./build.ts";
@@ -29,6 +35,8 @@ const objectFilters = [
   "volume",
 ] as const;
 const eventFilters = ["event", "label", "scope", "type", ...objectFilters];
+/** Events that say more behind a colon: `health_status: healthy`. */
+const detailedEvents = ["exec_create", "exec_start", "health_status"];
 
 /** The kinds of objects that disk usage can be asked for. */
 const usageTypes = ["build-cache", "container", "image", "volume"];
@@ -80,11 +88,15 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
     const query = queryOf(request);
     const filters = parseFilters(query.get("filters"), eventFilters);
     const signal = clientSignal(request, reply, context.closing);
-    const events = backend.system.events({
-      sinceNs: parseTimestamp("since", query.get("since")),
-      untilNs: parseTimestamp("until", query.get("until")),
-      signal,
-    });
+    const sinceNs = parseTimestamp("since", query.get("since"));
+    const untilNs = parseTimestamp("until", query.get("until"));
+    if (sinceNs !== null && untilNs !== null && sinceNs > untilNs) {
+      throw failure(
+        "invalid",
+        `\`since\` time (${query.get("since")}) cannot be after \`until\` time (${query.get("until")})`,
+      );
+    }
+    const events = backend.system.events({ sinceNs, untilNs, signal });
     const stream = openStream(reply, "application/json", signal);
     try {
       for await (const event of events) {
@@ -152,13 +164,19 @@ function isImage(image: string, name: string): boolean {
   return image === name || image.replace(/@.*$/, "").replace(/:[^:/]*$/, "") === name;
 }
 
+/** One event that is asked for without its details makes beginnings of names match, as in docker. */
+function matchesAction(filters: Filters, action: string): boolean {
+  const isShort = (filters.get("event") ?? []).some((name) => detailedEvents.includes(name));
+  return (isShort ? matchesPrefix : matchesExactly)(filters, "event", action);
+}
+
 function eventMatches(event: EngineEvent, filters: Filters): boolean {
   if (filters.size === 0) return true;
   const { actorId, attributes } = event;
   return (
     matchesExactly(filters, "type", event.type) &&
     matchesExactly(filters, "scope", event.scope) &&
-    matchesExactly(filters, "event", event.action) &&
+    matchesAction(filters, event.action) &&
     matchesLabels(filters, "label", attributes) &&
     objectFilters.every((type) => {
       const wanted = filters.get(type);

@@ -16,13 +16,8 @@ import {
   parseFilters,
   requireValues,
 } from "../filters.ts";
-import {
-  logsContentType,
-  readLogsQuery,
-  readServiceTail,
-  swarmDetails,
-  writeLogs,
-} from "../logs.ts";
+import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs.ts";
+import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJsonText } from "../reply.ts";
 import { pathPart, queryOf } from "../request.ts";
 import { versionOf } from "../version.ts";
@@ -71,8 +66,10 @@ export function taskRoutes(app: FastifyInstance, { backend, closing }: ApiContex
     const { logs, format } = readLogsQuery(queryOf(request), signal, readServiceTail);
     const task = await backend.tasks.get(pathPart(request, "id"));
     const lines = backend.tasks.logs(task.id, logs);
-    const stream = openStream(reply, logsContentType(versionOf(request.originalUrl)), signal);
-    await writeLogs(stream, lines, format, swarmDetails);
+    const terminal = task.spec.container.tty;
+    const type = streamContentType(terminal, versionOf(request.originalUrl));
+    const stream = openStream(reply, type, signal);
+    await writeLogs(stream, lines, format, swarmDetails, terminal);
     return reply;
   });
 }

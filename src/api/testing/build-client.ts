@@ -28,6 +28,8 @@ export interface ClientBuild {
   readonly lendsInCall?: boolean;
   /** Results of other builds, by the name that the options have for them. */
   readonly inputs?: Readonly<Record<string, EncodableOf<"Definition">>>;
+  /** `--cache-to`. */
+  readonly cacheTo?: readonly EncodableOf<"CacheEntry">[];
   /** The client goes away when it hears this line. */
   readonly leavesAt?: string;
 }
@@ -92,9 +94,10 @@ export async function buildOver(socketPath: string, build: ClientBuild): Promise
   const headers = { "buildkit-controlapi-buildid": ref };
   let definition: ClientOutcome["definition"] = null;
   const outputs = build.outputs ?? [{ type: "moby", attributes: {} }];
+  const cache = { exports: build.cacheTo ?? [] };
   const solved = control.ask(
     "/moby.buildkit.v1.Control/Solve",
-    ["SolveRequest", { ref, session, exporters: outputs }],
+    ["SolveRequest", { ref, session, exporters: outputs, cache }],
     "SolveResponse",
   );
   solved.catch(() => {});

@@ -40,6 +40,9 @@ export function fakeBackend(world: World): Backend {
         operatingSystem: "Debian GNU/Linux 12 (bookworm)",
         architecture: "x86_64",
         cpus: 2,
+        processors: "0-1",
+        memoryNodes: "0",
+        fileSystem: "extfs",
         memoryBytes: 8 * 1024 ** 3,
         dataRoot: "/var/lib/shoal",
         cgroupVersion: "2",
@@ -86,6 +89,14 @@ export function fakeBackend(world: World): Backend {
         counts: { nodes: 3, services: 1, networks: 1, secrets: 0, configs: 0 },
         otherManagers: [],
       }),
+      joinTokens: async () => world.cluster.madeTokens ?? [],
+      createJoinToken: async (spec) => {
+        did("swarm.createJoinToken", spec);
+        return { ...spec, id: ids.task, token: "SWMTKN-1-a-b", createdAt: now, uses: 0 };
+      },
+      removeJoinToken: async (reference) => {
+        did("swarm.removeJoinToken", reference);
+      },
       unlockKey: async () => "SWMKEY-1-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
       unlock: async (key) => {
         did("swarm.unlock", key);

@@ -30,6 +30,15 @@ export function fakeBuilds(did: (name: string, value: unknown) => void): BuildBa
       await tell({ imageId });
       return { imageId };
     },
+    async check({ dockerfile }) {
+      return { file: dockerfile, text: "FROM a\n", advice: [], error: null };
+    },
+    async describe() {
+      const lines = { first: 1, last: 1 };
+      const target = { name: "", isDefault: true, description: "", base: "a", platform: null };
+      const outline = { name: "", description: "", args: [], secrets: [], agents: [] };
+      return { text: "FROM a\n", targets: [{ ...target, ...lines }], outline };
+    },
     async cache() {
       return [
         {
@@ -86,6 +95,7 @@ async function lentBuild(
     },
     async keep() {},
     async withFiles() {},
+    storeIn: async () => ({ mediaType: "", digest: imageId, size: 0 }),
     root: bytes,
     archive: bytes,
   });

@@ -2,13 +2,13 @@
 import { failure } from "../../lib/errors.ts";
 import type { Network } from "../../model/network.ts";
 import { taskName } from "../../model/task.ts";
-import type { Backend, LocalNetwork, LogsQuery, TaskLogLine } from "../backend.ts";
+import type { Backend, LocalNetwork, LogsQuery, RebalanceView, TaskLogLine } from "../backend.ts";
 import { ids, now, type World } from "./fake-world.ts";
 
 type Did = (name: string, value: unknown) => void;
 type ClusterRows = Pick<
   Backend,
-  "nodes" | "services" | "tasks" | "secrets" | "configs" | "networks"
+  "nodes" | "services" | "placement" | "tasks" | "secrets" | "configs" | "networks"
 >;
 
 /** `did` keeps what was asked. */
@@ -29,6 +29,11 @@ export function fakeCluster(
       managers: async () => [
         { nodeId: ids.node, leader: true, reachability: "reachable", address: "192.0.2.1:2377" },
       ],
+      forecast: async (lost) => ({ keepsMajority: lost.length < 2, tasks: [] }),
+      loads: async () =>
+        new Map(
+          world.nodes.map(({ id }, at) => [id, { cpuShare: (at % 9) / 10, memoryShare: 0.5 }]),
+        ),
       update: async (reference, version, spec) => {
         did("nodes.update", { id: node(reference).id, version, spec });
       },
@@ -77,6 +82,17 @@ export function fakeCluster(
         },
       ],
     },
+    placement: {
+      rebalancePlan: async () => aPlan,
+      tryService: async ({ name }) => ({
+        nodes: [{ name: "m1", tasks: 2 }],
+        waiting: [{ tasks: 1, reason: `no node fits ${name}` }],
+      }),
+      rebalance: async (services) => {
+        did("placement.rebalance", services);
+        return { ...aPlan, isAsked: true };
+      },
+    },
     tasks: {
       list: async () => world.tasks,
       upToDate: async (tasks) =>
@@ -108,9 +124,20 @@ export function fakeCluster(
       remove: async (reference) => {
         did("networks.remove", reference);
       },
+      examine: async (reference) => {
+        did("networks.examine", reference);
+        const problem = { what: "lost", advice: "open it" };
+        return [{ node: "m1", peer: "w1", check: "udp 4789", problem }];
+      },
     },
   };
 }
+
+const aPlan: RebalanceView = {
+  moves: [{ taskId: "t3", taskName: "web.3", from: "m1", to: "m2", reason: "m1 has 3, m2 has 0" }],
+  moving: 0,
+  isAsked: false,
+};
 
 function fakeFiles(noun: "secret" | "config", world: World, did: Did): Backend["secrets"] {
   const get = (reference: string) =>

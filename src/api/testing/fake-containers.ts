@@ -87,7 +87,10 @@ export function fakeControl(did: (name: string, value: unknown) => void): Contai
     pause: told("pause"),
     unpause: told("unpause"),
     rename: told("rename"),
-    update: told("update"),
+    update: async (id, change) => {
+      await told("update")(id, change);
+      return [];
+    },
     remove: told("remove"),
     unlink: told("unlink"),
     resize: told("resize"),

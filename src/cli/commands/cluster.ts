@@ -1,62 +1,58 @@
 /** `shoal machine cluster`: a whole swarm of machines in one command. */
-import { statSync } from "node:fs";
-import { resolve } from "node:path";
-import { failure } from "../../lib/errors.ts";
-import { createCluster, eachMember, listClusters, removeCluster } from "../../machine/cluster.ts";
-import { AlreadyInState, PreCreateFailure } from "../../machine/provision.ts";
-import { say, warn } from "../cli.ts";
-import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
-import { renderTable } from "../output/table.ts";
+import { readFileSync, statSync } from "node:fs";
+import { dirname, resolve } from "node:path";
+import { failure, messageOf } from "../../lib/errors.ts";
 import {
-  confirmed,
-  driverName,
-  engineSettings,
-  machineFlags,
-  open,
-  removeFlags,
-} from "./machine.ts";
+  type ClusterRequest,
+  createCluster,
+  eachMember,
+  listClusters,
+  removeCluster,
+} from "../../machine/cluster.ts";
+import { readClusterPlan, requestOf } from "../../machine/cluster-file.ts";
+import { clusterStatus, mendUpgrade, upgradeCluster } from "../../machine/cluster-upgrade.ts";
+import { AlreadyInState, PreCreateFailure } from "../../machine/provision.ts";
+import { type Cli, say, warn } from "../cli.ts";
+import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
+import type { Flags } from "../flag.ts";
+import { driverName, openMachines } from "../machines.ts";
+import { renderTable } from "../output/table.ts";
+import { confirmed, removeFlags } from "./machine.ts";
+import { engineFlags, engineSettings, machineFlags, sizeFlags } from "./machine-create.ts";
 
 const create: CommandSpec = {
   name: "create",
-  usage: "[OPTIONS] NAME",
+  usage: "[OPTIONS] NAME | -f FILE",
   summary: "Create machines and make them one swarm",
-  arguments: [1, 1],
+  arguments: [0, 1],
   flags: [
     machineFlags.storage,
     machineFlags.driver,
     machineFlags.keep,
     machineFlags.subnet,
-    machineFlags.engineOpt,
-    machineFlags.engineEnv,
+    ...engineFlags,
+    ...sizeFlags,
+    machineFlags.package,
+    { name: "file", short: "f", kind: "string", help: "Read the cluster from this file" },
     { name: "managers", short: "m", kind: "uint", help: "Number of managers", default: "3" },
     { name: "workers", short: "w", kind: "uint", help: "Number of workers", default: "2" },
     { name: "load", kind: "list", shown: "FILE", help: "Load this image archive on every machine" },
   ],
   run: async ({ cli, args, flags }) => {
-    const name = args[0] ?? "";
     const startedAt = cli.now();
-    const managers = flags.number("managers") ?? 3;
-    const workers = flags.number("workers") ?? 2;
-    const images = flags.list("load").map((file) => resolve(file));
-    for (const image of images) {
+    const file = flags.text("file");
+    const request = file === null ? fromFlags(cli, args, flags) : await fromFile(file, args, flags);
+    const { name, managers, workers } = request;
+    for (const image of request.images) {
       if (statSync(image, { throwIfNoEntry: false }) === undefined) {
         throw failure("invalid", `open ${image}: no such file or directory`);
       }
     }
     try {
-      await createCluster(
-        open(cli, flags),
-        {
-          name,
-          driver: driverName(cli, flags),
-          managers,
-          workers,
-          subnet: flags.text("subnet"),
-          images,
-          ...engineSettings(flags),
-        },
-        { keepOnFailure: flags.on("keep-on-failure"), say: (line) => warn(cli, line) },
-      );
+      await createCluster(openMachines(cli, flags), request, {
+        keepOnFailure: flags.on("keep-on-failure"),
+        say: (line) => warn(cli, line),
+      });
     } catch (error) {
       if (error instanceof PreCreateFailure) throw new Refusal(error.message, 3);
       throw error;
@@ -67,6 +63,81 @@ const create: CommandSpec = {
     const storage = flags.text("storage-path");
     const where = storage === null ? "" : `--storage-path ${storage} `;
     say(cli, `eval "$(shoal machine env ${where}${name}-m1)"`);
+    return 0;
+  },
+};
+
+function fromFlags(cli: Cli, args: readonly string[], flags: Flags): ClusterRequest {
+  const [name] = args;
+  if (name === undefined) throw failure("invalid", "say the cluster's NAME, or -f FILE");
+  return {
+    name,
+    driver: driverName(cli, flags),
+    managers: flags.number("managers") ?? 3,
+    workers: flags.number("workers") ?? 2,
+    subnet: flags.text("subnet"),
+    images: flags.list("load").map((image) => resolve(image)),
+    ...engineSettings(cli, flags),
+  };
+}
+
+/** Paths in the file count from its folder. */
+async function fromFile(
+  file: string,
+  args: readonly string[],
+  flags: Flags,
+): Promise<ClusterRequest> {
+  const allowed = ["file", "storage-path", "keep-on-failure", "package"];
+  const other = create.flags?.find((flag) => !allowed.includes(flag.name) && flags.has(flag.name));
+  if (other !== undefined || args.length > 0) {
+    const what = other === undefined ? `the name ${args[0]}` : `--${other.name}`;
+    throw failure("invalid", `${what} belongs into ${file}, which describes the whole cluster`);
+  }
+  let text: string;
+  try {
+    text = readFileSync(file, "utf8");
+  } catch (error) {
+    throw failure("invalid", messageOf(error), error);
+  }
+  const { readLocatedYaml } = await import("../../node/yaml.ts");
+  return requestOf(readClusterPlan(readLocatedYaml(text, file), file), dirname(resolve(file)));
+}
+
+const status: CommandSpec = {
+  name: "status",
+  usage: "[OPTIONS] NAME",
+  summary: "Show the machines of a cluster and what its swarm says of them",
+  arguments: [1, 1],
+  flags: [machineFlags.storage],
+  run: async ({ cli, args, flags }) => {
+    const machines = openMachines(cli, flags);
+    const name = args[0] ?? "";
+    if (await mendUpgrade(machines, name)) {
+      warn(cli, `An upgrade of cluster ${name} was interrupted: its heartbeat period is put back.`);
+      warn(cli, `Go on with "shoal machine cluster upgrade ${name}".`);
+    }
+    const members = await clusterStatus(machines, name);
+    cli.out.write(
+      renderTable(
+        ["MACHINE", "ROLE", "STATE", "NODE", "MANAGER", "VERSION"],
+        members.map(({ name, role, state, node }) => [
+          ...[name, role, state, node?.state ?? "-", node?.manager ?? "-", node?.version ?? "-"],
+        ]),
+      ),
+    );
+    return 0;
+  },
+};
+
+const upgrade: CommandSpec = {
+  name: "upgrade",
+  usage: "[OPTIONS] NAME",
+  summary: "Give a cluster the Shoal of this box, one machine after the other",
+  arguments: [1, 1],
+  flags: [machineFlags.storage, machineFlags.package],
+  run: async ({ cli, args, flags }) => {
+    const machines = openMachines(cli, flags);
+    await upgradeCluster(machines, args[0] ?? "", (line) => warn(cli, line));
     return 0;
   },
 };
@@ -82,7 +153,7 @@ const ls: CommandSpec = {
     { name: "quiet", short: "q", kind: "bool", help: "Only display names" },
   ],
   run: async ({ cli, flags }) => {
-    const clusters = await listClusters(open(cli, flags));
+    const clusters = await listClusters(openMachines(cli, flags));
     if (flags.on("quiet")) for (const { name } of clusters) say(cli, name);
     else {
       cli.out.write(
@@ -111,7 +182,7 @@ const rm: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     say(cli, `About to remove every machine of ${args.join(", ")}`);
     if (!(await confirmed(cli, flags))) return 1;
-    const machines = open(cli, flags);
+    const machines = openMachines(cli, flags);
     for (const name of args) {
       await removeCluster(machines, name, flags.on("force"));
       say(cli, `Successfully removed ${name}`);
@@ -128,7 +199,7 @@ function power(name: "start" | "stop", done: string): CommandSpec {
     arguments: [1, 1],
     flags: [machineFlags.storage],
     run: async ({ cli, args, flags }) => {
-      const machines = open(cli, flags);
+      const machines = openMachines(cli, flags);
       await eachMember(machines, args[0] ?? "", async (record) => {
         try {
           await machines[name](record.name);
@@ -146,5 +217,5 @@ function power(name: "start" | "stop", done: string): CommandSpec {
 export const clusterGroup: GroupSpec = {
   name: "cluster",
   summary: "Manage clusters of machines",
-  commands: [create, ls, rm, power("start", "started"), power("stop", "stopped")],
+  commands: [create, ls, rm, status, upgrade, power("start", "started"), power("stop", "stopped")],
 };

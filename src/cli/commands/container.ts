@@ -1,15 +1,15 @@
 /** Containers of one node: `ps`, `logs`, `top`, and `inspect` of anything. */
 import { failure } from "../../lib/errors.ts";
+import type { ContainerSummaryJson } from "../../specs/engine-types.ts";
+import { filterMap, timestamp } from "../../specs/values.ts";
 import type { Cli } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
-import type { ContainerSummaryJson } from "../engine-types.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { readFrames } from "../output/stdcopy.ts";
 import { renderColumns } from "../output/table.ts";
 import { ago, ellipsis, humanSize, shortId } from "../output/units.ts";
-import { filterMap, timestamp } from "../values.ts";
 import {
   filterFlag,
   inspectFormatFlag,
@@ -118,12 +118,13 @@ const logs: CommandSpec = {
 
 const top: CommandSpec = {
   name: "top",
-  usage: "CONTAINER [ps OPTIONS]",
-  summary: "Display the running processes of a container",
-  arguments: [1, null],
+  usage: "[CONTAINER [ps OPTIONS]]",
+  summary: "Display the swarm live, or the running processes of a container",
+  arguments: [0, null],
   flagsFirst: true,
   run: async ({ cli, args }) => {
-    const [container = "", ...options] = args;
+    const [container, ...options] = args;
+    if (container === undefined) return await (await import("../swarm-top.ts")).showSwarm(cli);
     const table = await cli
       .engine()
       .json<{ Titles: string[]; Processes: string[][] }>(

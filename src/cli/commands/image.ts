@@ -2,15 +2,15 @@
 import { createReadStream, statSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { failure } from "../../lib/errors.ts";
+import type { ImageSummaryJson } from "../../specs/engine-types.ts";
+import { filterMap } from "../../specs/values.ts";
 import { type Cli, say } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
-import type { ImageSummaryJson } from "../engine-types.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { ago, humanSize, shortId } from "../output/units.ts";
-import { filterMap } from "../values.ts";
 import { filterFlag, inspectFormatFlag, listFormatFlag, quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 

@@ -1,64 +1,31 @@
 /** `shoal machine`: the machines of this box, with docker-machine's verbs, columns and exit codes. */
+import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { eachAtOnce } from "../../machine/cluster.ts";
-import { envText, shellName, unsetText } from "../../machine/env.ts";
-import { listTimeoutMs, startsAtOnceMax } from "../../machine/limits.ts";
-import { NetnsDriver } from "../../machine/netns/driver.ts";
-import {
-  AlreadyInState,
-  Machines,
-  type MachineView,
-  PreCreateFailure,
-} from "../../machine/provision.ts";
-import type { SwarmPlan } from "../../machine/record.ts";
+import { copyDelta } from "../../machine/delta.ts";
+import { startsAtOnceMax } from "../../machine/limits.ts";
+import { mountFolder, unmountFolder } from "../../machine/mount.ts";
+import { AlreadyInState, type Machines } from "../../machine/provision.ts";
+import { labelsOf } from "../../machine/record.ts";
+import { forgetClient } from "../../machine/remote/certificates.ts";
 import { parsePlace, scp } from "../../machine/scp.ts";
 import { ssh } from "../../machine/ssh.ts";
-import { MachineStore, storagePath } from "../../machine/store.ts";
 import { type Cli, say, warn } from "../cli.ts";
-import { type CommandSpec, Refusal } from "../command.ts";
+import type { CommandSpec } from "../command.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
-import { HttpEngineApi } from "../machine-api.ts";
+import {
+  machineNames as namesOrDefault,
+  openMachines as open,
+  runningMachine as running,
+} from "../machines.ts";
 import { inspectAll } from "../output/inspect.ts";
-import { type ListLayout, renderList } from "../output/list.ts";
-import { netnsPrograms } from "../programs.ts";
+import { shoalVersion } from "../shoal-version.ts";
 import { inspectFormatFlag } from "./common-flags.ts";
+import { connectCommands, storageFlag } from "./machine-connect.ts";
+import { create, machineFlags } from "./machine-create.ts";
+import { activeUrl, ls } from "./machine-list.ts";
 
-const preCreateExitCode = 3;
-
-const storageFlag: FlagSpec = {
-  name: "storage-path",
-  short: "s",
-  kind: "string",
-  help: "Where machines are kept (MACHINE_STORAGE_PATH, default ~/.shoal/machine)",
-};
-const driverFlag: FlagSpec = {
-  name: "driver",
-  short: "d",
-  kind: "string",
-  help: "Driver to create machine with",
-  default: "netns",
-};
-const keepFlag: FlagSpec = {
-  name: "keep-on-failure",
-  kind: "bool",
-  help: "Leave a machine whose create failed running, to look at it",
-};
-const subnetFlag: FlagSpec = {
-  name: "subnet",
-  kind: "string",
-  help: "Subnet of the machines of this storage path (default 10.77.0.0/24)",
-};
-const engineOptFlag: FlagSpec = {
-  name: "engine-opt",
-  kind: "list",
-  help: "Specify a flag to include with the created engine, in the form flag=value",
-};
-const engineEnvFlag: FlagSpec = {
-  name: "engine-env",
-  kind: "list",
-  help: "Specify environment variables to set in the engine",
-};
 const forceRmFlags: readonly FlagSpec[] = [
   {
     name: "force",
@@ -74,122 +41,6 @@ const forceRmFlags: readonly FlagSpec[] = [
   },
 ];
 
-const create: CommandSpec = {
-  name: "create",
-  usage: "[OPTIONS] NAME",
-  summary: "Create a machine",
-  arguments: [0, 1],
-  flags: [
-    storageFlag,
-    driverFlag,
-    keepFlag,
-    subnetFlag,
-    engineOptFlag,
-    engineEnvFlag,
-    { name: "ip", kind: "string", help: "Fixed address of the machine" },
-    {
-      name: "join",
-      kind: "string",
-      shown: "TOKEN@ADDR",
-      help: "Join the swarm at ADDR (HOST[:PORT]) with this token",
-    },
-    {
-      name: "resume",
-      kind: "string",
-      shown: "NAME",
-      help: "Go on with a create that failed or was interrupted",
-    },
-    {
-      name: "swarm-init",
-      kind: "bool",
-      help: "Make a swarm with this machine as its first manager",
-    },
-  ],
-  run: async ({ cli, args, flags }) => {
-    const machines = open(cli, flags);
-    const options = {
-      keepOnFailure: flags.on("keep-on-failure"),
-      progress: (name: string, step: string) =>
-        warn(cli, `(${name}) ${stepWords[step] ?? step}...`),
-    };
-    const resumed = flags.text("resume");
-    const name = resumed ?? args[0];
-    if (name === undefined) throw failure("invalid", "Error: No machine name specified");
-    try {
-      if (resumed !== null) await machines.resume(resumed, options);
-      else {
-        await machines.create(
-          {
-            name,
-            driver: driverName(cli, flags),
-            address: flags.text("ip"),
-            subnet: flags.text("subnet"),
-            swarm: swarmPlan(flags),
-            cluster: null,
-            role: null,
-            ...engineSettings(flags),
-          },
-          options,
-        );
-      }
-    } catch (error) {
-      if (error instanceof PreCreateFailure) throw new Refusal(error.message, preCreateExitCode);
-      throw error;
-    }
-    warn(cli, "Shoal is up and running!");
-    warn(cli, `To see how to connect your client to the machine, run: shoal machine env ${name}`);
-    return 0;
-  },
-};
-
-const ls: CommandSpec = {
-  name: "ls",
-  usage: "[OPTIONS]",
-  summary: "List machines",
-  arguments: [0, null],
-  flags: [
-    storageFlag,
-    { name: "quiet", short: "q", kind: "bool", help: "Enable quiet mode" },
-    {
-      name: "filter",
-      kind: "filter",
-      help: "Filter output based on conditions provided (driver, state, name, swarm)",
-    },
-    {
-      name: "format",
-      short: "f",
-      kind: "string",
-      help: "Pretty-print machines using a Go template",
-    },
-    { name: "timeout", short: "t", kind: "uint", help: "Timeout in seconds", default: "10" },
-  ],
-  run: async ({ cli, flags }) => {
-    const machines = open(cli, flags);
-    const isQuiet = flags.on("quiet");
-    const broken: MachineView[] = [];
-    const records = await machines.store.list((name, error) =>
-      broken.push({
-        name,
-        driver: "",
-        state: "Error",
-        url: "",
-        swarm: "",
-        version: "",
-        errors: messageOf(error),
-        responseMs: 0,
-      }),
-    );
-    const seconds = flags.number("timeout");
-    const timeoutMs = seconds === null ? listTimeoutMs : seconds * 1000;
-    const views = await Promise.all(records.map((record) => machines.view(record, timeoutMs)));
-    const shown = [...views, ...broken].filter((view) => matches(view, flags.list("filter")));
-    cli.out.write(
-      renderList(layout(activeUrl(cli)), shown, { format: flags.text("format"), quiet: isQuiet }),
-    );
-    return 0;
-  },
-};
-
 const inspect: CommandSpec = {
   name: "inspect",
   usage: "[OPTIONS] [NAME...]",
@@ -202,6 +53,8 @@ const inspect: CommandSpec = {
     return await inspectAll(cli, names, flags.text("format"), async (name) => {
       const record = await machines.store.get(name);
       const driver = machines.driver(record.driver);
+      const target = driver.ssh?.(record);
+      const { certificates } = machines.store;
       // The token of an unfinished join is a secret.
       const swarm =
         record.swarm?.kind === "join" ? { ...record.swarm, token: "(hidden)" } : record.swarm;
@@ -211,7 +64,11 @@ const inspect: CommandSpec = {
         CreatedAt: record.createdAt,
         State: await machines.state(name),
         Driver: {
+          MachineName: record.name,
           IPAddress: driver.address(record),
+          SSHUser: target?.user ?? "",
+          SSHPort: target?.port ?? 0,
+          SSHKeyPath: target?.keyFile ?? "",
           PrefixLength: record.prefixLength,
           Gateway: record.gateway,
           URL: driver.url(record),
@@ -222,64 +79,44 @@ const inspect: CommandSpec = {
         Create: { Step: record.step, Error: record.error, Swarm: swarm },
         Cluster: { Name: record.cluster, Role: record.role },
         EngineOptions: { Arguments: record.daemonArguments, Env: record.daemonEnvironment },
+        // As docker-machine's, for templates of its users.
+        HostOptions: {
+          EngineOptions: {
+            Labels: labelsOf(record),
+            Env: record.daemonEnvironment,
+            TlsVerify: driver.url(record).startsWith("tcp://"),
+          },
+          AuthOptions: {
+            CertDir: certificates,
+            CaCertPath: join(certificates, "ca.pem"),
+            CaPrivateKeyPath: join(certificates, "ca-key.pem"),
+            ClientCertPath: join(certificates, "cert.pem"),
+            ClientKeyPath: join(certificates, "key.pem"),
+            StorePath: machines.store.directory(name),
+          },
+        },
       };
     });
   },
 };
 
-const env: CommandSpec = {
-  name: "env",
-  usage: "[OPTIONS] [NAME]",
-  summary: "Display the commands to set up the environment for the Docker client",
-  arguments: [0, 1],
-  flags: [
-    storageFlag,
-    {
-      name: "shell",
-      kind: "string",
-      help: "Force environment to be configured for a specified shell: [fish, cmd, powershell, tcsh, emacs], default is auto-detect",
-    },
-    { name: "unset", short: "u", kind: "bool", help: "Unset variables instead of setting them" },
-  ],
-  run: async ({ cli, args, flags }) => {
-    const shell = shellName(flags.text("shell"), cli.env["SHELL"]);
-    if (flags.on("unset")) {
-      cli.out.write(
-        unsetText(shell, ["DOCKER_HOST", "DOCKER_MACHINE_NAME"], "shoal machine env -u"),
-      );
-      return 0;
-    }
-    const machines = open(cli, flags);
-    const [name = ""] = await namesOrDefault(machines, args);
-    const record = await machines.store.get(name);
-    const driver = machines.driver(record.driver);
-    if ((await driver.state(record)) !== "Running") {
-      throw failure(
-        "failed-precondition",
-        `Error checking TLS connection: Host is not running: start it with "shoal machine start ${name}"`,
-      );
-    }
-    const variables = { DOCKER_HOST: driver.url(record), DOCKER_MACHINE_NAME: name };
-    cli.out.write(envText(shell, variables, `shoal machine env ${name}`));
-    return 0;
-  },
-};
-
 const sshCommand: CommandSpec = {
   name: "ssh",
-  usage: "[OPTIONS] NAME [COMMAND...]",
+  usage: "[OPTIONS] [NAME] [COMMAND...]",
   summary: "Log into or run a command on a machine",
-  arguments: [1, null],
+  arguments: [0, null],
   flagsFirst: true,
   flags: [
     storageFlag,
     { name: "tty", short: "t", kind: "bool", help: "Give the command a terminal of its own" },
   ],
   run: async ({ cli, args, flags }) => {
-    const [name = "", ...words] = args[1] === "--" ? [args[0] ?? "", ...args.slice(2)] : args;
+    const machines = open(cli, flags);
+    const named = args.length > 0 ? args : await namesOrDefault(machines, args);
+    const [name = "", ...words] = named[1] === "--" ? [named[0] ?? "", ...named.slice(2)] : named;
     const isTerminal = cli.input().isTTY === true && cli.out.isTTY === true;
     const tty = flags.has("tty") ? flags.on("tty") : words.length === 0 && isTerminal;
-    return await ssh(open(cli, flags), name, words, tty);
+    return await ssh(machines, name, words, tty);
   },
 };
 
@@ -296,10 +133,64 @@ const scpCommand: CommandSpec = {
       kind: "bool",
       help: "Copy files recursively (required to copy directories)",
     },
+    {
+      name: "delta",
+      short: "d",
+      kind: "bool",
+      help: "Reduce amount of data sent over network by sending only the differences (uses rsync)",
+    },
+    { name: "quiet", short: "q", kind: "bool", help: "Disables the progress meter of --delta" },
   ],
   run: async ({ cli, args, flags }) => {
-    const [from = "", to = ""] = args;
-    await scp(open(cli, flags), parsePlace(from), parsePlace(to), flags.on("recursive"));
+    const machines = open(cli, flags);
+    const [from, to] = [parsePlace(args[0] ?? ""), parsePlace(args[1] ?? "")];
+    const recursive = flags.on("recursive");
+    if (flags.on("delta")) {
+      const shoal = [process.execPath, process.argv[1] ?? "shoal"];
+      const enter = [...shoal, "machine", "ssh", "--storage-path", machines.store.path];
+      return await copyDelta(from, to, { recursive, quiet: flags.on("quiet"), enter });
+    }
+    await scp(machines, from, to, recursive);
+    return 0;
+  },
+};
+
+const mount: CommandSpec = {
+  name: "mount",
+  usage: "[OPTIONS] [NAME:]PATH [DIRECTORY]",
+  summary: "Mount or unmount a directory of a machine on this box",
+  arguments: [1, 2],
+  flags: [
+    storageFlag,
+    { name: "unmount", short: "u", kind: "bool", help: "Unmount instead of mount" },
+  ],
+  run: async ({ cli, args, flags }) => {
+    const machines = open(cli, flags);
+    const { machine, path } = parsePlace(args[0] ?? "");
+    const [name = ""] = machine === null ? await namesOrDefault(machines, []) : [machine];
+    const directory = resolve(args[1] ?? path);
+    if (flags.on("unmount")) await unmountFolder(directory);
+    else await mountFolder(machines, name, path, directory);
+    return 0;
+  },
+};
+
+const version: CommandSpec = {
+  name: "version",
+  usage: "[OPTIONS] [NAME]",
+  summary: "Show the version of Shoal, or of a machine's engine",
+  arguments: [0, 1],
+  flags: [storageFlag],
+  run: async ({ cli, args, flags }) => {
+    const [name] = args;
+    if (name === undefined) {
+      say(cli, `shoal machine version ${shoalVersion}`);
+      return 0;
+    }
+    const machines = open(cli, flags);
+    const record = await running(machines, name);
+    const summary = await machines.api.summary(machines.driver(record.driver).url(record));
+    say(cli, summary.version.replace(/^v/, ""));
     return 0;
   },
 };
@@ -327,7 +218,15 @@ const active: CommandSpec = {
   usage: "[OPTIONS]",
   summary: "Print which machine is active",
   arguments: [0, 0],
-  flags: [storageFlag],
+  flags: [
+    storageFlag,
+    {
+      name: "timeout",
+      short: "t",
+      kind: "uint",
+      help: "Accepted for docker-machine's sake: no machine is asked",
+    },
+  ],
   run: async ({ cli, flags }) => {
     const machines = open(cli, flags);
     const url = activeUrl(cli);
@@ -343,7 +242,7 @@ const active: CommandSpec = {
 
 /** Verbs that do one thing to each machine, and say what they did. */
 function power(
-  name: "start" | "stop" | "kill" | "restart" | "provision",
+  name: "start" | "stop" | "kill" | "restart" | "provision" | "upgrade",
   summary: string,
   doing: string,
   done: string,
@@ -353,7 +252,9 @@ function power(
     usage: "[OPTIONS] [NAME...]",
     summary,
     arguments: [0, null],
-    flags: [storageFlag],
+    flags: ["provision", "upgrade"].includes(name)
+      ? [storageFlag, machineFlags.package]
+      : [storageFlag],
     run: async ({ cli, args, flags }) => {
       const machines = open(cli, flags);
       return await eachMachine(cli, await namesOrDefault(machines, args), async (machine) => {
@@ -371,6 +272,42 @@ function power(
     },
   };
 }
+
+const regenerateCerts: CommandSpec = {
+  name: "regenerate-certs",
+  usage: "[OPTIONS] [NAME...]",
+  summary: "Regenerate TLS Certificates for a machine",
+  arguments: [0, null],
+  flags: [
+    storageFlag,
+    { name: "force", short: "f", kind: "bool", help: "Force rebuild and do not prompt" },
+    {
+      name: "client-certs",
+      kind: "bool",
+      help: "Also regenerate client certificates and CA, which all machines of the storage path use",
+    },
+  ],
+  run: async ({ cli, args, flags }) => {
+    const machines = open(cli, flags);
+    const names = await namesOrDefault(machines, args);
+    say(cli, "Regenerate TLS machine certs?  Warning: this is irreversible.");
+    if (!(await confirmed(cli, flags))) return 1;
+    warn(cli, "Regenerating TLS certificates");
+    if (!flags.on("client-certs")) {
+      return await eachMachine(cli, names, (name) => machines.renewCertificates(name));
+    }
+    // Another authority counts for none of the old certificates: every machine needs one of its own.
+    const all = (await machines.store.list()).filter(
+      ({ driver }) => machines.driver(driver).renewCertificates !== undefined,
+    );
+    await forgetClient(machines.store.certificates);
+    return await eachMachine(
+      cli,
+      all.map(({ name }) => name),
+      (name) => machines.renewCertificates(name),
+    );
+  },
+};
 
 /** Verbs that print one line for each machine. */
 function ask(
@@ -410,123 +347,45 @@ const asks: readonly CommandSpec[] = [
     return machines.driver(record.driver).url(record);
   }),
   ask("status", "Get the status of a machine", (machines, name) => machines.state(name)),
-  ask("config", "Print the connection config for machine", async (machines, name) => {
-    const record = await running(machines, name);
-    return `-H=${machines.driver(record.driver).url(record)}`;
-  }),
 ];
 
 /** The commands of `shoal machine`, without those of `cluster`. */
 export const machineCommands: readonly CommandSpec[] = [
   active,
   create,
-  env,
+  ...connectCommands,
   inspect,
   ls,
+  regenerateCerts,
   rm,
   scpCommand,
+  mount,
   sshCommand,
+  version,
   power("start", "Start a machine", "Starting", "started"),
   power("stop", "Stop a machine", "Stopping", "stopped"),
   power("kill", "Kill a machine", "Killing", "killed"),
   power("restart", "Restart a machine", "Restarting", "restarted"),
-  power("provision", "Start the daemon of a running machine again", "Provisioning", "provisioned"),
+  power("provision", "Install Shoal again, or start its daemon", "Provisioning", "provisioned"),
+  power("upgrade", "Give a machine the Shoal of this box", "Upgrading", "upgraded"),
   ...asks,
 ];
-
-/** `shoal machine` with the group of clusters in it. */
-/** The machines of the storage path that flags and environment name. */
-export function open(cli: Cli, flags: Flags): Machines {
-  const store = new MachineStore(storagePath(flags.text("storage-path"), cli.env));
-  const drivers = [new NetnsDriver(store, netnsPrograms(cli.env))];
-  return new Machines({ store, drivers, api: new HttpEngineApi() });
-}
-
-/** `-d`, else MACHINE_DRIVER, else netns. */
-export function driverName(cli: Cli, flags: Flags): string {
-  return flags.text("driver") ?? (cli.env["MACHINE_DRIVER"] || "netns");
-}
-
-/** The values of --engine-opt and --engine-env, for the record. */
-export function engineSettings(flags: Flags): {
-  readonly daemonArguments: readonly string[];
-  readonly daemonEnvironment: readonly string[];
-} {
-  for (const variable of flags.list("engine-env")) {
-    if (!/^[A-Za-z_]\w*=/.test(variable)) {
-      throw failure("invalid", `--engine-env ${variable}: say NAME=VALUE`);
-    }
-  }
-  return {
-    daemonArguments: flags.list("engine-opt").map((option) => `--${option.replace(/^--/, "")}`),
-    daemonEnvironment: flags.list("engine-env"),
-  };
-}
 
 /** Whether the user agrees to a removal; -y and -f say so. */
 export async function confirmed(cli: Cli, flags: Flags): Promise<boolean> {
   if (flags.on("y") || flags.on("force")) return true;
   const questions = createInterface({ input: cli.input(), output: cli.out });
   try {
-    return /^y(es)?$/i.test((await questions.question("Are you sure? (y/n): ")).trim());
+    // An input that ends without an answer, as /dev/null, is a no.
+    const ended = new Promise<string>((resolve) => questions.once("close", () => resolve("")));
+    const answer = await Promise.race([questions.question("Are you sure? (y/n): "), ended]);
+    return /^y(es)?$/i.test(answer.trim());
   } finally {
     questions.close();
   }
 }
 
-export const machineFlags: Readonly<
-  Record<"storage" | "driver" | "keep" | "subnet" | "engineOpt" | "engineEnv", FlagSpec>
-> = {
-  storage: storageFlag,
-  driver: driverFlag,
-  keep: keepFlag,
-  subnet: subnetFlag,
-  engineOpt: engineOptFlag,
-  engineEnv: engineEnvFlag,
-};
 export const removeFlags: readonly FlagSpec[] = forceRmFlags;
-
-const stepWords: Readonly<Record<string, string>> = {
-  check: "Running pre-create checks",
-  resources: "Creating machine",
-  start: "Starting machine",
-  ready: "Waiting for the API",
-  swarm: "Configuring swarm",
-};
-
-function swarmPlan(flags: Flags): SwarmPlan | null {
-  const join = flags.text("join");
-  if (join !== null && flags.on("swarm-init")) {
-    throw failure("invalid", "--join and --swarm-init exclude each other");
-  }
-  if (flags.on("swarm-init")) return { kind: "init" };
-  if (join === null) return null;
-  const at = join.indexOf("@");
-  if (at <= 0 || at === join.length - 1) throw failure("invalid", `--join ${join}: say TOKEN@ADDR`);
-  const remote = join.slice(at + 1);
-  return {
-    kind: "join",
-    token: join.slice(0, at),
-    remote: /:\d+$/.test(remote) ? remote : `${remote}:2377`,
-  };
-}
-
-async function running(machines: Machines, name: string): ReturnType<MachineStore["get"]> {
-  const record = await machines.store.get(name);
-  if ((await machines.driver(record.driver).state(record)) !== "Running") {
-    throw failure("failed-precondition", "Host is not running");
-  }
-  return record;
-}
-
-async function namesOrDefault(
-  machines: Machines,
-  args: readonly string[],
-): Promise<readonly string[]> {
-  if (args.length > 0) return args;
-  if ((await machines.store.names()).includes("default")) return ["default"];
-  throw failure("invalid", 'Error: No machine name(s) specified and no "default" machine exists');
-}
 
 async function eachMachine(
   cli: Cli,
@@ -543,53 +402,4 @@ async function eachMachine(
     }
   });
   return code;
-}
-
-function activeUrl(cli: Cli): string {
-  return cli.env["DOCKER_HOST"] || cli.env["SHOAL_HOST"] || "";
-}
-
-function matches(view: MachineView, filters: readonly string[]): boolean {
-  const wanted = new Map<string, string[]>();
-  for (const filter of filters) {
-    const at = filter.indexOf("=");
-    const key = filter.slice(0, at).toLowerCase();
-    wanted.set(key, [...(wanted.get(key) ?? []), filter.slice(at + 1)]);
-  }
-  for (const [key, values] of wanted) {
-    const isMatch = values.some((value) => {
-      switch (key) {
-        case "driver":
-          return view.driver === value;
-        case "state":
-          return view.state.toLowerCase() === value.toLowerCase();
-        case "name":
-          return new RegExp(value).test(view.name);
-        case "swarm":
-          return view.swarm === value;
-        default:
-          throw failure("invalid", `Unsupported filter key '${key}'`);
-      }
-    });
-    if (!isMatch) return false;
-  }
-  return true;
-}
-
-function layout(active: string): ListLayout<MachineView> {
-  return {
-    columns: {
-      Name: { header: "NAME", value: ({ name }) => name },
-      Active: { header: "ACTIVE", value: ({ url }) => (url !== "" && url === active ? "*" : "-") },
-      DriverName: { header: "DRIVER", value: ({ driver }) => driver },
-      State: { header: "STATE", value: ({ state }) => state },
-      URL: { header: "URL", value: ({ url }) => url },
-      Swarm: { header: "SWARM", value: ({ swarm }) => swarm },
-      DockerVersion: { header: "DOCKER", value: ({ version }) => version || "Unknown" },
-      Error: { header: "ERRORS", value: ({ errors }) => errors.replaceAll("\n", " ") },
-      ResponseTime: { header: "RESPONSE", value: ({ responseMs }) => `${responseMs}ms` },
-    },
-    table: ["Name", "Active", "DriverName", "State", "URL", "Swarm", "DockerVersion", "Error"],
-    quiet: "Name",
-  };
 }

@@ -1,15 +1,17 @@
-/** `shoal network`: create, ls, inspect, rm. */
+/** `shoal network`: create, doctor, ls, inspect, rm. */
 
 import { failure } from "../../lib/errors.ts";
+import type { NetworkCheckJson, NetworkJson } from "../../specs/engine-types.ts";
+import { filterMap, labelMap } from "../../specs/values.ts";
 import { say } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
-import type { NetworkJson } from "../engine-types.ts";
+import { doctorText } from "../output/doctor.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { goTime } from "../output/node-pretty.ts";
+import { goJson } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
-import { filterMap, labelMap } from "../values.ts";
 import {
   filterFlag,
   inspectFormatFlag,
@@ -187,10 +189,36 @@ const rm: CommandSpec = {
     }),
 };
 
+const doctor: CommandSpec = {
+  name: "doctor",
+  usage: "[OPTIONS] [NETWORK]",
+  summary: "Try the ways between all nodes, and say what to do where one does not work",
+  arguments: [0, 1],
+  flags: [
+    { name: "verbose", short: "v", kind: "bool", help: "Show also the checks that passed" },
+    { name: "format", kind: "string", help: "'json' for all checks" },
+  ],
+  run: async ({ cli, args, flags }) => {
+    const format = flags.text("format");
+    if (format !== null && format !== "json") {
+      throw failure("invalid", `invalid --format "${format}": it is json, or left out`);
+    }
+    const { Checks: checks } = await cli
+      .engine()
+      .plainJson<{ Checks: NetworkCheckJson[] }>("GET", "/shoal/v1/networks/doctor", {
+        query: { network: args[0] ?? null },
+      });
+    const failed = checks.filter(({ Problem }) => Problem !== null);
+    if (format === "json") say(cli, goJson(checks));
+    else cli.out.write(doctorText(checks, flags.on("verbose")));
+    return failed.length > 0 ? 1 : 0;
+  },
+};
+
 export const networkGroup: GroupSpec = {
   name: "network",
   summary: "Manage networks",
-  commands: [create, inspect, ls, rm],
+  commands: [create, doctor, inspect, ls, rm],
 };
 
 function layout(noTrunc: boolean): ListLayout<NetworkJson> {

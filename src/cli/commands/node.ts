@@ -1,15 +1,15 @@
-/** `shoal node`: ls, ps, inspect, update, promote, demote, rm. */
+/** `shoal node`: ls, ps, inspect, update, drain, promote, demote, rm. */
 import { failure } from "../../lib/errors.ts";
+import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
+import { filterMap, labelMap } from "../../specs/values.ts";
 import { type Cli, say } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
-import type { InfoJson, NodeJson, TaskJson } from "../engine-types.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { nodePretty } from "../output/node-pretty.ts";
 import { taskTable } from "../output/tasks.ts";
 import { naturalOrder } from "../output/units.ts";
-import { filterMap, labelMap } from "../values.ts";
 import {
   filterFlag,
   inspectFormatFlag,
@@ -19,7 +19,11 @@ import {
   prettyFlag,
   quietFlag,
 } from "./common-flags.ts";
+import { untilDrained } from "./drain.ts";
 import { forEach } from "./each.ts";
+
+/** How long `drain --wait` waits unless it is told. */
+const drainMsMax = 600_000;
 
 const ls: CommandSpec = {
   name: "ls",
@@ -134,6 +138,31 @@ const update: CommandSpec = {
   },
 };
 
+const drain: CommandSpec = {
+  name: "drain",
+  usage: "[OPTIONS] NODE",
+  summary: "Move all tasks off a node, and give it no others",
+  arguments: [1, 1],
+  flags: [
+    { name: "wait", kind: "bool", help: "Wait until its tasks have stopped" },
+    { name: "timeout", kind: "duration", help: "Longest time to wait", default: "10m" },
+  ],
+  run: async ({ cli, args, flags }) => {
+    const reference = args[0] ?? "";
+    await changeNode(cli, reference, (node) => ({ ...node.Spec, Availability: "drain" }));
+    if (!flags.on("wait")) {
+      say(cli, reference);
+      return 0;
+    }
+    const node = await cli
+      .engine()
+      .json<NodeJson>("GET", `/nodes/${await resolveSelf(cli, reference)}`);
+    const timeoutNs = flags.ns("timeout");
+    await untilDrained(cli, node, timeoutNs === null ? drainMsMax : timeoutNs / 1e6);
+    return 0;
+  },
+};
+
 const promote: CommandSpec = {
   name: "promote",
   usage: "NODE [NODE...]",
@@ -180,7 +209,7 @@ const rm: CommandSpec = {
 export const nodeGroup: GroupSpec = {
   name: "node",
   summary: "Manage Swarm nodes",
-  commands: [demote, inspect, ls, promote, ps, rm, update],
+  commands: [demote, drain, inspect, ls, promote, ps, rm, update],
 };
 
 async function resolveSelf(cli: Cli, reference: string): Promise<string> {

@@ -1,16 +1,18 @@
 /** `shoal service`: create, ls, ps, inspect, logs, scale, update, rm, rollback and explain. */
-import { readFileSync } from "node:fs";
 import { failure, messageOf } from "../../lib/errors.ts";
-import { type Cli, say, warn } from "../cli.ts";
-import { DaemonError, filterQuery } from "../client.ts";
-import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
 import type {
   ExplanationJson,
   NetworkJson,
   ServiceJson,
   TaskJson,
   TaskTemplateJson,
-} from "../engine-types.ts";
+} from "../../specs/engine-types.ts";
+import { parseNetwork } from "../../specs/service-values.ts";
+import { filterMap, timestamp } from "../../specs/values.ts";
+import { type Cli, columnsOf, say, warn } from "../cli.ts";
+import { DaemonError, filterQuery } from "../client.ts";
+import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
+import { readEnvFile } from "../env-file.ts";
 import { explainText } from "../output/explain.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
@@ -23,8 +25,6 @@ import { naturalOrder, shortId } from "../output/units.ts";
 import { refuseUnsupported, serviceCreateFlags, serviceUpdateFlags } from "../service-flags.ts";
 import { createSpec } from "../service-spec.ts";
 import { updateSpec } from "../service-update.ts";
-import { parseNetwork } from "../service-values.ts";
-import { filterMap, timestamp } from "../values.ts";
 import {
   detachFlag,
   filterFlag,
@@ -37,6 +37,8 @@ import {
   quietFlag,
 } from "./common-flags.ts";
 import { forEach } from "./each.ts";
+import { rebalance } from "./rebalance.ts";
+import { dryRunFlag, showTrial } from "./trial.ts";
 
 const create: CommandSpec = {
   name: "create",
@@ -44,7 +46,7 @@ const create: CommandSpec = {
   summary: "Create a new service",
   arguments: [1, null],
   flagsFirst: true,
-  flags: serviceCreateFlags,
+  flags: [...serviceCreateFlags, dryRunFlag],
   run: async ({ cli, args, flags }) => {
     refuseUnsupported("service create", flags);
     const [image = "", ...command] = args;
@@ -54,6 +56,7 @@ const create: CommandSpec = {
       env: cli.env,
     };
     const spec = createSpec(image, command, flags, context);
+    if (flags.on("dry-run")) return await showTrial(cli, spec);
     const created = await cli
       .engine()
       .json<{ ID: string; Warnings?: string[] | null }>("POST", "/services/create", { body: spec });
@@ -342,7 +345,9 @@ const explain: CommandSpec = {
     else if (format !== null) {
       const template = parseTemplate(format.replaceAll("\\t", "\t").replaceAll("\\n", "\n"));
       for (const task of Tasks) say(cli, template(task));
-    } else cli.out.write(explainText(Tasks, flags.on("verbose"), cli.now()));
+    } else {
+      cli.out.write(explainText(Tasks, flags.on("verbose"), cli.now(), columnsOf(cli)));
+    }
     return 0;
   },
 };
@@ -350,7 +355,7 @@ const explain: CommandSpec = {
 export const serviceGroup: GroupSpec = {
   name: "service",
   summary: "Manage Swarm services",
-  commands: [create, explain, inspect, logs, ls, ps, rm, rollback, scale, update],
+  commands: [create, explain, inspect, logs, ls, ps, rebalance, rm, rollback, scale, update],
 };
 
 async function getService(cli: Cli, reference: string): Promise<ServiceJson> {
@@ -401,19 +406,6 @@ async function networks(
     });
   }
   return found.sort((a, b) => ((a.Target ?? "") < (b.Target ?? "") ? -1 : 1));
-}
-
-function readEnvFile(path: string): string[] {
-  let text: string;
-  try {
-    text = readFileSync(path, "utf8");
-  } catch (error) {
-    throw failure("invalid", `open ${path}: ${messageOf(error)}`, error);
-  }
-  return text
-    .split("\n")
-    .map((line) => line.trimStart().replace(/\r$/, ""))
-    .filter((line) => line !== "" && !line.startsWith("#"));
 }
 
 async function scaleOne(cli: Cli, reference: string, replicas: number): Promise<string> {

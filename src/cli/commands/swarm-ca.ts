@@ -1,9 +1,9 @@
 /** `shoal swarm ca`: shows the root certificate and changes it, naming the nodes that are still to follow. */
 import { setTimeout as pause } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
+import type { NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, say, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
-import type { NodeJson, SwarmJson } from "../engine-types.ts";
 import { readExternalCa, readPem } from "../external-ca.ts";
 import type { Flags } from "../flag.ts";
 

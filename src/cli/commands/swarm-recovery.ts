@@ -3,9 +3,9 @@ import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Readable } from "node:stream";
 import { failure, messageOf } from "../../lib/errors.ts";
+import type { InfoJson, RecoveryJson } from "../../specs/engine-types.ts";
 import { type Cli, say, warn } from "../cli.ts";
 import { type Call, type CommandSpec, Refusal } from "../command.ts";
-import type { InfoJson, RecoveryJson } from "../engine-types.ts";
 import type { FlagSpec } from "../flag.ts";
 import { backupText, recoveryText } from "../output/recovery.ts";
 

@@ -1,13 +1,14 @@
 /** `shoal swarm`: init, join, join-token, leave, update, ca, unlock-key, unlock. */
 import { failure, messageOf } from "../../lib/errors.ts";
+import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, say } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
-import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../engine-types.ts";
 import { readExternalCa } from "../external-ca.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { readSecret } from "../read-secret.ts";
 import { ca } from "./swarm-ca.ts";
 import { backup, recover, restore } from "./swarm-recovery.ts";
+import { tokenCommands } from "./swarm-tokens.ts";
 
 const advertiseFlag: FlagSpec = {
   name: "advertise-addr",
@@ -189,6 +190,7 @@ const joinToken: CommandSpec = {
     { name: "quiet", short: "q", kind: "bool", help: "Only display token" },
     { name: "rotate", kind: "bool", help: "Rotate join token" },
   ],
+  below: tokenCommands,
   run: async ({ cli, args, flags }) => {
     const role = args[0] ?? "";
     if (role !== "worker" && role !== "manager") throw failure("invalid", `unknown role ${role}`);

@@ -1,15 +1,15 @@
 /** `shoal version`, `shoal info` and `shoal events`. */
 import { messageOf } from "../../lib/errors.ts";
+import type { InfoJson } from "../../specs/engine-types.ts";
+import { filterMap, timestamp } from "../../specs/values.ts";
 import { say, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
-import type { InfoJson } from "../engine-types.ts";
 import { infoText } from "../output/info.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { renderColumns } from "../output/table.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
 import { shoalVersion } from "../shoal-version.ts";
-import { filterMap, timestamp } from "../values.ts";
 import { filterFlag, inspectFormatFlag } from "./common-flags.ts";
 
 interface VersionJson {

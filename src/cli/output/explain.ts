@@ -1,6 +1,6 @@
 /** `service explain`: for each task where it is or what it waits for, and why. */
-import type { ExplanationJson } from "../engine-types.ts";
-import { renderTable } from "./table.ts";
+import type { ExplanationJson } from "../../specs/engine-types.ts";
+import { renderFitted } from "./table.ts";
 import { ago, naturalOrder } from "./units.ts";
 
 /** One line a task; with `verbose` below it one line for each node, with the filter that refused it. */
@@ -8,6 +8,8 @@ export function explainText(
   tasks: readonly ExplanationJson[],
   verbose: boolean,
   nowMs: number,
+  /** Of the terminal; null: lines may be of any length. */
+  columns: number | null = null,
 ): string {
   const ordered = [...tasks].sort((a, b) => naturalOrder(a.TaskName, b.TaskName));
   const row = (task: ExplanationJson): string[] => [
@@ -18,7 +20,7 @@ export function explainText(
     task.Reason,
   ];
   const header = ["NAME", "STATE", "NODE", "SINCE", "WHY"];
-  if (!verbose) return renderTable(header, ordered.map(row));
+  if (!verbose) return renderFitted(header, ordered.map(row), columns);
   return ordered
     .map((task) => {
       const nodes = (task.Nodes ?? []).map((node) => [
@@ -28,8 +30,8 @@ export function explainText(
         node.Reason,
       ]);
       const below =
-        nodes.length === 0 ? "" : renderTable(["  NODE", "FITS", "FILTER", "WHY"], nodes);
-      return `${renderTable(header, [row(task)])}${below}`;
+        nodes.length === 0 ? "" : renderFitted(["  NODE", "FITS", "FILTER", "WHY"], nodes, columns);
+      return `${renderFitted(header, [row(task)], columns)}${below}`;
     })
     .join("\n");
 }

@@ -1,5 +1,5 @@
 /** `shoal info`: what the daemon says of itself, in docker's order and words. */
-import type { InfoJson, SwarmInfoJson } from "../engine-types.ts";
+import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
 import { shoalVersion } from "../shoal-version.ts";
 import { bytesSize, humanDuration } from "./units.ts";
 

@@ -1,5 +1,5 @@
 /** `node inspect --pretty`, line by line as docker's. */
-import type { NodeJson } from "../engine-types.ts";
+import type { NodeJson } from "../../specs/engine-types.ts";
 import { bytesSize } from "./units.ts";
 
 /** The description of one node. */

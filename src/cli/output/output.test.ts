@@ -7,10 +7,10 @@ import {
   ramBytes,
   shellWords,
   timestamp,
-} from "../values.ts";
+} from "../../specs/values.ts";
 import { readJsonLines } from "./json-lines.ts";
 import { readFrames } from "./stdcopy.ts";
-import { renderColumns, renderTable } from "./table.ts";
+import { renderColumns, renderFitted, renderTable } from "./table.ts";
 import { parseTemplate } from "./template.ts";
 import { bytesSize, ellipsis, humanDuration, humanSize, naturalOrder } from "./units.ts";
 
@@ -19,6 +19,15 @@ describe("tables", () => {
     expect(renderTable(["A", "LONGER NAME", "C"], [["1", "2", "3"]])).toBe(
       "A         LONGER NAME   C\n1         2             3\n",
     );
+  });
+  it("a terminal gets long reasons whole, below each other in their column", () => {
+    const rows = [["web.1", "no node has room for 4 CPUs"]];
+    expect(renderFitted(["NAME", "WHY"], rows, 30)).toBe(
+      "NAME      WHY\nweb.1     no node has room for\n          4 CPUs\n",
+    );
+    for (const columns of [null, 25]) {
+      expect(renderFitted(["NAME", "WHY"], rows, columns)).toBe(renderTable(["NAME", "WHY"], rows));
+    }
   });
   it("a line without the column ends its block, as in tabwriter", () => {
     expect(renderColumns([["a", "b"], ["x"], ["long one", "d"]], 0, 1)).toBe(

@@ -1,8 +1,8 @@
 /** Shows how a service converges, as docker's command does: overall count, a line for each task, then the verification. */
 import { failure } from "../../lib/errors.ts";
+import type { NodeJson, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import type { Cli } from "../cli.ts";
 import { filterQuery } from "../client.ts";
-import type { NodeJson, ServiceJson, TaskJson } from "../engine-types.ts";
 import { ellipsis } from "./units.ts";
 
 /** Between two looks at the service (docker's command has the same). */
@@ -223,7 +223,7 @@ function barOf(state: string): string {
 }
 
 /** Resolves after `ms` with false, or with true as soon as `signal` is aborted. */
-function pauseOrAbort(ms: number, signal: AbortSignal): Promise<boolean> {
+export function pauseOrAbort(ms: number, signal: AbortSignal): Promise<boolean> {
   if (signal.aborted) return Promise.resolve(true);
   return new Promise((resolve) => {
     const abort = (): void => {

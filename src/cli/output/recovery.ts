@@ -1,6 +1,6 @@
 /** Text of `swarm recover`: the rows that a swarm keeps, and the managers that it loses. */
 import type { BackupSummary } from "../../node/backup.ts";
-import type { RecoveryJson } from "../engine-types.ts";
+import type { RecoveryJson } from "../../specs/engine-types.ts";
 import { renderColumns, renderTable } from "./table.ts";
 import { ago } from "./units.ts";
 

@@ -1,6 +1,7 @@
 /** `service logs`: lines of many tasks, each with its task's name in front, aligned and coloured by nothing. */
+
+import type { TaskJson } from "../../specs/engine-types.ts";
 import type { Cli } from "../cli.ts";
-import type { TaskJson } from "../engine-types.ts";
 import { readFrames } from "./stdcopy.ts";
 import { NameResolver } from "./tasks.ts";
 import { shortId } from "./units.ts";

@@ -1,6 +1,6 @@
 /** `service inspect --pretty`, line by line as docker's. */
-import type { ContainerSpecJson, ServiceJson, UpdateConfigJson } from "../engine-types.ts";
-import { formatGoDuration } from "../values.ts";
+import type { ContainerSpecJson, ServiceJson, UpdateConfigJson } from "../../specs/engine-types.ts";
+import { formatGoDuration } from "../../specs/values.ts";
 import { ago, bytesSize } from "./units.ts";
 
 /** The description of one service. `networkNames` by id. */

@@ -12,6 +12,45 @@ export function renderTable(
   return renderColumns([header, ...rows], minimum, padding);
 }
 
+/** Least room for the last column beside the others. */
+const lastColumnMin = 20;
+
+/** As `renderTable`, with the last column's texts broken between words so that no line is longer than `columns`; null: no limit. */
+export function renderFitted(
+  header: readonly string[],
+  rows: readonly (readonly string[])[],
+  columns: number | null,
+): string {
+  const before = [header, ...rows].map((cells) => cells.slice(0, -1));
+  const taken = header
+    .slice(0, -1)
+    .map((_, at) =>
+      Math.max(columnWidthMin, ...before.map((row) => width(row[at] ?? "") + padding)),
+    )
+    .reduce((sum, one) => sum + one, 0);
+  const room = (columns ?? Number.POSITIVE_INFINITY) - taken;
+  if (room < lastColumnMin) return renderTable(header, rows);
+  const broken = rows.flatMap((row) => {
+    const [first = "", ...more] = linesOf(row.at(-1) ?? "", room);
+    const empty = row.slice(0, -1).map(() => "");
+    return [[...row.slice(0, -1), first], ...more.map((line) => [...empty, line])];
+  });
+  return renderTable(header, broken);
+}
+
+/** Lines of whole words; a word that is longer than a line has one to itself. */
+function linesOf(text: string, length: number): readonly string[] {
+  const lines: string[] = [];
+  let line = "";
+  for (const word of text.split(" ")) {
+    if (line !== "" && width(line) + 1 + width(word) > length) {
+      lines.push(line);
+      line = word;
+    } else line = line === "" ? word : `${line} ${word}`;
+  }
+  return [...lines, line];
+}
+
 /**
  * Cells in aligned columns. As in tabwriter a column is made of the lines that follow each other and have it:
  * a line with fewer cells ends the columns beyond.

@@ -1,7 +1,8 @@
 /** Tables of tasks: `service ps` and `node ps`. */
+
+import type { NodeJson, PortConfig, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import type { Cli } from "../cli.ts";
 import { DaemonError } from "../client.ts";
-import type { NodeJson, PortConfig, ServiceJson, TaskJson } from "../engine-types.ts";
 import { type ListLayout, renderList } from "./list.ts";
 import { ago, ellipsis, naturalOrder, shortId } from "./units.ts";
 

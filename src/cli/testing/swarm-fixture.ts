@@ -1,5 +1,5 @@
 /** A small swarm as the Engine API shows it: two nodes, services of both modes, tasks with history, networks, images, containers. */
-import type { NodeJson, ServiceJson } from "../engine-types.ts";
+import type { NodeJson, ServiceJson } from "../../specs/engine-types.ts";
 import type { Answer, Routes } from "./fixture-engine.ts";
 
 const hour = 3_600_000;

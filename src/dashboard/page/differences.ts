@@ -9,7 +9,7 @@ export interface Difference {
 
 export function differences(before: unknown, after: unknown, path = ""): readonly Difference[] {
   if (JSON.stringify(before) === JSON.stringify(after)) return [];
-  if (isObject(before) && isObject(after)) {
+  if (isDict(before) && isDict(after)) {
     const keys = new Set([...Object.keys(before), ...Object.keys(after)]);
     return [...keys].flatMap((key) =>
       differences(before[key], after[key], path === "" ? key : `${path}.${key}`),
@@ -18,7 +18,20 @@ export function differences(before: unknown, after: unknown, path = ""): readonl
   return [{ path, before: shown(before), after: shown(after) }];
 }
 
-function isObject(value: unknown): value is Record<string, unknown> {
+/** A spec in one order, without fields that say nothing, so that two of them can be compared. */
+export function plainSpec(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(plainSpec);
+  if (!isDict(value)) return value;
+  const fields = Object.entries(value)
+    .map(([key, one]) => [key, plainSpec(one)] as const)
+    .filter(([, one]) =>
+      typeof one === "object" ? Object.keys(one ?? {}).length > 0 : Boolean(one),
+    )
+    .sort(([a], [b]) => (a < b ? -1 : 1));
+  return Object.fromEntries(fields);
+}
+
+function isDict(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 

@@ -9,7 +9,11 @@ export interface ServiceSpecJson {
     ForceUpdate?: number;
     [field: string]: unknown;
   };
-  Mode: { Replicated?: { Replicas: number }; [mode: string]: unknown };
+  Mode: {
+    Replicated?: { Replicas?: number };
+    ReplicatedJob?: { TotalCompletions?: number };
+    [mode: string]: unknown;
+  };
   [field: string]: unknown;
 }
 export interface ServiceJson {

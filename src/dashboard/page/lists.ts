@@ -1,8 +1,8 @@
 /** Tables of services, nodes, networks and files, and what happens in the cluster. */
 import { Component, type ComponentChild, h } from "preact";
-import type { Overview } from "./overview.ts";
+import type { Overview, ServiceRow } from "./overview.ts";
 import type { ClusterState } from "./state.ts";
-import { ago, counts, gibibytes, plural } from "./words.ts";
+import { ago, counts, gibibytes, inOrder, percent, plural, shortId } from "./words.ts";
 
 export function table(
   heads: readonly string[],
@@ -37,12 +37,12 @@ export function table(
 }
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }) =>
-  a.name.localeCompare(b.name, "en", { numeric: true });
+  inOrder(a.name, b.name);
 
 export function servicesView(
   state: ClusterState,
   overview: Overview,
-  create: () => void,
+  open: (id: "new" | "stack") => void,
 ): ComponentChild {
   const rows = Object.values(overview.services)
     .sort(byName)
@@ -62,7 +62,10 @@ export function servicesView(
       };
     });
   return h("div", null, [
-    h("p", null, h("button", { onClick: create, class: "main" }, "New service")),
+    h("p", { class: "controls" }, [
+      h("button", { onClick: () => open("new"), class: "main" }, "New service"),
+      h("button", { onClick: () => open("stack") }, "Deploy a stack"),
+    ]),
     rows.length === 0
       ? h("p", { class: "empty" }, "No service runs here yet.")
       : table(["Name", "Tasks", "Mode", "Image", "Ports", "Update", "Changed"], rows),
@@ -87,61 +90,85 @@ export function nodesView(state: ClusterState, overview: Overview): ComponentChi
           node.isLeader ? "leader" : node.role,
           node.address,
           String(state.byNode.get(node.id)?.length ?? 0),
-          String(node.nanoCpus / 1e9),
-          gibibytes(node.memoryBytes),
+          used(String(node.nanoCpus / 1e9), overview.loads[node.id]?.cpu),
+          used(gibibytes(node.memoryBytes), overview.loads[node.id]?.memory),
           node.engineVersion,
         ],
       })),
   );
 }
 
-/** Networks with their services, and secrets and configs with their readers. */
+function used(all: string, share: number | undefined): string {
+  return share === undefined ? all : `${percent(share)} of ${all}`;
+}
+
+/** Links to the services that `uses` is true of. */
+function users(overview: Overview, uses: (service: ServiceRow) => boolean): ComponentChild {
+  return Object.values(overview.services)
+    .filter(uses)
+    .sort(byName)
+    .map((one) => h("a", { class: "chip", href: `#/services/${one.id}` }, one.name));
+}
+
 export function networksView(overview: Overview): ComponentChild {
-  const services = Object.values(overview.services).sort(byName);
-  const links = (found: typeof services) =>
-    found.map((one) => h("a", { class: "chip", href: `#/services/${one.id}` }, one.name));
+  if (Object.keys(overview.networks).length === 0)
+    return h("p", { class: "empty" }, "No network reaches over several nodes yet.");
+  return table(
+    ["Name", "Subnet", "Kind", "Services"],
+    Object.values(overview.networks)
+      .sort(byName)
+      .map(({ id, name, subnet, isIngress, isInternal }) => ({
+        key: id,
+        cells: [
+          name,
+          subnet,
+          isIngress ? "published ports" : isInternal ? "internal" : "overlay",
+          users(
+            overview,
+            ({ networkIds, ports }) => networkIds.includes(id) || (isIngress && ports.length > 0),
+          ),
+        ],
+      })),
+  );
+}
+
+/** Volumes, secrets and configs: names alone, with the services that use them. */
+export function storageView(state: ClusterState, overview: Overview): ComponentChild {
+  const services = Object.values(overview.services);
+  const volumes = [...new Set(services.flatMap((one) => one.volumes))].sort();
+  const nodesOf = (volume: string) => {
+    const tasks = services
+      .filter((one) => one.volumes.includes(volume))
+      .flatMap((one) => state.byService.get(one.id) ?? []);
+    const names = tasks.map(({ nodeId }) => overview.nodes[nodeId ?? ""]?.name ?? "");
+    return [...new Set(names)].filter((name) => name !== "").sort();
+  };
   const files = (kind: "secrets" | "configs") =>
     Object.values(overview[kind])
       .sort(byName)
-      .map((file) => ({
-        key: file.id,
-        cells: [
-          file.name,
-          kind === "secrets"
-            ? links(services.filter((one) => one.secrets.includes(file.name)))
-            : "",
-          `${ago(file.updatedAt)} ago`,
-        ],
+      .map(({ id, name, updatedAt }) => ({
+        key: id,
+        cells: [name, users(overview, (one) => one[kind].includes(name)), `${ago(updatedAt)} ago`],
       }));
-  const secrets = files("secrets");
-  const configs = files("configs");
-  return h("div", null, [
-    h("h2", null, "Networks"),
-    table(
-      ["Name", "Subnet", "Kind", "Services"],
-      Object.values(overview.networks)
-        .sort(byName)
-        .map((network) => ({
-          key: network.id,
-          cells: [
-            network.name,
-            network.subnet,
-            network.isIngress ? "published ports" : network.isInternal ? "internal" : "overlay",
-            links(
-              services.filter(
-                (one) =>
-                  one.networkIds.includes(network.id) ||
-                  (network.isIngress && one.ports.length > 0),
-              ),
-            ),
-          ],
-        })),
+  const part = (title: string, heads: readonly string[], rows: Parameters<typeof table>[1]) => [
+    h("h2", null, title),
+    rows.length === 0 ? h("p", { class: "empty" }, "None.") : table(heads, rows),
+  ];
+  return h("div", { class: "parts" }, [
+    part(
+      "Volumes of services",
+      ["Name", "Used by", "On"],
+      volumes.map((name) => ({
+        key: name,
+        cells: [
+          name,
+          users(overview, (one) => one.volumes.includes(name)),
+          nodesOf(name).join(", "),
+        ],
+      })),
     ),
-    secrets.length > 0 && [
-      h("h2", null, "Secrets"),
-      table(["Name", "Read by", "Changed"], secrets),
-    ],
-    configs.length > 0 && [h("h2", null, "Configs"), table(["Name", "", "Changed"], configs)],
+    part("Secrets", ["Name", "Read by", "Changed"], files("secrets")),
+    part("Configs", ["Name", "Read by", "Changed"], files("configs")),
   ]);
 }
 
@@ -198,13 +225,18 @@ export class Events extends Component<object, { events: readonly EventJson[]; er
         events.map((event) => ({
           key: `${event.timeNano} ${event.Actor.ID} ${event.Action}`,
           cells: [
-            `${ago(event.timeNano / 1e6)} ago`,
+            h("span", { class: "when" }, `${ago(event.timeNano / 1e6)} ago`),
             `${event.Type} ${event.Action}`,
             event.Actor.Attributes?.["name"] ?? event.Actor.ID.slice(0, 12),
             Object.entries(event.Actor.Attributes ?? {})
-              .filter(([key]) => key !== "name")
+              .filter(
+                ([key, value]) => key !== "name" && value !== "" && !/^com\.docker\./.test(key),
+              )
               .slice(0, 4)
-              .map(([key, value]) => `${key}=${value}`)
+              // Ids are as long as a line, and their beginnings name them as well.
+              .map(
+                ([key, value]) => `${key}=${/^[0-9a-f]{64}$/.test(value) ? shortId(value) : value}`,
+              )
               .join(" "),
           ],
         })),

@@ -3,21 +3,23 @@
 /// <reference lib="dom.iterable" />
 /// <reference lib="dom.asynciterable" />
 import { Component, type ComponentChild, h, render } from "preact";
-import { clusterView } from "./cluster-view.ts";
+import { ClusterView } from "./cluster-view.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
-import { Events, networksView, nodesView, servicesView } from "./lists.ts";
+import { Events, networksView, nodesView, servicesView, storageView } from "./lists.ts";
 import { NewService } from "./new-service.ts";
 import { NodeView } from "./node-view.ts";
 import { ServiceView } from "./service-view.ts";
+import { StackForm } from "./stack-form.ts";
 import { ClusterState } from "./state.ts";
 import { type Connection, follow, signIn } from "./stream.ts";
-import { moodOf, plural } from "./words.ts";
+import { plural, running } from "./words.ts";
 
 const tabs = [
   ["#/", "Cluster"],
   ["#/services", "Services"],
   ["#/nodes", "Nodes"],
   ["#/networks", "Networks"],
+  ["#/storage", "Storage"],
   ["#/events", "Events"],
 ] as const;
 
@@ -69,7 +71,7 @@ class Page extends Component<object, State> {
             h("a", { href, "aria-current": isOpen(href, path) ? "page" : undefined }, text),
           ),
         ),
-        h("p", { class: "summary", role: "status" }, this.#summary()),
+        h("p", { class: "summary" }, this.#summary()),
       ]),
       connection === "lost" &&
         h(
@@ -95,10 +97,13 @@ class Page extends Component<object, State> {
     const { overview } = this.#cluster;
     if (overview === null) return "";
     const nodes = Object.values(overview.nodes);
-    const tasks = Object.values(overview.tasks);
     const ready = nodes.filter(({ state }) => state === "ready").length;
-    const running = tasks.filter((task) => moodOf(task) === "running").length;
-    return `${ready}/${plural(nodes.length, "node")} · ${running}/${plural(tasks.length, "task")}`;
+    let [tasks, run] = [0, 0];
+    for (const list of this.#cluster.byService.values()) {
+      tasks += list.length;
+      run += running(list);
+    }
+    return `${ready}/${plural(nodes.length, "node")} · ${run}/${plural(tasks, "task")}`;
   }
 
   #view(): ComponentChild {
@@ -107,6 +112,7 @@ class Page extends Component<object, State> {
     if (overview === null) return null;
     const propose = (proposal: Proposal) => this.setState({ proposal });
     const [, view = "", id = ""] = this.state.path.split("/");
+    if (view === "services" && id === "stack") return h(StackForm, { overview, propose });
     if (view === "services" && id === "new") return h(NewService, { overview, propose });
     if (view === "services" && id !== "") {
       const service = overview.services[id];
@@ -121,8 +127,8 @@ class Page extends Component<object, State> {
       });
     }
     if (view === "services") {
-      return servicesView(cluster, overview, () => {
-        location.hash = "#/services/new";
+      return servicesView(cluster, overview, (id) => {
+        location.hash = `#/services/${id}`;
       });
     }
     if (view === "nodes" && id !== "") {
@@ -132,8 +138,9 @@ class Page extends Component<object, State> {
     }
     if (view === "nodes") return nodesView(cluster, overview);
     if (view === "networks") return networksView(overview);
+    if (view === "storage") return storageView(cluster, overview);
     if (view === "events") return h(Events, null);
-    return clusterView(cluster, overview, "");
+    return h(ClusterView, { state: cluster, overview });
   }
 }
 

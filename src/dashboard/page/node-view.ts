@@ -4,7 +4,7 @@ import type { Proposal } from "./dialog.ts";
 import { table } from "./lists.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
 import { availabilityOf } from "./proposals.ts";
-import { ago, gibibytes } from "./words.ts";
+import { ago, gibibytes, percent } from "./words.ts";
 
 interface Props {
   readonly node: NodeRow;
@@ -15,6 +15,7 @@ interface Props {
 const verbs = { active: "Activate", pause: "Pause", drain: "Drain" };
 
 export function NodeView({ node, tasks, overview, propose }: Props): ComponentChild {
+  const load = overview.loads[node.id];
   return h("article", null, [
     h("h1", null, node.name),
     h("p", { class: "facts" }, [
@@ -26,7 +27,12 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
       h("span", null, node.isLeader ? "leader" : node.role),
       h("span", null, node.availability),
       h("span", null, node.address),
-      h("span", null, `${node.nanoCpus / 1e9} CPUs, ${gibibytes(node.memoryBytes)}`),
+      h("span", null, [
+        `${node.nanoCpus / 1e9} CPUs`,
+        load !== undefined && ` (${percent(load.cpu)} in use)`,
+        `, ${gibibytes(node.memoryBytes)}`,
+        load !== undefined && ` (${percent(load.memory)} in use)`,
+      ]),
       h("span", null, node.platform),
       ...Object.entries(node.labels).map(([key, value]) =>
         h("span", { class: "chip" }, `${key}=${value}`),

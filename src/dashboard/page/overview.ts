@@ -17,6 +17,12 @@ export interface NodeRow {
   readonly memoryBytes: number;
   readonly labels: Readonly<Record<string, string>>;
 }
+/** How busy a node is, each from 0 to 1. */
+export interface LoadRow {
+  readonly id: string;
+  readonly cpu: number;
+  readonly memory: number;
+}
 export interface ServiceRow {
   readonly id: string;
   readonly name: string;
@@ -29,8 +35,13 @@ export interface ServiceRow {
   readonly ports: readonly string[];
   readonly networkIds: readonly string[];
   readonly secrets: readonly string[];
+  readonly configs: readonly string[];
+  /** Named ones, as its tasks mount them. */
+  readonly volumes: readonly string[];
   readonly update: { readonly state: string; readonly message: string } | null;
   readonly updatedAt: number;
+  /** Version of its spec; tasks made from an older one are still to be replaced. */
+  readonly specVersion: number;
 }
 export interface TaskRow {
   readonly id: string;
@@ -43,6 +54,7 @@ export interface TaskRow {
   /** Why it waits or failed; empty when all is well. */
   readonly error: string;
   readonly since: number;
+  readonly specVersion: number;
   /** Reserved on its node. */
   readonly nanoCpus: number;
   readonly memoryBytes: number;
@@ -63,6 +75,7 @@ export type Rows<Row> = Readonly<Record<string, Row>>;
 /** Each kind by id. */
 export interface Overview {
   readonly nodes: Rows<NodeRow>;
+  readonly loads: Rows<LoadRow>;
   readonly services: Rows<ServiceRow>;
   readonly tasks: Rows<TaskRow>;
   readonly networks: Rows<NetworkRow>;
@@ -75,6 +88,7 @@ export type OverviewChange = {
 };
 export const kinds: readonly (keyof Overview)[] = [
   "nodes",
+  "loads",
   "services",
   "tasks",
   "networks",
@@ -82,12 +96,17 @@ export const kinds: readonly (keyof Overview)[] = [
   "configs",
 ];
 
-/** The overview once `change` has happened. */
+/**
+ * The overview once `change` has happened. Kinds that it does not touch stay the same objects, and are not drawn again.
+ * Tasks are changed in place, for there are thousands: who wants to know of changes looks at the lists of ClusterState.
+ */
 export function changed(overview: Overview, change: OverviewChange): Overview {
-  const next: Record<string, Record<string, unknown>> = {};
+  const next: Record<string, Record<string, unknown>> = { ...overview };
   for (const kind of kinds) {
-    const rows: Record<string, unknown> = { ...overview[kind] };
-    for (const [id, row] of Object.entries(change[kind] ?? {})) {
+    const changes = change[kind];
+    if (changes === undefined) continue;
+    const rows: Record<string, unknown> = kind === "tasks" ? overview.tasks : { ...overview[kind] };
+    for (const [id, row] of Object.entries(changes)) {
       if (row === null) delete rows[id];
       else rows[id] = row;
     }

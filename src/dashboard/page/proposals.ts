@@ -104,7 +104,7 @@ export function availabilityOf(
   const global = tasks.filter(({ serviceId }) => overview.services[serviceId]?.replicas === null);
   const moving = tasks.filter((task) => !global.includes(task));
   const texts: Readonly<Record<string, string>> = {
-    drain: `${plural(tasks.length, "task")} stop here${tasks.length === 0 ? "." : `: ${byServiceText(overview, tasks)}. ${plural(moving.length, "task")} start on other nodes that have room; those of global services do not.`}`,
+    drain: `${plural(tasks.length, "task")} stop here${tasks.length === 0 ? "." : `: ${byServiceText(overview.services, tasks)}. ${plural(moving.length, "task")} start on other nodes that have room; those of global services do not.`}`,
     pause: "Tasks that are here go on, and no new ones come.",
     active: "New tasks may come here. Those that run elsewhere stay where they are.",
   };

@@ -13,7 +13,7 @@ import {
 import { table } from "./lists.ts";
 import type { Overview, ServiceRow, TaskRow } from "./overview.ts";
 import { changedImage, removed, restarted, rolledBack, scaled } from "./proposals.ts";
-import { ago, counts, shortId } from "./words.ts";
+import { ago, counts, inOrder, moodOf, plural, shortId } from "./words.ts";
 
 interface Props {
   readonly service: ServiceRow;
@@ -52,7 +52,9 @@ export class ServiceView extends Component<Props, State> {
           .filter(({ Status }) => over.has(Status.State))
           .sort((a, b) => (a.Status.Timestamp < b.Status.Timestamp ? 1 : -1));
         this.setState({
-          explanations: Tasks.filter(({ State }) => !over.has(State)),
+          explanations: Tasks.filter(({ State }) => !over.has(State)).sort((a, b) =>
+            inOrder(a.TaskName, b.TaskName),
+          ),
           past: past.slice(0, pastMax),
           error: "",
         });
@@ -95,10 +97,7 @@ export class ServiceView extends Component<Props, State> {
         h("i", { style: `width:${share * 100}%` }),
       ),
       service.update !== null &&
-        h("p", { class: "update" }, [
-          h("b", null, service.update.state.replaceAll("_", " ")),
-          ` ${service.update.message}`,
-        ]),
+        h("p", { class: "update" }, updateText(service, service.update, tasks)),
       error !== "" && h("p", { class: "error", role: "alert" }, error),
       h("div", { class: "controls" }, [
         service.mode === "replicated" &&
@@ -184,6 +183,19 @@ export class ServiceView extends Component<Props, State> {
       ],
     ]);
   }
+}
+
+/** `updating: 2 of 5 tasks are replaced`; once it has ended, what the manager says of it. */
+function updateText(
+  { specVersion }: ServiceRow,
+  { state, message }: NonNullable<ServiceRow["update"]>,
+  tasks: readonly TaskRow[],
+): ComponentChild {
+  const title = h("b", null, state.replaceAll("_", " "));
+  if (!/^(updating|rollback_started)$/.test(state)) return [title, `: ${message}`];
+  const staying = tasks.filter((task) => moodOf(task) !== "stopping");
+  const replaced = staying.filter((task) => task.specVersion === specVersion);
+  return [title, `: ${replaced.length} of ${plural(staying.length, "task")} replaced`];
 }
 
 /** For a task without a node: what each node lacks. */

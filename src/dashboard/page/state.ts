@@ -4,59 +4,62 @@ import { changed, type Overview, type TaskRow } from "./overview.ts";
 
 /** Where tasks are that no node has yet. */
 export const nowhere = "";
+type Groups = Map<string, readonly TaskRow[]>;
 
 export class ClusterState {
   overview: Overview | null = null;
   /** Tasks of each node. A list stays the same object until one of its tasks changes: its picture is drawn again only then. */
-  readonly byNode: Map<string, readonly TaskRow[]> = new Map();
-  readonly byService: Map<string, readonly TaskRow[]> = new Map();
+  readonly byNode: Groups = new Map();
+  readonly byService: Groups = new Map();
 
   apply(message: FeedMessage): void {
     if (message.kind === "trouble") return;
     const before = this.overview;
-    if (message.kind === "overview" || before === null) {
-      if (message.kind !== "overview") return;
+    if (message.kind === "overview") {
       this.overview = message.overview;
-      this.#group(null);
-      return;
+      this.byNode.clear();
+      this.byService.clear();
+      this.#regroup([], Object.values(message.overview.tasks));
+    } else if (before !== null) {
+      const rows = Object.entries(message.change.tasks ?? {});
+      const gone = rows.flatMap(([id]) => before.tasks[id] ?? []);
+      this.overview = changed(before, message.change);
+      this.#regroup(
+        gone,
+        rows.flatMap(([, row]) => row ?? []),
+      );
     }
-    this.overview = changed(before, message.change);
-    const tasks = Object.entries(message.change.tasks ?? {}).flatMap(([id, row]) => [
-      ...(row === null ? [] : [row]),
-      ...(before.tasks[id] === undefined ? [] : [before.tasks[id]]),
-    ]);
-    if (tasks.length > 0) this.#group(tasks);
   }
 
-  /** Makes the lists anew in which one of `touched` is; null: all of them. */
-  #group(touched: readonly TaskRow[] | null): void {
-    const all = Object.values(this.overview?.tasks ?? {}) as readonly TaskRow[];
-    regroup(this.byNode, all, touched, (task) => task.nodeId ?? nowhere);
-    regroup(this.byService, all, touched, (task) => task.serviceId);
+  #regroup(gone: readonly TaskRow[], come: readonly TaskRow[]): void {
+    if (gone.length === 0 && come.length === 0) return;
+    regroup(this.byNode, gone, come, (task) => task.nodeId ?? nowhere);
+    regroup(this.byService, gone, come, (task) => task.serviceId);
   }
 }
 
+/** Makes the lists anew that lose or get a task, and no others. */
 function regroup(
-  groups: Map<string, readonly TaskRow[]>,
-  all: readonly TaskRow[],
-  touched: readonly TaskRow[] | null,
+  groups: Groups,
+  gone: readonly TaskRow[],
+  come: readonly TaskRow[],
   keyOf: (task: TaskRow) => string,
 ): void {
-  const keys = touched === null ? null : new Set(touched.map(keyOf));
-  const made = new Map<string, TaskRow[]>();
-  for (const task of all) {
-    const key = keyOf(task);
-    if (keys !== null && !keys.has(key)) continue;
-    const list = made.get(key);
-    if (list === undefined) made.set(key, [task]);
-    else list.push(task);
-  }
-  for (const key of keys ?? groups.keys()) if (!made.has(key)) groups.delete(key);
-  for (const [key, list] of made) {
-    groups.set(
-      key,
-      list.sort((a, b) => order(a.serviceId, b.serviceId) || order(a.place, b.place)),
-    );
+  const left = new Set(gone);
+  const lists = new Map<string, TaskRow[]>();
+  const listOf = (key: string) => {
+    const list = lists.get(key) ?? (groups.get(key) ?? []).filter((task) => !left.has(task));
+    lists.set(key, list);
+    return list;
+  };
+  for (const task of gone) listOf(keyOf(task));
+  for (const task of come) listOf(keyOf(task)).push(task);
+  for (const [key, list] of lists) {
+    if (list.length === 0) groups.delete(key);
+    else {
+      list.sort((a, b) => order(a.serviceId, b.serviceId) || order(a.place, b.place));
+      groups.set(key, list);
+    }
   }
 }
 

@@ -4,6 +4,7 @@ import type { Backend } from "../../api/backend.ts";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aWorld, ids, type World } from "../../api/testing/fake-world.ts";
+import { readYaml } from "../../io/files/yaml.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { acceptWebSocket } from "../../io/host/web-socket.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -32,14 +33,18 @@ export async function serveDashboard(
     readonly port?: number;
     readonly world?: World;
     readonly nodeId?: string;
+    /** Folders with the page's files; those of this checkout unless given. */
+    readonly folders?: readonly string[];
   } = {},
 ): Promise<ServedDashboard> {
   const { host = "127.0.0.1", port = await freePort(), world = aWorld() } = options;
+  const { folders = ownPrograms().page } = options;
   const backend: Backend = fakeBackend(world);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
   const dashboard = await openDashboard({
-    ...{ host, port, tls: null, backend, folders: ownPrograms().page },
+    ...{ host, port, tls: null, backend, folders },
     engineApi: api.answer,
+    readYaml,
     clock: systemClock,
     log: silentLog,
   });

@@ -26,6 +26,8 @@ export class EngineWorld {
   /** Nothing can be written. */
   diskFull = false;
   readonly volumes: Map<string, Volume> = new Map();
+  /** Why no container can be connected; null: nothing is wrong. */
+  networkProblem: Error | null = null;
   /** Calls of the container's networks, with the name of the container. */
   readonly networkCalls: string[] = [];
   /** Actions of the events on containers, of all lives of the daemon. */
@@ -81,6 +83,7 @@ export class EngineWorld {
       adopt: ({ name }) => void note(`adopt ${name}`),
       connect: async ({ name }) => {
         note(`connect ${name}`);
+        if (this.networkProblem !== null) throw this.networkProblem;
         return { networks: [], ports: [] };
       },
       attach: async () => void note("attach"),
@@ -106,6 +109,7 @@ export class EngineWorld {
       sharedMemory: async (id) => `/shm/${id}`,
       closeSharedMemory: async () => {},
       directoryOf,
+      baseLayer: "/base",
       freeBytes: async () => 2 ** 40,
       remove: async (id) => void records.delete(id),
     };

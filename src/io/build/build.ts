@@ -7,6 +7,7 @@ import {
   platformArguments,
   proxiesOf,
   unusedArguments,
+  variablesOfFrom,
 } from "../../build/build-arguments.ts";
 import { configured } from "../../build/configure.ts";
 import { contextPaths } from "../../build/context-paths.ts";
@@ -31,26 +32,28 @@ import {
 } from "../../build/stages.ts";
 import { stepNames } from "../../build/step-names.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
-import { signalName } from "../../engine/signals.ts";
 import { emptyRun, writeConfig } from "../../image/config.ts";
 import type { ImageWork } from "../../image/image-store.ts";
 import { parsePlatform, platformName, platformRank } from "../../image/platform.ts";
 import { canonicalName, familiar, parseReference, withDefaultTag } from "../../image/reference.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { signalName } from "../../lib/signals.ts";
 import type { Container } from "../../model/container.ts";
-import { buildCacheComment, type ImageConfig } from "../../model/image.ts";
+import { buildCacheComment, type Image, type ImageConfig } from "../../model/image.ts";
 import { digestOf } from "../content/content-store.ts";
 import { type BaseImageParts, baseImage } from "./base-image.ts";
 import { builtImage } from "./built-image.ts";
 import type { BuildCache } from "./cache.ts";
 import type { BuildContext } from "./context.ts";
 import { BuildReport } from "./report.ts";
+import { StepRecorder, withSteps } from "./shared-steps.ts";
 import { type BuildSource, namedFiles, openSource } from "./source.ts";
 import { copyFiles, makeDirectories } from "./steps/copy-instruction.ts";
 import { type BuilderParts, LayerMaker } from "./steps/layer-maker.ts";
 import { runInstruction } from "./steps/run-instruction.ts";
 import type { CacheMounts } from "./steps/run-mounts.ts";
+import { withStoredImage } from "./stored-image.ts";
 
 export interface BuilderOptions extends BuilderParts, BaseImageParts {
   readonly dataRoot: string;
@@ -63,7 +66,7 @@ export class Build {
   readonly #request: BuildRequest;
   readonly #tell: (line: BuildLine) => Promise<void>;
   readonly #work: ImageWork;
-  readonly #cache: BuildCache;
+  readonly #cache: StepRecorder;
   readonly #cacheMounts: CacheMounts;
   readonly #done = new Map<number, StageState>();
   /** Instructions that ran, triggers of base images among them. */
@@ -101,13 +104,13 @@ export class Build {
     const place = () => join(work.directory, `files-${places++}`);
     this.#parts = { native: options.native, place, report: this.#report };
     this.#work = work;
-    this.#cache = cache;
+    this.#cache = new StepRecorder(cache);
     this.#cacheMounts = cacheMounts;
   }
 
   /** Rejects with CommandFailure when a command does. */
   async run(): Promise<BuildOutcome> {
-    const { dockerfile, tags, take } = this.#request;
+    const { dockerfile, tags, take, tellsSteps } = this.#request;
     // Before any work: a name that is none would throw the image away.
     const names = tags.map((tag) => familiar(withDefaultTag(parseReference(tag))));
     const source = await openSource(this.#request, this.#parts);
@@ -120,6 +123,7 @@ export class Build {
       else if (this.#place.first > 0) await this.#report.place(this.#place);
       throw error;
     }
+    if (tellsSteps) state = withSteps(state, this.#cache.steps());
     if (take !== null) {
       const imageId = state.imageId ?? (await this.#work.keep(state.file, passing(state)));
       const { native, images } = this.#options;
@@ -146,7 +150,8 @@ export class Build {
     const { labels, target } = this.#request;
     const file = readDockerfile(source.dockerfile);
     if (this.#request.client !== null) this.#refuseOthers(file);
-    const global = this.#globalVariables(file);
+    const known = platformArguments(this.#options.platform, target);
+    const global = variablesOfFrom(file, this.#request.args, known);
     const stages = stagesFor(file, target, global);
     const added = Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1));
     this.#stepsMax =
@@ -162,6 +167,7 @@ export class Build {
     const paths = contextPaths(stages.flatMap(({ instructions }) => instructions));
     if (paths === null || paths.length > 0) await source.files(paths);
     await this.#report.plan(this.#names.values());
+    if (this.#request.usesCache) await this.#takeSteps();
     // Triggers of base images may want more of them.
     const files = () => source.files(this.#isTriggered ? null : paths);
     const maker = this.#layerMaker(files, file, global);
@@ -182,6 +188,36 @@ export class Build {
       await this.#say(` ---> ${idOf(state).slice(7, 19)}\n`);
     }
     return state;
+  }
+
+  /** Learns steps from the images that the client names; one that cannot be had only costs time. */
+  async #takeSteps(): Promise<void> {
+    const { client, cacheImages, cacheDirectories = [] } = this.#request;
+    const { images } = this.#options;
+    for (const { digest, blobs } of cacheDirectories) {
+      const learn = () =>
+        withStoredImage(images, digest, blobs, this.#request.signal, (image) => this.#learn(image));
+      await this.#takeFrom("client directory", learn);
+    }
+    for (const name of cacheImages) {
+      const known = this.#options.images.find(name);
+      const learn = async () => {
+        this.#learn(known ?? (await this.#image(name)));
+      };
+      // The classic builder knows only images that are here.
+      if (client === null && known === null) continue;
+      await this.#takeFrom(name, learn);
+    }
+  }
+
+  async #takeFrom(name: string, learn: () => Promise<void>): Promise<void> {
+    await this.#report.step(`importing cache manifest from ${name}`, learn).catch(() => {
+      this.#request.signal.throwIfAborted();
+    });
+  }
+
+  #learn({ buildSteps = [] }: Image): void {
+    this.#cache.learn(buildSteps, (diffId) => this.#work.layerBytes(diffId));
   }
 
   /** Refuses by name what BuildKit's clients may ask for, and the classic builder passes over. */
@@ -217,19 +253,6 @@ export class Build {
       // An id, or a name that is refused when its turn comes.
       return base;
     }
-  }
-
-  /** The variables that FROM sees. */
-  #globalVariables(file: Dockerfile): Variables {
-    const { args, target } = this.#request;
-    const variables = new Map(platformArguments(this.#options.platform, target));
-    for (const arg of file.args) {
-      if (arg.kind !== "arg") continue;
-      for (const [name, value] of declared(arg, args, variables, variables, file.escape)) {
-        if (value !== null) variables.set(name, value);
-      }
-    }
-    return variables;
   }
 
   #layerMaker(files: () => Promise<BuildContext>, file: Dockerfile, global: Variables): LayerMaker {
@@ -344,9 +367,18 @@ export class Build {
     const known = this.#options.images.find(base)?.id;
     const image = await this.#image(base, platform);
     if (image.id === known || named !== undefined) this.#report.found();
-    const { id, tags: _tags, digests: _digests, sizeBytes: _size, ...own } = image;
+    const {
+      id,
+      tags: _tags,
+      digests: _digests,
+      sizeBytes: _size,
+      buildSteps: _steps,
+      ...own
+    } = image;
     const config = withPath(own.config);
-    const imageId = config === own.config ? id : null;
+    // The classic builder makes no image of a FROM alone.
+    const isOwn = config === own.config || this.#request.client === null;
+    const imageId = isOwn ? id : null;
     const key = image.diffIds.join(" ");
     return { file: { ...own, config }, imageId, parentId: id, key, ...fresh };
   }

@@ -1,11 +1,13 @@
 /** `docker build`: opens the builder, with the steps that earlier builds left. */
 import { join } from "node:path";
-import type { BuildBackend } from "../../api/build-backend.ts";
+import type { BuildBackend, BuildLine } from "../../api/build-backend.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { Build, type BuilderOptions } from "./build.ts";
 import { BuildCache } from "./cache.ts";
+import { checkDockerfile, describeDockerfile } from "./check.ts";
 import { pruneBuilds, stepsOf } from "./prune.ts";
-import { CommandFailure } from "./report.ts";
+import { BuildReport, CommandFailure } from "./report.ts";
+import type { SourceParts } from "./source.ts";
 import { CacheMounts } from "./steps/run-mounts.ts";
 import { buildLabel } from "./steps/run-step.ts";
 
@@ -16,6 +18,21 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
   await cache.open(options.log);
   await removeLeftContainers(options);
   const cacheMounts = new CacheMounts(join(directory, "build-mounts"));
+  const reading = async <T>(
+    tell: (line: BuildLine) => Promise<void>,
+    read: (parts: SourceParts) => Promise<T>,
+  ): Promise<T> => {
+    const work = await options.images.work();
+    try {
+      return await read({
+        native: options.native,
+        place: () => join(work.directory, "files"),
+        report: new BuildReport(tell, () => options.clock.now()),
+      });
+    } finally {
+      await work.release();
+    }
+  };
   return {
     async build(request, tell) {
       const work = await options.images.work();
@@ -30,6 +47,9 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
         await work.release();
       }
     },
+    check: (request, tell) => reading(tell, (parts) => checkDockerfile(request, parts)),
+    describe: (request, tell) =>
+      reading(tell, (parts) => describeDockerfile(request, parts, options.platform)),
     cache: () => stepsOf(options.images, cache),
     prune: (how) => pruneBuilds(options.images, cache, how),
   };

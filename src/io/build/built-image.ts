@@ -2,11 +2,13 @@
 import { createReadStream } from "node:fs";
 import { lstat, readdir, readlink } from "node:fs/promises";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import type { BuildFile, BuiltImage } from "../../api/build-backend.ts";
 import type { StageState } from "../../build/stage-state.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
-import type { ImageStore, ImageWork } from "../../image/image-store.ts";
+import type { ImageContents, ImageStore, ImageWork } from "../../image/image-store.ts";
 import { canonicalName, familiar, parseReference, withDefaultTag } from "../../image/reference.ts";
+import { digestOf } from "../content/content-store.ts";
 import { mountLayers } from "../files/layered-root.ts";
 import { packed } from "../native/archives.ts";
 
@@ -46,6 +48,20 @@ export function builtImage(
       const fields = { layers: layers(), upper: null, compression: "none" } as const;
       yield* (await packed(native, "export", fields)).archive;
     },
+    async storeIn(directory) {
+      const contents = await images.contents(id);
+      try {
+        const { config, layers } = contents;
+        for (const blob of [config, ...layers.map((layer) => layer.blob)]) {
+          await directory.write(blob, await images.openBlob(blob.digest, 0));
+        }
+        const { descriptor, bytes } = ociManifestOf(contents);
+        await directory.write(descriptor, Readable.from([bytes]));
+        return descriptor;
+      } finally {
+        contents.release();
+      }
+    },
     archive: (tags) =>
       images.save(
         [id],
@@ -53,6 +69,26 @@ export function builtImage(
         tags.map((tag) => familiar(withDefaultTag(parseReference(tag)))),
       ),
   };
+}
+
+/** The manifest that the image came with, else an OCI one that names its blobs as they are here. */
+function ociManifestOf({ manifest, config, layers }: ImageContents) {
+  if (manifest !== null) return manifest;
+  const mediaType = "application/vnd.oci.image.manifest.v1+json";
+  const made = {
+    schemaVersion: 2,
+    mediaType,
+    config: { ...config, mediaType: "application/vnd.oci.image.config.v1+json" },
+    layers: layers.map(({ blob }) => ({ ...blob, mediaType: ociLayerType(blob.mediaType) })),
+  };
+  const bytes = new TextEncoder().encode(JSON.stringify(made));
+  return { descriptor: { mediaType, digest: digestOf(bytes), size: bytes.byteLength }, bytes };
+}
+
+function ociLayerType(mediaType: string): string {
+  const docker = "application/vnd.docker.image.rootfs.diff.tar";
+  const oci = "application/vnd.oci.image.layer.v1.tar";
+  return mediaType.replace(`${docker}.gzip`, `${oci}+gzip`).replace(docker, oci);
 }
 
 /** In the order of their names, each directory before its files. */

@@ -21,7 +21,7 @@ export interface BuildSource {
   /** The context; of a client's directory only what `paths` name, or all of it for null. */
   files(paths: readonly string[] | null): Promise<BuildContext>;
 }
-interface SourceParts {
+export interface SourceParts {
   readonly native: NativeCore;
   /** A new directory of the build's own. */
   readonly place: () => string;

@@ -15,6 +15,8 @@ import {
   clusterPaths,
   type JoinReply,
   type JoinRequest,
+  type NetworkCheckReply,
+  type NetworkCheckRequest,
   type RenewReply,
   type ToAgent,
   type ToManager,
@@ -107,6 +109,18 @@ export async function requestAttachment(
     method: "POST",
   };
   return await ask(options, request, doing);
+}
+
+/** Has the node at `address` try its ways to others. */
+export async function requestNetworkCheck(
+  address: string,
+  identity: TlsIdentity,
+  request: NetworkCheckRequest,
+): Promise<NetworkCheckReply> {
+  const { host, port } = splitAddress(address);
+  const path = clusterPaths.networkCheck;
+  const options = { ...clientOptions(identity, null), host, port, path, method: "POST" };
+  return (await ask(options, request, `asking ${address}`)) as NetworkCheckReply;
 }
 
 /** Opens a node's session with the manager at `address`. */

@@ -85,6 +85,7 @@ beforeAll(async () => {
         response.end(`${digest} ${query} ${asker}`);
       },
       isKeyOf: () => false,
+      networkCheck: async () => ({}),
       engine: () => {},
       isRemoved: (nodeId) => nodeId === "removed",
     },

@@ -35,6 +35,8 @@ export interface ClusterHandlers {
   renew(body: unknown, peer: Identity): Promise<unknown>;
   /** Places of the node's containers on networks. */
   attachments(body: unknown, peer: Identity): Promise<unknown>;
+  /** Tries this node's ways to others, for a manager. */
+  networkCheck(body: unknown): Promise<unknown>;
   /** A node's agent. */
   session(socket: WebSocket, peer: Identity, address: string): void;
   /** Another manager's Raft. */
@@ -69,6 +71,7 @@ const needs: Readonly<Record<string, "nothing" | "node" | "manager">> = {
   [clusterPaths.join]: "nothing",
   [clusterPaths.renew]: "node",
   [clusterPaths.attachments]: "node",
+  [clusterPaths.networkCheck]: "manager",
   [clusterPaths.session]: "node",
   [clusterPaths.raft]: "manager",
   [clusterPaths.logs]: "manager",
@@ -236,6 +239,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.attachments && peer !== null) {
       return reply(response, 200, await handlers.attachments(await readBody(request), peer));
+    }
+    if (path === clusterPaths.networkCheck) {
+      return reply(response, 200, await handlers.networkCheck(await readBody(request)));
     }
     if (path === clusterPaths.logs) return await this.#writeLogs(response, query);
     throw failure("not-found", `${path} is a websocket`);

@@ -1,9 +1,10 @@
 /** Files of containers from outside: copied out and in, exported whole, and compared with the image. */
 import type { Stats } from "node:fs";
 import { lstat, stat } from "node:fs/promises";
-import { join } from "node:path";
+import { join, posix, relative } from "node:path";
 import { createTarDecoder } from "modern-tar";
 import type { ContainerFiles, CopiedFile, FileChange } from "../../api/container-backend.ts";
+import type { ContainerRecords } from "../../engine/container-records.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
@@ -12,8 +13,10 @@ import { webStream } from "../content/archive-spool.ts";
 import { rootedPath } from "../content/tar-filter.ts";
 import { firstEntry } from "../content/tar-header.ts";
 import { bytesBelow } from "../files/bytes-below.ts";
+import { resolveWithin } from "../files/link-free-path.ts";
 import { packed, unpackStream } from "../native/archives.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
+import { writeRefusal } from "./write-refusal.ts";
 
 const whiteout = ".wh.";
 const opaque = ".wh..wh..opq";
@@ -22,15 +25,15 @@ export interface ContainerFilesOptions {
   readonly native: NativeCore;
   readonly images: Pick<ImageStore, "find" | "layerDirectories">;
   readonly get: (reference: string) => Promise<Container>;
-  /** Where a container's own files lie. */
-  readonly directoryOf: (containerId: string) => string;
+  /** Where a container's own files lie, and the layer below every image's. */
+  readonly records: Pick<ContainerRecords, "directoryOf" | "baseLayer">;
   /** Where roots are mounted for as long as they are looked at; on no disk. */
   readonly mountDirectory: string;
   readonly holdVolumes: ContainerRootsOptions["holdVolumes"];
 }
 
 export function createContainerFiles(options: ContainerFilesOptions): ContainerFiles {
-  const { native, get } = options;
+  const { native, get, records } = options;
 
   function placesOf(container: Container): {
     readonly layers: readonly string[];
@@ -38,8 +41,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
   } {
     const image = options.images.find(container.imageId);
     if (image === null) throw failure("not-found", `No such image: ${container.imageId}`);
-    const root = `${options.directoryOf(container.id)}/rootfs`;
-    return { layers: options.images.layerDirectories(image), root };
+    const root = `${records.directoryOf(container.id)}/rootfs`;
+    return { layers: [records.baseLayer, ...options.images.layerDirectories(image)], root };
   }
 
   const roots = new ContainerRoots({
@@ -51,6 +54,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
 
   async function read(reference: string, path: string): Promise<CopiedFile> {
     const container = await get(reference);
+    // The kernel tells no sizes there, so that an archive would hold empty files.
+    if (/^\/(?:proc|sys)\//.test(posix.normalize(path))) throw notThere(path, reference);
     const root = await roots.open(container);
     try {
       const { archive } = await packed(native, "export", {
@@ -83,11 +88,11 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     },
     async write(reference, path, archive) {
       const container = await get(reference);
-      if (container.readOnly) {
-        throw failure("forbidden", "container rootfs is marked read-only");
-      }
       const root = await roots.open(container);
       try {
+        const real = await resolveWithin(root.path, path);
+        const refusal = writeRefusal(container, `/${relative(root.path, real ?? root.path)}`);
+        if (refusal !== null) throw failure("forbidden", refusal);
         const place = { destination: root.path, into: path };
         await unpackStream(
           native,
@@ -225,10 +230,14 @@ function nameOf(path: string): string {
 function translated(error: unknown, path: string, reference: string): unknown {
   if (!(error instanceof ShoalError)) return error;
   if (error.code === "not-found" || /No such file/.test(error.message)) {
-    return failure("not-found", `Could not find the file ${path} in container ${reference}`);
+    return notThere(path, reference);
   }
   if (/Not a directory/.test(error.message)) {
     return failure("invalid", "extraction point is not a directory");
   }
   return error;
+}
+
+function notThere(path: string, reference: string): ShoalError {
+  return failure("not-found", `Could not find the file ${path} in container ${reference}`);
 }

@@ -69,6 +69,32 @@ test("tail of a file of many chunks", async () => {
   expect(await read({ tail: 3_000 })).toHaveLength(3_000);
 });
 
+test("lines since a time, wherever they are", async () => {
+  const second = (at: number) => BigInt(Date.UTC(2024, 0, 1, 0, 0, at)) * 1_000_000n;
+  const many = (from: number, to: number) =>
+    Array.from({ length: 1 + to - from }, (_, at) => line(from + at).repeat(2_000)).join("");
+  await writeFile(`${path}.1`, many(1, 4));
+  await writeFile(path, many(5, 9));
+  for (const since of [0, 1, 3, 4, 5, 8, 10]) {
+    const found = await read({ sinceNs: second(since) });
+    expect(found).toHaveLength(2_000 * Math.min(9, 10 - since));
+    expect(found[0]).toBe(since === 10 ? undefined : Math.max(1, since));
+  }
+  expect(await read({ sinceNs: second(2), tail: 3 })).toEqual([9, 9, 9]);
+  expect(await read({ sinceNs: second(9), tail: 5_000 })).toHaveLength(2_000);
+});
+
+test("without following it ends, though the log grows faster than it is read", async () => {
+  await writeFile(path, lines(1, 9));
+  const found: number[] = [];
+  for await (const _item of readJsonFileLog(path, query())) {
+    found.push(1);
+    await appendFile(path, lines(1, 9).repeat(3_000));
+    if (found.length > 20) break;
+  }
+  expect(found).toHaveLength(9);
+});
+
 test("streams and times", async () => {
   await writeFile(path, line(1) + line(2, "stderr") + line(3));
   expect(await read({ stdout: false })).toEqual([2]);

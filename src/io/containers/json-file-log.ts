@@ -12,6 +12,7 @@ import type {
 } from "../../engine/container-logs.ts";
 import { instantNs } from "../../engine/rfc3339.ts";
 import { failure } from "../../lib/errors.ts";
+import { startOfLog } from "./log-start.ts";
 
 /** Bytes read from a file at once. */
 const chunkBytes: number = 64 * 1024;
@@ -46,12 +47,18 @@ export async function* readJsonFileLog(
   let position: Position | null = null;
   try {
     const files = await existingFiles(path);
-    const start = await startOf(files, query.tail);
+    const open = async (file: string) => (await openAt(file, 0))?.handle ?? null;
+    const timeOf = (line: Uint8Array) => instantNs(decodeLine(line, path)?.time ?? "");
+    const search = { files, open, timeOf, lineBytesMax };
+    const start = await startOfLog(search, query.tail, query.sinceNs);
     for (const [at, file] of files.entries()) {
       if (at < start.file) continue;
       await position?.handle.close();
       position = await openAt(file, at === start.file ? start.offset : 0);
-      if (position !== null) yield* readToEnd(position, decode, query.signal);
+      if (position === null) continue;
+      // Without following it ends where the log ends now, however fast that grows.
+      if (query.follow === null) position.end = (await position.handle.stat()).size;
+      yield* readToEnd(position, decode, query.signal);
     }
     if (changes === null || query.follow === null) return;
     let ended = false;
@@ -86,6 +93,8 @@ interface Position {
   readonly handle: FileHandle;
   readonly inode: number | null;
   offset: number;
+  /** Nothing is read from here on. */
+  end: number;
   /** The beginning of a line whose end is not there yet. */
   rest: Buffer;
 }
@@ -102,7 +111,7 @@ async function openAt(path: string, offset: number): Promise<Position | null> {
   }
   // Of the file by its name: what was compressed is read from another one.
   const inode = path.endsWith(".gz") ? await inodeOf(path) : (await handle.stat()).ino;
-  return { handle, inode, offset, rest: Buffer.alloc(0) };
+  return { handle, inode, offset, end: Infinity, rest: Buffer.alloc(0) };
 }
 
 /** The lines of a compressed file, in one that is gone when it is closed: they are read from any place, and backwards. */
@@ -155,7 +164,9 @@ async function* readToEnd(
 ): AsyncGenerator<ContainerLogLine> {
   const buffer = Buffer.allocUnsafe(chunkBytes);
   while (!signal.aborted) {
-    const { bytesRead } = await position.handle.read(buffer, 0, chunkBytes, position.offset);
+    const length = Math.min(chunkBytes, position.end - position.offset);
+    if (length <= 0) return;
+    const { bytesRead } = await position.handle.read(buffer, 0, length, position.offset);
     if (bytesRead === 0) return;
     position.offset += bytesRead;
     let data = Buffer.concat([position.rest, buffer.subarray(0, bytesRead)]);
@@ -212,50 +223,6 @@ async function existingFiles(path: string): Promise<readonly string[]> {
     if (there !== undefined) files.unshift(there);
   }
   return files;
-}
-
-/** Where the last `tail` lines begin; -1 is all. */
-async function startOf(
-  files: readonly string[],
-  tail: number,
-): Promise<{ readonly file: number; readonly offset: number }> {
-  if (tail < 0) return { file: 0, offset: 0 };
-  let left = tail;
-  for (let at = files.length - 1; at >= 0; at--) {
-    const position = await openAt(files[at] ?? "", 0);
-    if (position === null) continue;
-    try {
-      const found = await backwards(position.handle, left);
-      if (found.offset !== null) return { file: at, offset: found.offset };
-      left -= found.lines;
-    } finally {
-      await position.handle.close();
-    }
-  }
-  return { file: 0, offset: 0 };
-}
-
-/** Looks for the start of the `count`th line from the end; when there are fewer, how many there are. */
-async function backwards(
-  handle: FileHandle,
-  count: number,
-): Promise<{ readonly offset: number | null; readonly lines: number }> {
-  const { size } = await handle.stat();
-  if (count === 0) return { offset: size, lines: 0 };
-  const buffer = Buffer.allocUnsafe(chunkBytes);
-  let lines = 0;
-  for (let end = size; end > 0; ) {
-    const start = Math.max(0, end - chunkBytes);
-    const { bytesRead } = await handle.read(buffer, 0, end - start, start);
-    for (let at = bytesRead - 1; at >= 0; at--) {
-      // The newline at the very end closes the last line; each other one closes the line before.
-      if (buffer[at] !== newline || start + at === size - 1) continue;
-      lines++;
-      if (lines === count) return { offset: start + at + 1, lines };
-    }
-    end = start;
-  }
-  return { offset: null, lines: size > 0 ? lines + 1 : 0 };
 }
 
 /** Notices changes of `path` by its directory (a rotated file is another one); a change between a mark and the wait is not lost. */

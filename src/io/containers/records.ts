@@ -12,6 +12,7 @@ import {
   writeChecked,
   writeCheckedQuickly,
 } from "../files/checked-json.ts";
+import { makeBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
 import { SharedMemory } from "./shared-memory.ts";
 
@@ -20,6 +21,7 @@ const idPattern = /^[0-9a-f]{64}$/;
 /** Records in `dataRoot`; what may be on no disk is kept below `execRoot`. */
 export function createContainerRecords(dataRoot: string, execRoot: string): ContainerRecords {
   const root = join(dataRoot, "containers");
+  const baseLayer = join(dataRoot, "base-layer");
   const directoryOf = (id: string) => join(root, id);
   const configOf = (id: string) => join(root, id, "config.json");
   const memory = createMemoryFiles(join(execRoot, "secrets"));
@@ -38,8 +40,10 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
   }
 
   const records: ContainerRecords = {
+    baseLayer,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o700 });
+      await makeBaseLayer(baseLayer);
       const found: Container[] = [];
       for (const name of await readdir(root)) {
         const record = idPattern.test(name) ? await readChecked(configOf(name)) : null;

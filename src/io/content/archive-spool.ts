@@ -16,6 +16,9 @@ const archiveBytesMax: number = 64 * 1024 ** 3;
 /** Most entries in one archive. */
 const entriesMax = 20_000;
 
+/** Bytes that are written at a time: an archive comes in small pieces. */
+const writeBytes: number = 1024 * 1024;
+
 export interface SpooledFile {
   readonly path: string;
   readonly size: number;
@@ -147,13 +150,24 @@ export async function spoolFile(
 ): Promise<SpooledFile> {
   const file = await open(path, "wx", 0o600);
   try {
-    const write = async (chunk: Uint8Array) => {
+    let held: Uint8Array[] = [];
+    let heldBytes = 0;
+    const flush = async () => {
+      const bytes = Buffer.concat(held);
+      held = [];
+      heldBytes = 0;
       // A full disk makes a write short before it makes one fail.
-      for (let done = 0; done < chunk.byteLength; ) {
-        done += (await file.write(chunk, done)).bytesWritten;
+      for (let done = 0; done < bytes.byteLength; ) {
+        done += (await file.write(bytes, done)).bytesWritten;
       }
     };
-    return { path, ...(await measured(source, write)) };
+    const found = await measured(source, async (chunk) => {
+      held.push(chunk);
+      heldBytes += chunk.byteLength;
+      if (heldBytes >= writeBytes) await flush();
+    });
+    await flush();
+    return { path, ...found };
   } finally {
     await file.close();
   }

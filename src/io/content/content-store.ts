@@ -7,6 +7,9 @@ import { hexOf, isDigest } from "../../image/content-store.ts";
 import { failure } from "../../lib/errors.ts";
 import { removeDurably, syncDirectory, writeFileAtomic } from "../files/atomic-files.ts";
 
+/** Bytes of a blob that are read at a time. */
+const readBytes = 512 * 1024;
+
 /** Opens the content store in the directory `root`; what a crash left half written is removed. */
 export async function openContentStore(root: string): Promise<ContentStore> {
   const directory = join(root, "sha256");
@@ -66,9 +69,11 @@ export async function openContentStore(root: string): Promise<ContentStore> {
       }
       return bytes;
     },
-    async open(digest, offset) {
+    async open(digest, offset, end = Number.POSITIVE_INFINITY) {
       try {
-        return (await open(path(digest), "r")).createReadStream({ start: offset });
+        const file = await open(path(digest), "r");
+        const highWaterMark = readBytes;
+        return file.createReadStream({ start: offset, end: end - 1, highWaterMark });
       } catch (error) {
         throw missing(digest, error);
       }

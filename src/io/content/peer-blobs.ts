@@ -4,7 +4,9 @@ import { type Digest, isDigest } from "../../image/content-store.ts";
 import type { ImageContents, ImageStore } from "../../image/image-store.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
+import type { NamedImage } from "../../wire/session.ts";
 import { drained } from "../cluster/drained.ts";
+import { digestOf } from "./content-store.ts";
 
 /** Blobs that are sent at the same time; who asks more is sent to those that have them already. */
 const sendsMax = 4;
@@ -16,26 +18,35 @@ const takersTold = 3;
 /** How long an image's blobs stay after its manifest was asked for. */
 const keptMs = 600_000;
 
+export type PeerStore = Pick<ImageStore, "holds" | "openBlob" | "find" | "get" | "contents">;
+
 export class PeerBlobs {
-  readonly #images: Pick<ImageStore, "holds" | "openBlob" | "find" | "contents">;
+  readonly #images: PeerStore;
   readonly #clock: Clock;
   #sending = 0;
   /** `host:port` of nodes that took the whole blob from here, the last one last. */
   readonly #takers = new Map<Digest, string[]>();
   readonly #contents = new Map<Digest, Promise<ImageContents>>();
 
-  constructor(images: Pick<ImageStore, "holds" | "openBlob" | "find" | "contents">, clock: Clock) {
+  constructor(images: PeerStore, clock: Clock) {
     this.#images = images;
     this.#clock = clock;
   }
 
-  /** Writes the blob from `?offset` on; with `?manifest` what leads to the image that the digest pins. `address` is the asker's. */
+  /** Writes the blob from `?offset` on; with `?manifest` what leads to the image that the digest pins; with `?name` what that stands for here. `address` is the asker's. */
   async answer(
     digest: Digest,
     query: URLSearchParams,
     address: string,
     response: ServerResponse,
   ): Promise<void> {
+    const name = query.get("name");
+    if (name !== null) {
+      const { id, createdAt } = await this.#images.get(name, query.get("platform"));
+      response.writeHead(200, { "content-type": "application/json" });
+      response.end(JSON.stringify({ id, createdAt } satisfies NamedImage));
+      return;
+    }
     const offset = Number(query.get("offset") ?? 0);
     if (!isDigest(digest) || !Number.isSafeInteger(offset) || offset < 0) {
       throw failure("invalid", `${digest} from byte ${query.get("offset")} is no blob`);
@@ -94,11 +105,20 @@ export class PeerBlobs {
         forget,
       );
     }
-    const { manifest, config, layers } = await found;
-    if (manifest !== null) return manifest.bytes;
-    const mediaType = "application/vnd.docker.distribution.manifest.v2+json";
-    const blobs = layers.map(({ blob }) => blob);
-    const made = { schemaVersion: 2, mediaType, config, layers: blobs };
-    return new TextEncoder().encode(JSON.stringify(made));
+    return manifestOf(await found).bytes;
   }
+}
+
+/** The manifest that an image came with, else one that names its blobs as they are here. */
+function manifestOf({
+  manifest,
+  config,
+  layers,
+}: Pick<ImageContents, "manifest" | "config" | "layers">): NonNullable<ImageContents["manifest"]> {
+  if (manifest !== null) return manifest;
+  const mediaType = "application/vnd.docker.distribution.manifest.v2+json";
+  const blobs = layers.map(({ blob }) => blob);
+  const made = { schemaVersion: 2, mediaType, config, layers: blobs };
+  const bytes = new TextEncoder().encode(JSON.stringify(made));
+  return { descriptor: { mediaType, digest: digestOf(bytes), size: bytes.byteLength }, bytes };
 }

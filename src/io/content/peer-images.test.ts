@@ -15,8 +15,8 @@ import { type ClusterListener, listenForCluster, type TlsIdentity } from "../clu
 import { systemClock } from "../host/system-clock.ts";
 import { openImageStore } from "../images/store.ts";
 import { digestOf } from "./content-store.ts";
-import { PeerBlobs } from "./peer-blobs.ts";
-import { findPeers, type PeerOptions } from "./peer-images.ts";
+import { PeerBlobs, type PeerStore } from "./peer-blobs.ts";
+import { findNamed, findPeers, type PeerOptions } from "./peer-images.ts";
 
 const { signal } = new AbortController();
 const bytesOf = (text: string) => new TextEncoder().encode(text);
@@ -48,7 +48,8 @@ afterEach(async () => {
 /** A node with these blobs, and the image when its configuration is among them. */
 function serve(...blobs: readonly Uint8Array[]): Promise<string> {
   const content = new Map(blobs.map((bytes) => [digestOf(bytes), bytes]));
-  const store: Pick<ImageStore, "holds" | "openBlob" | "find" | "contents"> = {
+  const store: PeerStore = {
+    get: () => Promise.reject(failure("not-found", "no names here")),
     holds: (digest) => content.has(digest),
     async openBlob(digest, offset) {
       const bytes = content.get(digest) ?? new Uint8Array();
@@ -70,7 +71,7 @@ function serve(...blobs: readonly Uint8Array[]): Promise<string> {
   return listen(store);
 }
 
-async function listen(store: ConstructorParameters<typeof PeerBlobs>[0]): Promise<string> {
+async function listen(store: PeerStore): Promise<string> {
   const port = await freePort();
   const blobsOf = new PeerBlobs(store, { ...systemClock, wakeAt: () => () => {} });
   const refuse = () => Promise.reject(failure("internal", "not asked here"));
@@ -84,6 +85,7 @@ async function listen(store: ConstructorParameters<typeof PeerBlobs>[0]): Promis
     logs: async function* () {},
     blobs: blobsOf.answer.bind(blobsOf),
     isKeyOf: () => false,
+    networkCheck: async () => ({}),
     engine: () => {},
     isRemoved: () => false,
   };
@@ -155,6 +157,26 @@ test("a busy node names those that took the blob from it", async () => {
   );
   release();
   expect(await Promise.all(streams.map(textOf))).toEqual(Array(5).fill("0123456789"));
+});
+
+test("a name stands for the image that was made last, and is nothing where no node has it", async () => {
+  const nodeWith = (has: string, createdAt: number | null) => {
+    const store: Pick<ImageStore, "get"> = {
+      async get(name, platform) {
+        if (name !== "app:1" || platform !== "linux/arm64") throw failure("not-found", name);
+        return { id: has, createdAt } as Awaited<ReturnType<ImageStore["get"]>>;
+      },
+    };
+    return listen(store as PeerStore);
+  };
+  const nodes = [await nodeWith("old", 1), await nodeWith("new", 2), await nodeWith("?", null)];
+  const options = asking([`127.0.0.1:${await freePort()}`, ...nodes]);
+  expect(await findNamed(options, "app:1", "linux/arm64", signal)).toEqual({
+    id: "new",
+    createdAt: 2,
+  });
+  expect(await findNamed(options, "app:1", "linux/amd64", signal)).toBeNull();
+  expect(await findNamed(options, "app:2", "linux/arm64", signal)).toBeNull();
 });
 
 test("an image that was imported on one node is the same on another", async () => {

@@ -5,6 +5,7 @@ import { parseOciManifest } from "../../image/manifest.ts";
 import type { BlobSource, Descriptor } from "../../image/registry.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
+import type { NamedImage } from "../../wire/session.ts";
 import { getBlob } from "../cluster/client.ts";
 import type { TlsIdentity } from "../cluster/listener.ts";
 import { readBytes } from "../registry/read.ts";
@@ -46,6 +47,32 @@ export async function* findPeers(
       if (!(error instanceof ShoalError)) throw error;
     }
   }
+}
+
+/** The image that the nodes have by a name, for `platform`: where they differ the one that was made last. Null: none has one. */
+export async function findNamed(
+  options: PeerOptions,
+  name: string,
+  platform: string,
+  signal: AbortSignal,
+): Promise<NamedImage | null> {
+  const path = `?${new URLSearchParams({ name, platform })}`;
+  const ask = async (address: string): Promise<readonly NamedImage[]> => {
+    try {
+      const answer = await getBlob(address, options.identity(), path, signal);
+      if (!("blob" in answer)) return [];
+      const bytes = await readBytes(answer.blob, manifestBytesMax, `${name} of ${address}`);
+      return [JSON.parse(new TextDecoder().decode(bytes)) as NamedImage];
+    } catch (error) {
+      signal.throwIfAborted();
+      // Another one may have it.
+      if (!(error instanceof ShoalError)) throw error;
+      return [];
+    }
+  };
+  const found = (await Promise.all(options.addresses().map(ask))).flat();
+  const newestFirst = found.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0));
+  return newestFirst[0] ?? null;
 }
 
 class PeerSource implements BlobSource {

@@ -1,5 +1,5 @@
 /** Blobs on a line that breaks: tried again after waits that are told, as long as each try brings something new. */
-import { after, type Clock } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { abortable } from "./abortable.ts";
@@ -35,8 +35,4 @@ export async function persist(
     }
     await abortable(sleep(clock, random.below(retryChanceMs)), signal);
   }
-}
-
-function sleep(clock: Clock, ms: number): Promise<void> {
-  return new Promise((resolve) => clock.wakeAt(after(clock.now(), ms), resolve));
 }

@@ -2,6 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { packTar } from "modern-tar";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { archiveKey, changedArchive, indexedArchive } from "./tar-entries.ts";
 
@@ -56,7 +57,16 @@ test("an archive passes as it is, and each entry is told", async () => {
   const passed = indexedArchive(inPieces(packed(), 999), (path, digest) => found.set(path, digest));
   expect(listed(await whole(passed))).toBe(listed(packed()));
   expect([...found.keys()]).toContain("./höhe");
-  expect([...found.values()].every((digest) => /^[0-9a-f]{64}$/.test(digest ?? ""))).toBe(true);
+  expect([...found.values()].every((digest) => /^[0-9a-f]{128}$/.test(digest ?? ""))).toBe(true);
+});
+
+test("the padding behind the last entry and the end mark may be missing", async () => {
+  const header = { name: "a", size: 5, type: "file" as const };
+  const archive = await packTar([{ header, body: Buffer.from("hello") }]);
+  const cut = archive.subarray(0, 512 + 5);
+  const all = await whole(changedArchive(inPieces(cut, 100), (entry) => entry));
+  expect(all.byteLength % 512).toBe(0);
+  expect(execFileSync("tar", ["-xO"], { input: all }).toString()).toBe("hello");
 });
 
 test("an archive that ends in an entry is broken", async () => {

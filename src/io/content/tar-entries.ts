@@ -22,6 +22,8 @@ export interface TarChange {
   readonly gid: number;
   readonly mode: number;
 }
+/** Keys of files stay on this node and its builds; without SHA instructions this is twice as fast as SHA-256. */
+const keyHash = "blake2b512";
 interface Piece extends TarEntry {
   readonly block: Buffer;
   /** The blocks that its records came in. */
@@ -51,7 +53,7 @@ export async function* indexedArchive(
   tell: (path: string, digest: string | null) => void,
 ): AsyncGenerator<Uint8Array> {
   for await (const piece of piecesOf(archive)) {
-    const hash = createHash("sha256").update(saidOf(piece, false));
+    const hash = createHash(keyHash).update(saidOf(piece, false));
     yield headerWith(piece, piece);
     for await (const chunk of piece.body) {
       hash.update(chunk);
@@ -69,7 +71,7 @@ export async function archiveKey(
   ownersCount: boolean,
   isWanted: (path: string) => boolean,
 ): Promise<string> {
-  const hash = createHash("sha256");
+  const hash = createHash(keyHash);
   for await (const piece of piecesOf(archive)) {
     const wanted = isWanted(piece.path);
     if (wanted) hash.update(`${piece.path} ${saidOf(piece, ownersCount)}`);
@@ -117,7 +119,7 @@ async function* piecesOf(archive: AsyncIterable<Uint8Array>): AsyncGenerator<Pie
         block,
         before,
         records,
-        body: bytes.pass(padded),
+        body: bytes.body(size),
       };
       records = new Map();
       before = [];
@@ -223,6 +225,13 @@ class Bytes {
     const parts: Buffer[] = [];
     for await (const part of this.pass(length, true)) parts.push(part);
     return parts.length === 0 && length > 0 ? null : Buffer.concat(parts);
+  }
+
+  /** An entry's body with its padding. Docker's command leaves out the last one, when it adds a Dockerfile to a context. */
+  async *body(size: number): AsyncGenerator<Buffer> {
+    yield* this.pass(size);
+    const padding = (blockBytes - (size % blockBytes)) % blockBytes;
+    if (padding > 0) yield (await this.take(padding)) ?? Buffer.alloc(padding);
   }
 
   async *pass(length: number, mayEnd = false): AsyncGenerator<Buffer> {

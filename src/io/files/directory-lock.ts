@@ -13,20 +13,16 @@ export async function lockDirectory(directory: string): Promise<() => Promise<vo
   const path = join(directory, NAME);
   const mine = JSON.stringify({ pid: process.pid, started: await startOf(process.pid) });
   const draft = join(directory, `${NAME}.${process.pid}`);
-  await writeFile(draft, mine);
   try {
+    await writeFile(draft, mine).catch(async (error: NodeJS.ErrnoException) => {
+      if (error.code !== "ENOSPC") throw error;
+      // On a full disk the lock of a dead process makes room for ours.
+      await removeStale(directory, path);
+      await writeFile(draft, mine);
+    });
     // A link is made whole or not at all, and fails when the name is taken: nobody reads half a lock.
     if (await linked(draft, path)) return () => rm(path, { force: true });
-    const found = await readFile(path, "utf8").catch(absent);
-    if (found !== null) {
-      await refuseLiving(directory, found);
-      // Two processes may both find it dead. A rename moves one file once: who moved a fresh lock gives it back.
-      const aside = join(directory, `${NAME}.stale.${process.pid}`);
-      await rename(path, aside).catch(absent);
-      const moved = await readFile(aside, "utf8").catch(absent);
-      if (moved !== null && moved !== found) await linked(aside, path);
-      await rm(aside, { force: true });
-    }
+    await removeStale(directory, path);
     if (await linked(draft, path)) return () => rm(path, { force: true });
   } finally {
     await rm(draft, { force: true });
@@ -35,6 +31,19 @@ export async function lockDirectory(directory: string): Promise<() => Promise<vo
     "conflict",
     `opening ${directory}: another process has just taken it; stop that one first`,
   );
+}
+
+/** Removes the lock of a dead process. Throws ShoalError("conflict") naming a living one. */
+async function removeStale(directory: string, path: string): Promise<void> {
+  const found = await readFile(path, "utf8").catch(absent);
+  if (found === null) return;
+  await refuseLiving(directory, found);
+  // Two processes may both find it dead. A rename moves one file once: who moved a fresh lock gives it back.
+  const aside = join(directory, `${NAME}.stale.${process.pid}`);
+  await rename(path, aside).catch(absent);
+  const moved = await readFile(aside, "utf8").catch(absent);
+  if (moved !== null && moved !== found) await linked(aside, path);
+  await rm(aside, { force: true });
 }
 
 /** Writes nothing. Throws ShoalError("conflict") naming the owner when a living process has `directory`. */

@@ -11,6 +11,7 @@ import { defaultDataPathPort } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
 import type { TaskStatus } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { completePeer } from "../../wire/complete-assignments.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import type { WorkerDb, WorkerState } from "../../worker/worker-db.ts";
 
@@ -111,11 +112,7 @@ class LevelWorkerDb implements WorkerDb {
       tasks: of<AssignedTask>("task").map(completeTask),
       statuses: of<{ readonly taskId: string; readonly status: TaskStatus }>("status"),
       networks: of<Network>("network"),
-      // An earlier release did not name the service and the host; the first manager that answers tells them.
-      peers: of<NetworkPeer>("peer").map((peer) => ({
-        ...{ serviceId: "", hostname: "" },
-        ...peer,
-      })),
+      peers: of<NetworkPeer>("peer").map(completePeer),
       endpoints: of<ServiceEndpoint>("endpoint"),
     };
   }

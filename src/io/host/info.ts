@@ -1,7 +1,7 @@
 /** Facts about this machine, read from the kernel: for `docker info`, for placement, and for the overlay's MTU. */
 import { execFile } from "node:child_process";
 import { createSocket } from "node:dgram";
-import { readFile } from "node:fs/promises";
+import { readFile, statfs } from "node:fs/promises";
 import { availableParallelism, machine, networkInterfaces, release, totalmem } from "node:os";
 
 /** How long `ip` may take. */
@@ -18,11 +18,16 @@ export interface HostInfo {
   readonly operatingSystem: string;
   readonly osVersion: string;
   readonly cpus: number;
+  /** Numbers of the processors and of the memory's nodes, as the kernel lists them: `0-3,8`. */
+  readonly processors: string;
+  readonly memoryNodes: string;
+  /** The file system of the data root, in docker's word: `extfs`. */
+  readonly fileSystem: string;
   readonly memoryBytes: number;
 }
 
 /** Facts that do not change while the daemon runs. */
-export async function hostInfo(): Promise<HostInfo> {
+export async function hostInfo(dataRoot: string): Promise<HostInfo> {
   const osRelease = await readFile("/etc/os-release", "utf8").catch(() => "");
   const field = (name: string) =>
     new RegExp(`^${name}="?([^"\n]*)"?$`, "m").exec(osRelease)?.[1] ?? "";
@@ -32,8 +37,33 @@ export async function hostInfo(): Promise<HostInfo> {
     operatingSystem: field("PRETTY_NAME") || "Linux",
     osVersion: field("VERSION_ID"),
     cpus: availableParallelism(),
+    processors: await online("cpu", `0-${availableParallelism() - 1}`),
+    memoryNodes: await online("node", "0"),
+    fileSystem: await fileSystemOf(dataRoot),
     memoryBytes: totalmem(),
   };
+}
+
+async function online(kind: "cpu" | "node", otherwise: string): Promise<string> {
+  const text = await readFile(`/sys/devices/system/${kind}/online`, "utf8").catch(() => "");
+  return text.trim() || otherwise;
+}
+
+/** Docker's words for the numbers that statfs(2) tells. */
+const fileSystems: ReadonlyMap<number, string> = new Map([
+  [0xef53, "extfs"],
+  [0x58465342, "xfs"],
+  [0x9123683e, "btrfs"],
+  [0x01021994, "tmpfs"],
+  [0x2fc12fc1, "zfs"],
+  [0x794c7630, "overlayfs"],
+  [0xf2f52010, "f2fs"],
+  [0x6969, "nfs"],
+]);
+
+async function fileSystemOf(path: string): Promise<string> {
+  const { type } = await statfs(path);
+  return fileSystems.get(type) ?? "<unknown>";
 }
 
 /** Destinations of this namespace's IPv4 routes as CIDR (proc(5), /proc/net/route), without the default route and those through our own devices. */
@@ -51,6 +81,16 @@ export async function ipv4Routes(ownDevicePrefix: string): Promise<readonly stri
       return [`${littleEndianAddress(destination)}/${bits}`];
     });
   return [...new Set(routes)];
+}
+
+/** Names of this machine's interfaces, also of those without an address. */
+export async function interfaceNames(): Promise<readonly string[]> {
+  const table = await readFile("/proc/self/net/dev", "utf8");
+  // Two lines of heading, then `NAME: COUNTERS`.
+  return table
+    .split("\n")
+    .slice(2)
+    .flatMap((line) => /^\s*(.+):/.exec(line)?.[1] ?? []);
 }
 
 /** The MTU of the interface that has `address`; 1500 when none has it. */

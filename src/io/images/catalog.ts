@@ -26,6 +26,8 @@ export interface CatalogOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly downloadsMax?: number;
+  /** Blobs that somebody else than an image needs. */
+  readonly neededElsewhere?: (digest: Digest) => boolean;
 }
 /** Where an image came from. */
 export type Origin = Pick<ImageRecord, "manifests" | "parent"> & {
@@ -60,6 +62,7 @@ export class ImageCatalog {
     Digest,
     { readonly record: ImageRecord; readonly config: ConfigFile }
   >();
+  readonly #neededElsewhere: (digest: Digest) => boolean;
   #uses: (imageId: string) => readonly ImageUse[] = () => [];
   #cleaning = false;
   /** Changes wait for each other: a layer that one load just unpacked must not go with another's removal. */
@@ -68,6 +71,7 @@ export class ImageCatalog {
   constructor(options: CatalogOptions, root: string, content: ContentStore) {
     const { dataRoot, unpack, clock, log, downloadsMax } = options;
     const random = systemRandom;
+    this.#neededElsewhere = options.neededElsewhere ?? (() => false);
     this.#clock = clock;
     this.#log = log;
     this.content = content;
@@ -291,7 +295,7 @@ export class ImageCatalog {
     for (const { record } of this.#images.values()) {
       for (const digest of blobsOf(record)) used.add(digest);
     }
-    return (digest) => used.has(digest) || this.holds.has(digest);
+    return (digest) => used.has(digest) || this.holds.has(digest) || this.#neededElsewhere(digest);
   }
 }
 

@@ -19,6 +19,9 @@ interface SavedLayer {
   readonly open: () => Promise<AsyncIterable<Uint8Array>>;
 }
 
+/** Unpacked bytes that come at a time: each piece costs a turn of the process. */
+const chunkBytes = 1024 * 1024;
+
 const types = {
   index: "application/vnd.oci.image.index.v1+json",
   manifest: "application/vnd.oci.image.manifest.v1+json",
@@ -103,7 +106,7 @@ async function savedLayer(content: ContentStore, layer: LayerRecord): Promise<Sa
       descriptor: plain,
       open: async () => {
         // Its failure reaches the reader of the last stream.
-        const unzipped = createGunzip();
+        const unzipped = createGunzip({ chunkSize: chunkBytes });
         pipeline(await open(), unzipped, () => {});
         return unzipped;
       },

@@ -18,6 +18,7 @@ import type {
   PullOptions,
   RemovalOptions,
   RemovedImage,
+  SharedBlobs,
 } from "../../image/image-store.ts";
 import { normalized, type Platform, parsePlatform, platformRank } from "../../image/platform.ts";
 import {
@@ -48,6 +49,7 @@ import { makeImage, type NewImage } from "./new-image.ts";
 import { pullImage } from "./pull.ts";
 import { pushImage, tagsToPush } from "./push.ts";
 import { type SavedImage, saveImages } from "./save.ts";
+import { sharedBlobs } from "./shared-blobs.ts";
 
 /** Files of images that are kept in memory: every start of a container reads who its users are. */
 const filesKeptMax = 128;
@@ -70,6 +72,7 @@ export async function openImageStore(options: ImageStoreOptions): Promise<ImageS
 }
 
 class DiskImageStore implements ImageStore {
+  readonly blobs: SharedBlobs;
   readonly #options: ImageStoreOptions;
   readonly #catalog: ImageCatalog;
   readonly #temporaryRoot: string;
@@ -82,6 +85,7 @@ class DiskImageStore implements ImageStore {
   constructor(options: ImageStoreOptions, catalog: ImageCatalog, temporaryRoot: string) {
     this.#options = options;
     this.#catalog = catalog;
+    this.blobs = sharedBlobs(catalog);
     this.#temporaryRoot = temporaryRoot;
     this.#platform = normalized({ os: "linux", architecture: options.machine, variant: "" });
   }
@@ -340,8 +344,10 @@ class DiskImageStore implements ImageStore {
       createdBy: "",
       reference,
     });
-    const name = reference === null ? id : familiar(reference);
-    this.#listener({ action: "import", imageId: id, name });
+    this.#listener({ action: "import", imageId: id, name: id });
+    if (reference !== null) {
+      this.#listener({ action: "tag", imageId: id, name: familiar(reference) });
+    }
     return id;
   }
 

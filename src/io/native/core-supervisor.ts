@@ -1,20 +1,26 @@
 /** Keeps a resident `shoal-core serve` running: detached, so that it outlives this process; started again when it is gone. */
 import { spawn } from "node:child_process";
-import { closeSync, mkdirSync, openSync } from "node:fs";
+import { closeSync, mkdirSync, openSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { connectNative } from "./client.ts";
 
 /** First wait before a core that ended is started again; doubles up to the maximum while starts fail. */
 const restartMsMin = 10;
 const restartMsMax = 250;
 /** A core that lived so long failed for a new reason: the wait begins anew. */
 const settledMs = 1_000;
-/** How long a started core may take to answer. */
-const startTimeoutMs = 10_000;
-/** Between two looks whether it answers yet. */
-const startPollMs = 5;
+/** How long a started core may take to answer while it lives: on an emulated processor that is busy, half a minute. */
+const startTimeoutMs = 120_000;
+/** How long after its end another core may take to answer: one that the daemon before us had started keeps ours away. */
+const otherStartMs = 3_000;
+/** Between two looks whether it answers yet: the first, and the longest, as looks take time from a core that starts slowly. */
+const startPollMsMin = 5;
+const startPollMsMax = 100;
+/** How long a core of another build may take to end. */
+const endTimeoutMs = 10_000;
 
 export interface CoreOptions {
   /** Path of shoal-core. */
@@ -30,7 +36,9 @@ export interface CoreSupervisor {
   close(): void;
 }
 
-/** Starts a core unless one answers, and keeps doing so. Resolves when it answers; rejects with what to do when it cannot be started. */
+/**
+ * Starts a core unless one answers, and keeps doing so. A core whose program has been replaced since, by an upgrade, ends first: its
+ * containers go on, and ours finds them. Resolves when it answers; rejects with what to do when it cannot be started. */
 export async function spawnCore(options: CoreOptions): Promise<CoreSupervisor> {
   const supervisor = new ProcessSupervisor(options);
   await supervisor.start();
@@ -50,7 +58,11 @@ class ProcessSupervisor implements CoreSupervisor {
   }
 
   async start(): Promise<void> {
-    const socket = await connected(this.#options.socketPath);
+    let socket = await connected(this.#options.socketPath);
+    if (socket !== null && !this.#isOfThisBuild()) {
+      await this.#endCore(socket);
+      socket = null;
+    }
     this.#watch(socket ?? (await this.#launch()));
   }
 
@@ -86,14 +98,51 @@ class ProcessSupervisor implements CoreSupervisor {
     }, waitMs);
   }
 
+  /** Whether the core was started from the program that is there today. Earlier releases did not write down from which. */
+  #isOfThisBuild(): boolean {
+    try {
+      return readFileSync(this.#buildPath, "utf8") === buildOf(this.#options.binary);
+    } catch {
+      return false;
+    }
+  }
+
+  get #buildPath(): string {
+    return join(this.#options.execRoot, "core.build");
+  }
+
+  async #endCore(socket: Socket): Promise<void> {
+    const { log, socketPath } = this.#options;
+    log.info({}, "the native core is of another build: ending it, to start ours");
+    const ended = new Promise<void>((resolve) => socket.once("close", () => resolve()));
+    socket.on("error", () => {}).resume();
+    const native = connectNative({ socketPath, log });
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise<never>((_, reject) => {
+      const why = `ending the native core at ${socketPath}: it still runs after ${endTimeoutMs / 1000} s; end the process "shoal-core serve" by hand, containers go on`;
+      timer = setTimeout(() => reject(failure("unavailable", why)), endTimeoutMs);
+    });
+    try {
+      await Promise.race([native.ready(), late]);
+      // Its end may cut the answer off.
+      await native.call("shutdown", {}).catch(() => {});
+      await Promise.race([ended, late]);
+    } finally {
+      clearTimeout(timer);
+      native.close();
+    }
+  }
+
   async #launch(): Promise<Socket | null> {
     const { binary, execRoot, socketPath, cgroupParent, log } = this.#options;
     const root = join(execRoot, "core");
     mkdirSync(root, { recursive: true, mode: 0o700 });
     mkdirSync(dirname(socketPath), { recursive: true, mode: 0o700 });
+    writeBuild(this.#buildPath, binary);
     const logPath = join(execRoot, "core.log");
     const output = openSync(logPath, "a", 0o600);
     let ended: string | null = null;
+    let deadline = Date.now() + startTimeoutMs;
     try {
       const child = spawn(
         binary,
@@ -102,9 +151,11 @@ class ProcessSupervisor implements CoreSupervisor {
       );
       child.once("error", (error) => {
         ended = messageOf(error);
+        deadline = 0;
       });
       child.once("exit", (code, signal) => {
         ended = `it ended with ${signal ?? `code ${code}`}`;
+        deadline = Math.min(deadline, Date.now() + otherStartMs);
       });
       child.unref();
       log.info({ pid: child.pid ?? 0 }, "native core started");
@@ -112,17 +163,32 @@ class ProcessSupervisor implements CoreSupervisor {
       closeSync(output);
     }
     this.#startedAt = Date.now();
-    for (;;) {
+    for (let pollMs = startPollMsMin; ; pollMs = Math.min(pollMs * 1.2, startPollMsMax)) {
+      const isLate = Date.now() > deadline;
       const socket = await connected(socketPath);
       if (socket !== null || this.#closed) return socket;
-      if (ended !== null || Date.now() - this.#startedAt > startTimeoutMs) {
+      if (isLate) {
         throw failure(
           "unavailable",
           `starting ${binary}: ${ended ?? `no answer at ${socketPath} in ${startTimeoutMs} ms`}; see ${logPath}, and that script/setup has built it`,
         );
       }
-      await new Promise((resolve) => setTimeout(resolve, startPollMs));
+      await new Promise((resolve) => setTimeout(resolve, pollMs));
     }
+  }
+}
+
+/** Tells two builds of a program apart: an installation replaces the file. */
+function buildOf(binary: string): string {
+  const { dev, ino, size, mtimeMs } = statSync(binary);
+  return `${dev} ${ino} ${size} ${mtimeMs}\n`;
+}
+
+function writeBuild(path: string, binary: string): void {
+  try {
+    writeFileSync(path, buildOf(binary));
+  } catch {
+    // The start itself says that there is no such program; without the file the next daemon starts another core, which loses nothing.
   }
 }
 

@@ -41,6 +41,8 @@ export interface RaftLogOptions {
   readonly cipher?: LogCipher | null;
   /** See WriterOptions; without it nothing else gets a turn between the slices. */
   readonly nextTurn?: () => Promise<void>;
+  /** How many snapshots stay on the disk that newer ones replaced, read at each; absent: none. */
+  readonly oldSnapshotsMax?: () => number;
 }
 
 /**
@@ -53,8 +55,9 @@ export async function openRaftLog(options: {
   readonly directory: string;
   readonly log: Log;
   readonly cipher?: LogCipher | null;
+  readonly oldSnapshotsMax?: () => number;
 }): Promise<RaftLog> {
-  const { directory, log, cipher = null } = options;
+  const { directory, log, cipher = null, oldSnapshotsMax = () => 0 } = options;
   const disk = await openLogDisk(directory);
   try {
     const release = await lockDirectory(directory);
@@ -63,7 +66,10 @@ export async function openRaftLog(options: {
       await release();
     };
     try {
-      return await openLogOn(disk, log, { unlock, cipher, nextTurn: setImmediate });
+      return await openLogOn(disk, log, {
+        ...{ unlock, cipher, oldSnapshotsMax },
+        nextTurn: setImmediate,
+      });
     } catch (error) {
       await release();
       throw error;
@@ -99,6 +105,7 @@ export async function openLogOn(
     unlock: options.unlock ?? (async () => {}),
     cipher,
     nextTurn: options.nextTurn ?? (async () => {}),
+    oldSnapshotsMax: options.oldSnapshotsMax ?? (() => 0),
   });
 }
 

@@ -17,6 +17,7 @@ import {
 } from "./format.ts";
 import { bytesOf, groupOf, type SaveChange } from "./group.ts";
 import type { LogDisk, LogFile } from "./log-disk.ts";
+import { pruneOldSnapshots, retireSnapshot } from "./old-snapshots.ts";
 import type { RaftLog } from "./raft-log.ts";
 import { type Recovered, type Segment, SPARE_NAME, segmentName, snapshotName } from "./recovery.ts";
 import { encodingSnapshot } from "./snapshot.ts";
@@ -37,6 +38,8 @@ export interface WriterOptions {
   readonly cipher: LogCipher | null;
   /** Resolves in a later turn of the event loop: between the slices of long work. */
   readonly nextTurn: () => Promise<void>;
+  /** Number of replaced snapshots that stay on the disk. */
+  readonly oldSnapshotsMax: () => number;
 }
 interface Settled {
   readonly resolve: () => void;
@@ -109,7 +112,7 @@ export class SegmentedLog implements RaftLog {
     this.#hardState = found.state.hardState;
     this.#spare = this.#makeSpare();
     // Remove files that a compaction before the stop left, and a key that is not needed any more.
-    this.#remove(this.#unneeded(), []);
+    this.#remove(this.#unneeded(), null);
   }
 
   /** The state that the log held when it was opened. Once: the log keeps no entries in memory. */
@@ -297,7 +300,7 @@ export class SegmentedLog implements RaftLog {
     await this.#append(group.entries, snapshot !== null);
     if (snapshot === null) return;
     this.#snapshotKeyId = keyId;
-    this.#remove(this.#segments.length - 1, replaced === null ? [] : [snapshotName(replaced)]);
+    this.#remove(this.#segments.length - 1, replaced);
   }
 
   /** One compaction; no other one runs. Its snapshot may fail for want of room without harm: the log still holds everything it would cover. */
@@ -309,7 +312,7 @@ export class SegmentedLog implements RaftLog {
     const keyId = await this.#writeOwnSnapshot(snapshot);
     await this.#inTurn("compacting the raft log", async () => {
       if (superseded()) {
-        this.#remove(0, [snapshotName(snapshot)]);
+        this.#remove(0, snapshot);
         return;
       }
       assert(snapshot.index <= this.#lastIndex, "a snapshot covers entries of this log");
@@ -321,7 +324,7 @@ export class SegmentedLog implements RaftLog {
       this.#mark = { index: snapshot.index, term: snapshot.term, keepFrom: kept };
       await this.#append([], false);
       this.#snapshotKeyId = keyId;
-      this.#remove(this.#unneeded(), replaced === null ? [] : [snapshotName(replaced)]);
+      this.#remove(this.#unneeded(), replaced);
     });
     await this.#removal;
     if (this.#dead !== null) throw this.#dead;
@@ -508,15 +511,17 @@ export class SegmentedLog implements RaftLog {
     return Math.max(0, Math.min(unneeded, this.#segments.length - 1 - begun));
   }
 
-  /** Removes the first `count` segments and these snapshots, after what is being removed; then the old key, when nothing is sealed with it. */
-  #remove(count: number, snapshots: readonly string[]): void {
+  /** Removes the first `count` segments and retires this snapshot, after what is being removed; then the old key, when nothing is sealed with it. */
+  #remove(count: number, snapshot: Pick<SnapshotMark, "index" | "term"> | null): void {
+    const keep = this.#options.oldSnapshotsMax();
     const names = this.#segments.splice(0, count).map((segment) => segment.name);
     this.#removals += 1;
     this.#removal = this.#removal
       .then(async () => {
         if (this.#dead !== null) return;
-        for (const name of [...names, ...snapshots]) await this.#disk.remove(name);
-        if (names.length + snapshots.length > 0) await this.#disk.syncDirectory();
+        for (const name of names) await this.#disk.remove(name);
+        if (snapshot !== null) await retireSnapshot(this.#disk, snapshotName(snapshot), keep);
+        if (names.length > 0 || snapshot !== null) await this.#disk.syncDirectory();
       })
       .catch((error: unknown) => {
         this.#die("removing what was replaced in the raft log", error);
@@ -534,6 +539,9 @@ export class SegmentedLog implements RaftLog {
     if (this.#changingKeys || this.staleThrough() !== null) return;
     this.#changingKeys = true;
     try {
+      // Old snapshots may be sealed with this key, and could not be read without it.
+      await pruneOldSnapshots(this.#disk, 0);
+      await this.#disk.syncDirectory();
       await cipher.retire();
     } catch (error) {
       this.#log.warn(

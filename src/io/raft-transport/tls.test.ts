@@ -174,6 +174,7 @@ async function open(
       logs: async function* () {},
       blobs: async () => {},
       isKeyOf: () => false,
+      networkCheck: async () => ({}),
       engine: () => {},
       isRemoved: () => false,
     },

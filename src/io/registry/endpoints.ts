@@ -13,6 +13,8 @@ export interface RegistrySettings {
   readonly insecureRegistries: readonly string[];
   /** Has a folder for each `host:port` with its CA and client certificates; docker's is /etc/docker/certs.d. */
   readonly certificatesDirectory: string;
+  /** PEM of the swarm's root when `host` is the address of one of its managers; null: it is another's. */
+  readonly swarmRoot?: (host: string) => string | null;
 }
 /** Certificates of one endpoint, as PEM. */
 export interface EndpointTls {
@@ -21,6 +23,8 @@ export interface EndpointTls {
   readonly key: string | null;
   /** False: whoever answers is believed. */
   readonly verify: boolean;
+  /** Root whose certificates are good for every name: nodes are certified by their id, not by their address. */
+  readonly swarmRoot?: string;
 }
 export interface Endpoint {
   /** Without a slash at its end; `/v2/…` follows. */
@@ -56,7 +60,9 @@ async function securityOf(
   settings: RegistrySettings,
 ): Promise<{ readonly tls: EndpointTls; readonly insecure: boolean }> {
   const insecure = await isInsecure(host, settings.insecureRegistries);
-  return { tls: await readTls(settings.certificatesDirectory, host, !insecure), insecure };
+  const tls = await readTls(settings.certificatesDirectory, host, !insecure);
+  const swarmRoot = settings.swarmRoot?.(host.replace(/:\d+$/, "")) ?? null;
+  return { tls: swarmRoot === null ? tls : { ...tls, swarmRoot }, insecure };
 }
 
 /** Whether `host` may go without TLS, or with a certificate that nobody knows: by name, or by the addresses it has. */

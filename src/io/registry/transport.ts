@@ -1,8 +1,14 @@
 /** One HTTP request to a registry: its certificates, proxies, time-outs, and what went wrong in the words of Go's client. */
-import { createHash } from "node:crypto";
+import { createHash, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { Readable } from "node:stream";
-import { createSecureContext, rootCertificates, type SecureContext } from "node:tls";
+import {
+  checkServerIdentity,
+  createSecureContext,
+  type DetailedPeerCertificate,
+  rootCertificates,
+  type SecureContext,
+} from "node:tls";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
 import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
 import type { EndpointTls } from "./endpoints.ts";
@@ -135,19 +141,36 @@ function connectorFor(tls: EndpointTls): buildConnector.connector {
 }
 
 function securityOf(tls: EndpointTls) {
-  return { secureContext: contextOf(tls), rejectUnauthorized: tls.verify, timeout: connectMs };
+  const { verify, swarmRoot } = tls;
+  return {
+    ...{ secureContext: contextOf(tls), rejectUnauthorized: verify, timeout: connectMs },
+    ...(swarmRoot !== undefined && { checkServerIdentity: namesUnder(swarmRoot) }),
+  };
+}
+
+/** Checks a server's name unless `root` certified it. */
+function namesUnder(root: string): typeof checkServerIdentity {
+  const { raw } = new X509Certificate(root);
+  return (host, certificate) => {
+    let issuer = (certificate as DetailedPeerCertificate).issuerCertificate;
+    while (issuer !== undefined && !issuer.raw.equals(raw)) {
+      if (issuer.issuerCertificate === issuer) break;
+      issuer = issuer.issuerCertificate;
+    }
+    return issuer?.raw.equals(raw) ? undefined : checkServerIdentity(host, certificate);
+  };
 }
 
 /** Reading all authorities takes a moment: once for everybody without certificates of their own. */
 let usualContext: SecureContext | null = null;
 
-function contextOf({ authorities, certificate, key }: EndpointTls): SecureContext {
+function contextOf({ authorities, certificate, key, swarmRoot }: EndpointTls): SecureContext {
   const own = certificate === null || key === null ? {} : { cert: certificate, key };
-  if (authorities.length === 0 && certificate === null) {
+  if (authorities.length === 0 && certificate === null && swarmRoot === undefined) {
     usualContext ??= createSecureContext({ ca: [...systemRoots()] });
     return usualContext;
   }
-  const ca = [...systemRoots(), ...authorities];
+  const ca = [...systemRoots(), ...authorities, ...(swarmRoot === undefined ? [] : [swarmRoot])];
   return createSecureContext({ ca, ...own });
 }
 

@@ -8,20 +8,22 @@ import { readFileSync } from "node:fs";
 
 const sighup = 1;
 const sigterm = 15;
+/** Of /proc (USER_HZ); the same on every Linux that Node runs on. */
+const ticksPerSecond = 100;
 
 /** Writes its pid into every file before `--`, then becomes the program after it. Arguments: FILE… -- PROGRAM ARG…. */
 export const joinCgroupsScript = `while [ "$1" != "--" ]; do echo $$ > "$1" || exit 125; shift; done; shift; exec "$@"`;
 
 /**
- * Pid 1 of a machine, before it becomes the init program. Arguments: name, identity file, run directory, PROGRAM ARG….
+ * Pid 1 of a machine, before it becomes the init program. Arguments: name, identity file, run directory, data directory, disk or "", PROGRAM ARG….
  * It says who it is when all is made; what fails before is found by its cgroup.
  *
  * Namespaces that others have pinned under /run/netns came along as copies of mounts: they are let go, or they could not be freed
  * while this machine lives. /run and /dev/shm are its own; /run/shoal is a directory of the machine's state, which is on a real
- * file system, so that overlay uppers may live there.
+ * file system, so that overlay uppers may live there. A disk of its own is mounted here alone, so that it goes with the machine.
  */
 export const bootScript = `set -e
-name=$1 identity=$2 run=$3; shift 3
+name=$1 identity=$2 run=$3 data=$4 disk=$5; shift 5
 read -r stat < /proc/self/stat
 read -r boot < /proc/sys/kernel/random/boot_id
 for pinned in /run/netns/*; do umount -l "$pinned" 2>/dev/null || true; done
@@ -30,6 +32,7 @@ hostname "$name"
 mount -t tmpfs -o mode=755,nosuid,nodev tmpfs /run
 mkdir -p /run/shoal /run/netns /run/lock
 mount --bind "$run" /run/shoal
+if [ -n "$disk" ]; then mount -o loop "$disk" "$data"; fi
 if [ -d /dev/shm ]; then mount -t tmpfs -o mode=1777,nosuid,nodev tmpfs /dev/shm; fi
 printf '%s\\n%s\\n' "$boot" "$stat" > "$identity.new"
 mv "$identity.new" "$identity"
@@ -81,6 +84,16 @@ export function takesSigterm(identity: InitIdentity): boolean {
   };
   // A program that blocks every signal does so for an instant, while it starts a thread or a child.
   return has("SigCgt", sigterm) || (has("SigBlk", sigterm) && !has("SigBlk", sighup));
+}
+
+/** Processor time that a living process has used, in user mode and in the kernel. */
+export function processorSeconds({ pid }: InitIdentity): number {
+  const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
+  const [user, system] = stat
+    .slice(stat.lastIndexOf(")") + 2)
+    .split(" ")
+    .slice(11, 13);
+  return (Number(user) + Number(system)) / ticksPerSecond;
 }
 
 function parseStat(

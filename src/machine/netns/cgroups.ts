@@ -1,5 +1,12 @@
 /** A machine's cgroups: the same path in every mounted hierarchy, v1, hybrid or v2. */
-import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { killWaitMs, pollMs } from "../limits.ts";
@@ -45,6 +52,35 @@ export function makeCgroup(path: string): void {
   }
 }
 
+/**
+ * Gives the group of all machines, and that of each storage path, the weight of the machines in it: each machine then has the share of
+ * the processors that a program of the box has, not a part of one. Fine when there are none.
+ */
+export function weighMachines(path: string): void {
+  for (const { mountPoint, version } of hierarchies()) {
+    const top = join(mountPoint, path);
+    const file = version === 1 ? "cpu.shares" : "cpu.weight";
+    const [usual, most] = version === 1 ? [1024, 262_144] : [100, 10_000];
+    if (!existsSync(join(top, file))) continue;
+    const weigh = (directory: string, machines: number): void => {
+      try {
+        writeFileSync(join(directory, file), String(Math.min(most, usual * Math.max(1, machines))));
+      } catch (error) {
+        // Another command has just removed the last machine in it.
+        if (!["ENOENT", "ENODEV"].includes((error as NodeJS.ErrnoException).code ?? ""))
+          throw error;
+      }
+    };
+    let all = 0;
+    for (const storage of groupsIn(top)) {
+      const machines = groupsIn(storage).length;
+      weigh(storage, machines);
+      all += machines;
+    }
+    weigh(top, all);
+  }
+}
+
 /** The files that a process writes its pid to in order to be in `path`. */
 export function membershipFiles(path: string): string[] {
   return hierarchies().map(({ mountPoint }) => join(mountPoint, path, "cgroup.procs"));
@@ -61,6 +97,19 @@ export function processesIn(path: string): Set<number> {
     }
   }
   return pids;
+}
+
+/** Processor time of all that ran in `path`; 0 where no hierarchy counts it. */
+export function processorSeconds(path: string): number {
+  for (const { mountPoint, version } of hierarchies()) {
+    const group = join(mountPoint, path);
+    const text =
+      version === 1
+        ? readOr(join(group, "cpuacct.usage"), "")
+        : (/^usage_usec (\d+)$/m.exec(readOr(join(group, "cpu.stat"), ""))?.[1] ?? "");
+    if (text !== "") return Number(text) / (version === 1 ? 1e9 : 1e6);
+  }
+  return 0;
 }
 
 /** Ends all processes in `path` and below, and waits until they have gone. Throws `internal` when they do not go. */
@@ -85,6 +134,29 @@ export async function killAll(path: string): Promise<void> {
     }
     await pause(pollMs);
   }
+}
+
+/** Stops all processes in `path` and below where they are, or lets them go on. */
+export function freezeCgroup(path: string, frozen: boolean): void {
+  const found = freezerFiles(path);
+  if (found.length === 0) {
+    throw failure("failed-precondition", "this box has no cgroup freezer mounted");
+  }
+  for (const { file, on, off } of found) writeFileSync(file, frozen ? on : off);
+}
+
+export function isFrozen(path: string): boolean {
+  return freezerFiles(path).some(({ file, on }) => readOr(file, "").trim() === on);
+}
+
+function freezerFiles(path: string): { file: string; on: string; off: string }[] {
+  return hierarchies()
+    .map(({ mountPoint, version }) =>
+      version === 1
+        ? { file: join(mountPoint, path, "freezer.state"), on: "FROZEN", off: "THAWED" }
+        : { file: join(mountPoint, path, "cgroup.freeze"), on: "1", off: "0" },
+    )
+    .filter(({ file }) => existsSync(file));
 }
 
 /** Removes `path` and all below it from every hierarchy, then the empty parents. Fine when it is not there. */
@@ -124,15 +196,21 @@ function removeOne(directory: string, keep: readonly string[] = []): boolean {
 
 /** The directory and all below it, parents first; none when it is not there. */
 function tree(directory: string): string[] {
-  let entries: { name: string; isDirectory(): boolean }[];
+  if (!existsSync(directory)) return [];
+  return [directory, ...groupsIn(directory).flatMap(tree)];
+}
+
+/** The groups in a group; none when it is not there. */
+function groupsIn(directory: string): string[] {
   try {
-    entries = readdirSync(directory, { withFileTypes: true });
+    const entries = readdirSync(directory, { withFileTypes: true });
+    return entries
+      .filter((entry) => entry.isDirectory())
+      .map((entry) => join(directory, entry.name));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
     throw error;
   }
-  const below = entries.filter((entry) => entry.isDirectory());
-  return [directory, ...below.flatMap((entry) => tree(join(directory, entry.name)))];
 }
 
 function handDownControllers(directory: string): void {

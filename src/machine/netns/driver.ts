@@ -1,20 +1,25 @@
 /** Machines out of Linux namespaces: each has its own network, mounts, processes, host name, IPC and cgroups, and the box's kernel and files. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, constants, fstatSync, openSync, readFileSync, readSync } from "node:fs";
+import { closeSync, constants, existsSync, openSync, readFileSync } from "node:fs";
 import { access, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { parseAddress } from "../address-pool.ts";
 import type { Driver, DriverFeatures, SpawnOptions } from "../driver.ts";
+import { endFailingSyncs, failSyncs } from "../faults/failing-sync.ts";
+import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
 import {
+  apiReadyMs,
   bootMs,
   initGraceMs,
   killWaitMs,
-  logTailBytesMax,
+  netnsWork,
   pollMs,
+  startsAtOnceMax,
   stopGraceMs,
 } from "../limits.ts";
-import { pause, run } from "../process.ts";
+import { logTail } from "../log-tail.ts";
+import { exitCode, must, pause, run } from "../process.ts";
 import type { MachineRecord, MachineState } from "../record.ts";
 import { shellQuote } from "../shell-quote.ts";
 import { isMissing, type MachineStore } from "../store.ts";
@@ -26,7 +31,17 @@ import {
   parseIdentity,
   takesSigterm,
 } from "./boot.ts";
-import { killAll, makeCgroup, membershipFiles, processesIn, removeCgroup } from "./cgroups.ts";
+import {
+  freezeCgroup,
+  isFrozen,
+  killAll,
+  makeCgroup,
+  membershipFiles,
+  processesIn,
+  processorSeconds,
+  removeCgroup,
+  weighMachines,
+} from "./cgroups.ts";
 import {
   boxInterface,
   linkBox,
@@ -35,6 +50,7 @@ import {
   makeSwitch,
   netnsFile,
   plugIn,
+  portName,
   switchName,
   unlinkBox,
   unpin,
@@ -50,11 +66,50 @@ export interface NetnsPrograms {
 
 /** A log is put aside at the machine's start when it has more than this. */
 const logBytesMax = 16 * 1024 * 1024;
+/** Holds a group for each storage path, and that one for each of its machines. */
+const machinesCgroup = "/shoal-machines";
 const neededTools = ["nsenter", "unshare", "ip", "mount", "umount", "hostname"];
 
 export class NetnsDriver implements Driver {
   readonly name = "netns";
-  readonly features: DriverFeatures = { power: true, exec: true, root: true };
+  readonly features: DriverFeatures = {
+    power: true,
+    exec: true,
+    root: true,
+    system: false,
+    readyMs: apiReadyMs,
+    startWork: netnsWork,
+    slow: false,
+    startsAtOnce: startsAtOnceMax,
+  };
+  readonly faults: Driver["faults"] = {
+    freeze: {
+      make: async (machine) => freezeCgroup(this.#cgroup(machine), true),
+      heal: async (machine) => {
+        if (isFrozen(this.#cgroup(machine))) freezeCgroup(this.#cgroup(machine), false);
+      },
+    },
+    "full-disk": {
+      make: async (machine) => {
+        if (!machine.diskMb) {
+          throw failure(
+            "failed-precondition",
+            `machine ${machine.name} has no disk of its own to fill: make it with --disk SIZE`,
+          );
+        }
+        await this.#inData(machine, "filling its disk", fillDiskScript);
+      },
+      heal: async (machine) => {
+        if (this.#running(machine) === null) return;
+        await this.#inData(machine, "freeing its disk", freeDiskScript);
+      },
+    },
+    "failing-sync": {
+      make: async (machine) =>
+        await failSyncs(this.#file(machine, "failing-sync.pid"), await this.daemonPid(machine)),
+      heal: async (machine) => await endFailingSyncs(this.#file(machine, "failing-sync.pid")),
+    },
+  };
   readonly #store: MachineStore;
   readonly #programs: NetnsPrograms;
 
@@ -109,6 +164,7 @@ export class NetnsDriver implements Driver {
   async create(machine: MachineRecord): Promise<void> {
     await mkdir(this.#file(machine, "data"), { recursive: true, mode: 0o711 });
     await mkdir(this.#file(machine, "run"), { recursive: true, mode: 0o711 });
+    await this.#makeDisk(machine);
     await this.#store.networkLocked(async () => {
       const { hash } = this.#store;
       await makeSwitch(switchName(hash), machine.gateway, machine.prefixLength);
@@ -136,6 +192,7 @@ export class NetnsDriver implements Driver {
     );
     makeCgroup(`${this.#cgroup(machine)}/init`);
     makeCgroup(`${this.#cgroup(machine)}/containers`);
+    weighMachines(machinesCgroup);
     await this.#boot(machine);
   }
 
@@ -173,6 +230,7 @@ export class NetnsDriver implements Driver {
     await this.kill(machine);
     await rm(this.#file(machine, "data"), { recursive: true, force: true });
     await rm(this.#file(machine, "run"), { recursive: true, force: true });
+    await rm(this.#file(machine, "disk.img"), { force: true });
   }
 
   async removeShared(): Promise<void> {
@@ -181,7 +239,8 @@ export class NetnsDriver implements Driver {
   }
 
   async state(machine: MachineRecord): Promise<MachineState> {
-    return this.#running(machine) === null ? "Stopped" : "Running";
+    if (this.#running(machine) === null) return "Stopped";
+    return isFrozen(this.#cgroup(machine)) ? "Paused" : "Running";
   }
 
   async daemonPid(machine: MachineRecord): Promise<number | null> {
@@ -203,6 +262,10 @@ export class NetnsDriver implements Driver {
     return null;
   }
 
+  async workSeconds(machine: MachineRecord): Promise<number> {
+    return processorSeconds(this.#cgroup(machine));
+  }
+
   async startDaemon(machine: MachineRecord): Promise<void> {
     const line = [...this.#daemon(machine)].map(shellQuote).join(" ");
     const log = shellQuote(this.#file(machine, "machine.log"));
@@ -218,6 +281,36 @@ export class NetnsDriver implements Driver {
     });
   }
 
+  /** Its programs are this box's: a daemon that ends is started again from them. */
+  async upgrade(machine: MachineRecord): Promise<void> {
+    this.#requireOwnPrograms(machine);
+    const pid = await this.daemonPid(machine);
+    if (pid === null) return await this.startDaemon(machine);
+    process.kill(pid, "SIGTERM");
+    const isGone = await until(stopGraceMs, async () => !existsSync(`/proc/${pid}`));
+    if (!isGone) {
+      throw failure("internal", `upgrading machine ${machine.name}: its shoald does not end`);
+    }
+  }
+
+  /** A daemon that ends is started again from where it was, which may be another installation. */
+  #requireOwnPrograms(machine: MachineRecord): void {
+    const init = this.#running(machine);
+    if (init === null) return;
+    const words = readFileSync(`/proc/${init.pid}/cmdline`, "utf8").split("\0");
+    const program = words[words.indexOf("--") + 1];
+    const [own] = this.#programs.daemon;
+    if (program === own) return;
+    throw failure(
+      "failed-precondition",
+      `machine ${machine.name} runs ${program}, not ${own}: install this Shoal there, or restart the machine, which ends its containers`,
+    );
+  }
+
+  port(machine: MachineRecord): string {
+    return portName(machine.index);
+  }
+
   address(machine: MachineRecord): string {
     return machine.address;
   }
@@ -227,20 +320,7 @@ export class NetnsDriver implements Driver {
   }
 
   async logTail(machine: MachineRecord): Promise<string> {
-    try {
-      const file = openSync(this.#file(machine, "machine.log"), "r");
-      try {
-        const size = fstatSync(file).size;
-        const tail = Buffer.alloc(Math.min(size, logTailBytesMax));
-        readSync(file, tail, 0, tail.length, size - tail.length);
-        return tail.toString("utf8").trim();
-      } finally {
-        closeSync(file);
-      }
-    } catch (error) {
-      if (isMissing(error)) return "";
-      throw error;
-    }
+    return logTail(this.#file(machine, "machine.log"));
   }
 
   spawn(machine: MachineRecord, argv: readonly string[], options: SpawnOptions): ChildProcess {
@@ -274,6 +354,25 @@ export class NetnsDriver implements Driver {
     );
   }
 
+  /** Makes the machine's own disk, unless it has one or was created without. */
+  async #makeDisk(machine: MachineRecord): Promise<void> {
+    const disk = this.#file(machine, "disk.img");
+    if (!machine.diskMb || existsSync(disk)) return;
+    const size = `${machine.diskMb}M`;
+    // The file is sparse, and root may use all of it.
+    await must(`making the disk of ${machine.name}`, [
+      ...["mkfs.ext4", "-q", "-F", "-m", "0", `${disk}.new`, size],
+    ]);
+    await rename(`${disk}.new`, disk);
+  }
+
+  async #inData(machine: MachineRecord, doing: string, script: string): Promise<void> {
+    const directory = this.#file(machine, "data");
+    const options = { stdio: "ignore", tty: false, directory } as const;
+    const code = await exitCode(this.spawn(machine, ["sh", "-c", script], options));
+    if (code !== 0) throw failure("internal", `machine ${machine.name}: ${doing} failed`);
+  }
+
   async #boot(machine: MachineRecord): Promise<void> {
     const identity = this.#file(machine, "init.identity");
     const logFile = this.#file(machine, "machine.log");
@@ -288,7 +387,8 @@ export class NetnsDriver implements Driver {
           ...["nsenter", `--net=${netnsFile(this.#netns(machine))}`, "--"],
           ...["unshare", "--mount", "--propagation", "private", "--uts", "--ipc", "--pid"],
           ...["--fork", "--", "sh", "-c", bootScript, "shoal-machine"],
-          ...[machine.name, identity, this.#file(machine, "run")],
+          ...[machine.name, identity, this.#file(machine, "run"), this.#file(machine, "data")],
+          machine.diskMb ? this.#file(machine, "disk.img") : "",
           ...["env", "-i", ...this.#environment(machine)],
           ...this.#programs.init,
           "--",
@@ -334,6 +434,7 @@ export class NetnsDriver implements Driver {
   async #clear(machine: MachineRecord): Promise<void> {
     await killAll(this.#cgroup(machine));
     await removeCgroup(this.#cgroup(machine));
+    weighMachines(machinesCgroup);
     await this.#store.networkLocked(() =>
       unplug(switchName(this.#store.hash), this.#netns(machine), machine.index),
     );
@@ -395,7 +496,7 @@ export class NetnsDriver implements Driver {
     return machineNetnsName(this.#store.hash, machine.index);
   }
   #cgroup(machine: MachineRecord): string {
-    return `/shoal-machines/${this.#store.hash}/${machine.name}`;
+    return `${machinesCgroup}/${this.#store.hash}/${machine.name}`;
   }
 }
 

@@ -16,7 +16,7 @@ import { must, run } from "../process.ts";
 const pinDirectory = "/run/netns";
 
 /** The bridge inside the switch namespace. */
-const bridgeName = "br0";
+export const bridgeName = "br0";
 /** The machine's interface inside the machine. */
 const machineInterface = "eth0";
 
@@ -141,18 +141,28 @@ export async function plugIn(port: MachinePort): Promise<void> {
   ]);
 }
 
+/** A fresh port for a virtual machine: a tap, which QEMU opens by its name. */
+export async function plugInTap(switchNetns: string, port: string): Promise<void> {
+  await unplugPort(switchNetns, port);
+  await batch(switchNetns, `making port ${port} of ${switchNetns}`, [
+    `tuntap add dev ${port} mode tap`,
+    `link set ${port} master ${bridgeName} up`,
+  ]);
+}
+
 /** Takes a machine's port and namespace away. Fine when they are not there. */
 export async function unplug(switchNetns: string, netns: string, index: number): Promise<void> {
-  if (isPinned(switchNetns)) {
-    const removed = await inside(switchNetns, ["ip", "link", "del", portName(index)]);
-    if (removed.code !== 0 && !removed.stderr.includes("Cannot find device")) {
-      throw failure(
-        "internal",
-        `removing ${portName(index)} from ${switchNetns}: ${removed.stderr.trim()}`,
-      );
-    }
-  }
+  await unplugPort(switchNetns, portName(index));
   await unpin(netns);
+}
+
+/** Takes a port away. Fine when it is not there. */
+export async function unplugPort(switchNetns: string, port: string): Promise<void> {
+  if (!isPinned(switchNetns)) return;
+  const removed = await inside(switchNetns, ["ip", "link", "del", port]);
+  if (removed.code !== 0 && !removed.stderr.includes("Cannot find device")) {
+    throw failure("internal", `removing ${port} from ${switchNetns}: ${removed.stderr.trim()}`);
+  }
 }
 
 /** Takes a pinned namespace away. Fine when it is not there. */

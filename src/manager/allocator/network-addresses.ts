@@ -2,6 +2,7 @@
 
 import { assert } from "../../lib/assert.ts";
 import { type Cidr, formatIpv4, type Ipv4, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { Network } from "../../model/network.ts";
 import type { Attachment, NetworkAttachmentSpec, Task } from "../../model/task.ts";
@@ -32,7 +33,7 @@ export class NetworkAddresses {
       if (reason !== null) return { kind: "waits", reason };
     }
     const attachments = wanted.map(({ target, aliases }) => ({
-      ...attachmentOf(target, this.take(target)),
+      ...this.#attachmentOf(target, this.take(target)),
       aliases,
     }));
     return { kind: "given", attachments };
@@ -42,7 +43,7 @@ export class NetworkAddresses {
   attachOne(networkId: string, wanted: string | null): Attachment | { readonly reason: string } {
     if (wanted === null) {
       const reason = this.whyNone(networkId);
-      return reason === null ? attachmentOf(networkId, this.take(networkId)) : { reason };
+      return reason === null ? this.#attachmentOf(networkId, this.take(networkId)) : { reason };
     }
     const network = this.#open(networkId);
     if (network === null) return { reason: `network ${networkId} does not exist` };
@@ -55,7 +56,7 @@ export class NetworkAddresses {
     if (others.includes(address) || [...usedAddresses(this.#view, row)].includes(address)) {
       return { reason: "Address already in use" };
     }
-    return attachmentOf(networkId, { address, prefixLength: subnet.prefixLength });
+    return this.#attachmentOf(networkId, { address, prefixLength: subnet.prefixLength });
   }
 
   /** Why the network has no address to give, in words for the user; null when it has. */
@@ -87,6 +88,23 @@ export class NetworkAddresses {
     return actions;
   }
 
+  #attachmentOf(
+    networkId: string,
+    { address, prefixLength }: { readonly address: Ipv4; readonly prefixLength: number },
+  ): Attachment {
+    const row = this.#open(networkId)?.row;
+    return {
+      ...{
+        networkId,
+        address: formatIpv4(address),
+        prefixLength,
+        mac: macOf(address),
+        aliases: [],
+      },
+      ...(row !== undefined && isEncrypted(row) && { encrypted: true as const }),
+    };
+  }
+
   #open(id: string): OpenNetwork | null {
     const known = this.#networks.get(id);
     if (known !== undefined) return known;
@@ -96,14 +114,6 @@ export class NetworkAddresses {
     this.#networks.set(id, opened);
     return opened;
   }
-}
-
-function attachmentOf(
-  networkId: string,
-  { address, prefixLength }: { readonly address: Ipv4; readonly prefixLength: number },
-): Attachment {
-  const text = formatIpv4(address);
-  return { networkId, address: text, prefixLength, mac: macOf(address), aliases: [] };
 }
 
 interface OpenNetwork {

@@ -4,6 +4,7 @@ import { type Cidr, formatCidr, parseCidr } from "../../lib/ipv4.ts";
 import { defaultAddressPool, defaultSubnetSize } from "../../model/defaults.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import { firstFreeSubnet } from "../../overlay-net/addresses.ts";
+import { type Ipv6Subnet, planIpv6, subnetOfVni } from "../../overlay-net/ipv6.ts";
 import { checkSubnet, planGateway, type Taken } from "../../overlay-net/subnets.ts";
 import type { View } from "../../store/types.ts";
 
@@ -20,6 +21,7 @@ export interface NetworkNumbers {
   /** CIDR, host bits zero. */
   readonly subnet: string;
   readonly gateway: string;
+  readonly ipv6?: Ipv6Subnet;
 }
 
 /**
@@ -35,7 +37,16 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkNumbers | Sho
   if (subnet instanceof ShoalError) return subnet;
   const gateway = planGateway(spec, subnet);
   if (gateway instanceof ShoalError) return gateway;
-  return { vni, subnet: formatCidr(subnet), gateway };
+  const numbers = { vni, subnet: formatCidr(subnet), gateway };
+  if (spec.ipv6 === undefined) return numbers;
+  const taken = new Map(
+    [...view.table("networks").all()].flatMap(({ ipv6, spec: { name } }) =>
+      ipv6 === undefined ? [] : [[name, ipv6.subnet] as const],
+    ),
+  );
+  const free = subnetOfVni(vni);
+  const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, free, taken);
+  return ipv6 instanceof ShoalError ? ipv6 : { ...numbers, ipv6 };
 }
 
 function chooseVni(view: View, spec: NetworkSpec): number | ShoalError {

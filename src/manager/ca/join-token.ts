@@ -1,7 +1,9 @@
 /** Join tokens: `SWMTKN-1-<digest of the root CA, 50>-<secret, 25>`, base 36 (swarmkit ca/config.go). */
+import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
+import { endOf, type JoinToken } from "../../model/join-token.ts";
 import type { NodeRole } from "../../model/node.ts";
 
 const pattern = /^SWMTKN-1-([0-9a-z]{50})-([0-9a-z]{25})$/;
@@ -18,11 +20,18 @@ export function digestOfToken(token: string): string {
   return digest;
 }
 
+/** The place that a token gives the node that shows it. */
+export interface Admission {
+  readonly role: NodeRole;
+  /** Null: one of the two tokens that docker knows. */
+  readonly made: JoinToken | null;
+}
+
 /**
  * The role that `token` gives in this cluster. Each way of being wrong has its own refusal:
  * no token at all, a token of another cluster (digest), a token that was rotated away (secret).
  */
-export function roleOfToken(cluster: Cluster, token: string): NodeRole {
+export function admissionOf(cluster: Cluster, token: string, now: InstantMs): Admission {
   const given = token.trim();
   const digest = digestOfToken(given);
   if (!equal(digest, cluster.rootCa.digest)) {
@@ -33,8 +42,17 @@ export function roleOfToken(cluster: Cluster, token: string): NodeRole {
   }
   const manager = equal(given, cluster.joinTokens.manager);
   const worker = equal(given, cluster.joinTokens.worker);
-  if (manager) return "manager";
-  if (worker) return "worker";
+  const made = (cluster.madeTokens ?? []).filter((one) => equal(given, one.token))[0] ?? null;
+  if (manager) return { role: "manager", made: null };
+  if (worker) return { role: "worker", made: null };
+  const end = made === null ? null : endOf(made, now);
+  if (end !== null) {
+    throw failure(
+      "unauthorized",
+      `joining: the token is ${end}; make another with \`shoal swarm join-token create\` on a manager`,
+    );
+  }
+  if (made !== null) return { role: made.role, made };
   throw failure(
     "unauthorized",
     "A valid join token is necessary to join this cluster: the token's secret matches neither the worker's nor the manager's (it may have been rotated); get a fresh one with `docker swarm join-token` on a manager",

@@ -210,7 +210,7 @@ export const rootRotationController: Controller = {
       worker: createToken(root.digest, random),
       manager: createToken(root.digest, random),
     };
-    const changed = { rootCa: { ...root, earlier }, nextRoot: null, joinTokens };
+    const changed = { rootCa: { ...root, earlier }, nextRoot: null, joinTokens, madeTokens: [] };
     return { groups: [[updateRow("clusters", cluster, changed)]], requeueAt: null };
   },
 };

@@ -2,6 +2,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { canEncrypt, isEncrypted } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { ContainerSpec, Task, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -27,10 +28,16 @@ export function attachContainer(
   random: Random,
   now: InstantMs,
 ): { readonly reply: AttachReply; readonly group: ActionGroup } {
-  if (view.table("nodes").get(nodeId) === undefined) {
-    throw rpcError("not-found", `node ${nodeId} not found`);
-  }
+  const node = view.table("nodes").get(nodeId);
+  if (node === undefined) throw rpcError("not-found", `node ${nodeId} not found`);
   const network = findAttachable(view, reference);
+  if (isEncrypted(network) && !canEncrypt(node)) {
+    const why = node.description?.encryptionProblem ?? "it is of an earlier release";
+    throw rpcError(
+      "failed-precondition",
+      `network ${reference} is encrypted, which this node cannot do: ${why}`,
+    );
+  }
   const before = [...view.table("tasks").by("network", network.id)].filter(
     (task) => task.nodeId === nodeId && task.attached?.id === container.id,
   );

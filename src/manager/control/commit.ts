@@ -22,6 +22,7 @@ const nouns: Readonly<Record<TableName, string>> = {
   networks: "network",
   secrets: "secret",
   configs: "config",
+  hostedManifests: "manifest",
 };
 
 /** An error in the form in which dockerd passes on swarmkit's: scripts match on it. */

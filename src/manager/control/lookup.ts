@@ -13,6 +13,7 @@ const names: {
   configs: { noun: "config", nameOf: (row) => row.spec.name },
   networks: { noun: "network", nameOf: (row) => row.spec.name },
   tasks: { noun: "task", nameOf: (row: Task) => taskName(row) },
+  hostedManifests: { noun: "manifest", nameOf: (row) => row.id },
 };
 
 /** The row that `reference` names. Throws ShoalError("not-found") or, where it fits several, ("invalid") in docker's words. */

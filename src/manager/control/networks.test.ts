@@ -2,14 +2,14 @@
 import { expect, test } from "vitest";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
-import { aNetwork, aStatus, aTask, aTaskSpec } from "../../model/testing/rows.ts";
+import { aNetwork, aNode, aStatus, aTask, aTaskSpec } from "../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import { networkRemovalController } from "../allocator/network-removal.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
-import { testCluster, testService, testServiceSpec } from "../testing/rows.ts";
+import { testCluster, testDescription, testService, testServiceSpec } from "../testing/rows.ts";
 import { lookUp } from "./lookup.ts";
 import { createNetwork, removeNetwork } from "./networks.ts";
 
@@ -131,4 +131,35 @@ test("a network that tasks are leaving is gone for users, and its numbers are fr
   t.proposer.commit(...look());
   expect(t.store.view().table("networks").get(network.id)).toBeUndefined();
   expect(look()).toEqual([]);
+});
+
+test.each<[string, Partial<NetworkSpec>, (string | null | undefined)[], string | number]>([
+  [
+    "no node that can",
+    {},
+    ["it has no ESP"],
+    "not supported by any node of this swarm: host says that it has no ESP",
+  ],
+  ["one node that can", {}, ["it has no ESP", null], 1416],
+  ["an earlier manager", {}, [null, undefined], "needs managers that know it; upgrade host first"],
+  ["the ingress network", { ingress: true }, [null], "is not supported for the ingress network"],
+  [
+    "an odd path",
+    { driverOptions: { encrypted: "", "com.docker.network.driver.mtu": "1402" } },
+    [null],
+    1316,
+  ],
+])("an encrypted network with %s", (_, over, problems, expected) => {
+  const { proposer, create } = setUp();
+  for (const [at, encryptionProblem] of problems.entries()) {
+    const description = testDescription(
+      encryptionProblem === undefined ? {} : { encryptionProblem },
+    );
+    const manager = { raftId: `r${at}`, address: "192.0.2.1:2377" };
+    const { meta: __, ...node } = aNode(`n${at}`, { state: "ready", manager, description });
+    proposer.commit([insertRow("nodes", node)]);
+  }
+  const made = () => create({ driverOptions: { encrypted: "" }, ...over }).mtu;
+  if (typeof expected === "number") expect(made()).toBe(expected);
+  else expect(made).toThrow(expected);
 });

@@ -2,6 +2,7 @@
 
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { validateNetworkSpec } from "../../model/validate.ts";
@@ -13,6 +14,8 @@ import { ingressNetwork } from "../ingress.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 
+/** Bytes that ESP with AES-GCM adds to a packet whose length is a multiple of four. */
+const espOverheadBytes = 34;
 /** Bytes that VXLAN adds to a packet over IPv4. */
 const vxlanOverheadBytes = 50;
 /** MTU of the path between nodes where no node reported one. */
@@ -36,12 +39,12 @@ export function createNetwork(
   if (ingress !== null) {
     throw rpcError("conflict", `ingress network (${ingress.id}) is already present`);
   }
+  if (isEncrypted({ spec })) refuseUnencryptable(view, spec);
   const numbers = planNetwork(view, spec);
   if (numbers instanceof ShoalError) throw numbers;
-  const { vni, subnet, gateway } = numbers;
   const mtu = mtuOf(view, spec);
   const id = random.id();
-  const row = { id, spec, vni, subnet, gateway, mtu, cursor: gateway, removed: false };
+  const row = { id, spec, ...numbers, mtu, cursor: numbers.gateway, removed: false };
   return { id, group: [insertRow("networks", row)] };
 }
 
@@ -73,22 +76,55 @@ export function removeNetwork(
   return { network, group: [removal] };
 }
 
-/** The option, or the smallest of the nodes' paths, less what VXLAN adds. */
+/** Refuses an encrypted network that no node could have, or that a manager would have sent as it is. */
+function refuseUnencryptable(view: View, spec: NetworkSpec): void {
+  const doing = `network ${spec.name}: the driver option ${encryptedOption}`;
+  if (spec.ingress) {
+    throw failure("not-implemented", `${doing} is not supported for the ingress network`);
+  }
+  const nodes = [...view.table("nodes").all()].filter(({ state }) => state === "ready");
+  const old = nodes.find(
+    ({ description, manager }) =>
+      manager !== null && description !== null && description.encryptionProblem === undefined,
+  );
+  if (old !== undefined) {
+    throw failure(
+      "failed-precondition",
+      `${doing} needs managers that know it; upgrade ${old.description?.hostname} first`,
+    );
+  }
+  if (nodes.some(canEncrypt)) return;
+  const [first] = nodes.flatMap(({ description }) => description ?? []);
+  throw failure(
+    "not-implemented",
+    `${doing} is not supported by any node of this swarm: ${first?.hostname} says that ${first?.encryptionProblem}. Add a node whose kernel has it, or leave the option out and join the nodes over an encrypted network, such as WireGuard, with \`--data-path-addr\``,
+  );
+}
+
+/** The option, or the smallest of the nodes' paths, less what VXLAN and encryption add. */
 function mtuOf(view: View, spec: NetworkSpec): number {
+  const mtu = underlayMtuOf(view, spec) - vxlanOverheadBytes;
+  if (!isEncrypted({ spec })) return mtu;
+  const inside = mtu - espOverheadBytes;
+  return inside - (inside % 4);
+}
+
+function underlayMtuOf(view: View, spec: NetworkSpec): number {
   const option = spec.driverOptions["com.docker.network.driver.mtu"];
   if (option !== undefined) {
     const mtu = Number(option);
-    if (!Number.isInteger(mtu) || mtu < 68 + vxlanOverheadBytes || mtu > 65_535) {
+    const least = 68 + vxlanOverheadBytes + (isEncrypted({ spec }) ? espOverheadBytes : 0);
+    if (!Number.isInteger(mtu) || mtu < least || mtu > 65_535) {
       throw failure(
         "invalid",
-        `invalid value "${option}" for com.docker.network.driver.mtu: bytes, 118 to 65535`,
+        `invalid value "${option}" for com.docker.network.driver.mtu: bytes, ${least} to 65535`,
       );
     }
-    return mtu - vxlanOverheadBytes;
+    return mtu;
   }
   let smallest = underlayMtuDefault;
   for (const node of view.table("nodes").all()) {
     if (node.description !== null) smallest = Math.min(smallest, node.description.underlayMtu);
   }
-  return smallest - vxlanOverheadBytes;
+  return smallest;
 }

@@ -51,7 +51,7 @@ test.each([
   [{ name: "a".repeat(65) }, "invalid name, only 64"],
   [{ data: "" }, "secret data must be larger than 0 and less than 512000 bytes"],
   [{ data: base64(512_000) }, "secret data must be larger than 0 and less than 512000 bytes"],
-  [{ name: "S" }, "secret s already exists"],
+  [{ name: "S" }, "secret S already exists"],
 ])("a secret with %o is refused: %s", (over, words) => {
   const { store, random } = setUp();
   const spec = aSpec({ name: "other", ...over });
@@ -70,10 +70,10 @@ test("the largest secret and config are taken", () => {
 });
 
 test("labels change, and nothing else", () => {
-  const { store, write, id } = setUp();
+  const { store, random, write, id } = setUp();
   const { version } = store.view().table("secrets").get(id)?.meta ?? { version: 0 };
   const update = (spec: SecretSpec, at = version) =>
-    updateFile(store.view(), "secrets", "s", at, spec).group;
+    updateFile(store.view(), "secrets", "s", at, spec, random, instant(0)).group;
   expect(() => update(aSpec({ data: base64(4) }))).toThrow("only updates to Labels are allowed");
   expect(() => update(aSpec(), version + 1)).toThrow("update out of sequence");
   expect(write(update(aSpec({ data: "", labels: { a: "b" } })))).toEqual({ ok: true });

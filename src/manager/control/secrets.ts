@@ -1,7 +1,8 @@
 /** Secrets and configs: create, update their labels, remove those that no service uses. */
 
+import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import type { Secret, SecretSpec } from "../../model/secret.ts";
+import { renewLabel, type Secret, type SecretSpec } from "../../model/secret.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import {
   type FileNoun,
@@ -12,6 +13,7 @@ import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.t
 import type { ActionGroup, View } from "../../store/types.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
+import { renewFile } from "./renew-file.ts";
 
 /** The two tables; their rows have one shape. */
 export type FileTable = "secrets" | "configs";
@@ -27,30 +29,43 @@ export function createFile(
 ): { readonly id: string; readonly group: ActionGroup } {
   const noun = nouns[table];
   validateFileSpec(noun, spec);
-  for (const other of view.table(table).by("name", spec.name.toLowerCase())) {
-    throw rpcError("conflict", `${noun} ${other.spec.name} already exists`);
+  for (const _other of view.table(table).by("name", spec.name.toLowerCase())) {
+    throw rpcError("conflict", `${noun} ${spec.name} already exists`);
   }
   const id = random.id();
   return { id, group: [insertRow(table, { id, spec })] };
 }
 
-/** The row with other labels. `spec.data` may be empty: clients cannot read a secret back. */
+/**
+ * The row with other labels, and with other content where its label allows that. `spec.data` may be empty: clients cannot read
+ * a secret back.
+ */
 export function updateFile(
   view: View,
   table: FileTable,
   reference: string,
   version: number,
   spec: SecretSpec,
+  random: Random,
+  now: InstantMs,
 ): { readonly group: ActionGroup } {
   const row = lookUp(view, table, reference);
   if (row.meta.version !== version) throw rpcError("out-of-sequence", "update out of sequence");
   const { name, data, templating } = row.spec;
+  const isRenewed = spec.data !== "" && spec.data !== data;
+  if (spec.name === name && isRenewed && spec.labels[renewLabel] === "auto") {
+    validateFileSpec(nouns[table], spec);
+    return { group: renewFile(view, table, row, spec, random, now) };
+  }
   if (
     spec.name !== name ||
-    (spec.data !== "" && spec.data !== data) ||
+    isRenewed ||
     (spec.templating !== null && spec.templating !== templating)
   ) {
-    throw rpcError("invalid", "only updates to Labels are allowed");
+    throw rpcError(
+      "invalid",
+      `only updates to Labels are allowed; with the label ${renewLabel}=auto the content may change, too`,
+    );
   }
   return { group: [updateRow(table, row, { spec: { ...row.spec, labels: spec.labels } })] };
 }

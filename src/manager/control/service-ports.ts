@@ -1,5 +1,6 @@
 /** The published ports of a service: refused where they cannot be, numbered where they can. */
 import { failure } from "../../lib/errors.ts";
+import { keepsClientAddress } from "../../model/client-address.ts";
 import { nodeNetworks, noEndpoint, publishesIngress } from "../../model/endpoint.ts";
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { Endpoint, Service, ServiceSpec } from "../../model/service.ts";
@@ -24,6 +25,7 @@ export function endpointOf(
   checkPorts(spec);
   checkNodeNetworks(spec);
   checkConflicts(view, service);
+  checkWayOut(view, spec);
   if (publishesIngress(spec) && ingressNetwork(view) === null) {
     throw rpcError("failed-precondition", noIngressNetwork);
   }
@@ -73,6 +75,18 @@ function checkNodeNetworks({ task, ports }: ServiceSpec): void {
   throw failure(
     "invalid",
     `a service on network host cannot publish port ${moved.target}${moved.mode === "ingress" ? " in ingress mode" : ` as ${moved.published}`}: its tasks open their ports on their nodes themselves`,
+  );
+}
+
+/** Answers to clients whose address is kept need a way out, which tasks on internal networks must not have. */
+function checkWayOut(view: View, spec: ServiceSpec): void {
+  const targets = spec.task.networks.map(({ target }) => target);
+  if (targets.length === 0 || !keepsClientAddress(spec)) return;
+  const isInternal = (id: string) => view.table("networks").get(id)?.spec.internal === true;
+  if (!targets.every(isInternal)) return;
+  throw failure(
+    "invalid",
+    "the label shoal.publish cannot keep clients' addresses: every network of the service is internal; add one that is not, or leave the label out",
   );
 }
 

@@ -1,8 +1,9 @@
 /** Services: create, update, roll back, remove. Each decides on a view and returns what to write. */
 
-import type { InstantMs } from "../../lib/clock.ts";
+import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { dependencyCircle, dependsOnLabel } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
   isJob,
@@ -21,6 +22,9 @@ import { lookUp } from "./lookup.ts";
 import { checkFiles } from "./secrets.ts";
 import { endpointOf } from "./service-ports.ts";
 
+/** Longest time from a secret or config to the services that use it within one deployment of a stack, in ms. */
+const deployMsMax = 60_000;
+
 /** A new service. Throws on a bad spec, a taken name, an unknown network. */
 export function createService(
   view: View,
@@ -35,6 +39,7 @@ export function createService(
       `name conflicts with an existing object: service ${other.spec.name} already exists`,
     );
   }
+  checkDependencies(view, spec);
   const files = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
@@ -71,6 +76,7 @@ export function updateService(
   if (spec.mode.kind !== service.spec.mode.kind) {
     throw rpcError("not-implemented", "service mode change is not allowed");
   }
+  checkDependencies(view, spec);
   const files = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
@@ -78,12 +84,36 @@ export function updateService(
     spec: resolved,
     endpoint: endpointOf(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
-    previousSpec: service.spec,
-    previousSpecVersion: service.specVersion,
+    ...previousOf(service, now),
     updateStatus: null,
+    renewedAt: null,
     ...nextRun(spec, service, now),
   };
   return { service, group: [updateRow("services", service, changed), ...checks, ...files] };
+}
+
+/** The spec that a rollback of the coming one leads to: of one `stack deploy` that renews a config and then the service, to before both. */
+function previousOf(
+  { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null }: Service,
+  now: InstantMs,
+): Pick<Service, "previousSpec" | "previousSpecVersion"> {
+  const isOneChange = renewedAt !== null && after(renewedAt, deployMsMax) > now;
+  return isOneChange && previousSpec !== null
+    ? { previousSpec, previousSpecVersion }
+    : { previousSpec: spec, previousSpecVersion: specVersion };
+}
+
+/** Services that wait for each other would never start. */
+function checkDependencies(view: View, spec: ServiceSpec): void {
+  const circle = dependencyCircle(spec, (name) => {
+    for (const service of view.table("services").by("name", name)) return service.spec;
+    return undefined;
+  });
+  if (circle === null) return;
+  throw rpcError(
+    "invalid",
+    `label ${dependsOnLabel}: services cannot wait for each other: ${circle.join(" -> ")}`,
+  );
 }
 
 /** Without credentials of its own a spec keeps those that the service had (moby daemon/cluster/services.go). */
@@ -121,6 +151,7 @@ export function rollBackService(
     previousSpec: service.spec,
     previousSpecVersion: service.specVersion,
     updateStatus: isJob(service.spec) ? null : rollbackStarted(now),
+    renewedAt: null,
     ...nextRun(service.previousSpec, service, now),
   };
   return { service, group: [updateRow("services", service, changed), ...checks, ...files] };

@@ -7,6 +7,7 @@ import type { Cluster, ClusterSpec } from "../../model/cluster.ts";
 import { defaultClusterSpec } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
 import type { Availability, Node, NodeRole } from "../../model/node.ts";
+import type { Labels } from "../../model/stored.ts";
 import { validateClusterSpec } from "../../model/validate.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -91,6 +92,8 @@ export interface JoiningNode {
   readonly id: string;
   readonly role: NodeRole;
   readonly availability: Availability;
+  /** Absent: none. */
+  readonly labels?: Labels;
   readonly address: string;
   /** `host:port` where it listens. */
   readonly clusterAddress: string;
@@ -107,7 +110,10 @@ export function joinNode(node: JoiningNode, index: number): ActionGroup {
 export function nodeRow(node: JoiningNode, index: number): Omit<Node, "meta"> {
   return {
     id: node.id,
-    spec: { name: "", labels: {}, role: node.role, availability: node.availability },
+    spec: {
+      ...{ name: "", labels: node.labels ?? {} },
+      ...{ role: node.role, availability: node.availability },
+    },
     description: null,
     state: "unknown",
     stateMessage: "",

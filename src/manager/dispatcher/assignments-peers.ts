@@ -1,5 +1,6 @@
 /** The endpoints of networks and the services on them, as nodes are told of them. */
 import { parseIpv4 } from "../../lib/ipv4.ts";
+import { clientAddressMode } from "../../model/client-address.ts";
 import { expandHostname } from "../../model/expand.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
@@ -8,7 +9,7 @@ import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { macOf } from "../../overlay-net/addresses.ts";
 import type { View } from "../../store/types.ts";
-import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 
 /** Digits of a container's id that answer as its name. */
 const shortIdDigits = 12;
@@ -123,8 +124,17 @@ export function endpointOn(
       address,
       aliases: spec.task.networks.find(({ target }) => target === networkId)?.aliases ?? [],
     })),
-    ingressPorts: endpoint.ports.filter(({ mode }) => mode === "ingress"),
+    ingressPorts: ingressPortsOf(service),
   };
+}
+
+/** The service's ports that every node has. */
+export function ingressPortsOf({ endpoint, spec }: Service): readonly IngressPort[] {
+  const ports = endpoint?.ports.filter(({ mode }) => mode === "ingress") ?? [];
+  return ports.map((port) => {
+    const clientAddress = clientAddressMode(spec.labels, port);
+    return clientAddress === "nat" ? port : { ...port, clientAddress };
+  });
 }
 
 /** Where VXLAN frames reach the node. */

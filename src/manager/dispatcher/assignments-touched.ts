@@ -7,7 +7,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { isSameNetwork, isSamePlain, type Stale } from "./assignments.ts";
-import { dataPathOf, isServing } from "./assignments-peers.ts";
+import { dataPathOf, ingressPortsOf, isServing } from "./assignments-peers.ts";
 
 /** Endpoints that may differ, for every node that has one of their networks. */
 export interface TouchedEndpoints {
@@ -79,7 +79,9 @@ function touchedByService(before: Service | null, after: Service | null): Touche
 
 /** All that nodes are told of a service. */
 function reachOf(service: Service | null): readonly unknown[] {
-  return service === null ? [] : [service.endpoint, service.spec.task.networks];
+  return service === null
+    ? []
+    : [service.endpoint, service.spec.task.networks, ingressPortsOf(service)];
 }
 
 function touchedByNetwork(before: Network | null, after: Network | null): Touched {

@@ -65,11 +65,6 @@ export function networkOfAll(view: View): Network | null {
   return published ? ingress : null;
 }
 
-/** The networks that the node needs, by id. */
-export function networksOfNode(view: View, nodeId: string): ReadonlyMap<string, Network> {
-  return tasksAndNeedsOf(view, nodeId, () => false).networks;
-}
-
 type TasksAndNeeds = Pick<MutableAssignments, "tasks" | "networks" | "secrets" | "configs">;
 
 function noTasks(): TasksAndNeeds {
@@ -300,6 +295,7 @@ export function isSameNetwork(have: Network, want: Network): boolean {
       have.subnet === want.subnet &&
       have.gateway === want.gateway &&
       have.mtu === want.mtu &&
+      have.ipv6?.subnet === want.ipv6?.subnet &&
       isSamePlain(have.spec, want.spec))
   );
 }

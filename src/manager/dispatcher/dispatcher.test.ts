@@ -198,20 +198,23 @@ describe("liveness", () => {
   });
 
   test.each([
-    ["silent for three periods of 30 s", false],
-    ["without session for as long", true],
+    ["silent for three periods of 30 s", 30, false],
+    ["without session for as long", 30, true],
+    ["silent for three periods of docker's default, which somebody set,", 5, false],
+    ["without session for as long", 5, true],
   ])(
     "a node of a patient cluster is down when it is %s, also when that was set later",
-    async (_name, hangsUp) => {
+    async (_name, seconds, hangsUp) => {
       const t = setUp();
       const pair = t.connect("n1");
       const other = t.connect("n2");
       const [cluster] = t.store.view().table("clusters").all();
       if (cluster === undefined) throw new Error("no cluster");
-      const spec = { ...cluster.spec, heartbeatPeriodNs: 30e9 };
+      const period = { heartbeatPeriodNs: seconds * 1e9, heartbeatIsSet: true };
+      const spec = { ...cluster.spec, ...period };
       t.proposer.commit([updateRow("clusters", cluster, { spec })]);
       if (hangsUp) pair.hangUp();
-      await beat(t, [other], 89_000);
+      await beat(t, [other], 3_000 * seconds - 1_000);
       expect(t.node("n1").state).toBe("ready");
       await beat(t, [other], 2_000);
       expect(t.node("n1").state).toBe("down");

@@ -4,6 +4,7 @@ import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import type { NodeDescription } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -14,7 +15,6 @@ import {
   assignmentsFor,
   diffAssignments,
   networkOfAll,
-  networksOfNode,
   nothingStale,
   patch,
   setOf,
@@ -116,10 +116,7 @@ class LeaderDispatcher implements Dispatcher {
     }
     // An earlier leader may have been waiting for the nodes, or not even have told them.
     const running = [...view.table("tasks").by("state", "running")];
-    this.#hold(
-      running.filter(({ desired }) => isTerminal(desired)),
-      view,
-    );
+    this.#hold(running.filter(({ desired }) => isTerminal(desired)));
   }
 
   stop(leader: string | null): void {
@@ -137,12 +134,13 @@ class LeaderDispatcher implements Dispatcher {
 
   sessions(): readonly SessionInfo[] {
     return [...this.#sessions.values()].map(
-      ({ id, nodeId, revision, appliedRevision, lastHeardAt }) => ({
+      ({ id, nodeId, revision, appliedRevision, lastHeardAt, load }) => ({
         nodeId,
         session: id,
         revision,
         appliedRevision,
         lastHeardAt,
+        load,
       }),
     );
   }
@@ -197,8 +195,7 @@ class LeaderDispatcher implements Dispatcher {
     }
     const before = this.#sessions.get(node.id);
     if (before !== undefined) this.#closeSession(before, "superseded");
-    this.#absent.get(node.id)?.();
-    this.#absent.delete(node.id);
+    this.#forgetAbsent(node.id);
 
     this.#holdOwn(node.id, view);
     const session: Session = {
@@ -210,12 +207,14 @@ class LeaderDispatcher implements Dispatcher {
       instance: hello.instance,
       heartbeatMs: heartbeatMsOf(cluster, random),
       have: assignmentsFor(view, node.id, this.#isHeld),
+      left: new Map(),
       revision: 1,
       appliedRevision: 0,
       lastHeardAt: clock.now(),
       cancelDeadline: () => {},
       stale: nothingStale(),
       membership: "",
+      load: null,
       registered: false,
     };
     this.#sessions.set(node.id, session);
@@ -235,6 +234,7 @@ class LeaderDispatcher implements Dispatcher {
     session.lastHeardAt = this.#parts.clock.now();
     switch (message.kind) {
       case "heartbeat":
+        session.load = message.load ?? session.load;
         session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
         return;
       case "status":
@@ -243,6 +243,7 @@ class LeaderDispatcher implements Dispatcher {
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
           session.appliedRevision = Math.max(session.appliedRevision, message.revision);
+          this.#forgetLeft(session);
           this.#release(this.#leaving.applied(session.nodeId, session.appliedRevision));
         }
         return;
@@ -265,11 +266,14 @@ class LeaderDispatcher implements Dispatcher {
     this.#absent.get(nodeId)?.();
     const { store, clock } = this.#parts;
     const graceMs = absenceMs(clusterOf(store.view()), usualMs);
-    const cancel = clock.wakeAt(after(clock.now(), graceMs), () => {
-      this.#absent.delete(nodeId);
-      this.#declareDown(nodeId);
-    });
+    const cancel = clock.wakeAt(after(clock.now(), graceMs), () => this.#declareDown(nodeId));
     this.#absent.set(nodeId, cancel);
+  }
+
+  /** The node has a session, is gone, or is down by its row: until then it may still lead clients to tasks. */
+  #forgetAbsent(nodeId: string): void {
+    this.#absent.get(nodeId)?.();
+    this.#absent.delete(nodeId);
   }
 
   #watchHeartbeats(session: Session, at: InstantMs): void {
@@ -293,6 +297,8 @@ class LeaderDispatcher implements Dispatcher {
       );
       this.#drop(session);
       session.channel.close("heartbeats missed");
+      // Stops wait for it until its row says that it is down.
+      this.#absent.set(session.nodeId, () => {});
       this.#declareDown(session.nodeId);
     });
   }
@@ -388,7 +394,7 @@ class LeaderDispatcher implements Dispatcher {
       if (change.table === "clusters") this.#changeMembership();
       if (change.table === "tasks" && isToldToStop(change)) leaving.push(change.after);
     }
-    this.#hold(leaving, view);
+    this.#hold(leaving);
     const ofAll = networkOfAll(view)?.id ?? null;
     if (ofAll === this.#networkOfAll) return;
     this.#networkOfAll = ofAll;
@@ -396,21 +402,18 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   /** Delays the stop of tasks until no node on their networks routes clients to them. */
-  #hold(tasks: readonly Task[], view: View): void {
+  #hold(tasks: readonly Task[]): void {
     if (tasks.length === 0) return;
     const { clock } = this.#parts;
     const until = after(clock.now(), leavingMsMax);
-    const nodesOf = this.#nodesByNetwork(view);
     for (const { id, attachments } of tasks) {
-      if (attachments.length > 0) this.#holdFor(id, nodesOf(attachments), until);
+      if (attachments.length > 0) this.#holdFor(id, this.#nodesOf(attachments), until);
     }
     this.#scheduleFlush();
   }
 
-  /** Tells which nodes may lead clients to a task: those on its networks, with and without session. */
-  #nodesByNetwork(view: View): (attachments: Task["attachments"]) => Set<string> {
-    const absent = new Map([...this.#absent.keys()].map((id) => [id, networksOfNode(view, id)]));
-    return (attachments) => nodesOn(attachments, this.#byNetwork, absent);
+  #nodesOf(attachments: Task["attachments"]): Set<string> {
+    return nodesOn(attachments, this.#byNetwork, this.#absent.keys());
   }
 
   #holdFor(taskId: string, nodeIds: Iterable<string>, until: InstantMs): void {
@@ -421,11 +424,10 @@ class LeaderDispatcher implements Dispatcher {
   /** Delays the stop of this node's tasks: after an absence it still routes clients to them, and so may nodes that a new leader has not heard yet. */
   #holdOwn(nodeId: string, view: View): void {
     const until = after(this.#parts.clock.now(), leavingMsMax);
-    const nodesOf = this.#nodesByNetwork(view);
     for (const { id, status, desired, attachments } of view.table("tasks").by("node", nodeId)) {
       const isLeaving = status.state === "running" && isTerminal(desired);
       if (!isLeaving || attachments.length === 0 || this.#isHeld(id)) continue;
-      this.#holdFor(id, nodesOf(attachments).add(nodeId), until);
+      this.#holdFor(id, this.#nodesOf(attachments).add(nodeId), until);
       this.#scheduleFlush();
     }
   }
@@ -442,13 +444,15 @@ class LeaderDispatcher implements Dispatcher {
   #observeNode({ before, after: now }: Extract<Change, { readonly table: "nodes" }>): void {
     if (now === null) {
       const id = before?.id ?? "";
-      this.#absent.get(id)?.();
-      this.#absent.delete(id);
+      this.#forgetAbsent(id);
       this.#release(this.#leaving.lost(id));
       const session = this.#sessions.get(id);
       if (session !== undefined) this.#closeSession(session, "removed");
     } else if (now.state !== "ready" && before !== null) {
-      if (now.state === "down") this.#release(this.#leaving.lost(now.id));
+      if (now.state === "down") {
+        this.#forgetAbsent(now.id);
+        this.#release(this.#leaving.lost(now.id));
+      }
       // A previous leader's "down" was committed after the node reconnected: write "ready" again.
       this.#declareReady(now.id);
     }
@@ -499,8 +503,12 @@ class LeaderDispatcher implements Dispatcher {
     const diff = diffAssignments(have, view, nodeId, stale, this.#isHeld);
     if (diff === null) return;
     for (const { id } of diff.put.networks) this.#joinNetwork(session, id);
-    for (const id of diff.remove.networks) this.#leaveNetwork(session, id);
+    for (const id of diff.remove.networks) session.left.set(id, session.revision + 1);
     patch(have, diff);
+    // The secrets of an encrypted network come before it.
+    if (diff.put.networks.some(isEncrypted) || diff.remove.networks.length > 0) {
+      this.#tellMembership(session, view, managersOf(view), clusterOf(view));
+    }
     const from = session.revision;
     session.revision += 1;
     session.channel.send({ kind: "assign-diff", from, revision: session.revision, ...diff });
@@ -522,9 +530,19 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #joinNetwork(session: Session, networkId: string): void {
+    session.left.delete(networkId);
     const found = this.#byNetwork.get(networkId);
     if (found === undefined) this.#byNetwork.set(networkId, new Set([session]));
     else found.add(session);
+  }
+
+  /** Ends what the session has to do with networks that its node has left. */
+  #forgetLeft(session: Session): void {
+    for (const [id, revision] of session.left) {
+      if (revision > session.appliedRevision) continue;
+      session.left.delete(id);
+      this.#leaveNetwork(session, id);
+    }
   }
 
   #leaveNetwork(session: Session, networkId: string): void {
@@ -542,7 +560,8 @@ class LeaderDispatcher implements Dispatcher {
 
   #drop(session: Session): void {
     session.cancelDeadline();
-    for (const id of session.have.networks.keys()) this.#leaveNetwork(session, id);
+    const networks = [...session.have.networks.keys(), ...session.left.keys()];
+    for (const id of networks) this.#leaveNetwork(session, id);
     this.#stale.delete(session);
     this.#sessions.delete(session.nodeId);
   }

@@ -1,7 +1,7 @@
 /** Goal: a task is told to stop when no node leads clients to it any more. How: two nodes of one network, and what each is told. */
 import { describe, expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
-import { insertRow, updateRow } from "../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { beat, type Pair, service, setUp, status } from "../testing/dispatcher-world.ts";
 import { testTask } from "../testing/rows.ts";
 import { leavingMsMax } from "./limits.ts";
@@ -87,6 +87,55 @@ describe("a task that is to stop", () => {
     await t.clock.advance(100);
     expect(told(n1, "a")).toEqual(["running", false]);
     apply(t.connect("n2", {}, next));
+    await t.clock.advance(10);
+    expect(told(n1, "a")[0]).toBe("shutdown");
+  });
+
+  test("waits for a node that is late until its row says that it is down", async () => {
+    const t = setUpNetwork();
+    const n1 = t.connect("n1");
+    apply(n1);
+    t.proposer.unavailable = true;
+    await beat(t, [n1], 30_000);
+    t.stop();
+    await t.clock.advance(10);
+    apply(n1);
+    await t.clock.advance(10);
+    expect(told(n1, "a")).toEqual(["running", false]);
+    apply(t.connect("n2"));
+    await t.clock.advance(10);
+    expect(told(n1, "a")[0]).toBe("shutdown");
+  });
+
+  test("waits for a node that fell silent until its row says that it is down", async () => {
+    const t = setUpNetwork();
+    const [n1, n2] = [t.connect("n1"), t.connect("n2")];
+    for (const pair of [n1, n2]) apply(pair);
+    t.proposer.unavailable = true;
+    await beat(t, [n1], 30_000);
+    expect(n2.closed()).toBe("heartbeats missed");
+    t.stop();
+    await t.clock.advance(10);
+    apply(n1);
+    await t.clock.advance(10);
+    expect(told(n1, "a")).toEqual(["running", false]);
+    t.proposer.commit([updateRow("nodes", t.node("n2"), { state: "down" })]);
+    await t.clock.advance(10);
+    expect(told(n1, "a")[0]).toBe("shutdown");
+  });
+
+  test("waits for a node that has still to leave the network", async () => {
+    const t = setUpNetwork();
+    const [n1, n2] = [t.connect("n1"), t.connect("n2")];
+    for (const pair of [n1, n2]) apply(pair);
+    t.proposer.commit([removeRow("tasks", t.task("b"))]);
+    await t.clock.advance(10);
+    t.stop();
+    await t.clock.advance(10);
+    apply(n1);
+    await t.clock.advance(10);
+    expect(told(n1, "a")[0]).toBe("running");
+    apply(n2);
     await t.clock.advance(10);
     expect(told(n1, "a")[0]).toBe("shutdown");
   });

@@ -31,16 +31,15 @@ export function isToldToStop(
   );
 }
 
-/** Nodes on one of these networks: those with a session, and `absent` ones by their networks. */
+/** Nodes that may lead clients to a task: those with a session on one of its networks, and all `absent` ones, whose last networks nobody knows. */
 export function nodesOn(
   attachments: readonly { readonly networkId: string }[],
   sessions: ReadonlyMap<string, Iterable<{ readonly nodeId: string }>>,
-  absent: ReadonlyMap<string, { has(networkId: string): boolean }>,
+  absent: Iterable<string>,
 ): Set<string> {
-  const nodes = new Set<string>();
+  const nodes = new Set(absent);
   for (const { networkId } of attachments) {
     for (const { nodeId } of sessions.get(networkId) ?? []) nodes.add(nodeId);
-    for (const [nodeId, networks] of absent) if (networks.has(networkId)) nodes.add(nodeId);
   }
   return nodes;
 }

@@ -1,6 +1,6 @@
 /** Limits of the dispatcher, each with its unit. */
 
-/** Longest time between two heartbeats of a node. With a spec that is not docker's default its silence may be longer. */
+/** Longest time between two heartbeats of a node. Where a longer period was set its silence may be longer. */
 export const heartbeatMsMax = 1_000;
 /** Shortest; a spec below it would be all heartbeats. */
 export const heartbeatMsMin = 100;

@@ -87,6 +87,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     value["routes"].every((route) => typeof route === "string") &&
     Object.values(value["engineLabels"]).every((label) => typeof label === "string") &&
     (value["certificate"] === undefined || isHeldCertificate(value["certificate"])) &&
+    ["undefined", "string"].includes(typeof (value["encryptionProblem"] ?? "")) &&
     (value["genericResources"] === undefined || isResources(value["genericResources"])) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );

@@ -3,7 +3,8 @@ import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { defaultClusterSpec, nsPerMs } from "../../model/defaults.ts";
-import type { Node, NodeRole } from "../../model/node.ts";
+import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
+import type { Node, NodeLoad, NodeRole } from "../../model/node.ts";
 import type { Channel } from "../../wire/channel.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import type { MutableAssignments, Stale } from "./assignments.ts";
@@ -32,6 +33,8 @@ export interface Session {
   readonly heartbeatMs: number;
   /** The assignments that the node was sent. */
   readonly have: MutableAssignments;
+  /** Networks that it was told to leave, each with the revision that says so: until that is in force the node leads clients there. */
+  readonly left: Map<string, number>;
   revision: number;
   appliedRevision: number;
   lastHeardAt: InstantMs;
@@ -40,6 +43,8 @@ export interface Session {
   stale: Stale;
   /** The membership it was last told, as text. */
   membership: string;
+  /** As its node said last; null before. */
+  load: NodeLoad | null;
   /** It was told that its node is on record. */
   registered: boolean;
 }
@@ -52,23 +57,28 @@ export interface SessionInfo {
   /** Last one the node said is in force there; 0 before the first. */
   readonly appliedRevision: number;
   readonly lastHeardAt: InstantMs;
+  readonly load: NodeLoad | null;
 }
 
 /** How long a session may be silent: as the cluster's spec says now. */
-export function silenceMs(cluster: Cluster | null, { heartbeatMs }: Session): number {
+export function silenceMs(
+  cluster: Cluster | null,
+  { heartbeatMs }: Pick<Session, "heartbeatMs">,
+): number {
   return missedHeartbeatsMax * Math.max(periodMs(cluster), heartbeatMs);
 }
 
-/** How long a node may be without session: `usual`, and longer in a cluster whose spec is more patient than the default. */
+/** How long a node may be without session: `usual`, and longer where the cluster's spec allows a longer silence. */
 export function absenceMs(cluster: Cluster | null, usual: number): number {
-  const isPatient = (cluster?.spec.heartbeatPeriodNs ?? 0) > defaultClusterSpec.heartbeatPeriodNs;
-  return isPatient ? Math.max(usual, missedHeartbeatsMax * periodMs(cluster)) : usual;
+  return Math.max(usual, missedHeartbeatsMax * periodMs(cluster));
 }
 
-/** Period after which a silent node has missed a heartbeat. Docker's default is what nobody chose: a node that lost power is then down in 3 s instead of 15. */
+/** Period after which a silent node has missed a heartbeat. Where nobody set one it is shorter than docker's default: a node that lost power is then down in 3 s instead of 15. */
 function periodMs(cluster: Cluster | null): number {
-  const periodNs = cluster?.spec.heartbeatPeriodNs ?? defaultClusterSpec.heartbeatPeriodNs;
-  return periodNs === defaultClusterSpec.heartbeatPeriodNs ? heartbeatMsMax : periodNs / nsPerMs;
+  if (cluster === null) return heartbeatMsMax;
+  const { heartbeatPeriodNs, heartbeatIsSet = false } = cluster.spec;
+  const isSet = heartbeatIsSet || heartbeatPeriodNs !== defaultClusterSpec.heartbeatPeriodNs;
+  return isSet ? heartbeatPeriodNs / nsPerMs : heartbeatMsMax;
 }
 
 export function heartbeatMsOf(cluster: Cluster | null, random: Random): number {
@@ -81,7 +91,7 @@ export function heartbeatMsOf(cluster: Cluster | null, random: Random): number {
 
 /** Message that tells a node its own role and the managers. */
 export function membershipOf(
-  { listening, peer }: Session,
+  { have, listening, peer }: Session,
   node: Node,
   managers: readonly string[],
   cluster: Cluster | null,
@@ -96,7 +106,14 @@ export function membershipOf(
     raftId: node.manager?.raftId ?? null,
     dataPathPort: cluster?.dataPathPort ?? 0,
     ...rootOf(cluster),
+    ...([...have.networks.values()].some(isEncrypted) && secretsOf(cluster)),
   };
+}
+
+function secretsOf(cluster: Cluster | null): { readonly networkSecrets?: NetworkSecrets } {
+  if (cluster?.networkSecrets == null) return {};
+  const { secrets, sending } = cluster.networkSecrets;
+  return { networkSecrets: { secrets, sending } };
 }
 
 /** Messages are decoded but not checked: no worker may crash the leader with one. */

@@ -63,9 +63,19 @@ function compare(have: TaskSpec, wanted: TaskSpec): Difference {
   return isSame(placementOf(have), placementOf(wanted)) ? "none" : "placement";
 }
 
-/** Credentials matter to the next pull only: a container that runs has its image. */
+/**
+ * Credentials matter to the next pull only: a container that runs has its image. Isolation can only be the default one,
+ * which clients read and send back where none was asked for.
+ */
 function comparable({ placement: _placement, container, ...rest }: TaskSpec): object {
-  return { ...rest, container: { ...container, registryAuth: null } };
+  const [secrets, configs] = [container.secrets, container.configs].map((references) =>
+    // Content that was replaced has another name, and the same id.
+    references.map(({ id, file }) => ({ id, file })),
+  );
+  return {
+    ...rest,
+    container: { ...container, secrets, configs, registryAuth: null, isolation: null },
+  };
 }
 
 /** Normalizes placement: none and an empty one are equal. */

@@ -1,5 +1,6 @@
 // Goal: orchestrator and placement get a service on where fewer of its tasks fit than are wanted, and off nodes where it fails.
 import { expect, test } from "vitest";
+import { defaultUpdate } from "../../model/defaults.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { allocatorController } from "../allocator/allocator.ts";
@@ -41,6 +42,40 @@ test("an update reaches every task that runs, though one more is wanted than fit
     expect(world.running("web").map(({ spec }) => spec.forceUpdate)).toEqual([version, version]);
     expect(world.service("web").updateStatus?.state).toBe("completed");
   }
+});
+
+const three = { kind: "replicated", replicas: 3 } as const;
+test.each([
+  [
+    "stops the old one first on each node of a global service with a port",
+    { kind: "global" },
+    0,
+    1,
+  ],
+  ["does so where every node has a task with the port", three, 0, 1],
+  ["does so where every node has the most tasks that it may have", three, 1, 1],
+  ["runs the new one first where a node is free", { kind: "replicated", replicas: 2 }, 1, 2],
+] as const)("start-first %s", async (_what, mode, maxReplicas, mostAtOnce) => {
+  const world = worldOf("n1", "n2", "n3");
+  const changed = (version: number): ServiceSpec =>
+    specOf(version, {
+      mode,
+      ports: maxReplicas === 0 ? [hostPort] : [],
+      update: { ...defaultUpdate, order: "start-first" },
+      task: testTaskSpec({
+        forceUpdate: version,
+        placement: { constraints: [], spreadOver: [], maxReplicas, platforms: [] },
+      }),
+    });
+  world.createService("web", changed(0));
+  await world.clock.advance(second);
+  world.updateService("web", changed(1));
+  await world.clock.advance(20 * second);
+  const running = world.running("web");
+  expect(running).toHaveLength(mode.kind === "global" ? 3 : mode.replicas);
+  expect(running.every(({ spec }) => spec.forceUpdate === 1)).toBe(true);
+  expect(world.service("web").updateStatus?.state).toBe("completed");
+  expect(Math.max(...world.mostRunning.values())).toBe(mostAtOnce);
 });
 
 test("an update whose tasks fit nowhere stops one slot and waits", async () => {

@@ -3,7 +3,9 @@ import { checkRow } from "../../store/actions.ts";
 import type { Controller, Decision } from "../controller.ts";
 import { noChange } from "../controller.ts";
 import { isDirty } from "./dirty.ts";
+import { keepHomes } from "./homes.ts";
 import { createsPerDecisionMax } from "./limits.ts";
+import { stepMove } from "./move.ts";
 import { isFinished, type ReconcileContext, stepSlot, successor } from "./restart.ts";
 import { DecisionBuilder, desire } from "./rows.ts";
 import { freeNumbers, keepOrder } from "./scale.ts";
@@ -28,6 +30,8 @@ export const replicatedController: Controller = {
       isDirty: (task) => isDirty(task, service, view),
     };
     const slots = slotsOf(view, service.id);
+    const homes = keepHomes(service, slots, view);
+    if (homes !== null) return { groups: [[homes]], requeueAt: now };
     const counted = [...slots.values()].filter((slot) => slot.live.length > 0 || isFinished(slot));
     const kept = scale(context, slots, counted, service.spec.mode.replicas);
     stepSlots(context, kept, () => true);
@@ -45,7 +49,7 @@ export function stepSlots(
   if (!plan.rollsBack) {
     for (const slot of slots) {
       if (plan.start.has(slot)) startSlot(context, slot);
-      else stepSlot(context, slot, mayReplace(slot));
+      else if (!stepMove(context, slot)) stepSlot(context, slot, mayReplace(slot));
     }
   }
   // Last: the groups before it hold themselves to the service as it was read.

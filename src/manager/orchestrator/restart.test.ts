@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { RestartPolicy } from "../../model/task.ts";
+import type { RestartPolicy, Task } from "../../model/task.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
@@ -37,6 +37,32 @@ describe("a task that ends", () => {
     expect(world.running("web")).toHaveLength(0);
     await world.clock.advance(150);
     expect(world.running("web")).toHaveLength(1);
+  });
+
+  test("waits longer after each failure in a row where a label allows it", async () => {
+    const world = createWorld(orchestratorControllers);
+    world.addNodes("n1");
+    const made: string[] = [];
+    // Its fifth run lasts.
+    const end = ({ id }: Task) =>
+      ({ afterMs: made.indexOf(id) === 4 ? 9 * second : 100, state: "failed" }) as const;
+    world.plan = { ...healthy, end };
+    const spec = testServiceSpec({
+      labels: { "shoal.restart.delay_max": "8s" },
+      task: testTaskSpec({ restart: policy({ delayNs: 1e9 }) }),
+    });
+    world.createService("web", spec);
+    const delays: number[] = [];
+    world.store.watch(({ changes }) => {
+      for (const { table, before, after } of changes) {
+        if (table !== "tasks" || before !== null || after === null) continue;
+        made.push(after.id);
+        const delay = (after.startNotBefore ?? 0) - after.meta.createdAt;
+        if (made.length > 1) delays.push(Math.round(delay / second));
+      }
+    });
+    await world.clock.advance(50 * second);
+    expect(delays.slice(0, 6)).toEqual([1, 2, 4, 8, 1, 2]);
   });
 
   test.each([

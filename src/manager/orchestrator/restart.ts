@@ -3,12 +3,15 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { defaultRestart, nsPerMs } from "../../model/defaults.ts";
+import { restartDelayMs } from "../../model/restart-delay.ts";
 import type { Service } from "../../model/service.ts";
 import type { PastFailure, Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { failureMemoryMs, isFailure } from "../../scheduler/node-view.ts";
-import { checkRow } from "../../store/actions.ts";
+import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { dependencyWait } from "./dependencies.ts";
+import { homeOf } from "./homes.ts";
 import { pastFailuresMax } from "./limits.ts";
 import { createTask, type DecisionBuilder, desire, type NewTask } from "./rows.ts";
 import { isOver, lossOf, type Slot, startTime, stoppingOf } from "./slots.ts";
@@ -29,12 +32,15 @@ export interface ReconcileContext {
  * version, and of its job's run, but the first; the reaper keeps as many as this needs.
  */
 function shouldRestart(task: Task, slot: Slot): boolean {
+  if (task.madeRoomFor !== undefined) return true;
   const policy = { ...defaultRestart, ...withoutNulls(task.spec.restart) };
   if (policy.condition === "none") return false;
   if (policy.condition === "on-failure" && task.status.state === "complete") return false;
   if (policy.maxAttempts === 0) return true;
   const restarts = slot.tasks
     .filter((row) => row.specVersion === task.specVersion && row.jobIteration === task.jobIteration)
+    // A task that was moved, or made room, did not fail.
+    .filter((row) => row.replaces === undefined && row.madeRoomFor === undefined)
     .slice(1);
   if (policy.windowNs === 0) return restarts.length < policy.maxAttempts;
   const failedAt = endedAt(task);
@@ -64,7 +70,7 @@ export function stepSlot(context: ReconcileContext, slot: Slot, mayReplace: bool
 export function successor(
   context: ReconcileContext,
   slot: Slot | undefined,
-  place: Pick<NewTask, "slot" | "nodeId">,
+  place: Pick<NewTask, "slot" | "nodeId" | "replaces">,
   alsoStopping: readonly Task[],
   startNotBefore: InstantMs | null,
 ): Action {
@@ -74,9 +80,14 @@ export function successor(
     ...alsoStopping.filter((task) => !isOver(task, view)),
   ];
   const waitsFor = stopping.at(-1)?.id ?? null;
-  const waits = waitsFor !== null || (startNotBefore !== null && startNotBefore > now);
+  const waits =
+    waitsFor !== null ||
+    (startNotBefore !== null && startNotBefore > now) ||
+    dependencyWait(context.service, view) !== null;
+  const home = place.replaces === undefined ? homeOf(context.service, place.slot, view) : null;
   const task = {
     ...place,
+    nodeId: place.nodeId ?? home,
     desired: waits ? "ready" : "running",
     startNotBefore,
     waitsFor,
@@ -123,7 +134,7 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     actions.push(desire(task, "shutdown", context.now));
     if (!mayReplace || replacement !== null || !isNeeded(context, task, sound)) continue;
     if (!shouldRestart(task, slot)) continue;
-    const startNotBefore = ended ? restartTime(task, now) : now;
+    const startNotBefore = ended ? restartTime(task, context) : now;
     const place = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
     replacement = successor(context, slot, place, broken, startNotBefore);
   }
@@ -139,9 +150,15 @@ function isNeeded(context: ReconcileContext, task: Task, sound: readonly Task[])
 }
 
 /** End of the restart delay; it counts from the failure, so that a change of leader does not lengthen it. */
-function restartTime(task: Task, now: InstantMs): InstantMs {
-  const failedAt = Math.min(now, Math.max(endedAt(task), task.startNotBefore ?? 0)) as InstantMs;
-  return after(failedAt, (task.spec.restart?.delayNs ?? defaultRestart.delayNs) / nsPerMs);
+export function restartTime(task: Task, { service, now }: ReconcileContext): InstantMs {
+  const { startNotBefore, runningAt, spec } = task;
+  const failedAt = Math.min(now, Math.max(endedAt(task), startNotBefore ?? 0)) as InstantMs;
+  const delayMs = (spec.restart?.delayNs ?? defaultRestart.delayNs) / nsPerMs;
+  // The delay of a row is from its making to its start; one of another spec counts for nothing.
+  const isSame = task.specVersion === service.specVersion && startNotBefore !== null;
+  const lastMs = isSame ? Math.max(0, startNotBefore - task.meta.createdAt) : 0;
+  const ranMs = runningAt == null ? 0 : endedAt(task) - runningAt;
+  return after(failedAt, restartDelayMs(service.spec.labels, delayMs, lastMs, ranMs));
 }
 
 /** More than one live task: keeps the one that the service wants most. Two stay only while a start-first update waits for the new one. */
@@ -162,12 +179,17 @@ function byProgress(a: Task, b: Task): number {
   return order(a) - order(b) || a.meta.createdAt - b.meta.createdAt || (a.id < b.id ? -1 : 1);
 }
 
-function startWaiting(context: ReconcileContext, slot: Slot): void {
+export function startWaiting({ service, view, now, out }: ReconcileContext, slot: Slot): void {
   for (const task of slot.live) {
     if (task.desired !== "ready") continue;
-    const at = startTime(task, slot, context.view, context.now);
-    if (at <= context.now) context.out.add([desire(task, "running", context.now)]);
-    else context.out.lookAt(at);
+    const at = startTime(task, slot, view, now);
+    const wait = dependencyWait(service, view);
+    if (at > now) out.lookAt(at);
+    else if (wait === null) out.add([desire(task, "running", now)]);
+    // Its node has said all that it will until the task may start: the reason stands in the row until then.
+    else if (task.status.state === "ready" && task.status.error !== wait) {
+      out.add([updateRow("tasks", task, { status: { ...task.status, error: wait } })]);
+    }
   }
 }
 

@@ -37,12 +37,13 @@ export interface NewTask {
   readonly startNotBefore: InstantMs | null;
   readonly waitsFor: string | null;
   readonly pastFailures?: readonly PastFailure[];
+  readonly replaces?: string;
 }
 
 /** Creates a task from the service's spec as it is now. */
 export function createTask(
   service: Service,
-  { slot, nodeId, desired, startNotBefore, waitsFor, pastFailures = [] }: NewTask,
+  { slot, nodeId, desired, startNotBefore, waitsFor, pastFailures = [], replaces }: NewTask,
   now: InstantMs,
   random: Random,
 ): Action {
@@ -59,6 +60,7 @@ export function createTask(
     desired,
     startNotBefore,
     waitsFor,
+    ...(replaces === undefined ? {} : { replaces }),
     ...(pastFailures.length === 0 ? {} : { pastFailures }),
     status: {
       state: "new",

@@ -1,9 +1,11 @@
 /** Which services a change makes worth another look. */
 import type { Node } from "../../model/node.ts";
+import { isSticky } from "../../model/placement-labels.ts";
 import type { ServiceMode } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
+import { dependentsOf } from "./dependencies.ts";
 import { isSame } from "./dirty.ts";
 import { lossOf } from "./slots.ts";
 
@@ -16,6 +18,9 @@ export function* serviceKeysForChange(
   if (change.table === "services") {
     if (change.after?.spec.mode.kind === mode) yield change.after.id;
   } else if (change.table === "tasks") {
+    for (const id of dependentsOf(change, view)) {
+      if (view.table("services").get(id)?.spec.mode.kind === mode) yield id;
+    }
     const task = change.after ?? change.before;
     if (task === null || !matters(change.before, change.after, view)) return;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
@@ -34,15 +39,22 @@ export function* servicesOf(view: View, mode: ServiceMode["kind"]): Iterable<str
 /** Most of a task's start decides nothing, and makes no work: a look at a service costs as much as it has tasks. */
 function matters(before: Task | null, after: Task | null, view: View): boolean {
   if (before === null || after === null || before.desired !== after.desired) return true;
+  // Prepared, and not told yet what else it waits for.
+  const isHeld = after.desired === "ready" && after.status.state === "ready";
+  if (isHeld && after.status.error === null) return true;
   const phase = phaseOf(after);
   // It fits on no node: an update need not wait for it.
   const isToldWhy = phase === 0 && before.status.error === null && after.status.error !== null;
-  if (isToldWhy) return isUpdating(after, view);
+  if (isToldWhy) return isUpdating(after, view) || after.replaces !== undefined;
   if (phase === phaseOf(before)) return false;
   // Placed: on a node that was lost in that moment.
   if (phase === 1) return lossOf(after, view) !== null;
-  // Running: of use to an update, and to whatever else is in the slot.
-  if (phase === 2) return isUpdating(after, view) || sharesSlot(after, view);
+  // Running: of use to an update, to whatever else is in the slot, and where the slot is to stay.
+  if (phase === 2) {
+    const spec = view.table("services").get(after.serviceId)?.spec;
+    const isSettling = spec !== undefined && isSticky(spec);
+    return isSettling || isUpdating(after, view) || sharesSlot(after, view);
+  }
   return true;
 }
 

@@ -1,6 +1,7 @@
 /** The tasks of a service by slot: the slot's number of a replicated service, the node of a global one. */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { defaultStopGraceNs, nsPerMs } from "../../model/defaults.ts";
+import { isSticky, leavesStartFirst } from "../../model/placement-labels.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
@@ -72,13 +73,27 @@ export function stoppingOf(slot: Slot, view: View): readonly Task[] {
   return slot.tasks.filter((task) => !isLive(task) && !isOver(task, view));
 }
 
-/** Why a task's node can keep it no longer; null when it can, and for a task without node. */
+/** Why a task's node can keep it no longer; null when it can, or until another one has taken over, and for a task without node. */
 export function lossOf(task: Task, view: View): "gone" | "down" | "drain" | null {
   if (task.nodeId === null) return null;
   const node = view.table("nodes").get(task.nodeId);
   if (node === undefined) return "gone";
+  if (isBefore(task.status.state, "assigned") && isAtHome(task, view)) return null;
   if (node.state === "down") return "down";
-  return node.spec.availability === "drain" ? "drain" : null;
+  return node.spec.availability === "drain" && !servesUntilReplaced(task, view) ? "drain" : null;
+}
+
+/** Whether the task waits for the one node that it may go to. */
+function isAtHome({ serviceId, slot }: Task, view: View): boolean {
+  const service = view.table("services").get(serviceId);
+  return slot > 0 && service !== undefined && isSticky(service.spec);
+}
+
+/** Whether a drained node keeps the task until its replacement runs. */
+function servesUntilReplaced(task: Task, view: View): boolean {
+  if (task.status.state !== "running" || !isLive(task) || task.slot === 0) return false;
+  const spec = view.table("services").get(task.serviceId)?.spec;
+  return spec?.mode.kind === "replicated" && leavesStartFirst(spec);
 }
 
 /** A task's own stop grace, in milliseconds. */

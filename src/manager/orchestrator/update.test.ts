@@ -163,6 +163,21 @@ describe("a failing update", () => {
     expect(world.service("web").previousSpec).toBeNull();
   });
 
+  test("is paused instead of rolled back to a config that was removed, also when one of its name is there", async () => {
+    const update = config({ failureAction: "rollback" });
+    const task = testTaskSpec({ forceUpdate: 0 });
+    const file = { name: "/settings", uid: "0", gid: "0", mode: 0o444 };
+    const configs = [{ id: "removed", name: "settings", file }];
+    const before = { ...task, container: { ...task.container, configs } };
+    const world = await worldOf(specOf(0, { task: before, update }));
+    world.plan = failsAt(1, 0);
+    world.updateService("web", specOf(1, { update }));
+    await world.clock.advance(10 * second);
+    expect(state(world)).toBe("paused");
+    expect(message(world)).toMatch(/: the previous spec uses config settings, which was removed$/);
+    expect(versions(world).filter((version) => version === 0)).toEqual([0, 0]);
+  });
+
   test("whose rollback fails is paused, also when the rollback's action says rollback", async () => {
     const update = config({ failureAction: "rollback" });
     const world = await worldOf(specOf(0, { update, rollback: update }));

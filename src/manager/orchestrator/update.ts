@@ -13,6 +13,7 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { fitsBeside } from "./beside.ts";
 import { progressDeadlineMs } from "./limits.ts";
 import { endedAt, type ReconcileContext, successor } from "./restart.ts";
 import { desire } from "./rows.ts";
@@ -108,7 +109,7 @@ function spared(tried: readonly Progress[]): number {
 export function startSlot(context: ReconcileContext, slot: Slot): void {
   const { service, view, now } = context;
   const serving = slot.live.filter((task) => serves(task, view));
-  const startsFirst = configOf(service).order === "start-first";
+  const startsFirst = configOf(service).order === "start-first" && fitsBeside(service, slot, view);
   const kept = startsFirst ? servingBest(serving) : null;
   const stopped = slot.live.filter((task) => task !== kept);
   const any = slot.live[0] ?? slot.newest;
@@ -259,8 +260,9 @@ function verdictOf(
     const message = `update paused ${why}`;
     return { ...nothing, service: conclude(service, status, "paused", message, now) };
   }
-  if (service.previousSpec === null) {
-    const message = `update paused ${why}: there is no previous spec to roll back to`;
+  const objection = rollbackObjection(context);
+  if (objection !== null || service.previousSpec === null) {
+    const message = `update paused ${why}: ${objection}`;
     return { ...nothing, service: conclude(service, status, "paused", message, now) };
   }
   const action = updateRow("services", service, {
@@ -276,6 +278,17 @@ function verdictOf(
     },
   });
   return { start: new Set(), service: action, rollsBack: true };
+}
+
+/** Why the service cannot go back; null when it can. No task of a spec whose secrets or configs are gone would ever run. */
+function rollbackObjection({ service: { previousSpec }, view }: ReconcileContext): string | null {
+  if (previousSpec === null) return "there is no previous spec to roll back to";
+  const { secrets, configs } = previousSpec.task.container;
+  const secret = secrets.find(({ id }) => view.table("secrets").get(id) === undefined);
+  const config = configs.find(({ id }) => view.table("configs").get(id) === undefined);
+  if (secret === undefined && config === undefined) return null;
+  const what = secret === undefined ? `config ${config?.name}` : `secret ${secret.name}`;
+  return `the previous spec uses ${what}, which was removed`;
 }
 
 function begin({ service, now }: ReconcileContext): Action {

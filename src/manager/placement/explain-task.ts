@@ -4,6 +4,7 @@ import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { type NodeVerdict, verdictsOn } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
+import { dependencyWait } from "../orchestrator/dependencies.ts";
 import { nodeViewsWithout } from "./node-views.ts";
 
 export interface TaskReasons {
@@ -30,7 +31,7 @@ function reasonOf(view: View, task: Task, now: InstantMs): string {
     return state === "new" ? "waiting for the allocator to give it addresses" : message;
   }
   const place = `on node ${nodeName(view, task.nodeId)}`;
-  const wait = waitOf(task, now);
+  const wait = waitOf(view, task, now);
   if (wait !== null && isBefore(state, "starting")) return `${place}: ${wait}`;
   if (!isBefore(task.desired, "complete"))
     return `${place}: ${state}, and is to stop (${task.desired})`;
@@ -38,14 +39,16 @@ function reasonOf(view: View, task: Task, now: InstantMs): string {
 }
 
 /** The reason why a prepared task does not start yet; null when nothing delays it. */
-function waitOf(task: Task, now: InstantMs): string | null {
+function waitOf(view: View, task: Task, now: InstantMs): string | null {
   if (task.desired !== "ready") return null;
   const { startNotBefore, waitsFor } = task;
   if (startNotBefore !== null && startNotBefore > now) {
     return `starts in ${((startNotBefore - now) / 1000).toFixed(1)} s (restart delay)`;
   }
   if (waitsFor !== null) return `starts when task ${waitsFor} has stopped`;
-  return "prepared, and not to start yet";
+  const service = view.table("services").get(task.serviceId);
+  const wait = service === undefined ? null : dependencyWait(service, view);
+  return wait ?? "prepared, and not to start yet";
 }
 
 function nodeName(view: View, nodeId: string | null): string {

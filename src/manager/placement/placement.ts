@@ -10,6 +10,13 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller, Decision } from "../controller.ts";
 import { nodeViews } from "./node-views.ts";
+import {
+  hasPriorities,
+  nameOf,
+  priorityDiffers,
+  scheduleRanked,
+  stopVictims,
+} from "./priorities.ts";
 
 /** There is one key: tasks compete for the same nodes, so all that wait are placed together. */
 const everything = "placement";
@@ -28,9 +35,10 @@ function matters(change: Change, view: View): boolean {
     if (after !== null && waits(after)) return !isOnlyTold(before, after);
     return before !== null && freesSomething(before, after) && someArePending(view);
   }
-  return (
-    change.table === "nodes" && nodeDiffers(change.before, change.after) && someArePending(view)
-  );
+  const isOther =
+    (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
+    (change.table === "services" && priorityDiffers(change.before, change.after));
+  return isOther && someArePending(view);
 }
 
 function waits(task: Task): boolean {
@@ -65,7 +73,8 @@ function someArePending(view: View): boolean {
 function decide(view: View, now: InstantMs): readonly ActionGroup[] {
   const waiting = [...view.table("tasks").by("state", "pending")].filter(waits).sort(isOlder);
   if (waiting.length === 0) return [];
-  const { placements, unplaced } = schedule(waiting, nodeViews(view, now));
+  const ranked = hasPriorities(view) ? scheduleRanked(view, waiting, now) : null;
+  const { placements, unplaced } = ranked ?? schedule(waiting, nodeViews(view, now));
   const tasks = new Map(waiting.map((task) => [task.id, task]));
   const groups: ActionGroup[] = [];
   for (const placement of placements) {
@@ -76,12 +85,26 @@ function decide(view: View, now: InstantMs): readonly ActionGroup[] {
     const task = tasks.get(taskId);
     if (task !== undefined && task.status.error !== reason) groups.push([told(task, reason, now)]);
   }
+  for (const eviction of ranked?.evictions ?? []) {
+    const names = eviction.victims.map(nameOf).join(", ");
+    const reason = `${eviction.reason}; room is made by ${names}`;
+    groups.push([told(eviction.task, reason, now), ...stopVictims(view, eviction)]);
+  }
   return groups;
 }
 
-/** Orders tasks by age: the one that waits longest is placed first. */
+/** Orders tasks by age: the one that waits longest is placed first. Of one age it is by slot, not by ids, which are chance: a rehearsal foretells it. */
 function isOlder(a: Task, b: Task): number {
-  return a.meta.createdAt - b.meta.createdAt || (a.id < b.id ? -1 : 1);
+  return (
+    a.meta.createdAt - b.meta.createdAt ||
+    compare(a.serviceId, b.serviceId) ||
+    a.slot - b.slot ||
+    compare(a.id, b.id)
+  );
+}
+
+function compare(a: string, b: string): number {
+  return a < b ? -1 : Number(a > b);
 }
 
 function assigned(task: Task, { nodeId, genericResources }: Placement, now: InstantMs): Action {

@@ -224,7 +224,7 @@ const testPlacement: Controller = {
   reconcile(_key, view, now) {
     const load = new Map<string, number>();
     for (const node of view.table("nodes").all()) {
-      if (node.state === "ready" && node.spec.availability === "active") load.set(node.id, 0);
+      if (takesTasks(node)) load.set(node.id, 0);
     }
     const waiting: Task[] = [];
     for (const task of view.table("tasks").all()) {
@@ -235,6 +235,8 @@ const testPlacement: Controller = {
     }
     const groups: ActionGroup[] = [];
     for (const task of waiting) {
+      const own = view.table("nodes").get(task.nodeId ?? "");
+      if (own !== undefined && !takesTasks(own)) continue;
       const nodeId =
         task.nodeId ?? leastLoaded(load, view.table("nodes").get.bind(view.table("nodes")));
       if (nodeId === null) continue;
@@ -245,6 +247,10 @@ const testPlacement: Controller = {
   },
 };
 
+function takesTasks({ state, spec }: Node): boolean {
+  return state === "ready" && spec.availability === "active";
+}
+
 function leastLoaded(
   load: ReadonlyMap<string, number>,
   nodeOf: (id: string) => Node | undefined,
@@ -252,7 +258,7 @@ function leastLoaded(
   let found: string | null = null;
   for (const [id, count] of load) {
     const node = nodeOf(id);
-    if (node?.state !== "ready" || node.spec.availability !== "active") continue;
+    if (node === undefined || !takesTasks(node)) continue;
     if (found === null || count < (load.get(found) ?? 0)) found = id;
   }
   return found;

@@ -16,11 +16,15 @@ import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import { theCluster, updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { isDirty } from "../../manager/orchestrator/dirty.ts";
+import { keepsMajority, rehearse } from "../../manager/rehearsal.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
+import { createJoinTokenBackend } from "./join-tokens.ts";
 import type { LocalNetworks } from "./local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
 import { createNetworkBackend } from "./networks.ts";
+import { nodeLoads } from "./node-loads.ts";
+import { createPlacementBackend } from "./placement.ts";
 import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
 import { createFileBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
@@ -39,7 +43,10 @@ export interface ClusterBackendOptions {
 /** The part of the Backend that the managers answer. */
 export function createClusterBackend(
   options: ClusterBackendOptions,
-): Pick<Backend, "swarm" | "nodes" | "services" | "tasks" | "networks" | "secrets" | "configs"> {
+): Pick<
+  Backend,
+  "swarm" | "nodes" | "services" | "placement" | "tasks" | "networks" | "secrets" | "configs"
+> {
   const { swarm, clock, random, logs, localNetworks } = options;
 
   /** This manager with everything that was committed when it was asked. */
@@ -87,6 +94,7 @@ export function createClusterBackend(
       return await takeBackup(manager, swarm.state()?.nodeId ?? "", clock.now());
     },
     restore: async (backup, addresses) => swarm.restore(await readBackup(backup), addresses),
+    ...createJoinTokenBackend({ clock, random, change, view: async () => (await current()).view }),
     unlockKey: async () => theCluster((await current()).view).unlockKey ?? "",
     unlock: (key) => swarm.unlock(key),
   };
@@ -97,6 +105,21 @@ export function createClusterBackend(
     async managers() {
       const { manager, view } = await current();
       return managerStatuses(manager, view);
+    },
+    loads: () => nodeLoads(swarm),
+    async forecast(references) {
+      const { manager, view } = await current();
+      const lost = new Set(references.map((one) => lookUp(view, "nodes", one).id));
+      const nodes = [...view.table("nodes").all()];
+      const { membership, leader } = manager.raft.status();
+      if (!keepsMajority(nodes, membership.voters, lost))
+        return { keepsMajority: false, tasks: [] };
+      const tasks = await rehearse({
+        ...{ rows: manager.store.save(), lost, now: clock.now(), random },
+        losesLeader: nodes.some(({ id, manager: of }) => lost.has(id) && of?.raftId === leader),
+        turn: () => new Promise((resolve) => setImmediate(resolve)),
+      });
+      return { keepsMajority: true, tasks };
     },
     async update(reference, version, spec) {
       await change(reference, (view, manager) =>
@@ -132,9 +155,10 @@ export function createClusterBackend(
 
   const view = async () => (await current()).view;
   const services = createServiceBackend({ swarm, clock, random, logs, change, view });
+  const placement = createPlacementBackend({ clock, random, change, view });
   const networks = createNetworkBackend({ swarm, random, localNetworks, change, view });
-  const files = createFileBackends({ random, change, view });
-  return { swarm: swarmBackend, nodes, services, tasks, networks, ...files };
+  const files = createFileBackends({ clock, random, change, view });
+  return { swarm: swarmBackend, nodes, services, placement, tasks, networks, ...files };
 }
 
 /** A demotion is answered before Raft has let the node go; until then it could not be removed. */
@@ -157,7 +181,7 @@ async function untilDemoted(manager: Manager, nodeId: string, clock: Clock): Pro
   });
 }
 
-/** Which managers lead and answer. A follower hears of the leader alone, and of the others what their sessions show. */
+/** Which managers lead and answer. A follower hears of the leader alone: the others count once their sessions show them, on every manager. */
 function managerStatuses(manager: Manager, view: View): readonly ManagerStatus[] {
   const status = manager.raft.status();
   const found: ManagerStatus[] = [];
@@ -168,7 +192,7 @@ function managerStatuses(manager: Manager, view: View): readonly ManagerStatus[]
     const reachable =
       raftId === status.id ||
       raftId === status.leader ||
-      (progress?.active ?? node.state === "ready");
+      (progress?.active !== false && node.state === "ready");
     found.push({
       nodeId: node.id,
       leader: raftId === status.leader,

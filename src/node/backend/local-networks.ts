@@ -40,6 +40,7 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
       name: "bridge",
       driver: "bridge",
       subnet: { block: bridge.subnet, gateway: bridge.gateway },
+      driverOptions: bridgeOptions(bridge),
     },
     { name: "host", driver: "host", subnet: null },
     { name: "none", driver: "null", subnet: null },
@@ -48,16 +49,16 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
     createdAtMs: startedAtMs,
     ...network,
   }));
-  const publish = (action: string, id: string, name: string) =>
+  const publish = (action: string, id: string, { driver, name }: LocalNetworkSpec) =>
     options.publish({
       ...{ type: "network", action, actorId: id, scope: "local" },
-      attributes: { name, type: "bridge" },
+      attributes: { name, type: driver },
     });
   return {
     all: () => [...predefined, ...own.rows.map(writeOwn)],
     async create(spec) {
       const { id } = await own.create(spec);
-      publish("create", id, spec.name);
+      publish("create", id, spec);
       return id;
     },
     async remove({ asked, id, name }) {
@@ -76,9 +77,21 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
         );
       }
       await own.remove(id);
-      publish("destroy", id, name);
+      publish("destroy", id, asked);
     },
     ofTasks: options.ofTasks,
+  };
+}
+
+/** Tools read the MTU here, and make their own networks with it. */
+function bridgeOptions({ isolated, mtu, portAddress }: LocalSubnet): Record<string, string> {
+  const driver = "com.docker.network.bridge";
+  return {
+    [`${driver}.default_bridge`]: "true",
+    [`${driver}.enable_icc`]: String(!isolated),
+    [`${driver}.enable_ip_masquerade`]: "true",
+    [`${driver}.host_binding_ipv4`]: portAddress ?? "0.0.0.0",
+    "com.docker.network.driver.mtu": String(mtu),
   };
 }
 
@@ -86,7 +99,8 @@ function writeOwn({ createdAt, id, numbers, spec }: OwnNetwork): LocalNetwork {
   const network = { id, name: spec.name, createdAtMs: createdAt, asked: spec };
   if (numbers !== null) {
     const subnet = { block: numbers.subnet, gateway: numbers.gateway };
-    return { ...network, driver: spec.driver, subnet };
+    const { ipv6 } = numbers;
+    return { ...network, driver: spec.driver, subnet, ...(ipv6 !== undefined && { ipv6 }) };
   }
   const { gateway, subnet } = spec;
   const block = subnet === null ? null : { block: subnet, gateway: gateway ?? "" };

@@ -134,7 +134,9 @@ class MergedLogs {
     this.#open += 1;
     this.#pull(task)
       .catch((error: unknown) => {
-        if (!this.#stop.signal.aborted) this.#failures.push(messageOf(error));
+        if (this.#stop.signal.aborted) return;
+        const [why, node] = [messageOf(error), this.#nodeName(task.nodeId ?? "")];
+        this.#failures.push(why.includes(node) ? why : `node ${node}: ${why}`);
       })
       .finally(() => {
         this.#open -= 1;
@@ -157,14 +159,17 @@ class MergedLogs {
     }
   }
 
+  #nodeName(nodeId: string): string {
+    const name = this.#manager.store.view().table("nodes").get(nodeId)?.description?.hostname;
+    return name === undefined ? nodeId : `${nodeId} (${name})`;
+  }
+
   async #pullOnce(task: Task, heard: Heard): Promise<void> {
     const { swarm, read } = this.#parts;
     const nodeId = task.nodeId ?? "";
     const node = this.#manager.store.view().table("nodes").get(nodeId);
-    const name = node?.description?.hostname;
     if (node === undefined || node.state === "down") {
-      const which = name === undefined ? nodeId : `${nodeId} (${name})`;
-      throw failure("unavailable", `node ${which} is not available`);
+      throw failure("unavailable", `node ${this.#nodeName(nodeId)} is not available`);
     }
     const search = searchFor(task.id, this.#query, heard.time);
     // Several lines may have the time of the last one: those that were heard are said again.

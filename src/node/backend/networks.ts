@@ -7,6 +7,7 @@ import type { Network } from "../../model/network.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 import type { LocalNetworks } from "./local-networks.ts";
+import { examineNetworks } from "./network-doctor.ts";
 
 export interface NetworkBackendOptions {
   readonly swarm: SwarmNode;
@@ -49,10 +50,15 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
         throw failure("conflict", `network with name ${name} already exists`);
       }
       const id =
-        spec.driver === "bridge"
-          ? await localNetworks.create(spec)
-          : (await change(name, (rows) => createNetwork(rows, spec, random))).id;
+        spec.driver === "overlay"
+          ? (await change(name, (rows) => createNetwork(rows, spec, random))).id
+          : await localNetworks.create(spec);
       return { id, warning: "" };
+    },
+    async examine(reference) {
+      const rows = await view();
+      const network = reference === null ? null : findNetwork(networksOf(rows), reference);
+      return await examineNetworks(swarm, rows, network?.id ?? null);
     },
     async remove(reference) {
       // A name that nobody has is told as such, also outside of a swarm.

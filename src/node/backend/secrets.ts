@@ -1,5 +1,6 @@
 /** The swarm's secrets and configs behind the Engine API. */
 import type { Backend, FileBackend } from "../../api/backend.ts";
+import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import {
@@ -13,6 +14,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 /** How this manager is read and written. */
 export interface SwarmAccess {
   readonly random: Random;
+  readonly clock: Clock;
   /** Everything that was committed when it was asked. */
   view(): Promise<View>;
   /** Decides on the current view and commits; decides again when another write came between. */
@@ -26,7 +28,7 @@ export function createFileBackends(swarm: SwarmAccess): Pick<Backend, "secrets" 
   return { secrets: backendOf(swarm, "secrets"), configs: backendOf(swarm, "configs") };
 }
 
-function backendOf({ random, view, change }: SwarmAccess, table: FileTable): FileBackend {
+function backendOf({ random, clock, view, change }: SwarmAccess, table: FileTable): FileBackend {
   return {
     list: async () => [...(await view()).table(table).all()],
     get: async (reference) => lookUp(await view(), table, reference),
@@ -35,7 +37,10 @@ function backendOf({ random, view, change }: SwarmAccess, table: FileTable): Fil
       return id;
     },
     async update(reference, version, spec) {
-      await change(reference, (now) => updateFile(now, table, reference, version, spec));
+      const at = clock.now();
+      await change(reference, (now) =>
+        updateFile(now, table, reference, version, spec, random, at),
+      );
     },
     async remove(reference) {
       await change(reference, (now) => removeFile(now, table, reference));

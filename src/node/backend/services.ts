@@ -1,5 +1,5 @@
 /** Services of the Engine API, from this manager's rows. */
-import type { ServiceBackend, ServiceCounts, TaskExplanation } from "../../api/backend.ts";
+import type { ServiceBackend, TaskExplanation } from "../../api/backend.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -11,9 +11,9 @@ import {
   rollBackService,
   updateService,
 } from "../../manager/control/services.ts";
+import { countTasks } from "../../manager/control/task-counts.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
-import type { ServiceMode } from "../../model/service.ts";
-import { slotKey, type Task, taskName } from "../../model/task.ts";
+import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
@@ -87,31 +87,4 @@ function explanationOf(view: View, task: Task, now: InstantMs): TaskExplanation 
     sinceMs: since,
     nodes,
   };
-}
-
-/** Running, wanted and completed tasks, as docker counts them (moby daemon/cluster/services.go). */
-function countTasks(view: View, serviceId: string): ServiceCounts {
-  const service = view.table("services").get(serviceId);
-  let running = 0;
-  let wanted = 0;
-  const completed = new Set<string>();
-  for (const task of view.table("tasks").by("service", serviceId)) {
-    // Of a job only its present run counts.
-    if (task.jobIteration !== service?.job?.iteration) continue;
-    if (task.jobIteration !== undefined && task.status.state === "complete") {
-      completed.add(slotKey(task));
-      continue;
-    }
-    const node = task.nodeId === null ? undefined : view.table("nodes").get(task.nodeId);
-    if (task.desired === "running" || task.desired === "ready") wanted += 1;
-    if (task.status.state === "running" && task.desired === "running" && node?.state !== "down")
-      running += 1;
-  }
-  return { running, desired: wantedBy(service?.spec.mode) ?? wanted, completed: completed.size };
-}
-
-/** How many tasks are to run at a time; null where the nodes decide. */
-function wantedBy(mode: ServiceMode | undefined): number | null {
-  if (mode?.kind === "replicated") return mode.replicas;
-  return mode?.kind === "replicated-job" ? mode.maxConcurrent : null;
 }

@@ -63,6 +63,7 @@ export function eventOf(change: Change): Omit<EngineEvent, "timeNs"> | null {
         attributes: { name },
       };
     }
+    case "hostedManifests":
     case "tasks":
     case "clusters":
       return null;

@@ -84,6 +84,7 @@ export class WholeNodes {
       },
       taskLogs: async function* () {},
       blobs: async () => {},
+      networkCheck: async () => ({}),
       engine: () => {},
       onFatal: (error) => {
         throw error;

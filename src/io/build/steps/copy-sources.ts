@@ -22,6 +22,8 @@ export interface CopySource {
   readonly isDirectory: boolean;
   /** False: it gets the owner of the copy. */
   readonly keepsOwner: boolean;
+  /** An archive's content keeps its owners and modes, also where the instruction names others. */
+  readonly isUnpacked?: true;
   /** The directory that it came from, for `--parents`. */
   readonly parent: string;
   /** Digests of all files below the root, by path; null: not known. */
@@ -131,7 +133,7 @@ export async function unpackedSource(
     throw error;
   }
   const place = { root: into, path: "/", name: "", digests: null };
-  return { ...source, ...place, isDirectory: true, keepsOwner: true };
+  return { ...source, ...place, isDirectory: true, keepsOwner: true, isUnpacked: true };
 }
 
 async function looksPacked(path: string): Promise<boolean> {

@@ -82,6 +82,7 @@ export async function copyInto(native: NativeCore, root: string, step: CopyStep)
     const archive = await archiveOf(native, { ...source, name: place.name });
     const changed = changedArchive(archive, ({ path, kind, mode, uid, gid }) => {
       if (isIgnored(path)) return null;
+      if (source.isUnpacked) return { uid, gid, mode };
       const its = step.owner ?? (source.keepsOwner ? { uid, gid } : owner);
       return { ...its, mode: kind === "2" ? mode : (step.mode ?? mode) };
     });

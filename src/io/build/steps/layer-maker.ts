@@ -13,8 +13,8 @@ import { failure } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
 import { type LayeredRoot, mountLayers } from "../../files/layered-root.ts";
 import { packed } from "../../native/archives.ts";
-import type { BuildCache } from "../cache.ts";
 import type { BuildContext } from "../context.ts";
+import type { StepRecorder } from "../shared-steps.ts";
 import type { SourceTree } from "./copy-sources.ts";
 import type { CacheMounts } from "./run-mounts.ts";
 import type { RunParts } from "./run-step.ts";
@@ -31,7 +31,7 @@ export interface BuilderParts {
 }
 export interface StepContext extends BuilderParts {
   readonly work: ImageWork;
-  readonly cache: BuildCache;
+  readonly cache: StepRecorder;
   /** Whether the stage that is built takes what earlier builds made. */
   readonly usesCache: () => boolean;
   /** The time of all steps; null: their own. */

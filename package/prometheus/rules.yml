@@ -1,0 +1,71 @@
+# Alerts on a Shoal swarm. Load it with rule_files in prometheus.yml.
+# What managers tell of the whole swarm is taken from the one that leads, so that it counts once.
+groups:
+  - name: shoal
+    rules:
+      - alert: SwarmWithoutLeader
+        expr: sum(swarm_manager_leader) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: The swarm has no leader
+          description: Tasks go on, and nothing can be changed until a majority of the managers is back.
+      - alert: SwarmManagerLost
+        expr: shoal_raft_peer_active == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not hear another manager"
+          description: Start the manager again, or remove it, before the next one is lost.
+      - alert: SwarmNodeDown
+        expr: shoal_node_ready == 0 and on (instance) swarm_manager_leader == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node_name }} is down"
+          description: Its tasks run on other nodes where these have room.
+      - alert: SwarmServiceShort
+        expr: shoal_service_tasks_running < shoal_service_tasks_wanted and on (instance) swarm_manager_leader == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Service {{ $labels.service_name }} has {{ $value }} tasks that run, and wants more"
+          description: "The reasons: shoal service explain {{ $labels.service_name }}"
+      - alert: SwarmTaskWaits
+        expr: shoal_tasks_longest_wait_seconds > 300 and on (instance) swarm_manager_leader == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "A task has waited {{ $value | humanizeDuration }} for a node"
+          description: No node has room for it or fits its constraints.
+      - alert: SwarmTasksFail
+        expr: increase(shoal_task_failures_total[10m]) > 5 and on (instance) swarm_manager_leader == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "Tasks of {{ $labels.service_name }} fail again and again"
+          description: "See docker service ps --no-trunc {{ $labels.service_name }}"
+      - alert: SwarmUpdatePaused
+        expr: shoal_service_update_paused == 1 and on (instance) swarm_manager_leader == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The update of {{ $labels.service_name }} stands still after a failure"
+          description: Roll it back, or update again with what was wrong put right.
+      - alert: ContainersUnhealthy
+        expr: shoal_containers_unhealthy > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} containers on {{ $labels.instance }} are unhealthy"
+      - alert: ContainerNearMemoryLimit
+        expr: container_memory_working_set_bytes{id!="/"} > 0.9 * (container_spec_memory_limit_bytes > 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} has used 90 % of its memory limit"
+          description: The kernel ends it when it needs more.
+      - alert: DataRootNearlyFull
+        expr: shoal_data_root_available_bytes < 0.1 * shoal_data_root_size_bytes
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has less than 10 % of its disk left"
+          description: docker system prune removes what nothing uses.

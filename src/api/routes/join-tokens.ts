@@ -1,0 +1,61 @@
+/** Join tokens that users make. Shoal's own routes. */
+import type { FastifyInstance } from "fastify";
+import { after, type InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import { nsPerMs } from "../../model/defaults.ts";
+import { endOf, type JoinToken } from "../../model/join-token.ts";
+import type { ApiContext } from "../context.ts";
+import { GoJsonReader } from "../convert/go-json-reader.ts";
+import { readAvailability } from "../convert/node.ts";
+import { timeText } from "../convert/time.ts";
+import { sendJson, sendNothing } from "../reply.ts";
+import { pathPart, readJson } from "../request.ts";
+
+export function joinTokenRoutes(app: FastifyInstance, { backend, clock }: ApiContext): void {
+  const now = () => clock.now();
+  app.get("/shoal/v1/swarm/join-tokens", async (_request, reply) => {
+    const tokens = await backend.swarm.joinTokens();
+    return sendJson(
+      reply,
+      tokens.map((token) => writeToken(token, now())),
+    );
+  });
+
+  app.post("/shoal/v1/swarm/join-tokens/create", async (request, reply) => {
+    const fields = GoJsonReader.root(await readJson(request), "join-token create", "JoinToken");
+    const role = fields.text("Role");
+    if (role !== "worker" && role !== "manager") throw failure("invalid", `unknown role ${role}`);
+    const lifeNs = fields.number("ExpiresIn");
+    const availability = fields.text("Availability");
+    const spec = {
+      role,
+      expiresAt: lifeNs === 0 ? null : after(now(), lifeNs / nsPerMs),
+      usesMax: fields.number("Uses") || null,
+      labels: fields.textMap("Labels"),
+      availability: availability === "" ? null : readAvailability(availability),
+    } as const;
+    fields.done();
+    const made = await backend.swarm.createJoinToken(spec);
+    // Told once, to who makes it.
+    return sendJson(reply, { ...writeToken(made, now()), Token: made.token }, 201);
+  });
+
+  app.delete("/shoal/v1/swarm/join-tokens/:id", async (request, reply) => {
+    await backend.swarm.removeJoinToken(pathPart(request, "id"));
+    return sendNothing(reply, 200);
+  });
+}
+
+function writeToken(token: JoinToken, now: InstantMs): object {
+  return {
+    ID: token.id,
+    Role: token.role,
+    CreatedAt: timeText(token.createdAt),
+    ExpiresAt: token.expiresAt === null ? null : timeText(token.expiresAt),
+    Uses: token.uses,
+    UsesMax: token.usesMax,
+    Labels: token.labels,
+    Availability: token.availability,
+    State: endOf(token, now) ?? "usable",
+  };
+}

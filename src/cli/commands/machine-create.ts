@@ -1,0 +1,233 @@
+/** `shoal machine create`, and the flags that `cluster create` shares with it. */
+import { failure } from "../../lib/errors.ts";
+import { PreCreateFailure } from "../../machine/provision.ts";
+import {
+  type CreateStep,
+  type MachineSize,
+  parseDisk,
+  parseSize,
+  type SwarmPlan,
+  stepWords,
+} from "../../machine/record.ts";
+import { type Cli, warn } from "../cli.ts";
+import { type CommandSpec, Refusal } from "../command.ts";
+import type { FlagSpec, Flags } from "../flag.ts";
+import { driverName, openMachines as open } from "../machines.ts";
+import { storageFlag } from "./machine-connect.ts";
+import { hostAccess, hostFlags } from "./machine-host.ts";
+
+const preCreateExitCode = 3;
+
+const driverFlag: FlagSpec = {
+  name: "driver",
+  short: "d",
+  kind: "string",
+  help: "Driver to create machine with",
+  default: "netns",
+};
+const keepFlag: FlagSpec = {
+  name: "keep-on-failure",
+  kind: "bool",
+  help: "Leave a machine whose create failed running, to look at it",
+};
+const subnetFlag: FlagSpec = {
+  name: "subnet",
+  kind: "string",
+  help: "Subnet of the machines of this storage path (default 10.77.0.0/24)",
+};
+const engineOptFlag: FlagSpec = {
+  name: "engine-opt",
+  kind: "list",
+  help: "Specify a flag to include with the created engine, in the form flag=value",
+};
+const engineEnvFlag: FlagSpec = {
+  name: "engine-env",
+  kind: "list",
+  help: "Specify environment variables to set in the engine",
+};
+/** docker-machine's names for settings that --engine-opt can say too. */
+const engineOptions: Readonly<Record<string, string>> = {
+  "engine-label": "label",
+  "engine-insecure-registry": "insecure-registry",
+  "engine-registry-mirror": "registry-mirror",
+  "engine-storage-driver": "storage-driver",
+};
+export const engineFlags: readonly FlagSpec[] = [
+  engineOptFlag,
+  engineEnvFlag,
+  { name: "engine-label", kind: "list", help: "Specify labels for the created engine" },
+  {
+    name: "engine-insecure-registry",
+    kind: "list",
+    help: "Specify insecure registries to allow with the created engine",
+  },
+  { name: "engine-registry-mirror", kind: "list", help: "Specify registry mirrors to use" },
+  {
+    name: "engine-storage-driver",
+    kind: "string",
+    help: "Specify a storage driver to use with the engine: overlay2",
+  },
+];
+export const sizeFlags: readonly FlagSpec[] = [
+  {
+    name: "memory",
+    kind: "string",
+    shown: "SIZE",
+    help: "Memory of a machine with hardware of its own, as 1g or 768m (default 512m)",
+  },
+  {
+    name: "cpus",
+    kind: "uint",
+    help: "Processors of a machine with hardware of its own",
+    default: "1",
+  },
+  {
+    name: "disk",
+    kind: "string",
+    shown: "SIZE",
+    help: "A disk of its own for a netns machine, as 2g; its fault full-disk needs one",
+  },
+];
+const packageFlag: FlagSpec = {
+  name: "package",
+  kind: "string",
+  shown: "FILE",
+  help: "Shoal's Debian package, for machines that install it (SHOAL_PACKAGE)",
+};
+export const create: CommandSpec = {
+  name: "create",
+  usage: "[OPTIONS] NAME",
+  summary: "Create a machine",
+  arguments: [0, 1],
+  flags: [
+    storageFlag,
+    driverFlag,
+    keepFlag,
+    subnetFlag,
+    ...engineFlags,
+    ...sizeFlags,
+    packageFlag,
+    ...hostFlags,
+    { name: "ip", kind: "string", help: "Fixed address of the machine" },
+    {
+      name: "join",
+      kind: "string",
+      shown: "TOKEN@ADDR",
+      help: "Join the swarm at ADDR (HOST[:PORT]) with this token",
+    },
+    {
+      name: "resume",
+      kind: "string",
+      shown: "NAME",
+      help: "Go on with a create that failed or was interrupted",
+    },
+    {
+      name: "swarm-init",
+      kind: "bool",
+      help: "Make a swarm with this machine as its first manager",
+    },
+  ],
+  run: async ({ cli, args, flags }) => {
+    const machines = open(cli, flags);
+    const options = {
+      keepOnFailure: flags.on("keep-on-failure"),
+      progress: (name: string, step: CreateStep) => warn(cli, `(${name}) ${stepWords[step]}...`),
+    };
+    const resumed = flags.text("resume");
+    const name = resumed ?? args[0];
+    if (name === undefined) throw failure("invalid", "Error: No machine name specified");
+    try {
+      if (resumed !== null) await machines.resume(resumed, options);
+      else {
+        await machines.create(
+          {
+            name,
+            driver: driverName(cli, flags),
+            address: flags.text("generic-ip-address") ?? flags.text("ip"),
+            host: hostAccess(cli, flags),
+            subnet: flags.text("subnet"),
+            swarm: swarmPlan(flags),
+            cluster: null,
+            role: null,
+            ...engineSettings(cli, flags),
+          },
+          options,
+        );
+      }
+    } catch (error) {
+      if (error instanceof PreCreateFailure) throw new Refusal(error.message, preCreateExitCode);
+      throw error;
+    }
+    warn(cli, "Shoal is up and running!");
+    warn(cli, `To see how to connect your client to the machine, run: shoal machine env ${name}`);
+    return 0;
+  },
+};
+
+export const machineFlags: Readonly<
+  Record<"storage" | "driver" | "keep" | "subnet" | "package", FlagSpec>
+> = {
+  storage: storageFlag,
+  driver: driverFlag,
+  keep: keepFlag,
+  subnet: subnetFlag,
+  package: packageFlag,
+};
+/** The values of --engine-opt, --engine-env, --memory, --cpus and --disk, for the record. */
+export function engineSettings(
+  cli: Cli,
+  flags: Flags,
+): {
+  readonly daemonArguments: readonly string[];
+  readonly daemonEnvironment: readonly string[];
+  readonly size: MachineSize | null;
+  readonly diskMb: number | null;
+} {
+  for (const variable of flags.list("engine-env")) {
+    if (!/^[A-Za-z_]\w*=/.test(variable)) {
+      throw failure("invalid", `--engine-env ${variable}: say NAME=VALUE`);
+    }
+  }
+  return {
+    daemonArguments: [
+      ...flags.list("engine-opt").map((option) => `--${option.replace(/^--/, "")}`),
+      ...Object.entries(engineOptions).flatMap(([flag, setting]) =>
+        flags.list(flag).map((value) => `--${setting}=${value}`),
+      ),
+    ],
+    daemonEnvironment: flags.list("engine-env"),
+    size: sizeOf(cli, flags),
+    diskMb: diskOf(cli, flags),
+  };
+}
+
+function diskOf(cli: Cli, flags: Flags): number | null {
+  const diskMb = parseDisk(flags.text("disk"));
+  const driver = driverName(cli, flags);
+  if (diskMb === null || driver === "netns") return diskMb;
+  throw failure("invalid", `--disk belongs to the netns driver, not to ${driver}`);
+}
+
+function sizeOf(cli: Cli, flags: Flags): MachineSize | null {
+  const size = parseSize(flags.text("memory"), flags.number("cpus"));
+  const driver = driverName(cli, flags);
+  if (size === null || driver === "qemu") return size;
+  throw failure("invalid", `--memory and --cpus belong to the qemu driver, not to ${driver}`);
+}
+
+function swarmPlan(flags: Flags): SwarmPlan | null {
+  const join = flags.text("join");
+  if (join !== null && flags.on("swarm-init")) {
+    throw failure("invalid", "--join and --swarm-init exclude each other");
+  }
+  if (flags.on("swarm-init")) return { kind: "init" };
+  if (join === null) return null;
+  const at = join.indexOf("@");
+  if (at <= 0 || at === join.length - 1) throw failure("invalid", `--join ${join}: say TOKEN@ADDR`);
+  const remote = join.slice(at + 1);
+  return {
+    kind: "join",
+    token: join.slice(0, at),
+    remote: /:\d+$/.test(remote) ? remote : `${remote}:2377`,
+  };
+}

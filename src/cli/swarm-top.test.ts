@@ -1,0 +1,124 @@
+/** Goal: `shoal top` shows what matters first, in any terminal. How: one swarm as values, on screens of several sizes; then the command. */
+import { spawnSync } from "node:child_process";
+import { expect, test } from "vitest";
+import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
+import { type SwarmState, swarmTop } from "./output/swarm-top.ts";
+import { FixtureEngine, runWords } from "./testing/fixture-engine.ts";
+import { swarmRoutes } from "./testing/swarm-fixture.ts";
+
+const now = Date.parse("2026-12-20T12:00:00Z");
+const at = (secondsAgo: number) => new Date(now - secondsAgo * 1000).toISOString();
+
+function node(name: string, more: object = {}): NodeJson {
+  return {
+    ...{ ID: `id-${name}`, Version: { Index: 1 }, CreatedAt: at(9) },
+    Spec: { Labels: {}, Role: "worker", Availability: "active" },
+    Description: { Hostname: name, Resources: { MemoryBytes: 8 * 1024 ** 3 } },
+    Status: { State: "ready" },
+    ...more,
+  };
+}
+const service = (name: string, running: number, wanted: number) =>
+  ({
+    ...{ ID: `id-${name}`, Version: { Index: 1 } },
+    Spec: { Name: name, TaskTemplate: { ContainerSpec: { Image: "nginx:1@sha256:12" } } },
+    ServiceStatus: { RunningTasks: running, DesiredTasks: wanted },
+  }) as unknown as ServiceJson;
+const task = (of: string, slot: number, where: string, state: string, age: number, error = "") =>
+  ({
+    ...{ ID: `${of}${slot}`, ServiceID: `id-${of}`, Slot: slot, DesiredState: "running" },
+    ...(where !== "" && { NodeID: `id-${where}` }),
+    Status: { State: state, Timestamp: at(age), Err: error },
+  }) as unknown as TaskJson;
+
+const state: SwarmState = {
+  nodes: [
+    node("m1", { ManagerStatus: { Leader: true } }),
+    node("w1"),
+    node("w2", { Status: { State: "down" } }),
+  ],
+  services: [service("api", 2, 2), service("web", 1, 2)],
+  tasks: [
+    task("api", 1, "m1", "running", 100),
+    task("api", 2, "w1", "running", 7200),
+    task("web", 1, "w1", "running", 50),
+    task("web", 2, "", "pending", 9, "no suitable node \x1b[2J(it is\nfull)"),
+  ],
+  loads: { "id-m1": { CPU: 0.04, Memory: 0.5 }, "id-w1": { CPU: 0.98, Memory: 0.25 } },
+};
+
+test("the fullest node, the short service and the waiting task come first", () => {
+  expect(swarmTop(state, { rows: null, columns: null }, now)).toBe(`\
+2 of 3 nodes ready, 3 of 4 tasks run, m1 leads
+
+NODE      STATE     ROLE      TASKS     CPU               MEMORY
+w1        ready     worker    2         ██████████  98%   ███░░░░░░░  25%
+m1        ready     leader    1         ░░░░░░░░░░   4%   █████░░░░░  50%
+w2        down      worker    0         -                 -
+
+SERVICE   TASKS     IMAGE     UPDATE
+web       1/2       nginx:1
+api       2/2       nginx:1
+
+NEWEST TASKS   NODE      STATE     FOR              NOTE
+web.2          -         pending   9 seconds        no suitable node  [2J(it is full)
+web.1          w1        running   50 seconds
+api.1          m1        running   About a minute
+api.2          w1        running   2 hours`);
+});
+
+test("a small terminal gets the first lines of each part, and no line is broken", () => {
+  const lines = swarmTop(state, { rows: 14, columns: 40 }, now).split("\n");
+  expect(lines.length).toBeLessThanOrEqual(14);
+  expect(lines.filter((line) => /^… and \d more$/.test(line))).toHaveLength(3);
+  expect(lines.every((line) => [...line].length <= 40)).toBe(true);
+});
+
+test("a long name leaves room for why a task waits", () => {
+  const long = "monitoring_prometheus-blackbox-exporter-of-the-second-region";
+  const named = {
+    ...state,
+    services: [service(long, 0, 1)],
+    tasks: [task(long, 12, "", "pending", 9, "no suitable node (it is full)")],
+  };
+  expect(swarmTop(named, { rows: 24, columns: 80 }, now).split("\n").slice(-2)).toEqual([
+    "NEWEST TASKS       NODE      STATE     FOR         NOTE",
+    "monitoring_…n.12   -         pending   9 seconds   no suitable node (it is full)",
+  ]);
+});
+
+test("where nobody watches, it is printed once; an engine that knows no loads will do", async () => {
+  const engine = await FixtureEngine.open(swarmRoutes);
+  try {
+    const { code, out } = await engine.run("top");
+    expect({ code, first: out.split("\n")[0] }).toEqual({
+      code: 0,
+      first: expect.stringMatching(/^\d+ of \d+ nodes ready, \d+ of \d+ tasks run, \S+ leads$/),
+    });
+    expect(out).not.toContain("\x1b");
+  } finally {
+    await engine.close();
+  }
+});
+
+/** The shell's answer to `shoal ser`, then to `shoal service ls --fi`. */
+const shells = {
+  bash: `complete_it() { COMP_WORDS=(shoal "$@"); COMP_CWORD=$#; _shoal; echo "\${COMPREPLY[@]}"; }
+complete_it ser; complete_it service ls --fi`,
+  zsh: `_describe() { print -l -- \${\${(P)\${@[-1]}}%%:*} | grep -e "^$current" }
+complete_it() { words=(shoal "$@"); CURRENT=$#words; current=$words[-1]; _shoal; }
+complete_it ser; complete_it service ls --fi`,
+  fish: `complete -C "shoal ser" | cut -f1; complete -C "shoal service ls --fi" | cut -f1`,
+};
+for (const [shell, script] of Object.entries(shells)) {
+  const isThere = spawnSync(shell, ["-c", "true"]).status === 0;
+  test.skipIf(!isThere)(
+    `${shell} completes commands and flags${isThere ? "" : ` (SKIPPED: no ${shell})`}`,
+    async () => {
+      const { out } = await runWords(["completion", shell], {});
+      const { stdout, stderr } = spawnSync(shell, ["-c", `${out}\n${script}\n`]);
+      expect(stderr.toString()).toBe("");
+      expect(stdout.toString()).toBe("service\n--filter\n");
+    },
+  );
+}

@@ -1,0 +1,136 @@
+/** Goal: a stack file means in the page what it means to docker. How: files as people write them, down to specs that the API reads. */
+import { readFileSync } from "node:fs";
+import { describe, expect, test } from "vitest";
+import { readServiceSpec } from "../api/convert/service-spec.ts";
+import { readYaml } from "../io/files/yaml.ts";
+import { plainSpec } from "./page/differences.ts";
+import { planOf } from "./stack-plan.ts";
+
+const demo = readFileSync("cluster-tests/demo-stack.yml", "utf8");
+const files = {
+  "demo-start.sh": "c3RhcnQ=",
+  "demo-password.txt": "cGFzcw==",
+};
+const plan = (text: string) => planOf({ name: "shop", text, files }, readYaml);
+
+test("the demo's stack: its parts, and specs that the API takes", () => {
+  const { parts, services, ignored } = plan(demo);
+  expect(parts.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
+    "networks shop_front",
+    "secrets shop_password",
+    "configs shop_start",
+  ]);
+  expect(parts[1]?.body).toEqual({
+    ...{ Name: "shop_password", Data: "cGFzcw==" },
+    Labels: { "com.docker.stack.namespace": "shop" },
+  });
+  expect(ignored).toEqual([]);
+  const specs = services.map((one) => one.spec);
+  for (const spec of specs) expect(() => readServiceSpec(spec, "create")).not.toThrow();
+  expect(specs[0]).toMatchObject({
+    Name: "shop_web",
+    Mode: { Replicated: { Replicas: 6 } },
+    TaskTemplate: {
+      ContainerSpec: {
+        ...{ Image: "shop:1", Args: ["sh", "/run/shop/start"] },
+        Env: ["NODE={{.Node.Hostname}}", "RELEASE=1", "TASK={{.Task.Slot}}"],
+        Healthcheck: { Interval: 5e8, Retries: 20 },
+        Secrets: [{ SecretName: "shop_password", File: { Name: "password", Mode: 0o444 } }],
+        Configs: [{ ConfigName: "shop_start", File: { Name: "/run/shop/start" } }],
+      },
+      RestartPolicy: { Delay: 5e8 },
+      Networks: [{ Target: "shop_front", Aliases: ["web"] }],
+    },
+    UpdateConfig: { Parallelism: 2, Order: "start-first", Monitor: 5e8 },
+    EndpointSpec: { Ports: [{ PublishedPort: 8080, TargetPort: 80, Protocol: "tcp" }] },
+  });
+  expect(specs[1]).toMatchObject({
+    TaskTemplate: {
+      ContainerSpec: {
+        Args: ["sh", "-c", "echo opened >> /data/visits; exec sleep 1d"],
+        Mounts: [{ Type: "volume", Source: "shop_visits", Target: "/data" }],
+      },
+    },
+  });
+});
+
+test("the other ways to write things", () => {
+  const { parts, services, ignored } = plan(`
+services:
+  a:
+    image: nginx
+    restart: always
+    links: [b]
+    command: sh -c "echo 'a b' $$HOME"
+    environment: [A=b=c, D]
+    ports: [53:53/udp, { target: 80, published: 81, mode: host }]
+    volumes: ["/srv:/srv:ro", { type: tmpfs, target: /t }]
+    secrets: [{ source: key, target: tls.key, mode: 256 }]
+    deploy:
+      mode: global
+      resources: { limits: { cpus: "0.5", memory: 64M }, reservations: { memory: 1g } }
+      placement: { constraints: [node.role==worker], preferences: [{ spread: node.labels.zone }] }
+secrets:
+  key: { external: true }
+`);
+  expect(parts.map(({ name }) => name)).toEqual(["shop_default"]);
+  expect(ignored).toEqual(["links"]);
+  expect(services[0]?.spec).toMatchObject({
+    Mode: { Global: {} },
+    TaskTemplate: {
+      ContainerSpec: {
+        Args: ["sh", "-c", "echo 'a b' $HOME"],
+        Env: ["A=b=c", "D"],
+        Mounts: [
+          { Type: "bind", Source: "/srv", Target: "/srv", ReadOnly: true },
+          { Type: "tmpfs", Target: "/t" },
+        ],
+        Secrets: [{ SecretName: "key", File: { Name: "tls.key", Mode: 256 } }],
+      },
+      Resources: {
+        Limits: { NanoCPUs: 5e8, MemoryBytes: 64 * 2 ** 20 },
+        Reservations: { MemoryBytes: 2 ** 30 },
+      },
+      Placement: {
+        Constraints: ["node.role==worker"],
+        Preferences: [{ Spread: { SpreadDescriptor: "node.labels.zone" } }],
+      },
+    },
+    EndpointSpec: {
+      Ports: [
+        { Protocol: "udp", TargetPort: 53, PublishedPort: 53 },
+        { TargetPort: 80, PublishedPort: 81, PublishMode: "host" },
+      ],
+    },
+  });
+});
+
+describe("what is wrong is named", () => {
+  const service = (more: string) => `services:\n  web:\n    image: nginx\n    ${more}\n`;
+  test.each([
+    ["services: {}", "services: the file has none"],
+    ["services:\n  web: {}", "service web: no image specified"],
+    [service("colour: red"), "services.web Additional property colour is not allowed"],
+    [service("ports: ['a:b']"), "services.web.ports.0: invalid containerPort: a:b"],
+    [service("volumes: ['./here:/there']"), "./here: a path on the nodes begins with /"],
+    [service("stop_grace_period: soon"), 'services.web.stop_grace_period: "soon" is no duration'],
+    [
+      service("hostname: $HOST"),
+      "services.web.hostname: $HOST is not known here: write the value itself",
+    ],
+    [service("deploy: 5"), "services.web.deploy must be a mapping"],
+    [
+      `${service("")}secrets:\n  key: { file: ./other.key }`,
+      "choose the file ./other.key together",
+    ],
+    ["a: [", "the file is no YAML"],
+  ])("%j", (text, message) => {
+    expect(() => plan(text)).toThrow(message);
+  });
+});
+
+test("specs that mean the same are the same, whatever is written out", () => {
+  expect(plainSpec({ b: 1, a: { c: null, d: [] }, e: false })).toEqual(
+    plainSpec({ e: null, b: 1 }),
+  );
+});

@@ -1,0 +1,123 @@
+/** A stack file as the requests that deploy it, for the page, whose user chose files and has no environment. */
+import { failure, messageOf } from "../lib/errors.ts";
+import type { ServiceSpecJson } from "../specs/engine-types.ts";
+import { isDict, Part } from "../specs/stack/part.ts";
+import { fileBody, networkBody } from "../specs/stack/parts.ts";
+import { nameOf, networkNames, serviceSpec } from "../specs/stack/services.ts";
+import { externalName, type Stack, stackOf } from "../specs/stack/stack.ts";
+import { readStack } from "../specs/stack/stack-file.ts";
+
+type Kind = "networks" | "secrets" | "configs";
+
+export interface StackSource {
+  readonly name: string;
+  readonly text: string;
+  /** Files that it names, in base64, by the last part of their path. */
+  readonly files: Readonly<Record<string, string>>;
+}
+/** A network, secret or config that the stack needs, by its name in the swarm. */
+export interface StackPart {
+  readonly kind: Kind;
+  readonly name: string;
+  readonly body: object;
+}
+export interface StackService {
+  readonly name: string;
+  /** The spec of the Engine API, without the ids of secrets and configs, which may not be there yet. */
+  readonly spec: ServiceSpecJson;
+}
+export interface StackPlan {
+  readonly parts: readonly StackPart[];
+  readonly services: readonly StackService[];
+  /** Keys that a swarm has no use for, as docker passes over them. */
+  readonly ignored: readonly string[];
+}
+
+/** Reads the page's request. Throws `invalid`. */
+export function readSource(body: string): StackSource {
+  try {
+    const { name, text, files } = JSON.parse(body) as Record<string, unknown>;
+    if (typeof name === "string" && typeof text === "string" && isDict(files)) {
+      return { name, text, files: files as StackSource["files"] };
+    }
+  } catch (error) {
+    throw failure("invalid", `reading the stack: ${messageOf(error)}`, error);
+  }
+  throw failure("invalid", "reading the stack: it needs a name, a text and files");
+}
+
+/** Throws `invalid`, naming the key and what is wrong with it. */
+export function planOf(
+  { name, text, files }: StackSource,
+  readYaml: (text: string) => unknown,
+): StackPlan {
+  if (!/^[a-zA-Z0-9][\w-]*$/.test(name)) {
+    throw failure("invalid", "the stack needs a name of letters, digits, - and _");
+  }
+  const { file, ignored } = readStack([readYaml(text)], null);
+  const stack = stackOf(name, { file, path: pathOnNodes, environment: {} });
+  const services = new Part(file.services, "services").entries();
+  if (services.length === 0) throw failure("invalid", "services: the file has none");
+  for (const [, service] of services) {
+    const given = service.at("env_file");
+    if (given.isSet) throw given.wrong(": write the variables under environment");
+  }
+  const networks = new Set(services.flatMap(([, service]) => networkNames(service)));
+  const parts = [
+    ...made(stack, "networks", [...networks].sort(), (network, called) =>
+      networkBody(stack, network, called),
+    ),
+    ...(["secrets", "configs"] as const).flatMap((kind) =>
+      made(stack, kind, Object.keys(file[kind]), (one, called) =>
+        fileBody(stack, one, called, chosen(one, files)),
+      ),
+    ),
+  ];
+  const facts = {
+    fileEnvironment: [],
+    secretIds: withoutIds(stack, "secrets"),
+    configIds: withoutIds(stack, "configs"),
+  };
+  return {
+    parts,
+    services: services.map(([key]) => ({
+      name: stack.scoped(key),
+      spec: serviceSpec(stack, key, facts),
+    })),
+    ignored,
+  };
+}
+
+function pathOnNodes(given: string): string {
+  if (given.startsWith("/")) return given;
+  throw failure("invalid", `${given}: a path on the nodes begins with /`);
+}
+
+/** The parts of one kind that the stack makes itself. */
+function made(
+  stack: Stack,
+  kind: Kind,
+  keys: readonly string[],
+  bodyOf: (defined: Part, name: string) => object,
+): StackPart[] {
+  const all = new Part(stack.file[kind], kind);
+  return keys.flatMap((key) => {
+    const defined = all.at(key);
+    if (externalName(defined, key) !== null) return [];
+    const name = nameOf(stack, defined, key);
+    return [{ kind, name, body: bodyOf(defined, name) }];
+  });
+}
+
+function chosen(defined: Part, files: StackSource["files"]): string {
+  const path = defined.at("file").text();
+  const data = files[path.split("/").at(-1) ?? ""];
+  if (data !== undefined) return data;
+  const file = path === "" ? "that it names" : path;
+  throw defined.wrong(`: choose the file ${file} together with the stack file`);
+}
+
+function withoutIds(stack: Stack, kind: "secrets" | "configs"): ReadonlyMap<string, string> {
+  const defined = new Part(stack.file[kind], kind).entries();
+  return new Map(defined.map(([key, one]) => [nameOf(stack, one, key), ""]));
+}

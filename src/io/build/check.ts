@@ -1,0 +1,38 @@
+/** Answers about a Dockerfile without a build, for `docker build --call`. */
+import type {
+  BuildRequest,
+  CheckedDockerfile,
+  DescribedDockerfile,
+} from "../../api/build-backend.ts";
+import { platformArguments } from "../../build/build-arguments.ts";
+import { adviceOn } from "../../build/lint.ts";
+import { outlineOf, targetsOf } from "../../build/outline.ts";
+import { ParseFailure } from "../../build/parse-error.ts";
+import type { Platform } from "../../image/platform.ts";
+import { openSource, type SourceParts } from "./source.ts";
+
+export async function checkDockerfile(
+  request: BuildRequest,
+  parts: SourceParts,
+): Promise<CheckedDockerfile> {
+  const { dockerfile: text } = await openSource(request, parts);
+  const file = request.dockerfile || "Dockerfile";
+  try {
+    return { file, text, advice: adviceOn(text), error: null };
+  } catch (error) {
+    if (!(error instanceof ParseFailure)) throw error;
+    const { message, line } = error;
+    return { file, text, advice: [], error: { message, line } };
+  }
+}
+
+export async function describeDockerfile(
+  request: BuildRequest,
+  parts: SourceParts,
+  platform: Platform,
+): Promise<DescribedDockerfile> {
+  const { dockerfile: text } = await openSource(request, parts);
+  const { args, target } = request;
+  const known = platformArguments(platform, target);
+  return { text, targets: targetsOf(text), outline: outlineOf(text, target, args, known) };
+}

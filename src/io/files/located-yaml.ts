@@ -1,0 +1,42 @@
+/** YAML with the line of every value. */
+import { isMap, isScalar, isSeq, LineCounter, parseDocument } from "yaml";
+import { failure } from "../../lib/errors.ts";
+import type { Located } from "../../lib/located.ts";
+
+/** Throws `invalid` with file and line. Aliases are refused: few lines of them can stand for gigabytes. */
+export function readLocatedYaml(text: string, file: string): Located {
+  const lines = new LineCounter();
+  const document = parseDocument(text, { lineCounter: lines });
+  const lineAt = (offset: number | undefined): number => lines.linePos(offset ?? 0).line;
+  const [error] = document.errors;
+  if (error !== undefined) {
+    const [why] = error.message.split(/ at line \d+|\n/);
+    throw failure("invalid", `${file}:${lineAt(error.pos[0])}: ${why}`);
+  }
+  const locate = (node: unknown, line: number): Located => {
+    if (node === null) return { line, value: null };
+    if (isMap(node)) {
+      const entries = node.items.map(({ key, value }): [string, Located] => {
+        const at = lineAt(isScalar(key) ? key.range?.[0] : undefined);
+        if (!isScalar(key)) throw failure("invalid", `${file}:${at}: a key is a word`);
+        return [String(key.value), locate(value, at)];
+      });
+      return { line, value: new Map(entries) };
+    }
+    if (isSeq(node)) {
+      const items = node.items.map((item) =>
+        locate(item, lineAt(rangeOf(item) ?? node.range?.[0])),
+      );
+      return { line, value: items };
+    }
+    if (!isScalar(node)) throw failure("invalid", `${file}:${line}: aliases are not supported`);
+    const { value } = node;
+    const isPlain = ["string", "number", "boolean"].includes(typeof value) || value === null;
+    return { line, value: isPlain ? (value as string | number | boolean | null) : String(value) };
+  };
+  return locate(document.contents, 1);
+}
+
+function rangeOf(node: unknown): number | undefined {
+  return (node as { range?: readonly number[] } | null)?.range?.[0];
+}

@@ -1,0 +1,76 @@
+/** Goal: a daemon finds the core that the one before it had just started. How: a core that is refused, beside another that answers a moment later. */
+import { existsSync, readFileSync } from "node:fs";
+import { chmod, mkdtemp, rename, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { silentLog } from "../../lib/log.ts";
+import { connectNative } from "./client.ts";
+import { spawnCore } from "./core-supervisor.ts";
+
+let directory: string;
+beforeEach(async () => {
+  directory = await mkdtemp("/tmp/shoal-supervisor-");
+});
+afterEach(async () => {
+  await rm(directory, { recursive: true, force: true });
+});
+
+test("another core keeps ours away, and answers later", async () => {
+  const binary = join(directory, "program");
+  const refused = join(directory, "refused");
+  await writeFile(binary, `#!/bin/sh\ntouch ${refused}\nexit 1\n`);
+  await chmod(binary, 0o755);
+  const socketPath = join(directory, "core.sock");
+  const options = { binary, execRoot: directory, socketPath, cgroupParent: "/x", log: silentLog };
+  const other = createServer((socket) => socket.resume());
+  const started = spawnCore(options);
+  await expect.poll(() => existsSync(refused), { timeout: 5_000 }).toBe(true);
+  await new Promise<void>((listening) => other.listen(socketPath, listening));
+  const supervisor = await started;
+  supervisor.close();
+  other.close();
+});
+
+test("a core that is not there is told at once", async () => {
+  const options = { execRoot: directory, cgroupParent: "/x", log: silentLog };
+  const socketPath = join(directory, "core.sock");
+  await expect(spawnCore({ ...options, binary: "/nowhere", socketPath })).rejects.toThrow("ENOENT");
+});
+
+test("a core of another build ends before ours starts, one of this build stays", async () => {
+  const binary = join(directory, "program");
+  const socketPath = join(directory, "core.sock");
+  // Speaks as much of the protocol as a start needs, and tells each life.
+  const program = `#!${process.execPath}
+const { appendFileSync, rmSync } = require("node:fs");
+appendFileSync(${JSON.stringify(join(directory, "lives"))}, "life\\n");
+require("node:net").createServer((socket) => socket.on("data", (bytes) => {
+  const { id, call } = JSON.parse(bytes.subarray(4).toString());
+  const value = call === "hello" ? { version: 1, pid: process.pid, binary: "x", cgroup: "v2" } : {};
+  const reply = Buffer.from(JSON.stringify({ id, ok: true, value }));
+  const head = Buffer.alloc(4);
+  head.writeUInt32BE(reply.length);
+  socket.write(Buffer.concat([head, reply]));
+  if (call === "shutdown") { rmSync(${JSON.stringify(socketPath)}); process.exit(0); }
+})).listen(${JSON.stringify(socketPath)});
+`;
+  await writeFile(binary, program, { mode: 0o755 });
+  const options = { binary, execRoot: directory, socketPath, cgroupParent: "/x", log: silentLog };
+  const lives = () => readFileSync(join(directory, "lives"), "utf8").split("\n").length - 1;
+  try {
+    for (const expected of [1, 1]) {
+      (await spawnCore(options)).close();
+      expect(lives()).toBe(expected);
+    }
+    await writeFile(`${binary}.new`, `${program}// of another build\n`, { mode: 0o755 });
+    await rename(`${binary}.new`, binary);
+    (await spawnCore(options)).close();
+    expect(lives()).toBe(2);
+  } finally {
+    const native = connectNative({ socketPath, log: silentLog });
+    await native.ready();
+    await native.call("shutdown", {});
+    native.close();
+  }
+});

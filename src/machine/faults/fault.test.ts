@@ -1,0 +1,75 @@
+import { expect, test } from "vitest";
+import { addFault, type Fault, faultText, parseFault, switchRules } from "./fault.ts";
+
+const alone = { machine: "a", other: null };
+const link = { machine: "a", other: "b" };
+
+test.each([
+  ["partition", "partition"],
+  ["one-way", "one-way"],
+  ["loss 30%", "loss 30%"],
+  ["loss 100", "loss 100%"],
+  ["delay 50ms", "delay 50ms"],
+  ["delay 1s 200ms", "delay 1000ms 200ms"],
+  ["bandwidth 8mbit", "bandwidth 8000kbit"],
+  ["bandwidth 1.5Mbit", "bandwidth 1500kbit"],
+  ["freeze", "freeze"],
+  ["full-disk", "full-disk"],
+  ["failing-sync", "failing-sync"],
+  ["clock +5m", "clock +300s"],
+  ["clock -2s", "clock -2s"],
+])("%s is read as %s, which is read as the same", (said, shown) => {
+  const fault = parseFault(alone, said.split(" "));
+  expect(faultText(fault)).toBe(shown);
+  expect(parseFault(alone, shown.split(" "))).toEqual(fault);
+});
+
+test.each([
+  ["slow", "unknown fault"],
+  ["toString", "unknown fault"],
+  ["partition now", 'say "partition"'],
+  ["loss", 'say "loss PERCENT%", not nothing'],
+  ["loss 0%", "PERCENT%"],
+  ["loss 101%", "PERCENT%"],
+  ["delay 50", "TIME [JITTER]"],
+  ["delay 50ms 60ms", "TIME [JITTER]"],
+  ["delay 2h", "TIME [JITTER]"],
+  ["delay 1s 1s 1s", "TIME [JITTER]"],
+  ["bandwidth 8", "RATE"],
+  ["bandwidth 1kbit", "RATE"],
+  ["clock 5m", "+TIME|-TIME"],
+  ["clock +5ms", "+TIME|-TIME"],
+])("%s is refused with %s", (said, words) => {
+  expect(() => parseFault(alone, said.split(" "))).toThrow(words);
+});
+
+test("a fault of a machine is refused on a link", () => {
+  expect(parseFault(link, ["loss", "5%"])).toMatchObject({ machine: "a", other: "b", percent: 5 });
+  expect(() => parseFault(link, ["freeze"])).toThrow("instead of --between");
+});
+
+test("a second fault of a kind replaces the first on the same link alone", () => {
+  const faults = [
+    parseFault(alone, ["loss", "5%"]),
+    parseFault(link, ["loss", "6%"]),
+    parseFault(alone, ["loss", "7%"]),
+  ].reduce<readonly Fault[]>(addFault, []);
+  expect(faults.map(faultText)).toEqual(["loss 6%", "loss 7%"]);
+});
+
+test.each<[string, typeof alone | typeof link, string[]]>([
+  [
+    "partition",
+    alone,
+    ['iifname "v1" oifname != "box" drop', 'iifname != "box" oifname "v1" drop'],
+  ],
+  ["partition", link, ['iifname "v1" oifname "v2" drop', 'iifname "v2" oifname "v1" drop']],
+  ["one-way", alone, ['iifname != "box" oifname "v1" drop']],
+  ["one-way", link, ['iifname "v1" oifname "v2" drop']],
+  ["freeze", alone, []],
+])("%s of %o becomes these rules", (kind, where, rules) => {
+  const ports: Readonly<Record<string, string>> = { a: "v1", b: "v2" };
+  const text = switchRules([parseFault(where, [kind])], (name) => ports[name] ?? null);
+  expect(text.split("\n").filter((line) => line.startsWith("iifname"))).toEqual(rules);
+  expect(text).toContain("delete table bridge shoal_faults");
+});

@@ -1,0 +1,10 @@
+/** Scripts that fill the disk of the current folder, and free it. */
+
+/** Reserves all blocks, the last ones in small pieces, without writing to them. */
+export const fillDiskScript = `n=0
+for size in 1024M 64M 4M 1M 64K 4K; do
+  while fallocate -l "$size" ".full.$n" 2> /dev/null; do n=$((n + 1)); done
+  rm -f ".full.$n"
+done`;
+
+export const freeDiskScript = "rm -f .full.*";

@@ -1,0 +1,22 @@
+/** The end of a machine's log, for messages. */
+import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+import { logTailBytesMax } from "./limits.ts";
+import { isMissing } from "./store.ts";
+
+/** The last logTailBytesMax of a file; "" when it is not there. */
+export function logTail(path: string): string {
+  try {
+    const file = openSync(path, "r");
+    try {
+      const size = fstatSync(file).size;
+      const tail = Buffer.alloc(Math.min(size, logTailBytesMax));
+      readSync(file, tail, 0, tail.length, size - tail.length);
+      return tail.toString("utf8").trim();
+    } finally {
+      closeSync(file);
+    }
+  } catch (error) {
+    if (isMissing(error)) return "";
+    throw error;
+  }
+}

@@ -1,0 +1,404 @@
+/** Machines out of QEMU: each has its own kernel, disk and address, on the same switch as the netns machines. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { accessSync, constants, existsSync, readFileSync } from "node:fs";
+import { chmod, copyFile, mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { availableParallelism } from "node:os";
+import { join } from "node:path";
+import { failure } from "../../lib/errors.ts";
+import { parseAddress } from "../address-pool.ts";
+import type { Driver, DriverFeatures, DriverParts, SpawnOptions } from "../driver.ts";
+import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
+import { guestIdleMs, guestStopMs, guestWork, killWaitMs, pollMs, probeMs } from "../limits.ts";
+import { logTail } from "../log-tail.ts";
+import { type InitIdentity, isAlive, parseIdentity, processorSeconds } from "../netns/boot.ts";
+import {
+  boxInterface,
+  linkBox,
+  machineMac,
+  makeSwitch,
+  netnsFile,
+  plugInTap,
+  portName,
+  switchName,
+  unlinkBox,
+  unpin,
+  unplugPort,
+} from "../netns/network.ts";
+import { must, pause, run } from "../process.ts";
+import type { MachineRecord, MachineState } from "../record.ts";
+import { defaultApiPort, hostFolder, writeHostFiles } from "../remote/host-files.ts";
+import { copyTree, installShoal, onHost, startShoal } from "../remote/install.ts";
+import { ensureKey, knownHostsLine, type SshTarget, sshCommand } from "../remote/ssh-command.ts";
+import { isMissing, type MachineStore } from "../store.ts";
+import { control } from "./control.ts";
+import { type Accelerator, guestCommand, probeCommand } from "./guest-command.ts";
+import { guestStartScript } from "./guest-scripts.ts";
+import { ensureImage, type GuestImage, imageIn } from "./image.ts";
+
+const neededTools: Readonly<Record<string, string>> = {
+  "qemu-system-x86_64": "qemu-system-x86",
+  "qemu-img": "qemu-utils",
+  "dpkg-deb": "dpkg",
+  ip: "iproute2",
+  nsenter: "util-linux",
+  openssl: "openssl",
+  "ssh-keygen": "openssh-client",
+  ssh: "openssh-client",
+  tar: "tar",
+};
+const defaultMemoryMb = 512;
+
+const diskFolder = "/var/lib/shoal-machine";
+
+export class QemuDriver implements Driver {
+  readonly name = "qemu";
+  readonly features: DriverFeatures = {
+    power: true,
+    exec: true,
+    root: true,
+    system: true,
+    readyMs: guestIdleMs,
+    startWork: guestWork,
+    slow: true,
+    // More at a time than there are processors would only make each of them slower.
+    startsAtOnce: availableParallelism(),
+  };
+  readonly faults: Driver["faults"] = {
+    freeze: {
+      make: async (machine) => void (await control(this.#file(machine, "qemu.sock"), "stop")),
+      heal: async (machine) => {
+        if (this.#running(machine) === null) return;
+        await control(this.#file(machine, "qemu.sock"), "cont");
+      },
+    },
+    "full-disk": {
+      make: async (machine) =>
+        await this.#inside(machine, "filling its disk", `cd ${diskFolder}; ${fillDiskScript}`),
+      heal: async (machine) =>
+        await this.#inside(machine, "freeing its disk", `cd ${diskFolder} && ${freeDiskScript}`),
+    },
+    clock: {
+      make: async (machine, fault) => {
+        const seconds = fault.kind === "clock" ? fault.seconds : 0;
+        await this.#setClock(machine, seconds);
+      },
+      heal: async (machine) => await this.#setClock(machine, 0),
+    },
+  };
+  readonly #store: MachineStore;
+  readonly #parts: DriverParts;
+
+  constructor(store: MachineStore, parts: DriverParts) {
+    this.#store = store;
+    this.#parts = parts;
+  }
+
+  async preCreateCheck(machine: MachineRecord): Promise<void> {
+    if (process.platform !== "linux" || process.arch !== "x64") {
+      const here = `${process.platform} on ${process.arch}`;
+      throw failure("failed-precondition", `the qemu driver needs Linux on x64, this is ${here}`);
+    }
+    if (process.geteuid?.() !== 0) {
+      throw failure("failed-precondition", "the qemu driver makes a network: run it as root");
+    }
+    this.#store.checkSocketPath(machine.name);
+    const missing: string[] = [];
+    for (const [tool, from] of Object.entries(neededTools)) {
+      if ((await run(["sh", "-c", `command -v ${tool}`])).code !== 0) missing.push(from);
+    }
+    if (missing.length > 0) {
+      const packages = [...new Set(missing)].join(" ");
+      throw failure(
+        "failed-precondition",
+        `the qemu driver needs more programs; install ${packages}`,
+      );
+    }
+  }
+
+  async create(machine: MachineRecord): Promise<void> {
+    await this.#connectBox(machine);
+    const image = await ensureImage(join(this.#store.path, "cache"), this.#parts.say);
+    const disk = this.#file(machine, "disk.qcow2");
+    if (existsSync(disk)) return;
+    // The disk comes last: with it everything is there.
+    await must(`unpacking Shoal's package for ${machine.name}`, [
+      // Its units are for systemd; their folder ./lib would replace the guest's link of that name.
+      ...["sh", "-c", 'dpkg-deb --fsys-tarfile "$1" > "$2" && tar --delete -f "$2" ./lib', "sh"],
+      ...[await this.#parts.packageFile(), this.#file(machine, "shoal.tar")],
+    ]);
+    const accelerator = await this.#chooseAccelerator(image);
+    await writeFile(this.#file(machine, "accelerator"), accelerator);
+    await must(`making the disk of ${machine.name}`, [
+      ...["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image.disk, `${disk}.new`],
+    ]);
+    await rename(`${disk}.new`, disk);
+  }
+
+  async start(machine: MachineRecord): Promise<void> {
+    if (this.#running(machine) !== null) return;
+    await this.create(machine);
+    await this.#writeOwnFiles(machine);
+    const port = portName(machine.index);
+    const where = switchName(this.#store.hash);
+    await this.#store.networkLocked(() => plugInTap(where, port));
+    const image = imageIn(await this.#imageFolder(machine));
+    const pidFile = this.#file(machine, "qemu.pid");
+    await rm(pidFile, { force: true });
+    const accelerator = (await readFile(this.#file(machine, "accelerator"), "utf8")) as Accelerator;
+    const command = guestCommand({
+      name: machine.name,
+      accelerator,
+      processors: machine.size?.processors ?? 1,
+      memoryMb: machine.size?.memoryMb ?? defaultMemoryMb,
+      kernel: image.kernel,
+      ramdisk: image.ramdisk,
+      disks: [
+        this.#file(machine, "disk.qcow2"),
+        this.#file(machine, "own.tar"),
+        this.#file(machine, "shoal.tar"),
+      ],
+      port,
+      mac: machineMac(this.#store.hash, machine.index),
+      console: this.#file(machine, "machine.log"),
+      control: this.#file(machine, "qemu.sock"),
+      pidFile,
+    });
+    await must(`starting ${machine.name}`, [
+      ...["nsenter", `--net=${netnsFile(where)}`, "--", ...command],
+    ]);
+    const pid = (await readFile(pidFile, "utf8")).trim();
+    const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
+    await writeFile(this.#file(machine, "init.identity"), boot + readFileSync(`/proc/${pid}/stat`));
+  }
+
+  async stop(machine: MachineRecord): Promise<void> {
+    const guest = this.#running(machine);
+    if (guest !== null) {
+      const asked = this.spawn(machine, ["kill", "-TERM", "1"], { stdio: "ignore", tty: false });
+      const ended = new Promise<number>((resolve) => {
+        asked.once("error", () => resolve(1));
+        asked.once("close", (code) => resolve(code ?? 1));
+      });
+      // A guest that nobody can ask is switched off at once.
+      if ((await ended) === 0) await untilGone(guest, guestStopMs);
+    }
+    await this.kill(machine);
+  }
+
+  async kill(machine: MachineRecord): Promise<void> {
+    const guest = this.#running(machine);
+    if (guest !== null) {
+      process.kill(guest.pid, "SIGKILL");
+      if (!(await untilGone(guest, killWaitMs))) {
+        const waited = `${killWaitMs / 1000} s after SIGKILL`;
+        throw failure("internal", `killing machine ${machine.name}: QEMU still runs ${waited}`);
+      }
+    }
+    await this.#store.networkLocked(() =>
+      unplugPort(switchName(this.#store.hash), portName(machine.index)),
+    );
+    for (const file of ["init.identity", "qemu.pid", "qemu.sock"]) {
+      await rm(this.#file(machine, file), { force: true });
+    }
+  }
+
+  async remove(machine: MachineRecord): Promise<void> {
+    await this.kill(machine);
+    for (const file of ["disk.qcow2", "shoal.tar", "own.tar"]) {
+      await rm(this.#file(machine, file), { force: true });
+    }
+  }
+
+  async removeShared(): Promise<void> {
+    await unlinkBox(boxInterface(this.#store.hash));
+    await unpin(switchName(this.#store.hash));
+  }
+
+  async state(machine: MachineRecord): Promise<MachineState> {
+    if (this.#running(machine) === null) return "Stopped";
+    const { status } = await control(this.#file(machine, "qemu.sock"), "query-status");
+    return status === "paused" ? "Paused" : "Running";
+  }
+
+  async daemonPid(machine: MachineRecord): Promise<number | null> {
+    return this.#running(machine)?.pid ?? null;
+  }
+
+  async workSeconds(machine: MachineRecord): Promise<number> {
+    const guest = this.#running(machine);
+    return guest === null ? 0 : processorSeconds(guest);
+  }
+
+  async startDaemon(machine: MachineRecord): Promise<void> {
+    await startShoal(this.ssh(machine));
+  }
+
+  async upgrade(machine: MachineRecord): Promise<void> {
+    const root = await this.#ownFiles(machine);
+    await installShoal(this.ssh(machine), root, await this.#parts.packageFile());
+    await rm(root, { recursive: true, force: true });
+  }
+
+  port(machine: MachineRecord): string {
+    return portName(machine.index);
+  }
+  address(machine: MachineRecord): string {
+    return machine.address;
+  }
+  url(machine: MachineRecord): string {
+    return `tcp://${machine.address}:${defaultApiPort}`;
+  }
+  async logTail(machine: MachineRecord): Promise<string> {
+    return logTail(this.#file(machine, "machine.log"));
+  }
+
+  spawn(machine: MachineRecord, argv: readonly string[], options: SpawnOptions): ChildProcess {
+    if (this.#running(machine) === null) {
+      throw failure(
+        "failed-precondition",
+        `machine ${machine.name} is not running; start it with "shoal machine start ${machine.name}"`,
+      );
+    }
+    const { directory } = options;
+    const inside = directory === undefined ? argv : ["env", `--chdir=${directory}`, ...argv];
+    const [program = "", ...words] = sshCommand(this.ssh(machine), inside, options.tty);
+    return spawn(program, words, { stdio: options.stdio });
+  }
+
+  async renewCertificates(machine: MachineRecord): Promise<void> {
+    const root = await this.#ownFiles(machine);
+    await copyTree(this.ssh(machine), root);
+    await rm(root, { recursive: true, force: true });
+    await startShoal(this.ssh(machine));
+  }
+
+  /** The files that a guest takes over at each start: a new certificate or setting counts from then on. */
+  async #writeOwnFiles(machine: MachineRecord): Promise<void> {
+    const root = await this.#ownFiles(machine);
+    await must(`writing the settings of ${machine.name}`, [
+      ...["tar", "-C", root, "--owner=0", "--group=0", "-cf", this.#file(machine, "own.tar"), "."],
+    ]);
+    await chmod(this.#file(machine, "own.tar"), 0o600);
+    await rm(root, { recursive: true, force: true });
+  }
+
+  /** Answers a folder with the files as they are to be in the guest. */
+  async #ownFiles(machine: MachineRecord): Promise<string> {
+    const root = this.#file(machine, "own");
+    await rm(root, { recursive: true, force: true });
+    await mkdir(join(root, "root/.ssh"), { recursive: true, mode: 0o700 });
+    const user = await ensureKey(this.#file(machine, "id_ed25519"), "shoal-machine");
+    const host = await ensureKey(this.#file(machine, "host_key"), machine.name);
+    await writeFile(this.#file(machine, "known_hosts"), knownHostsLine(machine.address, 22, host));
+    await writeFile(join(root, "root/.ssh/authorized_keys"), user, { mode: 0o600 });
+    await writeHostFiles(root, this.#store.certificates, machine, {
+      names: [machine.name, "localhost"],
+      addresses: [machine.address, "127.0.0.1"],
+    });
+    const settings = {
+      NAME: machine.name,
+      ADDRESS: `${machine.address}/${machine.prefixLength}`,
+      GATEWAY: machine.gateway,
+    };
+    const lines = Object.entries(settings).map(([name, value]) => `${name}=${value}\n`);
+    await writeFile(join(root, hostFolder, "settings"), lines.join(""));
+    await writeFile(join(root, hostFolder, "start"), guestStartScript);
+    await copyFile(this.#file(machine, "host_key"), join(root, hostFolder, "host-key.pem"));
+    return root;
+  }
+
+  async #connectBox(machine: MachineRecord): Promise<void> {
+    const { hash } = this.#store;
+    await this.#store.networkLocked(async () => {
+      await makeSwitch(switchName(hash), machine.gateway, machine.prefixLength);
+      const base = parseAddress(machine.gateway) - 1;
+      await linkBox(switchName(hash), boxInterface(hash), {
+        base,
+        prefixLength: machine.prefixLength,
+      });
+    });
+    if ((await run(["ip", "link", "show", "dev", boxInterface(hash)])).code === 0) return;
+    throw failure(
+      "conflict",
+      `this box has no way to machine ${machine.name}: something else on it uses ${machine.gateway}/${machine.prefixLength}; choose another --subnet with another --storage-path`,
+    );
+  }
+
+  async #chooseAccelerator(image: GuestImage): Promise<Accelerator> {
+    let why = "there is no /dev/kvm";
+    try {
+      accessSync("/dev/kvm", constants.R_OK | constants.W_OK);
+      if (await runsKernel("kvm", image)) return "kvm";
+      why = "/dev/kvm is there but did not run a kernel in time";
+    } catch {
+      // Not there, or not for us.
+    }
+    this.#parts.say(`Its processor is emulated, which is many times slower: ${why}.`);
+    return "tcg";
+  }
+
+  /** The image that the machine's disk was made on. */
+  async #imageFolder(machine: MachineRecord): Promise<string> {
+    const described = await must(`reading the disk of ${machine.name}`, [
+      ...["qemu-img", "info", "--output=json", this.#file(machine, "disk.qcow2")],
+    ]);
+    const file = (JSON.parse(described) as { "backing-filename"?: string })["backing-filename"];
+    return join(file ?? "", "..");
+  }
+
+  /** Sets the guest's clock to this box's, and `seconds` more. */
+  async #setClock(machine: MachineRecord, seconds: number): Promise<void> {
+    const wanted = Math.round(Date.now() / 1000) + seconds;
+    await this.#inside(machine, "setting its clock", `date -s @${wanted}`);
+  }
+
+  async #inside(machine: MachineRecord, doing: string, script: string): Promise<void> {
+    if (this.#running(machine) === null) return;
+    await onHost(this.ssh(machine), doing, ["sh", "-c", script]);
+  }
+
+  ssh(machine: MachineRecord): SshTarget {
+    return {
+      address: machine.address,
+      port: 22,
+      user: "root",
+      keyFile: this.#file(machine, "id_ed25519"),
+      knownHosts: this.#file(machine, "known_hosts"),
+    };
+  }
+
+  #running(machine: MachineRecord): InitIdentity | null {
+    try {
+      const text = readFileSync(this.#file(machine, "init.identity"), "utf8");
+      const identity = parseIdentity(text);
+      return identity !== null && isAlive(identity) ? identity : null;
+    } catch (error) {
+      if (isMissing(error)) return null;
+      throw error;
+    }
+  }
+
+  #file(machine: MachineRecord, name: string): string {
+    return join(this.#store.directory(machine.name), name);
+  }
+}
+
+/** Whether a kernel starts and switches off under this accelerator in probeMs. */
+export async function runsKernel(
+  accelerator: Accelerator,
+  image: { readonly kernel: string; readonly ramdisk: string },
+  waitMs: number = probeMs,
+): Promise<boolean> {
+  const probe = probeCommand(accelerator, image.kernel, image.ramdisk);
+  const ended = await run(["timeout", "--signal=KILL", String(waitMs / 1000), ...probe]);
+  return ended.code === 0;
+}
+
+async function untilGone(guest: InitIdentity, ms: number): Promise<boolean> {
+  const deadline = Date.now() + ms;
+  while (isAlive(guest)) {
+    if (Date.now() > deadline) return false;
+    await pause(pollMs);
+  }
+  return true;
+}

@@ -1,0 +1,42 @@
+import { expect, test } from "vitest";
+import type { MachineRecord } from "../record.ts";
+import { requestText } from "./certificates.ts";
+import { daemonScript } from "./host-files.ts";
+import { knownHostsLine, sshCommand } from "./ssh-command.ts";
+
+const target = { address: "10.0.0.5", port: 22, user: "root", keyFile: null, knownHosts: "/m/k" };
+
+test("every word reaches the host's shell as one word", () => {
+  const words = sshCommand(target, ["sh", "-c", 'echo "$1"', "it's", ""], false);
+  expect(words.at(-1)).toBe(`sh -c 'echo "$1"' 'it'\\''s' ''`);
+  expect(words).toContain("root@10.0.0.5");
+  expect(words).toContain("StrictHostKeyChecking=yes");
+  expect(words).not.toContain("-i");
+});
+
+test.each([
+  ["10.0.0.5", 22, "10.0.0.5 ssh-ed25519 AAAA\n"],
+  ["10.0.0.5", 2222, "[10.0.0.5]:2222 ssh-ed25519 AAAA\n"],
+])("the key of %s port %i is pinned as %s", (address, port, line) => {
+  expect(knownHostsLine(address, port, "ssh-ed25519 AAAA comment\n")).toBe(line);
+});
+
+test("a server's certificate holds for its names and addresses, a client's is none for a server", () => {
+  const server = requestText("m1", { names: ["m1", "localhost"], addresses: ["10.0.0.5"] });
+  expect(server).toContain("subjectAltName=DNS:m1,DNS:localhost,IP:10.0.0.5\n");
+  expect(server).toContain("extendedKeyUsage=serverAuth\n");
+  expect(requestText("me", null)).toContain("extendedKeyUsage=clientAuth\n");
+  expect(requestText("ca", "authority")).toContain("CA:true");
+});
+
+test("a host's shoald gets the settings of its machine, quoted", () => {
+  const machine = {
+    daemonArguments: ["--label=a b"],
+    daemonEnvironment: ["HTTP_PROXY=http://p/?a&b"],
+    host: { user: "root", sshPort: 22, keyFile: null, apiPort: 3376 },
+  } as unknown as MachineRecord;
+  expect(daemonScript(machine)).toBe(
+    "exec env 'HTTP_PROXY=http://p/?a&b' shoald -H tcp://0.0.0.0:3376 --tlscacert=/etc/shoal/machine/ca.pem " +
+      "--tlscert=/etc/shoal/machine/server.pem --tlskey=/etc/shoal/machine/server-key.pem '--label=a b' -H \"$1\"\n",
+  );
+});

@@ -1,0 +1,64 @@
+/** Goal: no token is used more often than it says, and bad ones are refused. How: a store with one cluster row. */
+import { expect, test } from "vitest";
+import type { JoinTokenSpec } from "../../model/join-token.ts";
+import { instant } from "../../model/testing/rows.ts";
+import { insertRow } from "../../store/actions.ts";
+import { createStore } from "../../store/store.ts";
+import { admissionOf } from "../ca/join-token.ts";
+import { createTestClock } from "../testing/clock.ts";
+import { createTestProposer } from "../testing/proposer.ts";
+import { createTestRandom } from "../testing/random.ts";
+import { testCluster } from "../testing/rows.ts";
+import { createJoinToken, removeJoinToken, useJoinToken } from "./join-tokens.ts";
+import { theCluster } from "./swarm.ts";
+
+const now = instant(1_000);
+const spec: JoinTokenSpec = {
+  ...{ role: "worker", expiresAt: null, usesMax: 1, labels: { disk: "ssd" }, availability: null },
+};
+
+function setUp() {
+  const store = createStore();
+  const proposer = createTestProposer(store, createTestClock());
+  const random = createTestRandom();
+  const cluster = testCluster();
+  const rootCa = { ...cluster.rootCa, digest: "d".repeat(50) };
+  proposer.commit([insertRow("clusters", { ...cluster, rootCa })]);
+  const create = (changed: Partial<JoinTokenSpec> = {}) => {
+    const made = createJoinToken(store.view(), { ...spec, ...changed }, random, now);
+    proposer.commit(made.group);
+    return made.token;
+  };
+  return { store, proposer, create };
+}
+
+test("a token lets in as many nodes as it says, also when two come at once", () => {
+  const { store, proposer, create } = setUp();
+  const { token } = create();
+  const seen = theCluster(store.view());
+  const { made, role } = admissionOf(seen, token, now);
+  if (made === null) throw new Error("the token is not known");
+  expect([role, made.labels]).toEqual(["worker", { disk: "ssd" }]);
+  const [first, second] = [useJoinToken(seen, made), useJoinToken(seen, made)];
+  proposer.commit(first);
+  expect(() => proposer.commit(second)).toThrow('"reason":"stale"');
+  expect(() => admissionOf(theCluster(store.view()), token, now)).toThrow("the token is used up");
+});
+
+test("a removed token lets nobody in", () => {
+  const { store, proposer, create } = setUp();
+  const { id, token } = create({ usesMax: null });
+  expect(() => removeJoinToken(store.view(), "nope")).toThrow("join token nope not found");
+  proposer.commit(removeJoinToken(store.view(), id.slice(0, 10)).group);
+  expect(() => admissionOf(theCluster(store.view()), token, now)).toThrow("secret matches neither");
+});
+
+test("there is a limit, and tokens that ended make room", () => {
+  const { store, create } = setUp();
+  for (let count = 0; count < 100; count += 1) create({ expiresAt: instant(2_000) });
+  expect(() => create()).toThrow("there are 100 already");
+  const later = createJoinToken(store.view(), spec, createTestRandom(7), instant(2_000));
+  expect(later.token.uses).toBe(0);
+  expect(() => create({ expiresAt: now })).toThrow("would have expired already");
+  expect(() => create({ usesMax: 1.5 })).toThrow("no number of uses");
+});

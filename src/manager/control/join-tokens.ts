@@ -1,0 +1,67 @@
+/** Join tokens that users make: create, remove, and count a node that joined with one. */
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Cluster } from "../../model/cluster.ts";
+import { endOf, type JoinToken, type JoinTokenSpec } from "../../model/join-token.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+import { createToken } from "../ca/join-token.ts";
+import { theCluster } from "./swarm.ts";
+
+/** Tokens that may be there at a time; those that came to their end make room. */
+const tokensMax = 100;
+
+export function createJoinToken(
+  view: View,
+  spec: JoinTokenSpec,
+  random: Random,
+  now: InstantMs,
+): { readonly token: JoinToken; readonly group: ActionGroup } {
+  if (spec.expiresAt !== null && spec.expiresAt <= now) {
+    throw failure("invalid", "creating a join token: it would have expired already");
+  }
+  if (spec.usesMax !== null && !(Number.isInteger(spec.usesMax) && spec.usesMax > 0)) {
+    throw failure("invalid", `creating a join token: ${spec.usesMax} is no number of uses`);
+  }
+  const cluster = theCluster(view);
+  const present = cluster.madeTokens ?? [];
+  const kept =
+    present.length < tokensMax ? present : present.filter((one) => endOf(one, now) === null);
+  if (kept.length >= tokensMax) {
+    throw failure(
+      "invalid",
+      `creating a join token: there are ${kept.length} already; remove some with \`shoal swarm join-token rm\``,
+    );
+  }
+  const token: JoinToken = {
+    ...spec,
+    id: random.id(),
+    token: createToken(cluster.rootCa.digest, random),
+    createdAt: now,
+    uses: 0,
+  };
+  return { token, group: [updateRow("clusters", cluster, { madeTokens: [...kept, token] })] };
+}
+
+/** Removes a token, by its id, the beginning of the id, or the token itself. */
+export function removeJoinToken(view: View, reference: string): { readonly group: ActionGroup } {
+  const cluster = theCluster(view);
+  const all = cluster.madeTokens ?? [];
+  const found = all.filter(
+    ({ id, token }) => reference !== "" && (id.startsWith(reference) || token === reference),
+  );
+  const [first, ...others] = found;
+  if (first === undefined) throw failure("not-found", `join token ${reference} not found`);
+  if (others.length > 0) throw failure("invalid", `join token ${reference} is ambiguous`);
+  const madeTokens = all.filter((token) => token !== first);
+  return { group: [updateRow("clusters", cluster, { madeTokens })] };
+}
+
+/** The write that counts a node; it fails when another node came first, so that no token is used too often. */
+export function useJoinToken(cluster: Cluster, used: JoinToken): ActionGroup {
+  const madeTokens = (cluster.madeTokens ?? []).map((token) =>
+    token.id === used.id ? { ...token, uses: token.uses + 1 } : token,
+  );
+  return [updateRow("clusters", cluster, { madeTokens })];
+}

@@ -1,0 +1,45 @@
+/** Whether a new task can run beside the old one, as start-first wants it. */
+import type { Node } from "../../model/node.ts";
+import { portKey } from "../../model/port.ts";
+import type { Service } from "../../model/service.ts";
+import { isTerminal } from "../../model/task-state.ts";
+import type { View } from "../../store/types.ts";
+import { meetsConstraints } from "./constraints.ts";
+import { homeOf } from "./homes.ts";
+import type { Slot } from "./slots.ts";
+
+/**
+ * False when the service's own tasks keep the slot's next one off every node, by a port in host mode or by the most replicas
+ * a node may have: it would wait for the old one to stop, and the old one for it to run.
+ */
+export function fitsBeside(service: Service, slot: Slot, view: View): boolean {
+  const ports = service.spec.ports.filter(
+    ({ mode, published }) => mode === "host" && published > 0,
+  );
+  const maxReplicas = service.spec.task.placement?.maxReplicas ?? 0;
+  if (ports.length === 0 && maxReplicas === 0) return true;
+  const taken = new Set(ports.map(portKey));
+  const busy = new Set<string>();
+  const replicas = new Map<string, number>();
+  for (const { nodeId, status, hostPorts } of view.table("tasks").by("service", service.id)) {
+    if (nodeId === null || isTerminal(status.state)) continue;
+    if (hostPorts.some((port) => taken.has(portKey(port)))) busy.add(nodeId);
+    replicas.set(nodeId, (replicas.get(nodeId) ?? 0) + 1);
+  }
+  const hasRoom = ({ id }: Node): boolean =>
+    !busy.has(id) && (maxReplicas === 0 || (replicas.get(id) ?? 0) < maxReplicas);
+  return nodesFor(service, slot, view).some(hasRoom);
+}
+
+/** The nodes that may get the slot's next task: of a global service, or a sticky one, that is one. */
+function nodesFor(service: Service, slot: Slot, view: View): readonly Node[] {
+  const nodes = [...view.table("nodes").all()];
+  const only = slot.number === 0 ? slot.key : homeOf(service, slot.number, view);
+  if (only !== null) return nodes.filter(({ id }) => id === only);
+  return nodes.filter(
+    (node) =>
+      node.state === "ready" &&
+      node.spec.availability === "active" &&
+      meetsConstraints(service.spec.task.placement, node),
+  );
+}

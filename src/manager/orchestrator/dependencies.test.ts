@@ -1,0 +1,94 @@
+/** Goal: tasks start once what their service depends on has come so far, and say what they wait for. How: whole control loops with nodes that obey a plan. */
+import { expect, test } from "vitest";
+import type { ServiceMode, ServiceSpec } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
+import { updateRow } from "../../store/actions.ts";
+import { explainTask } from "../placement/explain-task.ts";
+import { testServiceSpec } from "../testing/rows.ts";
+import { createWorld, healthy, type World } from "../testing/world.ts";
+import { orchestratorControllers } from "./controllers.ts";
+
+const second = 1_000;
+const replicated: ServiceMode = { kind: "replicated", replicas: 2 };
+const job: ServiceMode = { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 2 };
+const waiting = (dependency: string, mode: ServiceMode = replicated): ServiceSpec =>
+  testServiceSpec({ name: "web", mode, labels: { "shoal.depends_on": dependency } });
+
+function worldOf(): World {
+  const world = createWorld(orchestratorControllers);
+  world.addNodes("n1", "n2");
+  return world;
+}
+const reasons = (world: World): string[] =>
+  world
+    .tasks("web")
+    .map((task) => explainTask(world.store.view(), task, world.clock.now()).reason)
+    .map((text) => text.replace(/^on node \S+: /, ""));
+
+test.each([replicated, job, { kind: "global" } as const, { kind: "global-job" } as const])(
+  "tasks of a %j wait until the other service runs, and the row says so",
+  async (mode) => {
+    const world = worldOf();
+    world.createService("web", waiting("db:healthy", mode));
+    await world.clock.advance(second);
+    expect(world.running("web")).toEqual([]);
+    expect(world.tasks("web").length).toBeGreaterThan(0);
+    expect(new Set(reasons(world))).toEqual(
+      new Set(["waits for service db, which does not exist"]),
+    );
+    world.plan = { ...healthy, startMs: (task) => (task.serviceName === "db" ? 3 * second : 50) };
+    world.createService("db", testServiceSpec({ name: "db", mode: replicated }));
+    await world.clock.advance(2 * second);
+    expect(world.running("web")).toEqual([]);
+    expect(new Set(reasons(world))).toEqual(new Set(["waits for service db to run"]));
+    await world.clock.advance(2 * second);
+    expect(world.running("web").length).toBeGreaterThan(0);
+  },
+);
+
+test("a prepared task's row says what it waits for, also after its node has reported again", async () => {
+  const world = worldOf();
+  world.createService("web", waiting("db"));
+  await world.clock.advance(second);
+  const prepare = (): void => {
+    const [task] = world.tasks("web");
+    if (task === undefined) throw new Error("no task");
+    const status = { ...task.status, state: "ready", error: null } as const;
+    world.proposer.commit([updateRow("tasks", task, { status })]);
+  };
+  for (const _time of [1, 2]) {
+    prepare();
+    await world.clock.advance(second);
+    expect(world.tasks("web")[0]?.status.error).toBe("waits for service db, which does not exist");
+  }
+});
+
+test("tasks wait until a job has completed, also one that fails at first", async () => {
+  const world = worldOf();
+  let first: string | null = null;
+  const ends = (task: Task) => {
+    if (task.serviceName !== "migrate") return null;
+    first ??= task.id;
+    return { afterMs: 500, state: task.id === first ? "failed" : "complete" } as const;
+  };
+  world.plan = { ...healthy, end: ends };
+  world.createService("migrate", testServiceSpec({ name: "migrate", mode: job }));
+  world.createService("web", waiting("migrate:completed"));
+  await world.clock.advance(2 * second);
+  expect(world.running("web")).toEqual([]);
+  expect(reasons(world)[0]).toBe("waits for service migrate to complete");
+  await world.clock.advance(20 * second);
+  expect(world.running("web")).toHaveLength(2);
+});
+
+test("what runs stays when the other service stops", async () => {
+  const world = worldOf();
+  world.createService("db", testServiceSpec({ name: "db", mode: replicated }));
+  world.createService("web", waiting("db"));
+  await world.clock.advance(second);
+  const before = world.running("web").map(({ id }) => id);
+  expect(before).toHaveLength(2);
+  world.removeService("db");
+  await world.clock.advance(10 * second);
+  expect(world.running("web").map(({ id }) => id)).toEqual(before);
+});

@@ -1,0 +1,79 @@
+// Goal: a sticky slot runs on one node only, whatever happens to its service and that node. Method: the control loop on simulated nodes.
+import { expect, test } from "vitest";
+import type { ServiceSpec } from "../../model/service.ts";
+import { removeRow } from "../../store/actions.ts";
+import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { createWorld, type World } from "../testing/world.ts";
+import { orchestratorControllers } from "./controllers.ts";
+
+const second = 1_000;
+const specOf = (replicas: number, version = 0): ServiceSpec =>
+  testServiceSpec({
+    labels: { "shoal.sticky": "true" },
+    mode: { kind: "replicated", replicas },
+    task: testTaskSpec({ forceUpdate: version }),
+  });
+/** Where each slot runs: `1 n2`. */
+const places = (world: World): string[] =>
+  world
+    .running("db")
+    .map(({ slot, nodeId }) => `${slot} ${nodeId}`)
+    .sort();
+
+async function worldOf(replicas: number): Promise<World> {
+  const world = createWorld(orchestratorControllers);
+  world.addNodes("n1", "n2", "n3");
+  world.createService("db", specOf(replicas));
+  await world.clock.advance(second);
+  return world;
+}
+
+test("an update, and a scaling to none and back, change no place", async () => {
+  const world = await worldOf(2);
+  const before = places(world);
+  expect(before).toHaveLength(2);
+  world.updateService("db", specOf(2, 1));
+  await world.clock.advance(20 * second);
+  expect(places(world)).toEqual(before);
+  world.updateService("db", specOf(0, 1));
+  await world.clock.advance(second);
+  // Others take the emptier nodes meanwhile.
+  world.createService(
+    "web",
+    testServiceSpec({ name: "other", mode: { kind: "replicated", replicas: 5 } }),
+  );
+  await world.clock.advance(second);
+  world.updateService("db", specOf(2, 1));
+  await world.clock.advance(20 * second);
+  expect(places(world)).toEqual(before);
+});
+
+test.each([
+  ["down", { state: "down" }, { state: "ready" }],
+  [
+    "drained",
+    { spec: { name: "", labels: {}, role: "worker", availability: "drain" } },
+    { spec: { name: "", labels: {}, role: "worker", availability: "active" } },
+  ],
+] as const)("a slot whose node is %s waits for it", async (_what, lost, back) => {
+  const world = await worldOf(3);
+  const before = places(world);
+  world.setNode("n2", lost);
+  await world.clock.advance(60 * second);
+  expect(world.running("db").filter(({ desired }) => desired === "running")).toHaveLength(2);
+  const made = world.tasks("db").length;
+  expect(made).toBe(4);
+  world.setNode("n2", back);
+  await world.clock.advance(60 * second);
+  expect(places(world)).toEqual(before);
+});
+
+test("a removed node lets its slot go", async () => {
+  const world = await worldOf(3);
+  world.setNode("n2", { state: "down" });
+  await world.clock.advance(second);
+  world.proposer.commit([removeRow("nodes", world.node("n2"))]);
+  await world.clock.advance(60 * second);
+  const running = world.running("db").filter(({ nodeId }) => nodeId !== "n2");
+  expect(running.map(({ slot }) => slot).sort()).toEqual([1, 2, 3]);
+});

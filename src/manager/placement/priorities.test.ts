@@ -1,0 +1,124 @@
+// Goal: where there is no room, the fewest tasks of the lowest priority make some, come back when there is room, and no
+// two services push each other. Method: the real controllers with simulated nodes of 4 processors.
+import * as fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { priorityOf } from "../../model/placement-labels.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
+import { allocatorController } from "../allocator/allocator.ts";
+import { orchestratorControllers } from "../orchestrator/controllers.ts";
+import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { createWorld, type World } from "../testing/world.ts";
+import { placementController } from "./placement.ts";
+
+const settleMs = 60_000;
+
+function emptyWorld(...nodes: readonly string[]): World {
+  const world = createWorld(orchestratorControllers, 1, 5, [
+    allocatorController,
+    placementController,
+  ]);
+  world.addNodes(...nodes);
+  return world;
+}
+function specOf(name: string, replicas: number, cpus: number, priority: number): ServiceSpec {
+  return testServiceSpec({
+    name,
+    mode: { kind: "replicated", replicas },
+    labels: { "shoal.priority": String(priority) },
+    task: testTaskSpec({
+      reservations: { nanoCpus: cpus * 1e9, memoryBytes: 0 },
+      restart: { condition: "any", delayNs: 0, maxAttempts: 0, windowNs: 0 },
+    }),
+  });
+}
+async function create(world: World, ...of: Parameters<typeof specOf>): Promise<number> {
+  const [name] = of;
+  world.createService(name, specOf(...of));
+  await world.clock.advance(settleMs);
+  return world.running(name).length;
+}
+function victimsIn(world: World): readonly Task[] {
+  return [...world.store.view().table("tasks").all()].filter((task) => task.madeRoomFor);
+}
+function counts(world: World, ...names: readonly string[]): readonly number[] {
+  return names.map((name) => world.running(name).length);
+}
+
+describe("a task that no node has room for", () => {
+  test("gets the room of the fewest tasks of the lowest priority, which come back with room", async () => {
+    const world = emptyWorld("n1", "n2");
+    expect(await create(world, "batch", 4, 1, 0)).toBe(4);
+    expect(await create(world, "api", 4, 1, 5)).toBe(4);
+    expect(await create(world, "web", 1, 2, 10)).toBe(1);
+    expect(counts(world, "batch", "api", "web")).toEqual([2, 4, 1]);
+    const victims = victimsIn(world);
+    expect(victims.map(({ serviceName }) => serviceName)).toEqual(["batch", "batch"]);
+    expect(victims[0]?.madeRoomFor).toEqual({ name: "web.1", priority: 10 });
+    world.addNodes("n3");
+    await world.clock.advance(settleMs);
+    expect(counts(world, "batch", "api", "web")).toEqual([4, 4, 1]);
+    expect(victimsIn(world)).toHaveLength(2);
+    expect(world.loop.isIdle()).toBe(true);
+  });
+
+  test("stops nobody of its own priority, and nobody where that would not help", async () => {
+    const world = emptyWorld("n1", "n2");
+    await create(world, "batch", 8, 1, 3);
+    expect(await create(world, "equal", 1, 1, 3)).toBe(0);
+    expect(await create(world, "huge", 1, 5, 9)).toBe(0);
+    expect(victimsIn(world)).toEqual([]);
+    expect(counts(world, "batch")).toEqual([8]);
+  });
+
+  test("keeps its room when it fails and is started again", async () => {
+    const world = emptyWorld("n1");
+    await create(world, "batch", 4, 1, 0);
+    await create(world, "web", 1, 2, 1);
+    expect(victimsIn(world)).toHaveLength(2);
+    for (let times = 0; times < 3; times++) {
+      const [task] = world.running("web");
+      if (task === undefined) throw new Error("web runs");
+      const { meta, ...row } = task;
+      const now = world.clock.now();
+      const status = { ...row.status, state: "failed", at: now, appliedAt: now } as const;
+      world.proposer.commit([
+        { table: "tasks", kind: "put", row: { ...row, status }, expect: meta.version },
+      ]);
+      await world.clock.advance(settleMs);
+      expect(counts(world, "batch", "web")).toEqual([2, 1]);
+    }
+    expect(victimsIn(world)).toHaveLength(2);
+  });
+});
+
+test("services of any priorities and sizes come to rest, and none pushes one that is not below it", async () => {
+  const service = fc.record({
+    replicas: fc.integer({ min: 1, max: 5 }),
+    cpus: fc.integer({ min: 1, max: 4 }),
+    priority: fc.integer({ min: -2, max: 2 }),
+  });
+  await fc.assert(
+    fc.asyncProperty(fc.array(service, { minLength: 2, maxLength: 5 }), async (services) => {
+      const world = emptyWorld("n1", "n2", "n3");
+      const pushed: string[] = [];
+      world.store.watch(({ changes }) => {
+        for (const { table, before, after } of changes) {
+          if (table !== "tasks" || after?.madeRoomFor === undefined) continue;
+          if (before?.madeRoomFor !== undefined) continue;
+          const own = priorityOf(after.serviceLabels);
+          if (after.madeRoomFor.priority <= own) pushed.push(`${after.id} of ${own}`);
+        }
+      });
+      for (const [at, { replicas, cpus, priority }] of services.entries()) {
+        await create(world, `s${at}`, replicas, cpus, priority);
+      }
+      expect(pushed).toEqual([]);
+      const before = victimsIn(world).length;
+      await world.clock.advance(10 * settleMs);
+      expect(victimsIn(world)).toHaveLength(before);
+      expect(world.loop.isIdle()).toBe(true);
+    }),
+    { numRuns: 40 },
+  );
+});

@@ -1,0 +1,37 @@
+/** A service that is tried goes where it would go if it were created, and nothing of it stays. */
+import { expect, test } from "vitest";
+import type { ServiceSpec } from "../../model/service.ts";
+import { aNode, aServiceSpec, aTaskSpec, instant } from "../../model/testing/rows.ts";
+import { createStore } from "../../store/store.ts";
+import { createTestRandom } from "../testing/random.ts";
+import { tryService } from "./trial.ts";
+
+const now = instant(1_000);
+const cpus = (count: number) =>
+  aTaskSpec({ reservations: { nanoCpus: count * 1e9, memoryBytes: 0 } });
+
+test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, number>]>([
+  [
+    "too many for the cluster",
+    { mode: { kind: "replicated", replicas: 4 }, task: cpus(3) },
+    { a: 1, b: 1 },
+    { "no suitable node (insufficient resources on 2 nodes)": 2 },
+  ],
+  ["on every node", { mode: { kind: "global" } }, { a: 1, b: 1 }, {}],
+  [
+    "of a job, those that run at first",
+    { mode: { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 9 } },
+    { a: 1 },
+    {},
+  ],
+])("tasks %s", (_name, over, placed, waiting) => {
+  const store = createStore();
+  const nodes = ["a", "b"].map((id) => [
+    { table: "nodes", kind: "put", row: aNode(id), expect: null } as const,
+  ]);
+  store.apply(1, { proposalId: "p", at: now, groups: nodes });
+  const trial = tryService(store.view(), aServiceSpec("web", over), createTestRandom(), now);
+  expect(Object.fromEntries(trial.placed)).toEqual(placed);
+  expect(Object.fromEntries(trial.waiting)).toEqual(waiting);
+  expect(store.view().table("services").size).toBe(0);
+});

@@ -1,0 +1,93 @@
+/** Goal: a rehearsal foretells what then happens. How: the same loss, first tried on a copy, then in a world of nodes, seed by seed. */
+import { describe, expect, test } from "vitest";
+import type { ServiceSpec } from "../model/service.ts";
+import { allocatorController } from "./allocator/allocator.ts";
+import { orchestratorControllers } from "./orchestrator/controllers.ts";
+import { placementController } from "./placement/placement.ts";
+import { keepsMajority, rehearse } from "./rehearsal.ts";
+import { createTestRandom } from "./testing/random.ts";
+import { testNode, testServiceSpec, testTaskSpec } from "./testing/rows.ts";
+import { createWorld, type World } from "./testing/world.ts";
+
+const nodes = ["n1", "n2", "n3", "n4", "n5"];
+
+async function worldWith(seed: number, specs: readonly ServiceSpec[]): Promise<World> {
+  const world = createWorld(orchestratorControllers, seed, 5, [
+    allocatorController,
+    placementController,
+  ]);
+  world.addNodes(...nodes);
+  for (const spec of specs) world.createService(spec.name, spec);
+  await world.clock.advance(10_000);
+  return world;
+}
+const tried = (world: World, ...lost: readonly string[]) =>
+  rehearse({
+    rows: world.store.save(),
+    lost: new Set(lost),
+    losesLeader: false,
+    now: world.clock.now(),
+    random: createTestRandom(99),
+    turn: () => new Promise((resolve) => setImmediate(resolve)),
+  });
+const replicated = (name: string, replicas: number, memoryBytes = 0) =>
+  testServiceSpec({
+    name,
+    mode: { kind: "replicated", replicas },
+    task: testTaskSpec({ reservations: { nanoCpus: 0, memoryBytes } }),
+  });
+
+describe.each([1, 2, 3, 4])("seed %i", (seed) => {
+  test("the tasks that it says move do, to the nodes that it says", async () => {
+    const world = await worldWith(seed, [replicated("web", 7 + seed), replicated("big", 3, 3e9)]);
+    const index = world.store.view().index;
+    const before = world.running("web").filter(({ nodeId }) => nodeId === "n2");
+    const foretold = await tried(world, "n2");
+    expect(world.store.view().index, "nothing is written").toBe(index);
+    expect(foretold.length).toBeGreaterThanOrEqual(before.length);
+    world.dark.add("n2");
+    await world.clock.advance(3_000);
+    world.setNode("n2", { state: "down" });
+    await world.clock.advance(60_000);
+    for (const service of ["web", "big"]) {
+      const took = world
+        .tasks(service)
+        .filter(({ desired, nodeId }) => desired === "running" && nodeId !== "n2")
+        .filter(({ meta }) => meta.createdAt > world.clock.now() - 63_000)
+        .map(({ slot, nodeId }) => `${service}.${slot} ${nodeId}`);
+      const said = foretold
+        .filter(({ name }) => name.startsWith(`${service}.`))
+        .map(({ name, toNodeId }) => `${name} ${toNodeId}`);
+      expect(said.sort()).toEqual(took.sort());
+    }
+    expect(foretold.every(({ afterMs }) => (afterMs ?? 0) >= 3_000)).toBe(true);
+  });
+});
+
+test("what does not fit any more is told with the reason, and a global task goes with its node", async () => {
+  const world = await worldWith(1, [
+    replicated("big", 5, 5e9),
+    testServiceSpec({ name: "agent", mode: { kind: "global" } }),
+  ]);
+  const foretold = await tried(world, "n1", "n2");
+  const big = foretold.filter(({ name }) => name.startsWith("big."));
+  expect(big).toHaveLength(2);
+  for (const task of big) {
+    expect(task).toMatchObject({ toNodeId: null, afterMs: null });
+    expect(task.reason).toMatch(/no suitable node \(insufficient resources on 3 nodes/);
+  }
+  expect(foretold.filter(({ name }) => name === "agent").map(({ reason }) => reason)).toEqual([
+    "its service runs once on each node",
+    "its service runs once on each node",
+  ]);
+});
+
+test("a majority is counted among the managers that vote", () => {
+  const managers = ["a", "b", "c"].map((id) => ({
+    ...testNode(id, { manager: { raftId: `r${id}`, address: "" } }),
+    meta: { version: 1, createdAt: 0, updatedAt: 0 },
+  })) as unknown as Parameters<typeof keepsMajority>[0];
+  const voters = ["ra", "rb", "rc"];
+  expect(keepsMajority(managers, voters, new Set(["a"]))).toBe(true);
+  expect(keepsMajority(managers, voters, new Set(["a", "b"]))).toBe(false);
+});

@@ -1,0 +1,81 @@
+/** Serves the figures of this node at /metrics, for Prometheus. */
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { promisify } from "node:util";
+import { constants, gzip } from "node:zlib";
+import { failure, messageOf } from "../lib/errors.ts";
+import type { Log } from "../lib/log.ts";
+
+export interface MetricsServer {
+  close(): Promise<void>;
+}
+const compress = promisify(gzip);
+const textType = "text/plain; version=0.0.4; charset=utf-8";
+
+/** Throws ShoalError("unavailable") when the address cannot be had. */
+export async function openMetrics(options: {
+  readonly host: string;
+  readonly port: number;
+  /** Reads all figures. */
+  readonly read: () => Promise<string>;
+  readonly log: Log;
+}): Promise<MetricsServer> {
+  const { host, port, log } = options;
+  let reading: Promise<string> | null = null;
+  // However many ask at once, the containers are measured once.
+  const read = () => {
+    reading ??= options.read().finally(() => {
+      reading = null;
+    });
+    return reading;
+  };
+  const server = createServer((request, response) => {
+    answer(request, response, read).catch((error: unknown) => {
+      log.error({ error }, "reading the metrics failed");
+      if (response.headersSent) return void response.destroy();
+      response.writeHead(500, { "content-type": "text/plain" });
+      response.end(`reading the metrics: ${messageOf(error)}\n`);
+    });
+  });
+  await new Promise<void>((resolve, reject) => {
+    server.once("listening", resolve);
+    server.on("error", (error) => {
+      if (server.listening) log.error({ error }, "the metrics could not accept a connection");
+      const why = messageOf(error);
+      reject(
+        failure("unavailable", `cannot listen on ${host}:${port} for the metrics: ${why}`, error),
+      );
+    });
+    server.listen({ host, port });
+  });
+  return {
+    async close() {
+      server.closeAllConnections();
+      await new Promise((resolve) => server.close(resolve));
+    },
+  };
+}
+
+async function answer(
+  request: IncomingMessage,
+  response: ServerResponse,
+  read: () => Promise<string>,
+): Promise<void> {
+  const [path] = (request.url ?? "/").split("?");
+  const isRead = request.method === "GET" || request.method === "HEAD";
+  if (!isRead || path !== "/metrics") {
+    response.writeHead(isRead ? 404 : 405, { "content-type": "text/plain" });
+    response.end("the metrics are at GET /metrics\n");
+    return;
+  }
+  const text = await read();
+  const isPacked = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
+  // Labels repeat: the fastest level takes most of them away.
+  const body = isPacked ? await compress(text, { level: constants.Z_BEST_SPEED }) : text;
+  response.writeHead(200, {
+    "content-type": textType,
+    "content-length": Buffer.byteLength(body),
+    vary: "accept-encoding",
+    ...(isPacked && { "content-encoding": "gzip" }),
+  });
+  response.end(body);
+}

@@ -1,0 +1,53 @@
+/** Goal: the label names services and conditions, and no circle. How: tables of labels. */
+import { expect, test } from "vitest";
+import { dependenciesOf, dependencyCircle, validateDependsOn } from "./depends-on.ts";
+
+const label = "shoal.depends_on";
+const stack = "com.docker.stack.namespace";
+
+test.each([
+  ["", []],
+  ["db", [["db", "running"]]],
+  [
+    "db:healthy, Cache:service_started migrate:completed,load:service_completed_successfully",
+    [
+      ["db", "running"],
+      ["Cache", "running"],
+      ["migrate", "completed"],
+      ["load", "completed"],
+    ],
+  ],
+  ["db:nonsense, :healthy", []],
+])("%j names %j", (text, want) => {
+  const found = dependenciesOf({ [label]: text });
+  expect(found.map(({ name, condition }) => [name, condition])).toEqual(want);
+});
+
+test("a name is looked for in the same stack first", () => {
+  const [found] = dependenciesOf({ [label]: "DB", [stack]: "shop" });
+  expect(found?.serviceNames).toEqual(["shop_db", "db"]);
+});
+
+test.each(["db:nonsense", ":healthy", "a, b:"])("%j is refused or taken whole", (text) => {
+  const check = () => validateDependsOn({ [label]: text });
+  if (text === "a, b:") expect(check).not.toThrow();
+  else expect(check).toThrow("is no service with a condition");
+});
+
+test.each([
+  [{ a: "a" }, ["s_a", "s_a"]],
+  [{ a: "b", b: "c", c: "a" }, ["s_a", "s_b", "s_c", "s_a"]],
+  [{ a: "b c", b: "d", c: "d", d: "" }, null],
+  [{ a: "b", b: "c", c: "b" }, null],
+  [{ a: "gone" }, null],
+])("of %j the circle through a is %j", (given, want) => {
+  const specs = new Map(
+    Object.entries(given).map(([name, text]) => [
+      `s_${name}`,
+      { name: `s_${name}`, labels: { [label]: text, [stack]: "s" } },
+    ]),
+  );
+  const a = specs.get("s_a");
+  if (a === undefined) throw new Error("no service a");
+  expect(dependencyCircle(a, (name) => specs.get(name))).toEqual(want);
+});

@@ -1,0 +1,25 @@
+import { expect, test } from "vitest";
+import { taskDevicesOf } from "./task-devices.ts";
+
+const all = { pathOnHost: "/dev/a", pathInContainer: "/dev/a", permissions: "rwm" };
+test.each([
+  ["/dev/a", [all], []],
+  ["/dev/a:r", [{ ...all, permissions: "r" }], []],
+  ["/dev/a:/dev/b", [{ ...all, pathInContainer: "/dev/b" }], []],
+  [
+    "/dev/a, nvidia.com/gpu=0,/dev/a:/dev/b:rw,nvidia.com/gpu=GPU-1:0",
+    [all, { ...all, pathInContainer: "/dev/b", permissions: "rw" }],
+    ["nvidia.com/gpu=0", "nvidia.com/gpu=GPU-1:0"],
+  ],
+])("the label %s", (text, devices, names) => {
+  const found = taskDevicesOf({ "shoal.devices": text });
+  expect(found?.devices).toEqual(devices);
+  expect(found?.deviceRequests.flatMap(({ deviceIds }) => deviceIds)).toEqual(names);
+});
+
+test.each(["", "tty", "/dev/a:b", "/dev/a:/dev/b:x", "/dev/a:/b:r:w", "/dev/a,"])(
+  "%j is refused by name",
+  (text) => {
+    expect(() => taskDevicesOf({ "shoal.devices": text })).toThrow("invalid label shoal.devices");
+  },
+);

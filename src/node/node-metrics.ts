@@ -1,0 +1,231 @@
+/** The figures of this node for Prometheus, when its settings ask for them. */
+import type { Backend } from "../api/backend.ts";
+import type { BuildBackend } from "../api/build-backend.ts";
+import type { OnAnswered } from "../api/server.ts";
+import type { Engine } from "../engine/engine.ts";
+import type { ImageStore } from "../image/image-store.ts";
+import { diskRoom, hostLoad } from "../io/host/load.ts";
+import type { Clock } from "../lib/clock.ts";
+import type { Log } from "../lib/log.ts";
+import { Semaphore } from "../lib/semaphore.ts";
+import { countTasks } from "../manager/control/task-counts.ts";
+import type { Manager } from "../manager/manager.ts";
+import { containerFamilies, type MeasuredContainer } from "../metrics/containers.ts";
+import { engineFamilies } from "../metrics/engine.ts";
+import { begin, type ContainerAction, type LongWork, Recorder } from "../metrics/recorder.ts";
+import { type MetricsServer, openMetrics } from "../metrics/server.ts";
+import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/swarm.ts";
+import { writeText } from "../metrics/text.ts";
+import type { Container } from "../model/container.ts";
+import type { Config } from "./config.ts";
+import type { SwarmNode } from "./swarm-node.ts";
+
+/** Containers that are measured at the same time. */
+const measuredAtOnceMax = 16;
+/** The names of what dockerd times, by the engine's own. */
+const engineActions = { create: "create", start: "start", remove: "delete" } as const;
+
+export interface NodeMetricsOptions {
+  readonly config: Pick<Config, "dataRoot" | "cgroupParent" | "metrics">;
+  readonly engine: Engine;
+  readonly swarm: () => SwarmNode;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export class NodeMetrics {
+  readonly #recorder = new Recorder();
+  readonly #options: NodeMetricsOptions;
+  #tasks = new TaskRecorder();
+  #unwatch: () => void = () => {};
+  #server: MetricsServer | null = null;
+
+  constructor(options: NodeMetricsOptions) {
+    this.#options = options;
+  }
+
+  readonly onAnswered: OnAnswered = (request) => this.#recorder.answered(request);
+
+  /** Follows one manager at a time; null stops. */
+  follow(manager: Manager | null): void {
+    this.#unwatch();
+    this.#tasks = new TaskRecorder();
+    const tasks = this.#tasks;
+    this.#unwatch = manager?.store.watch(({ changes }) => tasks.observe(changes)) ?? (() => {});
+  }
+
+  /** The engine for tasks, with its work timed. */
+  timedEngine(): Engine {
+    return this.#timed(this.#options.engine, engineActions);
+  }
+
+  /** The containers of users, with the work on them timed. */
+  timedContainers(containers: Backend["containers"]): Backend["containers"] {
+    return {
+      ...containers,
+      control: this.#timed(containers.control, engineActions),
+      files: this.#timed(containers.files, { changes: "changes" }),
+      commit: this.#timed(containers, { commit: "commit" }).commit,
+    };
+  }
+
+  /** Images, with their pulls counted: those of users, tasks and builds. */
+  countedImages(images: ImageStore): ImageStore {
+    const { pulls } = this.#recorder;
+    return new Proxy(images, {
+      get(_, name) {
+        if (name === "pull") {
+          return (...given: Parameters<ImageStore["pull"]>) =>
+            counted(pulls, images.pull(...given));
+        }
+        const member: unknown = Reflect.get(images, name, images);
+        return typeof member === "function" ? member.bind(images) : member;
+      },
+    });
+  }
+
+  countedBuilds(backend: BuildBackend): BuildBackend {
+    const recorder = this.#recorder;
+    return {
+      ...backend,
+      async build(request, tell) {
+        const end = begin(recorder.builds);
+        const begun = performance.now();
+        let isWell = false;
+        try {
+          const outcome = await backend.build(request, async (line) => {
+            if ("state" in line && line.state !== "planned" && line.state !== "running") {
+              recorder.stepped(line.state);
+            }
+            await tell(line);
+          });
+          isWell = "imageId" in outcome;
+          return outcome;
+        } finally {
+          end(isWell, (performance.now() - begun) / 1000);
+        }
+      },
+    };
+  }
+
+  async open(backend: Backend): Promise<void> {
+    const { log, config } = this.#options;
+    const where = config.metrics;
+    if (where === null) return;
+    this.#server = await openMetrics({ ...where, read: () => this.#read(backend), log });
+    log.info(where, "metrics open");
+  }
+
+  async close(): Promise<void> {
+    this.#unwatch();
+    await this.#server?.close();
+  }
+
+  async #read(backend: Backend): Promise<string> {
+    const { config, engine, clock, swarm } = this.#options;
+    const [info, containers, images, volumes, { layersBytes }, disk] = await Promise.all([
+      backend.system.info(),
+      engine.list(),
+      backend.images.list(),
+      backend.volumes.list(),
+      backend.system.diskUsage(),
+      diskRoom(config.dataRoot),
+    ]);
+    const measured = await this.#measure(containers);
+    const { user, system } = process.cpuUsage();
+    const load = hostLoad();
+    const node = swarm();
+    const state = node.state();
+    const manager = node.managerOrNull();
+    return writeText([
+      ...engineFamilies(
+        {
+          ...{ info, load, containers, disk, events: engine.events.counts() },
+          images: { count: images.length, layersBytes },
+          volumes: volumes.length,
+          process: {
+            cpuSeconds: (user + system) / 1e6,
+            memoryBytes: process.memoryUsage.rss(),
+            startedAtMs: info.startedAtMs,
+          },
+        },
+        this.#recorder,
+      ),
+      ...containerFamilies(measured, load, config.cgroupParent),
+      ...membershipFamilies(state?.nodeId ?? "", state?.clusterId ?? "", manager !== null),
+      ...(manager === null ? [] : this.#ofManager(manager, clock)),
+    ]);
+  }
+
+  #ofManager(manager: Manager, clock: Clock) {
+    const view = manager.store.view();
+    return managerFamilies(
+      {
+        view,
+        raft: manager.raft.status(),
+        leads: manager.raft.isLeader(),
+        proposals: manager.raft.latency,
+        counts: (serviceId) => countTasks(view, serviceId),
+        now: clock.now(),
+      },
+      this.#tasks,
+    );
+  }
+
+  async #measure(containers: readonly Container[]): Promise<readonly MeasuredContainer[]> {
+    const { engine } = this.#options;
+    const { control } = engine;
+    const turns = new Semaphore(measuredAtOnceMax);
+    const measured = await Promise.all(
+      containers
+        .filter(({ state }) => state === "running")
+        .map(async (container) => {
+          const read = async () => {
+            const usage = await control.usage(container.id);
+            if (usage === null) return [];
+            // The list knows whether a container is healthy, and only this how often its check failed.
+            const whole = container.health === null ? container : await engine.get(container.id);
+            return [{ container: whole, usage }];
+          };
+          // One that ends meanwhile has no figures any more.
+          return await turns.run(read).catch(() => []);
+        }),
+    );
+    return measured.flat();
+  }
+
+  /** `target` with the time of some of its methods told to the recorder. */
+  #timed<T extends object>(
+    target: T,
+    actions: Readonly<Partial<Record<keyof T, ContainerAction>>>,
+  ): T {
+    const recorder = this.#recorder;
+    return new Proxy(target, {
+      get(_, name) {
+        const member: unknown = Reflect.get(target, name, target);
+        if (typeof member !== "function") return member;
+        const action = actions[name as keyof T];
+        if (action === undefined) return member.bind(target);
+        return async (...given: readonly unknown[]) => {
+          const begun = performance.now();
+          const done: unknown = await member.apply(target, given);
+          recorder.acted(action, (performance.now() - begun) / 1000);
+          return done;
+        };
+      },
+    });
+  }
+}
+
+/** Passes the values on and counts the work they come from; a consumer that stops early counts as a failure. */
+async function* counted<T>(work: LongWork, values: AsyncIterable<T>): AsyncGenerator<T> {
+  const end = begin(work);
+  const begun = performance.now();
+  let isWell = false;
+  try {
+    yield* values;
+    isWell = true;
+  } finally {
+    end(isWell, (performance.now() - begun) / 1000);
+  }
+}

@@ -1,0 +1,31 @@
+/** A stack: the file that describes it, and how its name becomes part of the names in the swarm. */
+import type { Part } from "./part.ts";
+import type { StackFile } from "./stack-file.ts";
+
+export const stackLabel = "com.docker.stack.namespace";
+export const imageLabel = "com.docker.stack.image";
+
+export interface Stack {
+  readonly file: StackFile;
+  /** The path on this machine, or on a node, that a path of the file means. */
+  readonly path: (given: string) => string;
+  readonly environment: Readonly<Record<string, string | undefined>>;
+  scoped(name: string): string;
+  labels(own: Readonly<Record<string, string>>): Record<string, string>;
+}
+
+export function stackOf(name: string, given: Pick<Stack, "file" | "path" | "environment">): Stack {
+  return {
+    ...given,
+    scoped: (one) => `${name}_${one}`,
+    labels: (own) => ({ ...own, [stackLabel]: name }),
+  };
+}
+
+/** The name of a volume, network, secret or config that is there already; null: the stack makes it. */
+export function externalName(defined: Part, key: string): string | null {
+  const external = defined.at("external");
+  const older = external.at("name").text();
+  if (older === "" && (typeof external.value === "object" || !external.flag())) return null;
+  return older || defined.at("name").text() || key;
+}
