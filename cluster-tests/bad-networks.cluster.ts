@@ -81,6 +81,12 @@ test("networks: names, drivers, subnets, gateways, overlaps", async () => {
       501,
       "the driver option speed is not supported yet",
     ),
+    network(
+      "encryption",
+      { Name: "bad", Driver: "overlay", Options: { encrypted: "" } },
+      501,
+      "the driver option encrypted is not supported by any node of this swarm",
+    ),
     network("no subnet", overlay("10.1.2/24"), 400, "invalid subnet 10.1.2/24"),
     network("host bits", overlay("10.51.0.7/24"), 400, "it should be 10.51.0.0/24"),
     network("prefix", overlay("10.51.0.0/31"), 400, "its prefix must be from /8 to /29"),

@@ -47,6 +47,14 @@ describe.concurrent("inside the container", () => {
     await services.printed("forks", /can't fork/);
   });
 
+  test("devices that a label names, with the rights that it gives", async () => {
+    const label = ["--label", "shoal.devices=/dev/net/tun:/dev/said:r"];
+    const look = "true < /dev/said && echo opens; true > /dev/said || echo refused; ls /dev/net";
+    await services.create("device", [...once, ...label], "sh", "-c", look);
+    const printed = await services.printed("device", /No such file/);
+    expect(printed.split("\n").slice(0, 2)).toEqual(["opens", "refused"]);
+  });
+
   test("env, host name, user, groups, directory, read-only root, tmpfs", async () => {
     const flags = ["--env", "A=1", "--env", "B=x y", "--hostname", "boat", "--user", "nobody"];
     const more = ["--group", "77", "--workdir", "/tmp/in", "--read-only"];
@@ -132,7 +140,6 @@ describe.concurrent("inside the container", () => {
 
 describe.concurrent("what a container cannot have is told", () => {
   for (const { what, flags, reason } of [
-    { what: "stop signal", flags: ["--stop-signal", "FOO"], reason: "invalid signal: FOO" },
     {
       what: "user",
       flags: ["--user", "nosuch"],

@@ -85,6 +85,16 @@ LABEL a=b`;
   expect(second.out).toBe(first.out);
   const other = await build({ Dockerfile: Dockerfile.replace("a=b", "a=c") });
   expect(other.out.match(/Using cache/g)).toHaveLength(2);
+  const alone = await build({ Dockerfile: "FROM busybox\n" }, "-q");
+  expect(alone.out.trim()).toBe(await node.docker("image", "inspect", "-f", "{{.Id}}", "busybox"));
+}, 60_000);
+
+test("the files of an archive keep their owners", async () => {
+  const folder = await contextOf({ Dockerfile: "FROM busybox\nADD --chown=9:9 a.tar /x\n", f: "" });
+  await must("tar", ["--owner=3", "--group=4", "-C", folder, "-cf", join(folder, "a.tar"), "f"]);
+  await must("docker", ["build", "-t", "added", folder], { env: environment() });
+  const owners = await node.docker("run", "--rm", "added", "stat", "-c", "%u:%g", "/x", "/x/f");
+  expect(owners).toBe("9:9\n3:4");
 }, 60_000);
 
 test("a changed file is copied again, a touched one is not", async () => {
@@ -92,6 +102,21 @@ test("a changed file is copied again, a touched one is not", async () => {
   await build({ Dockerfile, f: "1" });
   expect((await build({ Dockerfile, f: "1" })).out).toContain("Using cache");
   expect((await build({ Dockerfile, f: "2" })).out).not.toContain("Using cache");
+}, 60_000);
+
+test("an image can bring the steps of its build to a node that has not built it", async () => {
+  const files = { Dockerfile: "FROM busybox\nCOPY f /f\nRUN date +%N > /made\n", f: "1" };
+  const inline = ["--build-arg", "BUILDKIT_INLINE_CACHE=1"];
+  expect((await build(files, "-t", "carried", ...inline)).code).toBe(0);
+  const archive = join(node.folder, "carried.tar");
+  await node.docker("save", "-o", archive, "carried");
+  await node.docker("rmi", "carried");
+  await node.docker("builder", "prune", "--all", "--force");
+  expect((await build(files)).out).not.toContain("Using cache");
+  await node.docker("builder", "prune", "--all", "--force");
+  await node.docker("load", "-i", archive);
+  const { out } = await build(files, "--cache-from", "carried");
+  expect(out.match(/Using cache/g), out).toHaveLength(2);
 }, 60_000);
 
 test.each([
@@ -206,11 +231,11 @@ for (const { name, command, args, probe } of clients) {
 
     test("builds with its progress, its options and its outputs", async () => {
       const Dockerfile = `FROM busybox
-COPY d /d
+COPY d grüße /d/
 RUN --mount=type=secret,id=key cat /run/secrets/key > /k
 RUN --network=none echo said
 `;
-      const folder = await contextOf({ Dockerfile, ...files, secret: "s3" });
+      const folder = await contextOf({ Dockerfile, ...files, grüße: "", secret: "s3" });
       const secret = ["--secret", `id=key,src=${join(folder, "secret")}`];
       const first = await builds(folder, "-t", "by:x", "--label", `by=${name}`, ...secret);
       expect(first.code, first.err).toBe(0);
@@ -225,6 +250,46 @@ RUN --network=none echo said
       expect(exported.code, exported.err).toBe(0);
       expect(await readFile(join(out, "d/one.txt"), "utf8")).toBe("1\n");
     }, 120_000);
+
+    test.skipIf(args.length === 0)(
+      "advises on a Dockerfile without a build",
+      async () => {
+        const folder = await contextOf({ Dockerfile: "FROM nowhere\nCMD sleep 1\n" });
+        const { code, out, err } = await builds(folder, "--check");
+        expect(code).toBe(1);
+        expect(out + err).toContain("WARNING: JSONArgsRecommended");
+        expect(out + err).toContain("   2 | >>> CMD sleep 1");
+      },
+      60_000,
+    );
+
+    test.skipIf(args.length === 0)(
+      "tells the targets and arguments of a Dockerfile",
+      async () => {
+        const Dockerfile = "ARG V=1\n# tools is for others\nFROM a:$V AS tools\nFROM tools\n";
+        const folder = await contextOf({ Dockerfile });
+        const targets = await builds(folder, "--call=targets");
+        expect(targets.out, targets.err).toMatch(/tools +is for others\n\(default\)/);
+        const outline = await builds(folder, "--call=outline");
+        expect(outline.out, outline.err).toMatch(/V +1/);
+      },
+      60_000,
+    );
+
+    test.skipIf(args.length === 0)(
+      "keeps its cache in a directory, and takes it from there",
+      async () => {
+        const folder = await contextOf({ Dockerfile: "FROM busybox\nRUN date +%N >/made\n" });
+        const cache = await contextOf({});
+        const first = await builds(folder, "--cache-to", `type=local,dest=${cache}`);
+        expect(first.code, first.err).toBe(0);
+        await node.docker("builder", "prune", "--all", "--force");
+        const again = await builds(folder, "--cache-from", `type=local,src=${cache}`);
+        expect(again.err).toMatch(/\[2\/2\] RUN[\s\S]*CACHED/);
+        expect(await node.docker("images", "--quiet", "build-cache")).toBe("");
+      },
+      120_000,
+    );
 
     test("says why it failed", async () => {
       const folder = await contextOf({ Dockerfile: "FROM busybox\n\nRUN exit 7\n" });
@@ -256,6 +321,18 @@ test("what is built on a manager runs on every node, without a registry", async 
       const log = await node.docker("service", "logs", "--raw", "built");
       return (log.match(/copied\nmade/g) ?? []).length === 2;
     });
+    // Without a digest the worker asks the manager what the name stands for, again after another build.
+    const unpinned = ["--detach", "--no-resolve-image"];
+    const flags = ["--name", "loose", "--constraint", "node.role==worker", ...unpinned];
+    for (const said of ["first", "second"]) {
+      const text = `FROM busybox\nCMD echo ${said}; sleep 600\n`;
+      expect((await build({ Dockerfile: text }, "-t", "loose")).code).toBe(0);
+      if (said === "first") await node.docker("service", "create", ...flags, "loose");
+      else await node.docker("service", "update", "--force", ...unpinned, "loose");
+      await until(`the worker to say ${said}`, async () =>
+        (await node.docker("service", "logs", "--raw", "loose")).includes(said),
+      );
+    }
   } finally {
     await worker.destroy();
   }

@@ -22,7 +22,7 @@ const clients = [
     command: ["docker", "compose"],
     version: /version v?[2-9]\./,
     missing:
-      "build github.com/docker/compose/v2/cmd with Go as ~/.docker/cli-plugins/docker-compose",
+      "build github.com/docker/compose/v5/cmd with Go as ~/.docker/cli-plugins/docker-compose",
   },
 ];
 

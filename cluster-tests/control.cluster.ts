@@ -68,6 +68,9 @@ describe.skipIf(missing !== null)(`docker and a container (needs: ${missing})`, 
       "{{.Name}} {{.MemUsage}} {{.PIDs}}",
     );
     expect(stats.out).toMatch(/^c \d.* \/ 32MiB \d+\n$/);
+    const usage = await api.node.engine.control.usage("c");
+    // Both versions of control groups count page faults.
+    expect(usage?.memory.details?.["pgfault"]).toBeGreaterThan(0);
     expect((await docker("rename", "c", "dd")).code).toBe(0);
     expect(await told("dd", "{{.Name}}")).toBe("/dd");
     expect((await docker("rm", "dd")).err).toContain("container is running: stop the container");

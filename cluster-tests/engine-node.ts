@@ -105,7 +105,7 @@ export async function open(root: string): Promise<EngineNode> {
     native,
     images,
     get: (reference) => engine.get(reference),
-    directoryOf: records.directoryOf,
+    records,
     mountDirectory: join(root, "exec", "roots"),
     holdVolumes: (container) => engine.volumes.hold(container),
   });

@@ -10,7 +10,7 @@ const swarm = testSwarm("fail", 3, 2);
 
 const create = ["service", "create", "-d", "--no-resolve-image", "--restart-delay", "200ms"];
 
-test("a worker's tasks move when it dies, and it is taken back", async () => {
+test("a worker's tasks move when it dies as was foretold, and it is taken back", async () => {
   const [m1 = ""] = swarm.managers;
   const [w1 = ""] = swarm.workers;
   await swarm.docker(m1, "network", "create", "-d", "overlay", "front");
@@ -27,8 +27,20 @@ test("a worker's tasks move when it dies, and it is taken back", async () => {
     ...webCommand,
   );
   await swarm.converged(m1, "web", 8);
+  const before = new Set((await swarm.running(m1, "web")).map(({ ID }) => ID));
+  const { out: foretold } = await run(join(programs, "shoal"), ["simulate", "--without", w1], {
+    env: swarm.dockerEnvironment(m1),
+  });
   await swarm.machine("kill", w1);
   const tasks = await swarm.converged(m1, "web", 8, { notOn: [w1] });
+  const names = new Map((await swarm.nodes(m1)).map((one) => [one.ID, one.Description.Hostname]));
+  const moved = tasks.filter(({ ID }) => !before.has(ID));
+  expect(moved.length).toBeGreaterThan(0);
+  expect(
+    [...foretold.matchAll(/^(web\.\d+) +\S+ +(\S+) /gm)]
+      .map(([, task, to]) => `${task} ${to}`)
+      .sort(),
+  ).toEqual(moved.map(({ Slot, NodeID }) => `web.${Slot} ${names.get(NodeID ?? "")}`).sort());
   const addresses = tasks.flatMap(
     (task) => task.NetworksAttachments?.flatMap((one) => one.Addresses) ?? [],
   );
@@ -158,7 +170,11 @@ test("two of three managers are lost: the third goes on alone, and who comes bac
   const [, w2 = ""] = swarm.workers;
   await swarm.docker(m1, "secret", "create", "kept", "/etc/hostname");
   await swarm.docker(m1, "node", "update", "--label-add", "place=attic", m2);
-  const tasks = new Set((await swarm.running(m1, "web")).map((task) => task.ID));
+  const survivors = (await swarm.nodes(m1)).filter(
+    ({ Description }) => ![m2, m3].includes(Description.Hostname),
+  );
+  const running = await swarm.running(m1, "web");
+  const kept = running.filter(({ NodeID }) => survivors.some(({ ID }) => ID === NodeID));
   const token = await swarm.docker(m1, "swarm", "join-token", "-q", "worker");
   await Promise.all([swarm.machine("kill", m2), swarm.machine("kill", m3)]);
   await until("writes to fail", async () => {
@@ -184,7 +200,7 @@ test("two of three managers are lost: the third goes on alone, and who comes bac
   expect(await swarm.docker(m1, "swarm", "join-token", "-q", "worker")).toBe(token);
   const web = await swarm.converged(m1, "web", 8, { notOn: [m2, m3] });
   // Containers went on where their nodes did.
-  expect(web.filter((task) => tasks.has(task.ID)).length).toBeGreaterThanOrEqual(3);
+  expect(web.map(({ ID }) => ID)).toEqual(expect.arrayContaining(kept.map(({ ID }) => ID)));
 
   // One after the other: two of them together would be the old swarm's majority.
   for (const lost of [m2, m3]) {

@@ -6,6 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { HttpEngineApi } from "../src/cli/machine-api.ts";
 import { createCluster, listClusters, removeCluster } from "../src/machine/cluster.ts";
 import { driverChecks } from "../src/machine/driver-suite.ts";
+import { parseFault } from "../src/machine/faults/fault.ts";
 import { NetnsDriver } from "../src/machine/netns/driver.ts";
 import { exitCode } from "../src/machine/process.ts";
 import { AlreadyInState, type CreateRequest, Machines } from "../src/machine/provision.ts";
@@ -110,6 +111,49 @@ describe.skipIf(!isRoot)("machines (skipped without root)", () => {
     await expect(machines.stop("a")).rejects.toBeInstanceOf(AlreadyInState);
   });
 
+  it("faults cut, slow and freeze machines until they are healed, and end with them", async () => {
+    for (const name of ["a", "b", "c"]) await machines.create(request(name), quiet);
+    const [a, b, c] = await Promise.all(["a", "b", "c"].map((name) => store.get(name)));
+    if (a === undefined || b === undefined || c === undefined) throw new Error("three machines");
+    const serve = `require("node:net").createServer((c) => c.end()).listen(7000, () => console.log("listens"));`;
+    for (const machine of [a, b, c]) {
+      const server = machines.driver("netns").spawn(machine, ["node", "-e", serve], {
+        stdio: ["ignore", "pipe", "inherit"],
+        tty: false,
+      });
+      await new Promise((resolve) => server.stdout?.once("data", resolve));
+    }
+    /** Milliseconds that a connection took; -1 when none came about. */
+    const connect = async (from: MachineRecord, to: MachineRecord): Promise<number> => {
+      const script = `const t = performance.now(); const done = (ms) => { console.log(ms); process.exit(); };
+require("node:net").connect({ port: 7000, host: "${to.address}", timeout: 900 })
+  .on("connect", () => done(performance.now() - t)).on("timeout", () => done(-1)).on("error", () => done(-1));`;
+      return Number(await outputOf(from, ["node", "-e", script]));
+    };
+    const fault = async (machine: string, other: string | null, words: string): Promise<void> =>
+      await machines.faults.inject(parseFault({ machine, other }, words.split(" ")));
+
+    await fault("a", "b", "partition");
+    expect(await connect(a, b)).toBe(-1);
+    expect(await connect(b, c)).toBeGreaterThan(0);
+    await fault("c", null, "delay 100ms");
+    expect(await connect(b, c)).toBeGreaterThanOrEqual(200);
+    await fault("c", null, "partition");
+    expect(await connect(b, c)).toBe(-1);
+    await machines.faults.heal(["c"]);
+    expect(await connect(b, c)).toBeGreaterThan(0);
+    expect(await connect(a, b)).toBe(-1);
+
+    await fault("c", null, "freeze");
+    expect(await machines.state("c")).toBe("Paused");
+    await machines.kill("c");
+    await expect(fault("c", null, "loss 5%")).rejects.toThrow("is not running");
+    await expect(fault("a", null, "clock +5m")).rejects.toThrow("the netns driver cannot");
+    expect(await machines.faults.list()).toHaveLength(1);
+    await machines.remove("b", false);
+    expect(await machines.faults.list()).toEqual([]);
+  });
+
   it("a daemon that died is started again by provision", async () => {
     await machines.create(request("a"), quiet);
     const driver = machines.driver("netns");
@@ -150,6 +194,8 @@ describe.skipIf(!isRoot)("machines (skipped without root)", () => {
     const options = { keepOnFailure: false, say: (line: string) => void lines.push(line) };
     await createCluster(machines, wanted, options);
     expect(lines).toHaveLength(6);
+    // All three together have the processor time of three.
+    expect(weight(store.hash)).toBe(3 * weight(`${store.hash}/c-w1`));
     await machines.remove("c-w1", false);
     await machines.kill("c-m2");
     await createCluster(machines, wanted, options);
@@ -223,6 +269,12 @@ function traces(hash: string): string[] {
     if (!isZombie && read(`/proc/${pid}/cgroup`).includes(hash)) found.push(`process ${pid}`);
   }
   return found;
+}
+/** Weight of a group of machines among its neighbours, by either version of control groups. */
+function weight(group: string): number {
+  const path = `shoal-machines/${group}`;
+  const text = read(`/sys/fs/cgroup/cpu/${path}/cpu.shares`);
+  return Number(text || read(`/sys/fs/cgroup/${path}/cpu.weight`));
 }
 function list(path: string): string[] {
   try {

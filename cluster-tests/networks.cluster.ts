@@ -93,6 +93,65 @@ test("published ports are reached from everywhere, one on localhost from this ma
   expect(err).toContain("Bind for 0.0.0.0:8080 failed: port is already allocated");
 }, 60_000);
 
+test("on a network with IPv6 a container has both addresses, is found by both, and its ports are open on both", async () => {
+  await node.docker("network", "create", "--ipv6", "--subnet", "fd00::/64", "six");
+  await serve("dual", "--network", "six", "--ip6", "fd00::9", "-p", "8085:80");
+  await node.docker("run", "-d", "--name", "on-six", "--network", "six", "busybox", "sleep", "99");
+  const six = "{{with index .NetworkSettings.Networks `six`}}";
+  const format = `${six}{{.GlobalIPv6Address}}/{{.GlobalIPv6PrefixLen}} {{.IPv6Gateway}}{{end}}`;
+  expect(await node.docker("inspect", "--format", format, "dual")).toBe("fd00::9/64 fd00::1");
+  expect(await node.docker("port", "dual")).toMatch(/0\.0\.0\.0:8085\s+80.tcp -> \[?::\]?:8085/);
+  for (const host of ["dual", "[fd00::9]"]) expect(await ask("six", host)).toBe("dual");
+  const names = await node.dockerRun("exec", "on-six", "nslookup", "-type=aaaa", "dual");
+  expect(names.out).toContain("fd00::9");
+  await node.tryInside("ip", "-6", "addr", "add", "fc01::1/64", "dev", "lo", "nodad");
+  expect(await askFromNode("[fc01::1]:8085")).toBe("dual");
+  expect(await askFromNode("127.0.0.1:8085")).toBe("dual");
+  const { err } = await node.dockerRun("run", "-p", "[fc01::1]:8086:80", "busybox", "true");
+  expect(err).toContain("has no IPv6 address; connect it to a network that was made with --ipv6");
+}, 60_000);
+
+test("containers stand beside an interface of the machine, which they need to start", async () => {
+  // The interface's other end is the network around the machine.
+  await node.inside("ip", "link", "add", "lan0", "type", "veth", "peer", "name", "wall0");
+  await node.inside("ip", "address", "add", "10.7.0.1/24", "dev", "wall0");
+  for (const end of ["lan0", "wall0"]) await node.inside("ip", "link", "set", end, "up");
+  const beside = ["--subnet", "10.7.0.0/24", "--opt", "parent=lan0"];
+  await node.docker("network", "create", "--driver", "macvlan", ...beside, "lan");
+  const own = ["--ip", "10.7.0.9", "--mac-address", "02:42:0a:07:00:99"];
+  await serve("stands", "--network", "lan", ...own, "-p", "8087:80");
+  await node.docker("run", "-d", "--name", "on-lan", "--network", "lan", "busybox", "sleep", "99");
+  expect(await ask("lan", "stands")).toBe("stands");
+  expect(await askFromNode("10.7.0.9")).toBe("stands");
+  expect(await node.inside("ip", "neighbour", "show", "10.7.0.9")).toContain("02:42:0a:07:00:99");
+  expect(await node.docker("port", "stands")).toBe("");
+  await node.docker("network", "connect", "lan", "on-front");
+  expect(await ask("front", "stands")).toBe("stands");
+  await node.docker("network", "disconnect", "lan", "on-front");
+  expect(await ask("front", "stands")).toBe("");
+  const { err } = await node.dockerRun("network", "rm", "lan");
+  expect(err).toContain("network lan has active endpoints");
+  await node.docker("rm", "-f", "on-lan");
+  await node.docker("stop", "-t", "0", "stands");
+  await node.inside("ip", "link", "del", "lan0");
+  expect((await node.dockerRun("start", "stands")).err).toContain(
+    "the requested parent interface lan0 was not found on this machine",
+  );
+  await node.docker("rm", "-f", "stands");
+  await node.docker("network", "rm", "lan");
+}, 60_000);
+
+test("a network has the device that its user names, while containers are on it", async () => {
+  const named = ["--opt", "com.docker.network.bridge.name=br-web"];
+  await node.docker("network", "create", ...named, "named");
+  await serve("behind", "--network", "named", "-p", "8088:80");
+  expect(await node.inside("ip", "route", "show", "dev", "br-web")).toContain("169.254.");
+  expect(await askFromNode("127.0.0.1:8088")).toBe("behind");
+  await node.docker("rm", "-f", "behind");
+  await node.docker("network", "rm", "named");
+  await expect.poll(() => node.inside("ip", "link")).not.toContain("br-web");
+}, 60_000);
+
 test("a running container joins a network and leaves another", async () => {
   expect(await askInside("wide", "one")).toBe("");
   await node.docker("network", "connect", "--alias", "broad", "front", "wide");

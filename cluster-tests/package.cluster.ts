@@ -5,7 +5,7 @@
 import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { checkout, isLong, must, run, until } from "./lib/command.ts";
+import { checkout, isLong, must, programs, run, until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 import { busyboxTar } from "./lib/swarm.ts";
 
@@ -49,6 +49,68 @@ test("so do those of the Debian package", async () => {
     await node.inside("dpkg", "--log=/dev/null", "--no-triggers", "--install", fileOf(".deb"));
     return "/usr/bin";
   });
+});
+
+test("`shoal machine` installs it over ssh on a host whose key it pins, and upgrades it", async () => {
+  const node = await LoneNode.create("ssh");
+  try {
+    for (const folder of ["/usr", "/etc", "/root", "/var/lib/dpkg", "/var/cache"]) {
+      await changeForNodeAlone(node, folder);
+    }
+    await node.inside("mount", "-t", "tmpfs", "none", "/run");
+    const key = join(node.folder, "key");
+    const listen = `dropbear -R -r ${key}.host`;
+    await node.inside(
+      "sh",
+      "-c",
+      `ssh-keygen -q -t ed25519 -N "" -f ${key}
+mkdir -p -m 700 /root/.ssh && cat ${key}.pub > /root/.ssh/authorized_keys
+dropbearkey -t ed25519 -f ${key}.host >&2 && ${listen}`,
+    );
+    const machine = async (...words: string[]): Promise<string> =>
+      await node.inside(
+        ...[
+          "env",
+          `MACHINE_STORAGE_PATH=${join(node.folder, "m")}`,
+          `SHOAL_PACKAGE=${fileOf(".deb")}`,
+        ],
+        ...[join(programs, "shoal"), "machine", ...words],
+      );
+    const options = { "data-root": node.dataRoot, "cgroup-parent": node.cgroupParent };
+    await machine(
+      ...[
+        "create",
+        "-d",
+        "generic",
+        "--generic-ip-address",
+        node.address,
+        "--generic-ssh-key",
+        key,
+      ],
+      ...Object.entries(options).flatMap(([name, value]) => ["--engine-opt", `${name}=${value}`]),
+      "host",
+    );
+    const settings = await machine("env", "--shell", "sh", "host");
+    const docker = `${settings}\ndocker info --format "{{.DockerRootDir}}"`;
+    expect(await node.inside("sh", "-c", docker)).toBe(node.dataRoot);
+    const pid = await machine("ssh", "host", "pgrep", "-f", "'^node .*/shoald '");
+    await machine("upgrade", "host");
+    expect(await machine("ssh", "host", "pgrep", "-f", "'^node .*/shoald '")).not.toBe(pid);
+    await machine("regenerate-certs", "-f", "--client-certs", "host");
+    expect(await node.inside("sh", "-c", docker)).toBe(node.dataRoot);
+
+    await node.inside(
+      "sh",
+      "-c",
+      `pkill -x dropbear; rm ${key}.host
+dropbearkey -t ed25519 -f ${key}.host >&2 && ${listen}`,
+    );
+    await expect(machine("ssh", "host", "true")).rejects.toThrow("verification failed");
+    await machine("rm", "-y", "host");
+    expect(await machine("ls", "-q")).toBe("");
+  } finally {
+    await node.destroy();
+  }
 });
 
 test("the command says so when there is no Node", async () => {

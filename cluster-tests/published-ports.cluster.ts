@@ -73,7 +73,11 @@ describe("a service of two tasks", () => {
     }
   });
 
-  test.each(["stop-first", "start-first"])("an update %s loses no request", async (order) => {
+  test.each([
+    ["stop-first", "nat"],
+    ["start-first", "keep"],
+  ])("an update %s in mode %s loses no request", async (order, mode) => {
+    await services.update("web", "--label-add", `shoal.publish=${mode}`);
     const urls = machines.map(({ address }) => `http://${address}:8080/`);
     const stop = await startLoad(outside, urls);
     await services.update("web", "--force", "--update-order", order);
@@ -85,6 +89,111 @@ describe("a service of two tasks", () => {
     expect(report.bodies.length).toBeGreaterThan(2);
   });
 });
+
+test("on a network with IPv6 a service's name gives an IPv6 address, too, which leads to its tasks from every node", async () => {
+  await services.docker("network", "create", "-d", "overlay", "--ipv6", "dual");
+  await services.create("six", ["--replicas", "2", "--network", "dual"], ...webCommand);
+  await services.settled("six", 2);
+  const address = `nslookup -type=aaaa six | grep '^Address: fd' | cut -d' ' -f2`;
+  const once = "wget -qO- http://[$at]/";
+  const command = `at=$(${address}); for i in 1 2 3 4; do ${once}; done | sort | uniq > /tmp/got; echo "got $(wc -l < /tmp/got) at $at"; sleep 1d`;
+  await services.create("asks", ["--mode", "global", "--network", "dual"], "sh", "-c", command);
+  await services.printed("asks", /(^got 2 at fd73:686f:616c:ffff:[0-9a-f:]+$\s*){3}/m);
+  await services.remove("asks", "six");
+});
+
+describe("ports that show the client's address", () => {
+  const answer = "echo; echo; echo seen $REMOTE_ADDR by $(hostname)";
+  const program = `mkdir -p /www/cgi-bin && cd /www/cgi-bin && echo '#!/bin/sh' > who && echo '${answer}' >> who && chmod +x who && exec httpd -f -p 80 -h /www`;
+  /** The address that a task saw, and the task. */
+  async function whoIs(netns: string, host: string): Promise<readonly [string, string] | null> {
+    const client = ["busybox", "nc", "-w", "2", host, "8081"];
+    const { stdout } = await inside(netns, client, "GET /cgi-bin/who HTTP/1.0\r\n\r\n");
+    const [, address, task] =
+      /seen \[?(?:::ffff:)?([0-9.]+)\]? by ([0-9a-f]{12})/.exec(stdout) ?? [];
+    return address === undefined || task === undefined ? null : [address, task];
+  }
+  async function addressFor(netns: string, host: string): Promise<string> {
+    const { stdout } = await inside(netns, ["ip", "route", "get", host]);
+    return /src ([0-9.]+)/.exec(stdout)?.[1] ?? "";
+  }
+
+  test("a task sees who asks, whichever node is asked; the labels of a service that runs may change", async () => {
+    const flags = ["--mode", "global", "--network", "front", "--publish", "8081:80"];
+    await services.create("who", [...flags, "--label", "shoal.publish=keep"], "sh", "-c", program);
+    const rows = await services.settled("who", machines.length);
+    const hosts = await services.hosts();
+    const nodes = new Map(
+      rows.map((row) => {
+        const id = row.Status.ContainerStatus?.ContainerID?.slice(0, 12) ?? "";
+        return [id, hosts.get(row.NodeID ?? "") ?? ""] as const;
+      }),
+    );
+    const clients = [{ name: "outside", netns: outside }, ...machines];
+    const names = machines.map(({ name }) => name).sort();
+    const lines: string[] = [];
+    for (const mode of ["keep", "local", "nat"]) {
+      await services.update("who", "--label-add", `shoal.publish.8081=${mode}`);
+      for (const { name, netns } of clients) {
+        for (const entry of machines) {
+          const own = await addressFor(netns, entry.address);
+          const wanted = mode === "local" ? [entry.name] : names;
+          const seen = await until(`${mode}: ${name} by ${entry.name}`, async () => {
+            const found = new Map<string, string>();
+            for (const _ of machines) {
+              const [address, task] = (await whoIs(netns, entry.address)) ?? ["", ""];
+              found.set(nodes.get(task) ?? "", address);
+            }
+            const isWhole = [...found.keys()].sort().join() === wanted.join();
+            const isOwn = [...found.values()].every(
+              (address) => (address === own) === (mode !== "nat"),
+            );
+            return isWhole && isOwn ? found : null;
+          });
+          for (const [node, address] of seen) {
+            lines.push(`${mode}: ${name} ${own} by ${entry.name} to ${node}: seen ${address}`);
+          }
+        }
+      }
+    }
+    process.stdout.write(`${lines.join("\n")}\n`);
+    expect((await services.settled("who", machines.length)).map((row) => row.ID)).toEqual(
+      rows.map((row) => row.ID),
+    );
+    await services.remove("who");
+  });
+
+  test("a label that means nothing is refused by name", async () => {
+    for (const [label, why] of [
+      ["shoal.publish=always", "it is nat, keep or local"],
+      ["shoal.publish.8082=keep", "the service publishes no port 8082 in mode ingress"],
+    ] as const) {
+      const flags = ["--publish", "8081:80", "--label", label];
+      await expect(services.create("bad", flags)).rejects.toThrow(`invalid label ${label}: ${why}`);
+    }
+  });
+});
+
+test("the doctor finds nothing, and then a firewall that drops what a machine should pass on", async () => {
+  const examine = async () => {
+    const path = "/shoal/v1/networks/doctor";
+    const { Checks } = await swarm.api<{ Checks: Check[] }>(services.manager, path, 15_000);
+    const failed = Checks.filter(({ Problem }) => Problem !== null);
+    return { count: Checks.length, failed: failed.map(({ Check, Node }) => `${Node} ${Check}`) };
+  };
+  // Six pairs with three checks, and three more of each machine.
+  expect(await examine()).toEqual({ count: 27, failed: [] });
+  const [{ name, netns } = { name: "", netns: "" }] = machines;
+  const rules = "table ip fw { chain f { type filter hook forward priority 10; policy drop; }; }";
+  await inside(netns, ["nft", rules]);
+  expect((await examine()).failed).toEqual([`${name} forwarding`]);
+  await inside(netns, ["nft", "delete table ip fw"]);
+});
+interface Check {
+  readonly Node: string;
+  readonly Check: string;
+  readonly Problem: string | null;
+}
 
 describe("ports of one node", () => {
   test("a task's port leads to that task alone; a number is chosen where none is asked for", async () => {

@@ -36,6 +36,7 @@ describe("one container", () => {
     [["--read-only", "--tmpfs", "/tmp"], "touch /x || touch /tmp/x && echo only", /^only$/],
     [["--cap-drop", "ALL"], "grep CapEff /proc/self/status", /\t0{16}$/],
     [["--privileged"], "grep CapEff /proc/self/status; mount -t tmpfs x /tmp", /\t0{5}1f/],
+    [[], "ls -A /.dockerenv /etc/mtab; cat /etc/mtab", /^\/.dockerenv\n\/etc\/mtab\noverlay \/ /],
     [["--init"], "busybox ps | grep 'PID\\| 1 '", /docker-init/],
     [["--pid", "host"], "busybox ps | grep -c shoald", /^[1-9]/],
     [["--sysctl", "net.ipv4.ip_forward=1"], "cat /proc/sys/net/ipv4/ip_forward", /^1$/],

@@ -66,6 +66,19 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     expect(once).toContain(await node.docker(...shared));
   });
 
+  test("a container without a network and with a read-only root takes both from outside", async () => {
+    const options = ["--network", "none", "--read-only", "-v", "sealed:/data"];
+    await node.docker("run", "-d", "--name", "sealed", ...options, "busybox", "sleep", "600");
+    const file = join(node.dataRoot, "engine-id.json");
+    await node.docker("cp", file, "sealed:/data/given");
+    expect(await node.docker("exec", "sealed", "ls", "/data")).toBe("given");
+    await expect(node.docker("cp", file, "sealed:/")).rejects.toThrow("marked read-only");
+    await node.docker("network", "disconnect", "none", "sealed");
+    await node.docker("network", "connect", "bridge", "sealed");
+    expect(await node.docker("exec", "sealed", "ls", "/sys/class/net")).toBe("eth0\nlo");
+    await node.docker("rm", "-f", "-v", "sealed");
+  });
+
   test("restart policies start it again until its user stops it", async () => {
     const state = "{{.RestartCount}} {{.State.Status}}";
     const failing = ["busybox", "sh", "-c", "echo run; exit 3"];

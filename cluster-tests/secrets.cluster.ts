@@ -1,4 +1,6 @@
 /** Goal: tasks read their secrets, configs, templates and volumes as with docker, and no secret is on a disk. How: services of one manager and one worker print what they find. */
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { run } from "./lib/command.ts";
 import { Services } from "./lib/services.ts";
@@ -48,6 +50,35 @@ test("a task reads secrets, configs and templates, and the secret is on no disk"
   await services.remove("reader");
   await services.containersGone("reader");
   await swarm.docker(m1, "secret", "rm", "password");
+});
+
+test("a stack whose config file changed is deployed again: its services follow, and roll back to the old one", async () => {
+  const file = join(swarm.storage, "stack.yml");
+  const deploy = async (content: string) => {
+    await writeFile(join(swarm.storage, "site.conf"), `${content}\n`);
+    const command = "cat /site; exec sleep 1d";
+    const web = {
+      ...{ image: "busybox", command: ["sh", "-c", command], stop_signal: "KILL" },
+      configs: [{ source: "site", target: "/site" }],
+      deploy: {
+        update_config: { monitor: "300ms" },
+        placement: { constraints: ["node.role==worker"] },
+      },
+    };
+    const configs = { site: { file: "./site.conf", labels: { "shoal.renew": "auto" } } };
+    await writeFile(file, JSON.stringify({ version: "3.8", services: { web }, configs }));
+    const flags = ["--resolve-image", "never", "--detach=true"];
+    await swarm.docker(m1, "stack", "deploy", ...flags, "-c", file, "st");
+  };
+  await deploy("one");
+  await services.printed("st_web", /^one$/);
+  await deploy("two");
+  // Lines of several tasks come in any order.
+  expect((await services.printed("st_web", /two/)).split("\n").sort()).toEqual(["one", "two"]);
+  await swarm.docker(m1, "service", "rollback", "-d", "st_web");
+  await services.printed("st_web", /one(?:.|\n)*one/);
+  await swarm.docker(m1, "stack", "rm", "st");
+  expect(await swarm.docker(m1, "config", "ls", "-q", "--filter", "name=st_")).toBe("");
 });
 
 test("the largest config goes through the log, and a larger one is refused", async () => {

@@ -3,14 +3,15 @@
  * task, 200 backends beside 2; and whether anybody loses a connection while a service is changed under load.
  */
 import { loadavg } from "node:os";
+import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { until } from "../../cluster-tests/lib/command.ts";
-import { type Load, LoadedSwarm, outside, port } from "./cluster.ts";
+import { checkout, must, until } from "../../cluster-tests/lib/command.ts";
+import { type Load, LoadedSwarm, outside, port, traffic } from "./cluster.ts";
 
 const { values } = parseArgs({
   options: {
     rounds: { type: "string", default: "5" },
-    only: { type: "string", default: "speed,changes" },
+    only: { type: "string", default: "kernel,speed,changes" },
   },
 });
 const rounds = Number(values.rounds);
@@ -26,6 +27,17 @@ const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
 function median(numbers: readonly number[]): number {
   return [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] ?? Number.NaN;
+}
+
+/** The bar that the kernel itself sets: its VXLAN without anything of ours. */
+async function kernel(): Promise<void> {
+  const script = join(checkout, "bench/overlay/kernel-vxlan.sh");
+  const timeoutMs = 60_000 + rounds * 4_000 * Number(seconds);
+  const printed = await must(script, [traffic, String(rounds), seconds], { timeoutMs });
+  const pairs = printed.split("\n").map((line) => line.split(" ").map(Number));
+  const ratios = pairs.map(([hosts = Number.NaN, containers = Number.NaN]) => containers / hosts);
+  const name = "the kernel's VXLAN alone, of host to host";
+  say(`${name.padEnd(44)} ${median(ratios).toFixed(2).padStart(10)}\n`);
 }
 
 async function speed(): Promise<void> {
@@ -230,5 +242,6 @@ async function changes(): Promise<void> {
 }
 
 say(`load ${loadavg()[0]?.toFixed(2)}`);
+if (only.includes("kernel")) await kernel();
 if (only.includes("speed")) await speed();
 if (only.includes("changes")) await changes();

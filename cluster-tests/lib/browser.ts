@@ -72,7 +72,19 @@ export class Browser {
     return browser;
   }
 
-  async #send(method: string, params: object = {}): Promise<Record<string, unknown>> {
+  /** Processor time of all its processes since they started. */
+  async processorMs(): Promise<number> {
+    const { processInfo } = await this.#send("SystemInfo.getProcessInfo", {}, null);
+    const processes = processInfo as readonly { readonly cpuTime: number }[];
+    return 1000 * processes.reduce((total, { cpuTime }) => total + cpuTime, 0);
+  }
+
+  /** Asks the page, or the browser itself where `session` is null. */
+  async #send(
+    method: string,
+    params: object = {},
+    session: string | null | undefined = this.#session,
+  ): Promise<Record<string, unknown>> {
     this.#last += 1;
     const id = this.#last;
     const answered = new Promise<Answer>((resolve, reject) => {
@@ -83,7 +95,7 @@ export class Browser {
         resolve(answer);
       });
     });
-    this.#socket.send(JSON.stringify({ id, method, params, sessionId: this.#session }));
+    this.#socket.send(JSON.stringify({ id, method, params, sessionId: session ?? undefined }));
     const { result, error } = await answered;
     if (error !== undefined) throw new Error(`${method}: ${error.message}`);
     return result ?? {};

@@ -61,8 +61,8 @@ export class Swarm {
     return swarm;
   }
 
-  /** Makes the machines and joins them. */
-  async make(): Promise<void> {
+  /** Makes the machines and joins them; `more` are flags of `cluster create`. */
+  async make(...more: readonly string[]): Promise<void> {
     await mkdir(this.storage, { recursive: true });
     this.marks = [this.storage, new MachineStore(this.storage).hash];
     const size = [
@@ -71,7 +71,7 @@ export class Swarm {
       ...["--subnet", ownSubnet()],
     ];
     try {
-      await this.machine("cluster", "create", this.name, ...size);
+      await this.machine("cluster", "create", this.name, ...size, ...more);
     } catch (error) {
       await this.destroy();
       throw error;

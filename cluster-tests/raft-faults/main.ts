@@ -3,6 +3,7 @@ import { appendFileSync } from "node:fs";
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { runMain } from "../lib/run-main.ts";
 import { buildFailingSync } from "./failing-sync.ts";
 import { networkFaults, processFaults } from "./nemesis.ts";
 import { type RunReport, runFaults } from "./run.ts";
@@ -208,12 +209,4 @@ function tableOf(reports: readonly RunReport[]): string {
     .join("\n");
 }
 
-main().then(
-  (code) => {
-    process.exitCode = code;
-  },
-  (error: unknown) => {
-    process.stderr.write(`faults: ${error instanceof Error ? error.message : String(error)}\n`);
-    process.exitCode = 2;
-  },
-);
+runMain("faults", main);

@@ -105,10 +105,10 @@ export class FaultyManager {
     return join(this.#folder, "sync-control");
   }
 
-  /** Starts the daemon and does not wait for its API. Nothing when it runs. */
-  async start(): Promise<void> {
+  /** Starts the daemon and does not wait for its API. Nothing when it runs. `endExpected`: it may end at once. */
+  async start(endExpected = false): Promise<void> {
     if (this.#daemon !== null) return;
-    this.endExpected = false;
+    this.endExpected = endExpected;
     this.#lastEnd = null;
     const [program = "", ...rest] = this.machine.entered(
       "env",

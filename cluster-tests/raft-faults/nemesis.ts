@@ -165,8 +165,7 @@ export class Nemesis {
     await victim.fillDisk();
     if (restarts) {
       await victim.kill();
-      await victim.start();
-      victim.endExpected = true;
+      await victim.start(true);
     }
     const end = await victim.waitEnd(this.#between(fullMs, random));
     if (end !== null) {

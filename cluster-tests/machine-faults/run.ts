@@ -1,0 +1,147 @@
+/** One run: the swarm, its clients, the faults, and the checks behind them. */
+import { createRandom, type SimRandom } from "../../sim/random.ts";
+import { HttpEngineApi } from "../../src/cli/machine-api.ts";
+import { netnsPrograms } from "../../src/cli/programs.ts";
+import { parseFault } from "../../src/machine/faults/fault.ts";
+import { NetnsDriver } from "../../src/machine/netns/driver.ts";
+import { Machines } from "../../src/machine/provision.ts";
+import { MachineStore } from "../../src/machine/store.ts";
+import { until } from "../lib/command.ts";
+import { Swarm, webCommand } from "../lib/swarm.ts";
+import { page, Visitors } from "../lib/visitors.ts";
+import { Writers } from "./writers.ts";
+
+/** Words of `shoal machine fault`; those of `links` are between two machines. */
+const ofMachines = [
+  "partition",
+  "one-way",
+  "loss 30%",
+  "delay 100ms 50ms",
+  "bandwidth 1mbit",
+  "freeze",
+  "full-disk",
+  "failing-sync",
+] as const;
+const ofLinks = ["partition", "one-way"] as const;
+/** How long a fault stays, and how long all is well before the next, in milliseconds. */
+const stayMs = { least: 2_000, most: 15_000 } as const;
+const calmMs = { least: 500, most: 5_000 } as const;
+/** Time after the last fault in which everything must be whole again. */
+const wholeMsMax = 60_000;
+const port = 8080;
+const replicas = 6;
+const diskSize = "512m";
+
+export interface MachineFaultsOptions {
+  readonly seed: number;
+  readonly seconds: number;
+  readonly keep: boolean;
+  readonly say: (line: string) => void;
+}
+
+/** Answers what was violated, in words. */
+export async function runMachineFaults(options: MachineFaultsOptions): Promise<readonly string[]> {
+  const { keep, say, seed } = options;
+  const swarm = new Swarm("mf", 3, 2);
+  let violations: readonly string[] | null = null;
+  await swarm.make("--disk", diskSize);
+  try {
+    await swarm.loadBusybox();
+    const [first = ""] = swarm.managers;
+    const service = ["service", "create", "-d", "--name", "web", "--no-resolve-image"];
+    const size = ["--replicas", String(replicas), "-p", `${port}:80`];
+    await swarm.docker(first, ...service, ...size, "busybox:latest", ...webCommand);
+    await swarm.converged(first, "web", replicas, { timeoutMs: wholeMsMax });
+    const addresses = [...(await swarm.addresses()).values()];
+    const visitors = new Visitors(addresses, port, 2, 50);
+    const writers = new Writers(swarm, createRandom(seed, "writers"));
+    writers.start();
+    await breakAndHeal(swarm, createRandom(seed, "faults"), options);
+    const healedAt = Date.now();
+    violations = await notWhole(swarm, addresses);
+    say(`whole ${((Date.now() - healedAt) / 1_000).toFixed(1)} s after the last fault`);
+    await writers.stop();
+    const { asked, failed, slowestMs } = await visitors.leave();
+    say(`requests: ${asked}, failed under faults: ${failed}, slowest: ${slowestMs} ms`);
+    violations = [...violations, ...(await writers.check())];
+    const { acknowledged, refused, unknown } = writers.counts();
+    say(`writes: ${acknowledged} acknowledged, ${refused} refused, ${unknown} unknown`);
+    return violations;
+  } finally {
+    if (keep && violations?.length !== 0) say(`kept in ${swarm.storage}`);
+    else await swarm.destroy();
+  }
+}
+
+/** Every kind once in a drawn order, and again until the time is over. */
+async function breakAndHeal(
+  swarm: Swarm,
+  random: SimRandom,
+  { seconds, say }: MachineFaultsOptions,
+): Promise<void> {
+  const store = new MachineStore(swarm.storage);
+  const drivers = [new NetnsDriver(store, netnsPrograms(process.env))];
+  const { faults } = new Machines({ store, drivers, api: new HttpEngineApi() });
+  const startedAt = Date.now();
+  const isOver = (): boolean => Date.now() - startedAt > seconds * 1_000;
+  let count = 0;
+  for (let round = 0; round === 0 || !isOver(); round += 1) {
+    const kinds = [
+      ...ofMachines.map((words) => ({ words, isLink: false })),
+      ...ofLinks.map((words) => ({ words, isLink: true })),
+    ];
+    while (kinds.length > 0 && (round === 0 || !isOver())) {
+      const [{ words, isLink } = { words: "freeze", isLink: false }] = kinds.splice(
+        random.below(kinds.length),
+        1,
+      );
+      const machine = random.pick(swarm.machines);
+      const others = swarm.machines.filter((name) => name !== machine);
+      const other = isLink ? random.pick(others) : null;
+      const forMs = random.between(stayMs.least, stayMs.most);
+      const where = other === null ? machine : `${machine} and ${other}`;
+      say(
+        `${((Date.now() - startedAt) / 1_000).toFixed(0)} s: ${words} on ${where} for ${forMs} ms`,
+      );
+      await faults.inject(parseFault({ machine, other }, words.split(" ")));
+      await pause(forMs);
+      await faults.heal(null);
+      count += 1;
+      await pause(random.between(calmMs.least, calmMs.most));
+    }
+  }
+  say(`${count} faults in ${((Date.now() - startedAt) / 1_000).toFixed(0)} s`);
+}
+
+/** Waits until every node is ready, every task runs and every machine answers; tells what did not come true in time. */
+async function notWhole(swarm: Swarm, addresses: readonly string[]): Promise<readonly string[]> {
+  const deadline = Date.now() + wholeMsMax;
+  const left = (): number => Math.max(1, deadline - Date.now());
+  const waits = [
+    ...swarm.managers.map(async (manager) => {
+      await until(
+        `${manager} to see all nodes ready and all managers reachable`,
+        async () => {
+          const nodes = await swarm.nodes(manager);
+          const managing = nodes.filter(({ ManagerStatus }) => ManagerStatus !== undefined);
+          const isWhole =
+            nodes.every(({ Status }) => Status.State === "ready") &&
+            managing.every(({ ManagerStatus }) => ManagerStatus?.Reachability === "reachable");
+          return isWhole && managing.length === swarm.managers.length ? true : null;
+        },
+        left(),
+      );
+      await swarm.converged(manager, "web", replicas, { timeoutMs: left() });
+    }),
+    ...addresses.map(
+      async (address) =>
+        await until(`${address} to answer`, async () => await page(address, port), left()),
+    ),
+  ];
+  const ended = await Promise.allSettled(waits);
+  return ended.flatMap((one) => (one.status === "rejected" ? [String(one.reason)] : []));
+}
+
+async function pause(ms: number): Promise<void> {
+  await new Promise((next) => setTimeout(next, ms));
+}

@@ -1,0 +1,57 @@
+/** Goal: an image that was pushed to one manager's registry is pulled from another one's when the first is gone. How: two real daemons and the docker command. */
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { until } from "./lib/command.ts";
+import { LoneNode } from "./lib/lone-node.ts";
+
+const registry = "127.0.0.1:5000";
+const isRoot = process.getuid?.() === 0;
+
+describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
+  let first: LoneNode;
+  let second: LoneNode;
+
+  beforeAll(async () => {
+    first = await LoneNode.create("registry1");
+    second = await LoneNode.create("registry2", 2, first);
+    await Promise.all([first, second].map((node) => node.start("--registry", registry)));
+  });
+  afterAll(async () => {
+    await second?.destroy();
+    await first?.destroy();
+  });
+
+  /** The docker command where the registry is: inside the node's namespaces. */
+  const docker = (node: LoneNode, ...args: string[]) =>
+    node.inside("env", `DOCKER_HOST=unix://${node.socket}`, "docker", ...args);
+
+  /** Names that the second manager's registry lists. */
+  const repositories = async (): Promise<string[]> => {
+    const script = `console.log(await (await fetch("http://${registry}/v2/_catalog")).text())`;
+    const said = await second.inside(process.execPath, "--input-type=module", "-e", script);
+    return JSON.parse(said).repositories;
+  };
+
+  test("a push before the swarm and one in it outlive the manager that took them", async () => {
+    await first.loadBusybox();
+    for (const name of ["before", "after"]) {
+      await docker(first, "tag", "busybox", `${registry}/team/${name}:1`);
+    }
+    await docker(first, "push", "--quiet", `${registry}/team/before:1`);
+    await first.init();
+    const token = await first.docker("swarm", "join-token", "--quiet", "manager");
+    await second.docker("swarm", "join", "--token", token, `${first.address}:2377`);
+    await docker(first, "push", "--quiet", `${registry}/team/after:1`);
+    // Both names stand for one image, so its files may be there before the second name is.
+    await until("the second manager to have it all", async () => {
+      const files = await second.inside("ls", `${second.dataRoot}/images/blobs/sha256`);
+      return (await repositories()).length === 2 && files.split("\n").length === 3 ? true : null;
+    });
+    await first.stop("KILL");
+    for (const name of ["before", "after"]) {
+      const image = `${registry}/team/${name}:1`;
+      await docker(second, "pull", "--quiet", image);
+      const said = await docker(second, "run", "--rm", "--network", "none", image, "echo", "here");
+      expect(said).toBe("here");
+    }
+  });
+});
