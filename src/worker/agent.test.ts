@@ -208,7 +208,7 @@ describe("agent", () => {
     expect(dialled).toEqual(["m1", "m2", "m3"]);
     await clock.pass(60_000);
     expect(dialled.length).toBeGreaterThan(9);
-    expect(dialled.length).toBeLessThan(100);
+    expect(dialled.length).toBeLessThan(200);
     expect(agent.problem).toMatch(/^no manager answers at m\d, m\d, m\d \(refused\)/);
     executor.end("b", anExit(2));
     await settle();
@@ -219,6 +219,27 @@ describe("agent", () => {
     expect(agent.problem).toBeNull();
     await agent.stop();
   });
+
+  // A new leader moves the tasks of nodes that have not come within 6 s, of which a dial may take 3 s.
+  test.each([10_000, 11_000, 60_000])(
+    "after %i ms without a leader it finds the new one within 2 s",
+    async (outageMs) => {
+      const { agent, clock, dialled, last } = world();
+      const redirect = async (leader: string, forMs: number) => {
+        for (let ms = 0; ms < forMs; ms += 10) {
+          await clock.pass(10);
+          if (last().closedFor === null)
+            last().say({ kind: "goodbye", reason: "not-leader", leader });
+        }
+      };
+      await agent.start();
+      await redirect("m2", outageMs);
+      // Waits of this test are the shortest: half of the longest.
+      await redirect("m9", 1_050);
+      expect(dialled).toContain("m9");
+      await agent.stop();
+    },
+  );
 
   test("a silent manager is left", async () => {
     const { agent, clock, sessions } = world();

@@ -13,7 +13,8 @@ export const statusResendMs = 5_000;
 export const statusesPerMessageMax = 1_000;
 /** First wait before managers are dialled again when none answered; doubles up to the maximum. */
 export const reconnectMsMin = 100;
-export const reconnectMsMax = 8_000;
+/** Longest such wait. With a dial that times out it stays below a new leader's grace, after which this node's tasks are moved. */
+export const reconnectMsMax = 2_000;
 /** A manager that has not answered for so long does not keep the next one from being dialled. */
 export const dialStaggerMs = 200;
 /** How long a manager may take to say welcome. */

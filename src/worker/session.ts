@@ -188,7 +188,6 @@ export class Session {
         return;
       case "goodbye":
         this.#preferred = message.leader;
-        if (message.leader !== null && ++this.#redirects <= redirectsMax) this.#waitMs = 0;
         this.#options.onGoodbye(message.reason);
         channel.close(`the manager said goodbye: ${message.reason}`);
         return;
@@ -220,12 +219,22 @@ export class Session {
     this.#options.onState(false);
   }
 
-  /** The first time at once, then after a growing wait, half of it by chance. */
   #again(): void {
     if (this.#stopped) return;
-    const { clock, random } = this.#options;
-    const waitMs = this.#waitMs === 0 ? 0 : this.#waitMs / 2 + random.below(this.#waitMs / 2);
+    const { clock } = this.#options;
+    this.#cancelTimer = clock.wakeAt(after(clock.now(), this.#nextWaitMs()), () => this.#dial());
+  }
+
+  /** No wait for the first try and for a redirect, else a growing one, half of it by chance. */
+  #nextWaitMs(): number {
+    if (this.#preferred !== null && this.#redirects < redirectsMax) {
+      this.#redirects++;
+      return 0;
+    }
+    // One more redirect is followed after each wait: it may name a leader that was just elected.
+    this.#redirects = Math.min(this.#redirects, redirectsMax - 1);
+    const half = this.#waitMs / 2;
     this.#waitMs = Math.min(Math.max(this.#waitMs * 2, reconnectMsMin), reconnectMsMax);
-    this.#cancelTimer = clock.wakeAt(after(clock.now(), waitMs), () => this.#dial());
+    return half === 0 ? 0 : half + this.#options.random.below(half);
   }
 }
