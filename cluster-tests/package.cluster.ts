@@ -45,10 +45,31 @@ test(
 
 test("so do those of the Debian package", async () => {
   await onBareMachine("deb", async (node) => {
-    for (const folder of ["/usr", "/var/lib/dpkg"]) await changeForNodeAlone(node, folder);
-    await node.inside("dpkg", "--log=/dev/null", "--no-triggers", "--install", fileOf(".deb"));
+    await debianInstall(node);
     return "/usr/bin";
   });
+});
+
+test("its init script starts, restarts and stops the daemon, and containers go on", async () => {
+  const node = await LoneNode.create("init");
+  try {
+    await debianInstall(node);
+    await node.inside("mount", "-t", "tmpfs", "none", "/run");
+    const flags = `--data-root ${node.dataRoot} --cgroup-parent ${node.cgroupParent} -H unix://${node.socket}`;
+    const settings = `SHOAL_OPTS="${flags}"\nSHOAL_LOGFILE=${node.folder}/log`;
+    await node.inside("sh", "-c", `echo '${settings}' > /etc/default/shoal`);
+    const script = async (verb: string) => (await node.tryInside("/etc/init.d/shoal", verb)).code;
+    const running = () => until("shoald to answer", () => node.docker("ps", "-q", "--no-trunc"));
+    expect(await script("status")).toBe(3);
+    expect([await script("start"), await running(), await script("start")]).toEqual([0, "", 0]);
+    await node.loadBusybox();
+    const id = await node.docker("run", "-d", "busybox", "sleep", "1d");
+    expect([await script("restart"), await running(), await script("status")]).toEqual([0, id, 0]);
+    expect([await script("stop"), await script("status"), await script("stop")]).toEqual([0, 3, 0]);
+    await expect(node.docker("ps")).rejects.toThrow();
+  } finally {
+    await node.destroy();
+  }
 });
 
 test("`shoal machine` installs it over ssh on a host whose key it pins, and upgrades it", async () => {
@@ -145,8 +166,13 @@ async function runService(node: LoneNode, programs: string): Promise<void> {
   const shoal = async (...words: string[]): Promise<string> =>
     await node.inside(join(programs, "shoal"), "-H", `unix://${node.socket}`, ...words);
   node.program = join(programs, "shoald");
-  await node.start();
+  await node.start("--dashboard", "127.0.0.1:8080");
   await shoal("swarm", "init", "--advertise-addr", node.address);
+  for (const file of ["", "main.js", "style.css"]) {
+    expect(await node.inside("busybox", "wget", "-qO-", `http://127.0.0.1:8080/${file}`)).not.toBe(
+      "",
+    );
+  }
   await shoal("import", await busyboxTar(node.folder), "busybox:latest");
   const program = ["sh", "-c", "echo hello from a package; exec sleep 7d"];
   const flags = ["-d", "--name", "web", "--no-resolve-image", "--stop-grace-period", "1s"];
@@ -156,6 +182,11 @@ async function runService(node: LoneNode, programs: string): Promise<void> {
   );
   await shoal("service", "rm", "web");
   await until("the containers to be gone", async () => (node.cgroups().length === 0 ? true : null));
+}
+
+async function debianInstall(node: LoneNode): Promise<void> {
+  for (const folder of ["/usr", "/etc", "/var/lib/dpkg"]) await changeForNodeAlone(node, folder);
+  await node.inside("dpkg", "--log=/dev/null", "--no-triggers", "--install", fileOf(".deb"));
 }
 
 /** Answers the folder of the programs. */

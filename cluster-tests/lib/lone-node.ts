@@ -65,7 +65,8 @@ export class LoneNode {
       [
         ...["--mount", "--net", "--pid", "--uts", "--fork", "--kill-child", "--mount-proc"],
         ...["--propagation", "private", "sh", "-c"],
-        `hostname ${name}; ip link set lo up; echo up; exec cat`,
+        // With SIGCHLD ignored the kernel reaps orphans, as a machine's init would.
+        `hostname ${name}; ip link set lo up; echo up; exec env --ignore-signal=CHLD cat`,
       ],
       { stdio: ["pipe", "pipe", "inherit"] },
     );
