@@ -20,9 +20,8 @@ const clients = [
   {
     name: "docker compose",
     command: ["docker", "compose"],
-    version: /version v?[2-9]\./,
-    missing:
-      "build github.com/docker/compose/v5/cmd with Go as ~/.docker/cli-plugins/docker-compose",
+    version: /^Docker Compose version /,
+    missing: "install docker's compose plugin",
   },
 ];
 

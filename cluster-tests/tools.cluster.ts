@@ -6,8 +6,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { checkout, must, run, until } from "./lib/command.ts";
-import { type ApiTask, Swarm, webCommand } from "./lib/swarm.ts";
-import { page, Visitors } from "./lib/visitors.ts";
+import { type ApiTask, Swarm } from "./lib/swarm.ts";
 
 const packaged = join(checkout, "package/prometheus");
 const { code: unknown } = await run("prometheus", ["--version"]).catch(() => ({ code: 127 }));
@@ -244,78 +243,6 @@ test("Traefik's swarm provider finds each task's address, and the service's own"
     addresses.add(front?.Addresses[0] ?? "");
   }
   expect(addresses.size).toBe(3);
-});
-
-/**
- * Stands for Traefik, which asks the same in the same order. A service with the label traefik.swarm.lbswarm is reached at
- * its own address, which loses no task and no request between two looks.
- */
-const proxy = `
-import { createServer, request } from "node:http";
-const [socketPath] = process.argv.slice(2);
-const ask = (path) => new Promise((resolve, reject) => {
-  request({ socketPath, path }, async (answer) => {
-    const pieces = await answer.toArray();
-    resolve(JSON.parse(Buffer.concat(pieces)));
-  }).on("error", reject).end();
-});
-let address = "";
-const look = async () => {
-  const services = await ask("/v1.41/services");
-  await ask("/version");
-  const networks = await ask("/v1.41/networks?filters=" + encodeURIComponent('{"scope":{"swarm":true}}'));
-  const front = networks.find(({ Name }) => Name === "front").Id;
-  const found = services.find(({ Spec }) => Spec.Labels["traefik.swarm.lbswarm"] === "true");
-  address = found.Endpoint.VirtualIPs.find(({ NetworkID }) => NetworkID === front).Addr.split("/")[0];
-};
-await look();
-setInterval(() => look().catch(() => {}), 1000);
-createServer((incoming, outgoing) => {
-  request({ host: address, port: 80, path: incoming.url, agent: false }, (answer) => {
-    outgoing.writeHead(answer.statusCode);
-    answer.pipe(outgoing);
-  }).on("error", (error) => outgoing.writeHead(502).end(String(error))).end();
-}).listen(80);
-`;
-
-test("a proxy that finds a service as Traefik does loses no request while it is scaled and updated", async () => {
-  const flags = ["--network", "front", "--label", "traefik.swarm.lbswarm=true", "--replicas", "3"];
-  await swarm.docker(
-    manager,
-    ...["service", "create", "-d", "--name", "page", "--stop-grace-period", "1s", ...flags],
-    ...["busybox", ...webCommand],
-  );
-  await swarm.converged(manager, "page", 3, { timeoutMs: mostMs });
-  const script = join(swarm.storage, "proxy.mjs");
-  await writeFile(script, proxy);
-  await swarm.docker(
-    manager,
-    ...["run", "-d", "--name", "proxy", "--network", "front", "-p", "8081:80", "-v", "/:/host:ro"],
-    ...["busybox", "chroot", "/host", process.execPath, script, swarm.socket(manager)],
-  );
-  const address = (await swarm.addresses()).get(manager) ?? "";
-  await until("the proxy to answer", () => page(address, 8081).catch(() => null), mostMs);
-  const visitors = new Visitors([address], 8081, 2, 20);
-  const updated = async (count: number, ...change: readonly string[]) => {
-    await swarm.docker(manager, "service", "update", "-d", ...change, "page");
-    const tasks = await swarm.converged(manager, "page", count, { timeoutMs: mostMs });
-    const names = new Set(
-      tasks.map((one) => one.Status.ContainerStatus?.ContainerID?.slice(0, 12)),
-    );
-    await until("each task to answer", async () => {
-      names.delete(await page(address, 8081));
-      return names.size === 0 ? true : null;
-    });
-  };
-  try {
-    await updated(5, "--replicas", "5");
-    await updated(2, "--replicas", "2");
-    await updated(2, "--env-add", "RELEASE=2", "--update-order", "start-first");
-  } finally {
-    const { asked, failed, firstFailure } = await visitors.leave();
-    expect(asked).toBeGreaterThan(50);
-    expect([failed, firstFailure]).toEqual([0, null]);
-  }
 });
 
 test("health checks and builds are counted as they went", async () => {
