@@ -2,7 +2,7 @@
 import type { ServerResponse } from "node:http";
 import { type Digest, isDigest } from "../../image/content-store.ts";
 import type { ImageContents, ImageStore } from "../../image/image-store.ts";
-import { after, type Clock } from "../../lib/clock.ts";
+import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { NamedImage } from "../../wire/session.ts";
 import { drained } from "../cluster/drained.ts";
@@ -15,17 +15,26 @@ const takenMax = 1_000;
 /** Nodes that are known to have taken one blob, and those that are named to one asker. */
 const takersMax = 50;
 const takersTold = 3;
+/** Bytes from which a blob is worth a referral to a node that took it: a smaller one is sent sooner than that node is asked. */
+export const referredBytesMin: number = 16 * 1024 * 1024;
+/** How long after a node took a large blob others are referred to it: later it may have removed the image. */
+const referredMs = 120_000;
 /** How long an image's blobs stay after its manifest was asked for. */
 const keptMs = 600_000;
 
 export type PeerStore = Pick<ImageStore, "holds" | "openBlob" | "find" | "get" | "contents">;
 
+interface Takers {
+  /** `host:port` of nodes that took the whole blob from here, the next one to be named first. */
+  readonly addresses: string[];
+  readonly referUntil: InstantMs;
+}
+
 export class PeerBlobs {
   readonly #images: PeerStore;
   readonly #clock: Clock;
   #sending = 0;
-  /** `host:port` of nodes that took the whole blob from here, the last one last. */
-  readonly #takers = new Map<Digest, string[]>();
+  readonly #takers = new Map<Digest, Takers>();
   readonly #contents = new Map<Digest, Promise<ImageContents>>();
 
   constructor(images: PeerStore, clock: Clock) {
@@ -33,7 +42,7 @@ export class PeerBlobs {
     this.#clock = clock;
   }
 
-  /** Writes the blob from `?offset` on; with `?manifest` what leads to the image that the digest pins; with `?name` what that stands for here. `address` is the asker's. */
+  /** Writes the blob from `?offset` on; with `?manifest` what leads to the image that the digest pins; with `?name` what that stands for here. With `?refer` the asker takes the names of other holders instead, so that this node does not feed a whole cluster. `address` is the asker's. */
   async answer(
     digest: Digest,
     query: URLSearchParams,
@@ -56,37 +65,49 @@ export class PeerBlobs {
       return;
     }
     if (!this.#images.holds(digest)) throw failure("not-found", `${digest} is not here`);
-    if (this.#sending >= sendsMax) {
-      const holders = (this.#takers.get(digest) ?? []).splice(0, takersTold);
+    const port = query.get("port") ?? "";
+    const asker = `${address}:${port}`;
+    const takers = this.#takers.get(digest);
+    const refers =
+      query.has("refer") &&
+      takers !== undefined &&
+      this.#clock.now() < takers.referUntil &&
+      !takers.addresses.includes(asker);
+    if (refers || this.#sending >= sendsMax) {
+      const holders = takers?.addresses.splice(0, takersTold) ?? [];
       // Asked less the more they were named.
-      this.#takers.get(digest)?.push(...holders);
+      takers?.addresses.push(...holders);
       response.writeHead(429, { "content-type": "application/json", "retry-after": "1" });
       response.end(JSON.stringify({ holders }));
       return;
     }
     this.#sending++;
+    let size = offset;
     try {
       const bytes = await this.#images.openBlob(digest, offset);
       response.writeHead(200, { "content-type": "application/octet-stream" });
       response.flushHeaders();
       for await (const chunk of bytes) {
         if (response.destroyed) return;
+        size += chunk.byteLength;
         if (!response.write(chunk)) await drained(response);
       }
       response.end();
     } finally {
       this.#sending--;
     }
-    const port = query.get("port") ?? "";
-    if (/^\d{1,5}$/.test(port)) this.#took(digest, `${address}:${port}`);
+    if (/^\d{1,5}$/.test(port)) this.#took(digest, asker, size);
   }
 
-  #took(digest: Digest, address: string): void {
-    const others = (this.#takers.get(digest) ?? []).filter((other) => other !== address);
+  #took(digest: Digest, address: string, size: number): void {
+    const others = (this.#takers.get(digest)?.addresses ?? []).filter((other) => other !== address);
     this.#takers.delete(digest);
     const [oldest] = this.#takers.keys();
     if (this.#takers.size >= takenMax && oldest !== undefined) this.#takers.delete(oldest);
-    this.#takers.set(digest, [...others.slice(1 - takersMax), address]);
+    this.#takers.set(digest, {
+      addresses: [address, ...others.slice(0, takersMax - 1)],
+      referUntil: after(this.#clock.now(), size >= referredBytesMin ? referredMs : 0),
+    });
   }
 
   /** Its own where it came with one; the same image has the same everywhere. */

@@ -7,7 +7,7 @@ import { Readable } from "node:stream";
 import { packTar } from "modern-tar";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { ImageStore } from "../../image/image-store.ts";
-import type { InstantMs } from "../../lib/clock.ts";
+import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
 import { certificateAuthority, createNodeKey } from "../cluster/certificates.ts";
@@ -15,7 +15,7 @@ import { type ClusterListener, listenForCluster, type TlsIdentity } from "../clu
 import { systemClock } from "../host/system-clock.ts";
 import { openImageStore } from "../images/store.ts";
 import { digestOf } from "./content-store.ts";
-import { PeerBlobs, type PeerStore } from "./peer-blobs.ts";
+import { PeerBlobs, type PeerStore, referredBytesMin } from "./peer-blobs.ts";
 import { findNamed, findPeers, type PeerOptions } from "./peer-images.ts";
 
 const { signal } = new AbortController();
@@ -25,6 +25,8 @@ const config = bytesOf('{"os":"linux"}');
 const id = digestOf(config);
 const descriptor = { mediaType: "application/x", digest: digestOf(layer), size: layer.length };
 const listeners: ClusterListener[] = [];
+/** Address of the node that sent each blob. */
+const senders: string[] = [];
 let identity: TlsIdentity;
 /** Ends the sending of blobs that a test holds back. */
 let release: () => void;
@@ -46,12 +48,13 @@ afterEach(async () => {
 });
 
 /** A node with these blobs, and the image when its configuration is among them. */
-function serve(...blobs: readonly Uint8Array[]): Promise<string> {
+async function serve(...blobs: readonly Uint8Array[]): Promise<string> {
   const content = new Map(blobs.map((bytes) => [digestOf(bytes), bytes]));
   const store: PeerStore = {
     get: () => Promise.reject(failure("not-found", "no names here")),
     holds: (digest) => content.has(digest),
     async openBlob(digest, offset) {
+      senders.push(address);
       const bytes = content.get(digest) ?? new Uint8Array();
       return (async function* () {
         await held;
@@ -68,7 +71,8 @@ function serve(...blobs: readonly Uint8Array[]): Promise<string> {
       release: () => {},
     }),
   };
-  return listen(store);
+  const address = await listen(store);
+  return address;
 }
 
 async function listen(store: PeerStore): Promise<string> {
@@ -157,6 +161,30 @@ test("a busy node names those that took the blob from it", async () => {
   );
   release();
   expect(await Promise.all(streams.map(textOf))).toEqual(Array(5).fill("0123456789"));
+});
+
+test.each([
+  ["has it", "taker"],
+  ["has removed it", "source"],
+  ["is gone", "source"],
+] as const)("a large blob whose taker %s is sent by the %s", async (state, sender) => {
+  const large = new Uint8Array(referredBytesMin);
+  const wanted = { ...descriptor, digest: digestOf(large), size: large.length };
+  const kept = state === "has it" ? [large] : [];
+  const nodes = {
+    source: await serve(config, large),
+    taker: state === "is gone" ? `127.0.0.1:${await freePort()}` : await serve(...kept),
+  };
+  const clock: Clock = {
+    ...systemClock,
+    wakeAt: (_, wake) => systemClock.wakeAt(systemClock.now(), wake),
+  };
+  for (const port of [nodes.taker.split(":")[1], ""]) {
+    const found = await sourceOf({ ...asking([nodes.source], port), clock }, id);
+    if (found === null) throw new Error("no node has it");
+    expect((await textOf(await found.source.blob(wanted, 0, signal))).length).toBe(large.length);
+  }
+  expect(senders.slice(-2)).toEqual([nodes.source, nodes[sender]]);
 });
 
 test("a name stands for the image that was made last, and is nothing where no node has it", async () => {

@@ -17,6 +17,10 @@ const manifestBytesMax: number = 4 * 1024 * 1024;
 /** Wait before a node that sends to others is asked again, and how often that is done for one blob. */
 const busyMs = 1_000;
 const busyTriesMax = 20;
+/** Tries in which the named holders do not have the blob, as while they check it, before their source has to send it itself. */
+const missesMax = 10;
+/** Holders that are asked in one try. */
+const holdersMax = 12;
 
 export interface PeerOptions {
   /** `host:port` of nodes that may have an image, this one not among them. */
@@ -106,7 +110,7 @@ class PeerSource implements BlobSource {
     return bytes;
   }
 
-  /** Asks the node; while it is busy, those that it names. */
+  /** Asks the node; while it is busy or refers to others, those that it names. */
   async #open(
     digest: Digest,
     query: Readonly<Record<string, string>>,
@@ -114,24 +118,44 @@ class PeerSource implements BlobSource {
   ): Promise<IncomingMessage> {
     const { identity, port, clock } = this.#options;
     const path = `${digest}?${new URLSearchParams({ ...query, port: port() })}`;
+    let misses = 0;
     for (let tries = 0; tries < busyTriesMax; tries++) {
-      const first = await getBlob(this.#address, identity(), path, signal);
+      const refer = misses < missesMax ? "&refer" : "";
+      const first = await getBlob(this.#address, identity(), path + refer, signal);
       if ("blob" in first) return first.blob;
-      for (const holder of first.holders) {
-        try {
-          const other = await getBlob(holder, identity(), path, signal);
-          if ("blob" in other) return other.blob;
-        } catch (error) {
-          signal.throwIfAborted();
-          // It may have removed the image since; the node itself still has it.
-          if (!(error instanceof ShoalError)) throw error;
-        }
-      }
+      const other =
+        first.holders.length > 0 ? await this.#fromHolders(first.holders, path, signal) : "busy";
+      if (typeof other !== "string") return other;
+      if (other === "missing") misses++;
+      if (other === "unreachable") misses = missesMax;
       const wait = new Promise<void>((resolve) =>
         clock.wakeAt(after(clock.now(), busyMs), resolve),
       );
       await abortable(wait, signal);
     }
     throw failure("unavailable", `${this.#address} is busy sending images to other nodes`);
+  }
+
+  /** Asks these nodes, and those that the busy ones name. Without the blob it answers the most hopeful reason. */
+  async #fromHolders(
+    named: readonly string[],
+    path: string,
+    signal: AbortSignal,
+  ): Promise<IncomingMessage | "busy" | "missing" | "unreachable"> {
+    const holders = new Set(named);
+    let reason: "busy" | "missing" | "unreachable" = "unreachable";
+    for (const holder of holders) {
+      try {
+        const answer = await getBlob(holder, this.#options.identity(), path, signal);
+        if ("blob" in answer) return answer.blob;
+        reason = "busy";
+        for (const next of answer.holders) if (holders.size < holdersMax) holders.add(next);
+      } catch (error) {
+        signal.throwIfAborted();
+        if (!(error instanceof ShoalError)) throw error;
+        if (error.code === "not-found" && reason !== "busy") reason = "missing";
+      }
+    }
+    return reason;
   }
 }
