@@ -3,6 +3,7 @@
  * How: one node with a network of its own; web servers answer with their own name, and clients are containers, too.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
 /** How long a client waits for an answer that must not come, in seconds. */
@@ -109,6 +110,37 @@ test("on a network with IPv6 a container has both addresses, is found by both, a
   expect(await askFromNode("127.0.0.1:8085")).toBe("dual");
   const { err } = await node.dockerRun("run", "-p", "[fc01::1]:8086:80", "busybox", "true");
   expect(err).toContain("has no IPv6 address; connect it to a network that was made with --ipv6");
+}, 60_000);
+
+test("an IPv6 subnet may have its own range and gateway", async () => {
+  const six = ["--subnet", "fd05::/64", "--ip-range", "fd05::7:0:0/96", "--gateway", "fd05::ffff"];
+  await node.docker("network", "create", "--ipv6", ...six, "ranged");
+  const script =
+    "busybox ip -6 address show eth0; busybox ip -6 route; busybox ping -c 1 fd05::ffff";
+  const seen = await node.docker(
+    "run",
+    "--rm",
+    "--network",
+    "ranged",
+    "busybox",
+    "sh",
+    "-c",
+    script,
+  );
+  expect(seen).toMatch(/fd05::7:0:2\/64.*default via fd05::ffff.*1 packets received/s);
+}, 60_000);
+
+test("containers reach each other at their link-local addresses", async () => {
+  await node.docker("network", "create", "near");
+  const at = (address: string) => ["--network", "near", "--link-local-ip", address];
+  await serve("linked", ...at("169.254.8.8"));
+  const client = ["busybox", "wget", "-qO-", "http://169.254.8.8/"];
+  const answer = await until("an answer", () =>
+    node.docker("run", "--rm", ...at("169.254.8.9"), ...client),
+  );
+  expect(answer).toBe("linked");
+  const { err } = await node.dockerRun("create", ...at("10.1.1.1"), "busybox", "true");
+  expect(err).toContain("invalid link-local IP address: 10.1.1.1");
 }, 60_000);
 
 test("containers stand beside an interface of the machine, which they need to start", async () => {

@@ -1,5 +1,5 @@
 /** The integration tests of docker's library for Python, as its authors wrote them, against a node of ours and against dockerd. */
-import { mkdtemp, readdir, rm } from "node:fs/promises";
+import { cp, mkdtemp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { run } from "../../cluster-tests/lib/command.ts";
 import type { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
@@ -7,6 +7,8 @@ import { type EngineName, engineNames, missingFor, startEngine, tcpHost } from "
 
 /** The last archive on PyPI that holds the tests. */
 const testsVersion = "7.0.0";
+/** The newest API of Debian's dockerd, so that both engines are asked the same. */
+const apiVersion = "1.41";
 /** The library itself; the one before does not work with the `requests` of today. */
 const packages = ["docker[ssh,websockets]==7.1.0", "pytest==7.4.2", "pytest-timeout"];
 /** Tests of containers and exec. */
@@ -47,16 +49,16 @@ export async function runDockerPy(say: (line: string) => void, all: boolean): Pr
       return true;
     }
     const found = new Map<EngineName, Outcomes>();
-    for (const name of engineNames) {
+    // Both at once, as the tests mostly wait.
+    const runs = engineNames.map(async (name) => {
       const missing = missingFor(name);
-      if (missing !== null) {
-        say(`${name}: SKIPPED: ${missing}`);
-        continue;
-      }
+      if (missing !== null) return say(`${name}: SKIPPED: ${missing}`);
       const outcomes = await testsWith(name, folder, all);
       found.set(name, outcomes);
       say(`${name}: ${countOf(outcomes, "PASSED")} passed, ${failuresOf(outcomes).length} failed`);
-    }
+    });
+    await Promise.allSettled(runs);
+    await Promise.all(runs);
     return compare(found, say);
   } finally {
     await rm(folder, { recursive: true, force: true });
@@ -91,7 +93,9 @@ async function testsWith(name: EngineName, folder: string, all: boolean): Promis
 }
 
 async function pytest(node: LoneNode, folder: string, all: boolean): Promise<Outcomes> {
-  const tests = join(folder, `docker-${testsVersion}`);
+  // Each engine has a copy, because the tests of contexts leave files that fail their next run.
+  const tests = join(folder, node.name);
+  await cp(join(folder, `docker-${testsVersion}`), tests, { recursive: true });
   const files = all
     ? (await readdir(join(tests, "tests/integration"))).filter((file) => file.endsWith("_test.py"))
     : containerTests;
@@ -105,6 +109,7 @@ async function pytest(node: LoneNode, folder: string, all: boolean): Promise<Out
     "nsenter",
     node.enter(
       ...["env", "-C", tests, `HOME=${home}`, `DOCKER_HOST=${tcpHost}`],
+      `DOCKER_TEST_API_VERSION=${apiVersion}`,
       ...[join(folder, "python/bin/python"), ...args],
     ),
     { timeoutMs: allSecondsMax * 1_000 },

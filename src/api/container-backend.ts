@@ -45,6 +45,8 @@ export interface Exec {
   readonly pid: number;
   /** Null until it has ended. */
   readonly exitCode: number | null;
+  /** The program never ran. */
+  readonly startFailed?: true;
 }
 
 /** A container as `docker run` and `docker create` ask for it. */

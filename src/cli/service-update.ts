@@ -43,6 +43,11 @@ export function updateSpec(
 ): ServiceSpecJson {
   const spec = structuredClone(before);
   const task = spec.TaskTemplate;
+  // Networks in the older place would come back when the last one is removed.
+  if (spec.Networks?.length) {
+    task.Networks ??= spec.Networks;
+    delete spec.Networks;
+  }
   const container = task.ContainerSpec ?? {};
   task.ContainerSpec = container;
 

@@ -101,6 +101,7 @@ export class Execs implements ExecBackend {
     } catch (error) {
       const text = error instanceof NativeError ? error.reason : messageOf(error);
       const code = cannotBeRun(text) ? notExecutable : notFound;
+      this.#change(id, { startFailed: true });
       this.ended(id, code);
       if (!(error instanceof ShoalError) || error.code === "unavailable") throw error;
       throw failure("invalid", `OCI runtime exec failed: ${text}`, error);

@@ -8,7 +8,7 @@ import { listOf, parseJson, recordOf, recordOrNull, stringOr } from "./json.ts";
 import { type Platform, platformName, platformRank } from "./platform.ts";
 
 /** An image without what only its store knows: id, tags, sizes. */
-export type ConfigFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes">;
+export type ConfigFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes" | "parentId">;
 
 /** Most layers that one image may have; overlayfs and docker's own limit is near it. */
 export const layersMax = 127;
@@ -43,6 +43,7 @@ export function parseConfig(bytes: Uint8Array, what: string): ConfigFile {
     diffIds,
     config: parseRun(run, what),
     history: parseHistory(json["history"], what),
+    ...parseContainer(json),
     ...parseSteps(json[stepsField]),
   };
 }
@@ -60,6 +61,8 @@ export function writeConfig(file: ConfigFile): Uint8Array {
     created: time(file.createdAt),
     author: file.author || undefined,
     comment: file.comment || undefined,
+    container: file.container?.id,
+    container_config: file.container && { Image: file.container.image },
     config: {
       Env: config.env,
       Entrypoint: config.entrypoint.length === 0 ? null : config.entrypoint,
@@ -181,6 +184,12 @@ function parseHistory(value: unknown, what: string): Image["history"] {
       emptyLayer: record["empty_layer"] === true,
     };
   });
+}
+
+function parseContainer(json: Readonly<Record<string, unknown>>): Pick<ConfigFile, "container"> {
+  const id = stringOr(json["container"], "");
+  const config = json["container_config"] as { readonly Image?: unknown } | null | undefined;
+  return id === "" ? {} : { container: { id, image: stringOr(config?.Image, "") } };
 }
 
 /** Steps of the image's build; those that cannot be read only cost time, so they are passed over. */

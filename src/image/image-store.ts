@@ -28,6 +28,7 @@ export interface ImportOptions {
 export interface CommitOptions {
   /** Id of the image that the container was made from. */
   readonly parentId: string;
+  readonly container?: Image["container"];
   readonly run: ImageConfig;
   readonly author: string;
   readonly comment: string;

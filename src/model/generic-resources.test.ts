@@ -34,3 +34,19 @@ test("a container sees them as docker tells them", () => {
     genericResourceEnvironment(parseGenericResources(["NVIDIA-gpu=x", "NVIDIA-gpu=y", "ssd=2"])),
   ).toEqual(["DOCKER_RESOURCE_NVIDIA-GPU=x,y", "DOCKER_RESOURCE_SSD=2"]);
 });
+
+test.each([
+  [[{ value: 1, name: "b" }], ["b"]],
+  [
+    [{ value: 1 }, { value: 1, name: "a" }],
+    ["a", "b"],
+  ],
+  [[{ value: 2 }, { value: 1, name: "a" }], undefined],
+  [[{ value: 1, name: "c" }], undefined],
+])("of the GPUs a and b, %j is given %j", (wanted, names) => {
+  const given = claim(
+    parseGenericResources(["gpu=a,gpu=b"]),
+    wanted.map((one) => ({ kind: "gpu", ...one })),
+  );
+  expect(given?.map(({ name }) => name)).toEqual(names);
+});

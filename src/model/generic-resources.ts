@@ -48,15 +48,24 @@ export function claim(
   free: readonly GenericResource[],
   wanted: readonly GenericReservation[],
 ): readonly GenericResource[] | null {
-  const given: GenericResource[] = [];
-  for (const { kind, value } of wanted) {
-    if (value === 0) continue;
-    if (countOf(free, kind) < value) return null;
-    const named = free.filter((resource) => resource.kind === kind && resource.name !== null);
+  const given = namedIn(wanted);
+  if (!holds(free, given)) return null;
+  const rest = without(free, given);
+  for (const { kind, value, name } of wanted) {
+    if (value === 0 || name !== undefined) continue;
+    if (countOf(rest, kind) < value) return null;
+    const named = rest.filter((resource) => resource.kind === kind && resource.name !== null);
     if (named.length > 0) given.push(...named.slice(0, value));
     else given.push({ kind, value, name: null });
   }
   return given;
+}
+
+/** The resources that are reserved by their names. */
+export function namedIn(wanted: readonly GenericReservation[]): GenericResource[] {
+  return wanted.flatMap(({ kind, name }) =>
+    name === undefined ? [] : [{ kind, value: null, name }],
+  );
 }
 
 /** Whether `given` is still there: each name, and as many as were counted. */

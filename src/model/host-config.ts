@@ -17,6 +17,8 @@ export interface EndpointConfig {
   readonly address: string | null;
   /** Fixed IPv6 address. Absent: the one that goes with its IPv4 address. */
   readonly ipv6Address?: string;
+  /** Further addresses of its interface, from 169.254.0.0/16. Absent: none. */
+  readonly linkLocal?: readonly string[];
   readonly mac: string | null;
   /** `CONTAINER:ALIAS`. */
   readonly links: readonly string[];

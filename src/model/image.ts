@@ -47,6 +47,10 @@ export interface Image {
     readonly comment: string;
     readonly emptyLayer: boolean;
   }[];
+  /** Id of the image that it was made from on this node. Absent: it came from elsewhere. */
+  readonly parentId?: string;
+  /** The container that was committed, with its image's name. Absent: it is no commit. */
+  readonly container?: { readonly id: string; readonly image: string };
   /** Steps of its build, for builds on other nodes. */
   readonly buildSteps?: readonly SharedStep[];
 }

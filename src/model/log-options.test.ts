@@ -34,7 +34,7 @@ test.each([
 });
 
 test.each([
-  [{ name: "syslog", options: {} }, "logger: no log driver named 'syslog' is registered"],
+  [{ name: "syslog", options: {} }, "error looking up logging plugin syslog"],
   [{ name: "", options: { x: "1" } }, "unknown log opt 'x' for json-file log driver"],
   [{ name: "", options: { "max-size": "ten" } }, "invalid size: 'ten'"],
   [{ name: "", options: { "max-file": "0" } }, "max-file cannot be less than 1"],

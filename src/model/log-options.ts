@@ -42,11 +42,8 @@ export function logOptionsOf(driver: TaskSpec["logDriver"]): LogOptions | null {
   if (name === "none") return null;
   const delivery = deliveryOf(given);
   if (name !== "json-file" && name !== "local") {
-    // Docker's words, both of its own lists and of its plugins.
-    throw failure(
-      "invalid",
-      `logger: no log driver named '${name}' is registered: error looking up logging plugin ${name}: plugin "${name}" not found`,
-    );
+    // Docker's words, which libraries compare whole.
+    throw failure("invalid", `error looking up logging plugin ${name}: plugin "${name}" not found`);
   }
   const known = new Set([...common, ...sizes, ...(name === "json-file" ? details : [])]);
   const unknown = Object.keys(given).find((key) => !known.has(key));

@@ -19,7 +19,11 @@ export interface NetworkSpec {
   /** Options for the one that gives out addresses, which knows none: they are only shown. Absent: not asked for. */
   readonly ipamOptions?: Readonly<Record<string, string>>;
   /** IPv6 beside IPv4, each null where a free one is to be taken. Absent: none. */
-  readonly ipv6?: { readonly subnet: string | null; readonly gateway: string | null };
+  readonly ipv6?: {
+    readonly subnet: string | null;
+    readonly gateway: string | null;
+    readonly range?: string;
+  };
 }
 /** A network of one node alone, as its user asks for it. */
 export interface LocalNetworkSpec extends Omit<NetworkSpec, "driver" | "ingress"> {
@@ -37,7 +41,7 @@ export interface Network extends Stored {
   readonly gateway: string;
   readonly mtu: number;
   /** Absent: it has IPv4 alone. */
-  readonly ipv6?: { readonly subnet: string; readonly gateway: string };
+  readonly ipv6?: { readonly subnet: string; readonly gateway: string; readonly range?: string };
   /** Last address given out; the next search starts behind it, so that a freed address rests. */
   readonly cursor: string;
   /** Its user removed it: nobody finds it any more, and its numbers are free once the last task that was stopping has left it. */

@@ -8,6 +8,8 @@ export interface Resources {
 export interface GenericReservation {
   readonly kind: string;
   readonly value: number;
+  /** The one resource that is wanted; `value` is 1 then. Absent: any. */
+  readonly name?: string;
 }
 /** Generic resources of a node, or those of them that a task was given: counted, or each by its name. */
 export type GenericResource =

@@ -32,6 +32,8 @@ export interface ServiceSpec {
   readonly labels: Labels;
   readonly mode: ServiceMode;
   readonly task: TaskSpec;
+  /** The client named the networks beside the task, as API 1.24 did, and looks for them there. */
+  readonly hasLegacyNetworks?: true;
   /** Null: docker's defaults (model/defaults.ts). */
   readonly update: UpdateConfig | null;
   readonly rollback: UpdateConfig | null;

@@ -99,6 +99,8 @@ export interface ContainerSpec {
   }[];
   readonly mounts: readonly Mount[];
   readonly noNewPrivileges: boolean;
+  /** The user asked for no SELinux label, which no container has here. */
+  readonly selinuxDisabled?: true;
   readonly oomScoreAdj: number;
   /** True: a small init is process 1 and takes care of orphans. */
   readonly init: boolean | null;
@@ -132,6 +134,8 @@ export interface NetworkAttachmentSpec {
   /** Network id. */
   readonly target: string;
   readonly aliases: readonly string[];
+  /** Options that mean nothing to the overlay driver, kept for the tools that read them. Absent: none. */
+  readonly driverOptions?: Readonly<Record<string, string>>;
 }
 /** The spec of a task; copied from its service when the task is made. */
 export interface TaskSpec {

@@ -199,11 +199,13 @@ function requireResources(resources: Resources): void {
 
 function validateGenericReservations(reservations: TaskSpec["genericReservations"]): void {
   const kinds = new Set<string>();
-  for (const { kind, value } of reservations) {
+  for (const { kind, value, name } of reservations) {
     if (kind === "") throw invalid("invalid generic resource: its kind is missing");
     if (!(value >= 0)) throw invalid(`invalid generic resource ${kind}: ${value} is negative`);
-    if (kinds.has(kind)) throw invalid(`invalid generic resource ${kind}: it is given twice`);
-    kinds.add(kind);
+    if (name === "") throw invalid(`invalid generic resource ${kind}: its name is missing`);
+    const key = name === undefined ? kind : `${kind}=${name}`;
+    if (kinds.has(key)) throw invalid(`invalid generic resource ${key}: it is given twice`);
+    kinds.add(key);
   }
 }
 

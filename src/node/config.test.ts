@@ -165,7 +165,7 @@ test.each([
   [["-H", "tcp://:2375", "--tls=false"], "would give root on this machine to everybody"],
   [["--tls=false", ...certificates], "tls: false contradicts"],
   [["--tlsverify=false", ...certificates], "tlsverify: false is not supported"],
-  [["--log-driver", "syslog"], "no log driver named 'syslog' is registered"],
+  [["--log-driver", "syslog"], "error looking up logging plugin syslog"],
   [["--log-opt", "colour=red"], "unknown log opt 'colour' for json-file log driver"],
   [["--registry-mirror", "mirror:5000"], 'no scheme specified for "mirror:5000"'],
   [["--registry-mirror", "ftp://m"], 'unsupported scheme "ftp"'],

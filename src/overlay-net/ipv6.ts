@@ -16,12 +16,15 @@ export interface Ipv6Subnet {
   /** CIDR. */
   readonly subnet: string;
   readonly gateway: string;
+  /** CIDR of the part that addresses are given from. Absent: the whole subnet. */
+  readonly range?: string;
 }
 /** IPv6 as a user asks for it. */
 export interface Ipv6Wish {
   /** Null: a free one. */
   readonly subnet: string | null;
   readonly gateway: string | null;
+  readonly range?: string;
 }
 /** Unique local addresses, of which networks get theirs whose users ask for none in particular. */
 const chosenPrefix = "fd73:686f:616c";
@@ -40,7 +43,7 @@ export function subnetOfVni(vni: number): string {
 /** The IPv6 subnet of a new network, or why it cannot be. `free`: the one if none is asked for. `others`: those that are taken, by their networks' names. */
 export function planIpv6(
   name: string,
-  { gateway, subnet: asked }: Ipv6Wish,
+  { gateway, range, subnet: asked }: Ipv6Wish,
   four: { readonly block: Cidr; readonly gateway: string },
   free: string,
   others: ReadonlyMap<string, string>,
@@ -52,9 +55,17 @@ export function planIpv6(
   if (parsed === null) return wrong("it is no IPv6 block such as fd00::/64");
   const { address, block } = parsed;
   if (address !== block.base) return wrong(`it should be ${formatCidr6(block)}`);
-  if (sizeOf6(block) < BigInt(sizeOf(four.block))) {
+  const pool = range === undefined ? block : parseCidr6(range)?.block;
+  if (
+    pool === undefined ||
+    !contains6(block, pool.base) ||
+    pool.prefixLength < block.prefixLength
+  ) {
+    return wrong(`it doesn't contain the ip-range ${range}`);
+  }
+  if (sizeOf6(pool) < BigInt(sizeOf(four.block))) {
     return wrong(
-      `it has fewer addresses than the network's IPv4 subnet, a /${four.block.prefixLength}; take one of /64`,
+      `${range === undefined ? "it" : "its ip-range"} has fewer addresses than the network's IPv4 subnet, a /${four.block.prefixLength}; take one of /64`,
     );
   }
   for (const [other, taken] of others) {
@@ -65,15 +76,16 @@ export function planIpv6(
       `network ${name}: invalid pool request: Pool overlaps with other one on this address space: ${text} overlaps ${taken} of network ${other}; choose another subnet`,
     );
   }
-  const subnet = formatCidr6(block);
-  const own = counterpart(subnet, four.block, four.gateway);
-  if (gateway !== null && parseIpv6(gateway) !== parseIpv6(own)) {
-    return failure(
-      "not-implemented",
-      `network ${name}: the IPv6 gateway ${gateway} is not supported; leave it out, or take ${own}, which has the place of the IPv4 gateway ${four.gateway}`,
-    );
+  const router =
+    gateway === null ? pool.base + placeOf(four.block, four.gateway) : parseIpv6(gateway);
+  if (router === null || !contains6(block, router) || router === block.base) {
+    return wrong(`the gateway ${gateway} is not one of its host addresses`);
   }
-  return { subnet, gateway: own };
+  return {
+    subnet: formatCidr6(block),
+    gateway: formatIpv6(router),
+    ...(range !== undefined && { range: formatCidr6(pool) }),
+  };
 }
 
 /** The IPv6 address that goes with an IPv4 one of this network; undefined where it has none. */
@@ -83,26 +95,37 @@ export function ipv6On(
 ): { readonly address: string; readonly prefixLength: number } | undefined {
   if (ipv6 === undefined) return undefined;
   return {
-    address: counterpart(ipv6.subnet, blockOf(subnet), address),
+    address: counterpart(ipv6, blockOf(subnet), address),
     prefixLength: Number(ipv6.subnet.split("/")[1]),
   };
 }
 
-/** The IPv6 address that goes with an IPv4 one. */
-export function counterpart(subnet: string, four: Cidr, address: string): string {
-  const block = parseCidr6(subnet)?.block;
-  const value = parseIpv4(address);
-  assert(block !== undefined && value !== null, `${subnet} and ${address} were planned`);
-  return formatIpv6(block.base + BigInt(value - four.base));
+/** The IPv6 address that goes with a container's IPv4 one. Where that is the gateway it takes the last place, which is IPv4's broadcast address. */
+export function counterpart(six: Ipv6Subnet, four: Cidr, address: string): string {
+  const first = firstOf(six);
+  const found = formatIpv6(first + placeOf(four, address));
+  return found === six.gateway ? formatIpv6(first + BigInt(sizeOf(four) - 1)) : found;
 }
 
 /** The IPv4 address whose counterpart this is; null when it is none's. */
-export function counterpartOf(subnet: string, four: Cidr, address: string): number | null {
-  const block = parseCidr6(subnet)?.block;
-  const value = parseIpv6(address);
-  if (block === undefined || value === null) return null;
-  const place = value - block.base;
-  return place >= 0n && place < BigInt(sizeOf(four)) ? four.base + Number(place) : null;
+export function counterpartOf(six: Ipv6Subnet, four: Cidr, address: string): number | null {
+  const [first, last] = [firstOf(six), BigInt(sizeOf(four) - 1)];
+  const value = parseIpv6(parseIpv6(address) === first + last ? six.gateway : address);
+  if (value === null) return null;
+  const place = value - first;
+  return place >= 0n && place <= last ? four.base + Number(place) : null;
+}
+
+function firstOf({ range, subnet }: Ipv6Subnet): bigint {
+  const block = parseCidr6(range ?? subnet)?.block;
+  assert(block !== undefined, `${range ?? subnet} was planned`);
+  return block.base;
+}
+
+function placeOf(four: Cidr, address: string): bigint {
+  const value = parseIpv4(address);
+  assert(value !== null, `${address} was planned`);
+  return BigInt(value - four.base);
 }
 
 /** The reason why a container cannot ask for this address, in docker's words; null when it can. */

@@ -10,6 +10,8 @@ export interface UserAttachment extends Attachment {
   readonly interfaceName?: string;
   /** `CONTAINER:ALIAS`: its own names for others on the network. Absent: none. */
   readonly links?: readonly string[];
+  /** Further addresses of its interface, from 169.254.0.0/16. Absent: none. */
+  readonly linkLocal?: readonly string[];
 }
 /** A task of this node, or a container that somebody made, and that needs its networks. */
 export interface NetworkUser {

@@ -51,6 +51,7 @@ export interface WantedPort {
   readonly isolated?: true;
   /** Absent: it has IPv4 alone. */
   readonly ipv6?: { readonly address: string; readonly gateway: string | null };
+  readonly linkLocal?: readonly string[];
   /** Absent: it is a port of the sandbox's bridge. */
   readonly macvlan?: NativeMacvlan;
 }
@@ -352,6 +353,7 @@ function portOf(
       mac: attachment.mac,
       mtu,
       gateway: way?.attachment === attachment ? way.gateway : null,
+      ...(attachment.linkLocal && { linkLocal: attachment.linkLocal.map((one) => `${one}/16`) }),
       ...(attachment.ipv6 !== undefined && {
         ipv6: {
           address: `${attachment.ipv6.address}/${attachment.ipv6.prefixLength}`,

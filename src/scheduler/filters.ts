@@ -2,7 +2,7 @@
 
 import { formatConstraint } from "../model/constraint.ts";
 import { canEncrypt } from "../model/encryption.ts";
-import { countOf } from "../model/generic-resources.ts";
+import { claim, countOf, holds, namedIn, without } from "../model/generic-resources.ts";
 import type { Candidate } from "./candidate.ts";
 import { firstUnmet, nodeValue } from "./constraint.ts";
 import type { Platform, TaskRequirements } from "./task-requirements.ts";
@@ -32,7 +32,7 @@ const resources: NodeFilter = {
   admits: ({ reservations, genericReservations }, { free, freeGeneric }) =>
     fits(reservations.nanoCpus, free.nanoCpus) &&
     fits(reservations.memoryBytes, free.memoryBytes) &&
-    genericReservations.every(({ kind, value }) => fits(value, countOf(freeGeneric, kind))),
+    (genericReservations.length === 0 || claim(freeGeneric, genericReservations) !== null),
   explain: (nodeCount) => `insufficient resources on ${nodes(nodeCount)}`,
   refusal: ({ reservations, genericReservations }, { free, freeGeneric }) => {
     const lacking: string[] = [];
@@ -46,8 +46,14 @@ const resources: NodeFilter = {
         `it reserves ${mebibytes(reservations.memoryBytes)} of memory, ${mebibytes(free.memoryBytes)} are free`,
       );
     }
-    for (const { kind, value } of genericReservations) {
-      const left = Math.max(0, countOf(freeGeneric, kind));
+    const named = namedIn(genericReservations);
+    for (const one of named) {
+      if (!holds(freeGeneric, [one]))
+        lacking.push(`it reserves ${one.kind} ${one.name}, which is not free here`);
+    }
+    for (const { kind, value, name } of genericReservations) {
+      if (name !== undefined) continue;
+      const left = Math.max(0, countOf(without(freeGeneric, named), kind));
       if (!fits(value, left)) lacking.push(`it reserves ${value} ${kind}, ${left} are free`);
     }
     return lacking.join("; ");

@@ -101,6 +101,8 @@ export interface ServiceSpecJson {
   Name?: string;
   Labels: Record<string, string> | null;
   TaskTemplate: TaskTemplateJson;
+  /** The older place of the task's networks; it counts where the task has none. */
+  Networks?: TaskTemplateJson["Networks"];
   Mode: ServiceModeJson;
   UpdateConfig?: UpdateConfigJson;
   RollbackConfig?: UpdateConfigJson;

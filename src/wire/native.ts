@@ -245,6 +245,8 @@ export type NetworkOp =
       readonly isolated?: boolean;
       /** Its address, with its prefix length, and its default route, unless that is null. Absent: it has no IPv6. */
       readonly ipv6?: { readonly address: string; readonly gateway: string | null };
+      /** Further IPv4 addresses, each with its prefix length. Absent: none. */
+      readonly linkLocal?: readonly string[];
       /** Present: no veth pair, but an interface beside one of the machine's. The sandbox has no bridge then. */
       readonly macvlan?: NativeMacvlan;
     }

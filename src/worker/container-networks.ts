@@ -239,8 +239,15 @@ export class UserContainerNetworks implements ContainerNetworks {
       while (taken.has(`eth${number}`)) number++;
       const interfaceName = `eth${number}`;
       taken.add(interfaceName);
-      const { aliases, links, mac } = endpoint;
-      return { ...attachment, mac: mac ?? attachment.mac, aliases, links, interfaceName };
+      const { aliases, linkLocal, links, mac } = endpoint;
+      return {
+        ...attachment,
+        mac: mac ?? attachment.mac,
+        aliases,
+        links,
+        interfaceName,
+        ...(linkLocal && { linkLocal }),
+      };
     });
   }
 

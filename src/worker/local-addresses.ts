@@ -30,7 +30,7 @@ export class LocalAddresses {
     const value = addressOf(address);
     const { ipv6: own, subnet } = this.#local;
     if (own !== undefined && ipv6 !== undefined) {
-      const isChosen = ipv6 !== counterpart(own.subnet, blockOf(subnet), address);
+      const isChosen = ipv6 !== counterpart(own, blockOf(subnet), address);
       if (isChosen) this.#chosen.set(userId, ipv6);
     }
     this.#held.set(userId, value);
@@ -47,7 +47,8 @@ export class LocalAddresses {
     const used = [...this.#held.values(), ...this.#counterparts([...this.#chosen.values()])];
     const isTaken = (address: Ipv4): boolean => address === gateway || used.includes(address);
     if (ipv6 !== undefined) {
-      if ([...this.#chosen.values()].includes(ipv6) || this.#counterparts([ipv6]).some(isTaken)) {
+      const isChosen = [this.#local.ipv6?.gateway, ...this.#chosen.values()].includes(ipv6);
+      if (isChosen || this.#counterparts([ipv6]).some((address) => used.includes(address))) {
         throw failure("forbidden", "Address already in use");
       }
       this.#chosen.set(userId, ipv6);
@@ -89,9 +90,7 @@ export class LocalAddresses {
   #counterparts(addresses: readonly string[]): readonly Ipv4[] {
     const { ipv6, subnet } = this.#local;
     if (ipv6 === undefined) return [];
-    return addresses.flatMap(
-      (address) => counterpartOf(ipv6.subnet, blockOf(subnet), address) ?? [],
-    );
+    return addresses.flatMap((address) => counterpartOf(ipv6, blockOf(subnet), address) ?? []);
   }
 }
 

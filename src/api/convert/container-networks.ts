@@ -170,6 +170,7 @@ function writeAsked(
   const wishes = {
     ...(address !== null && { IPv4Address: address }),
     ...(ipv6Address !== undefined && { IPv6Address: ipv6Address }),
+    ...(asked.linkLocal && { LinkLocalIPs: asked.linkLocal }),
   };
   return {
     IPAMConfig: Object.keys(wishes).length === 0 ? null : wishes,

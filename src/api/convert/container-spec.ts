@@ -181,11 +181,14 @@ function writeDns(dns: ContainerSpec["dns"], defaults: boolean): object | null {
   return omitEmpty({ Nameservers: dns.nameservers, Search: dns.search, Options: dns.options });
 }
 
-function readPrivileges(fields: GoJsonReader): Pick<ContainerSpec, "noNewPrivileges" | "seccomp"> {
+function readPrivileges(
+  fields: GoJsonReader,
+): Pick<ContainerSpec, "noNewPrivileges" | "seccomp" | "selinuxDisabled"> {
   const privileges = fields.object("Privileges");
   if (privileges === null) return { noNewPrivileges: false, seccomp: null };
   privileges.refuse("CredentialSpec", "credential specs");
-  privileges.refuse("SELinuxContext", "SELinux contexts");
+  const selinux = privileges.object("SELinuxContext");
+  for (const part of ["User", "Role", "Type", "Level"]) selinux?.refuse(part, "SELinux contexts");
   const appArmor = privileges.object("AppArmor");
   const appArmorMode = appArmor?.text("Mode") ?? "";
   // No profile is loaded for containers: what asks for none has it.
@@ -197,7 +200,9 @@ function readPrivileges(fields: GoJsonReader): Pick<ContainerSpec, "noNewPrivile
   const read = {
     noNewPrivileges: privileges.flag("NoNewPrivileges"),
     seccomp: seccomp === null ? null : readSeccomp(seccomp),
+    ...(selinux?.flag("Disable") && { selinuxDisabled: true as const }),
   };
+  selinux?.done();
   privileges.done();
   return read;
 }
@@ -220,10 +225,15 @@ function readSeccomp(seccomp: GoJsonReader): ContainerSpec["seccomp"] {
   }
 }
 
-function writePrivileges({ noNewPrivileges, seccomp }: ContainerSpec): object | null {
-  if (!noNewPrivileges && seccomp === null) return null;
+function writePrivileges({
+  noNewPrivileges,
+  seccomp,
+  selinuxDisabled,
+}: ContainerSpec): object | null {
+  if (!noNewPrivileges && seccomp === null && !selinuxDisabled) return null;
   return omitEmpty({
     NoNewPrivileges: noNewPrivileges,
+    SELinuxContext: selinuxDisabled ? { Disable: true } : null,
     Seccomp:
       seccomp === null
         ? null

@@ -24,7 +24,10 @@ export function isContainerMode(mode: string): boolean {
 export function readEndpoint(networkName: string, settings: GoJsonReader): EndpointConfig {
   const addresses = settings.object("IPAMConfig");
   const ipv6Address = addresses?.textOrNull("IPv6Address") ?? null;
-  addresses?.refuse("LinkLocalIPs", "link-local addresses of containers");
+  const linkLocal = [...new Set(addresses?.texts("LinkLocalIPs"))];
+  if (linkLocal.some((address) => address.includes(":"))) {
+    throw settings.unsupported("link-local addresses of IPv6 are not supported");
+  }
   const gatewayPriority = settings.number("GwPriority");
   const endpoint: EndpointConfig = {
     networkId: "",
@@ -32,6 +35,7 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
     aliases: settings.texts("Aliases"),
     address: addresses?.textOrNull("IPv4Address") ?? null,
     ...(ipv6Address !== null && { ipv6Address: normalized(ipv6Address) }),
+    ...(linkLocal.length > 0 && { linkLocal }),
     mac: settings.textOrNull("MacAddress"),
     links: settings.texts("Links").map(readLink),
     driverOptions: settings.textMap("DriverOpts"),
@@ -123,7 +127,9 @@ function normalized(text: string): string {
 function requireEndpoint(endpoint: EndpointConfig): void {
   const { networkName, address, aliases, ipv6Address = null, mac } = endpoint;
   const isPredefined = networkName === defaultNetwork;
+  const foreign = endpoint.linkLocal?.find((one) => !isIPv4(one) || !one.startsWith("169.254."));
   refuseAny([
+    [foreign !== undefined, `invalid link-local IP address: ${foreign}`],
     [
       isPredefined && (address !== null || ipv6Address !== null),
       "user specified IP address is supported on user defined networks only",

@@ -11,7 +11,7 @@ export function writeImageSummary(image: Image, usage: ImageUsage | null): objec
     Created: Math.floor((image.createdAt ?? 0) / 1000),
     Id: image.id,
     Labels: image.config.labels,
-    ParentId: "",
+    ParentId: image.parentId ?? "",
     RepoDigests: image.digests,
     RepoTags: image.tags,
     SharedSize: usage?.sharedBytes ?? -1,
@@ -28,7 +28,7 @@ export function writeImage(image: Image, storageDriver: string): object {
     Id: image.id,
     RepoTags: image.tags,
     RepoDigests: image.digests,
-    Parent: "",
+    Parent: image.parentId ?? "",
     // As docker: an image that says nothing has the words of its last step.
     Comment: image.comment || (image.history.at(-1)?.comment ?? ""),
     ...(image.createdAt !== null && { Created: timeText(image.createdAt) }),
@@ -36,7 +36,8 @@ export function writeImage(image: Image, storageDriver: string): object {
     Author: image.author,
     Config: config,
     // Gone since API 1.45; docker-compose 1 cannot make a container anew without it.
-    ContainerConfig: config,
+    ContainerConfig: { ...config, ...omitEmpty({ Image: image.container?.image }) },
+    ...omitEmpty({ Container: image.container?.id }),
     Architecture: image.architecture,
     ...omitEmpty({ Variant: image.variant }),
     Os: image.os,

@@ -43,7 +43,8 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
     ...readIpam(fields, hasIpv6),
   };
   const ingress = fields.flag("Ingress");
-  if (ingress && hasIpv6) throw fields.unsupported("IPv6 of the ingress network is not supported");
+  if (ingress && common.ipv6)
+    throw fields.unsupported("IPv6 of the ingress network is not supported");
   if (driver === "overlay") requireKnownOptions(fields, common.driverOptions);
   else if (ingress) {
     throw failure("invalid", "routing-mesh networks are of driver overlay; add `--driver overlay`");
@@ -123,15 +124,15 @@ function readIpam(fields: GoJsonReader, hasIpv6: boolean): Ipam {
     return read;
   });
   ipam.done();
-  const isOfIpv6 = ({ subnet }: Pool) => hasIpv6 && subnet?.includes(":") === true;
+  const isOfIpv6 = ({ subnet }: Pool) => subnet?.includes(":") === true;
   const [pool = none, ...more] = pools.filter((one) => !isOfIpv6(one));
   const [six = none, ...more6] = pools.filter(isOfIpv6);
   if (more.length + more6.length > 0) {
     throw ipam.unsupported("several subnets in one network are not supported yet");
   }
-  if (six.addressRange !== null || Object.keys(six.reservedAddresses).length > 0) {
+  if (Object.keys(six.reservedAddresses).length > 0) {
     throw ipam.unsupported(
-      "an ip-range and auxiliary addresses of an IPv6 subnet are not supported: its addresses go with those of IPv4",
+      "auxiliary addresses of an IPv6 subnet are not supported: its addresses go with those of IPv4",
     );
   }
   const needsSubnet =
@@ -144,8 +145,12 @@ function readIpam(fields: GoJsonReader, hasIpv6: boolean): Ipam {
       "invalid network config:\nmissing subnet: a gateway, an ip-range and auxiliary addresses need the subnet that they lie in",
     );
   }
-  const ipv6 = { subnet: six.subnet, gateway: six.gateway };
-  return { ...pool, ...options, ...(hasIpv6 && { ipv6 }) };
+  const ipv6 = {
+    subnet: six.subnet,
+    gateway: six.gateway,
+    ...(six.addressRange !== null && { range: six.addressRange }),
+  };
+  return { ...pool, ...options, ...((hasIpv6 || six.subnet !== null) && { ipv6 }) };
 }
 
 /** The one pool of a network as docker's IPAM has it. */
@@ -163,7 +168,14 @@ function writePool(
 }
 
 function ipv6Pools(ipv6: Network["ipv6"]): readonly object[] {
-  return ipv6 === undefined ? [] : [writePool(ipv6.subnet, ipv6.gateway, undefined)];
+  return ipv6 === undefined
+    ? []
+    : [
+        writePool(ipv6.subnet, ipv6.gateway, {
+          addressRange: ipv6.range ?? null,
+          reservedAddresses: {},
+        }),
+      ];
 }
 
 /** Fields that an inspection adds to a listed network. */

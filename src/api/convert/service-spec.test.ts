@@ -191,13 +191,18 @@ const whole = (fields: Json) => ({ ...container({}), ...fields });
 const refusals: readonly (readonly [string, Json])[] = [
   ["isolation hyperv", container({ Isolation: "hyperv" })],
   ["credential specs", container({ Privileges: { CredentialSpec: { File: "x" } } })],
-  ["SELinux contexts", container({ Privileges: { SELinuxContext: { Disable: true } } })],
+  ["SELinux contexts", container({ Privileges: { SELinuxContext: { Type: "spc_t" } } })],
   ["AppArmor mode x", container({ Privileges: { AppArmor: { Mode: "x" } } })],
   ["mounts of type cluster", container({ Mounts: [{ Type: "cluster", Target: "/v" }] })],
   ["log driver syslog", task({ LogDriver: { Name: "syslog" } })],
   ["runtime plugin", task({ Runtime: "plugin" })],
   ["plugin tasks", task({ PluginSpec: { Name: "p" } })],
-  ["driver options", task({ Networks: [{ Target: "n", DriverOpts: { a: "b" } }] })],
+  [
+    "driver options",
+    task({
+      Networks: [{ Target: "n", DriverOpts: { "com.docker.network.endpoint.ifname": "b" } }],
+    }),
+  ],
 ];
 test.each(refusals)("%s: refused by name", (what, body) => {
   const error = errorOf(() => readServiceSpec(body, "service create"));
@@ -296,3 +301,16 @@ function errorOf(act: () => unknown): ShoalError {
   }
   throw new Error("nothing was refused");
 }
+
+test.each([
+  container({ Privileges: { SELinuxContext: { Disable: true } } }),
+  task({ Networks: [{ Target: "n", DriverOpts: { a: "b" } }] }),
+  task({
+    Resources: {
+      Reservations: { GenericResources: [{ NamedResourceSpec: { Kind: "gpu", Value: "a" } }] },
+    },
+  }),
+  { ...task({}), Networks: [{ Target: "n" }] },
+])("a library reads back what it sent: %j", (body) => {
+  expect(writeServiceSpec(readServiceSpec(body, "service create"), false)).toMatchObject(body);
+});

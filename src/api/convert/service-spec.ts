@@ -22,6 +22,8 @@ export function readServiceSpec(body: unknown, operation: string): ServiceSpec {
     labels: fields.textMap("Labels"),
     mode: readMode(fields),
     task,
+    ...(legacyNetworks.length > 0 &&
+      task.networks === legacyNetworks && { hasLegacyNetworks: true }),
     update: readUpdateConfig(fields, "UpdateConfig", "update"),
     rollback: readUpdateConfig(fields, "RollbackConfig", "rollback"),
     ...readEndpointSpec(fields),
@@ -37,10 +39,12 @@ export function writeServiceSpec(spec: ServiceSpec, defaults: boolean): object {
   const update = spec.update ?? config;
   const rollback = spec.rollback ?? config;
   const endpoint = writeEndpointSpec(spec, defaults);
+  const task = writeTaskSpec(spec.task, defaults);
   return {
     Name: spec.name,
     Labels: spec.labels,
-    TaskTemplate: { ...writeTaskSpec(spec.task, defaults), Runtime: "container" },
+    TaskTemplate: { ...task, Runtime: "container" },
+    ...(spec.hasLegacyNetworks && { Networks: task["Networks"] }),
     Mode: writeMode(spec.mode),
     ...(update !== null && { UpdateConfig: writeUpdateConfig(update) }),
     ...(rollback !== null && { RollbackConfig: writeUpdateConfig(rollback) }),

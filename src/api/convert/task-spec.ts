@@ -9,6 +9,7 @@ import type {
   TaskSpec,
 } from "../../model/task.ts";
 import { readContainerSpec, writeContainerSpec } from "./container-spec.ts";
+import { writeGenericResource } from "./generic-resource.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 
@@ -54,7 +55,7 @@ export function writeTaskSpec(spec: TaskSpec, defaults: boolean): Record<string,
         ? null
         : spec.networks.map((network) => ({
             Target: network.target,
-            ...omitEmpty({ Aliases: network.aliases }),
+            ...omitEmpty({ Aliases: network.aliases, DriverOpts: network.driverOptions }),
           })),
     LogDriver:
       spec.logDriver === null
@@ -67,10 +68,15 @@ export function writeTaskSpec(spec: TaskSpec, defaults: boolean): Record<string,
 /** Reads `Networks` of a task or, as older clients send it, of a service. */
 export function readNetworks(fields: GoJsonReader): readonly NetworkAttachmentSpec[] {
   return fields.objects("Networks").map((network) => {
-    network.refuse("DriverOpts", "driver options of a network attachment");
+    const driverOptions = network.textMap("DriverOpts");
+    const names = Object.keys(driverOptions);
+    const effective = names.find((name) => name.startsWith("com.docker.network."));
+    if (effective !== undefined) {
+      throw network.unsupported(`driver options such as ${effective} are not supported yet`);
+    }
     const attachment = { target: network.text("Target"), aliases: network.texts("Aliases") };
     network.done();
-    return attachment;
+    return names.length === 0 ? attachment : { ...attachment, driverOptions };
   });
 }
 
@@ -105,10 +111,10 @@ function readReservations(
 function readGenericReservation(resource: GoJsonReader): GenericReservation {
   const named = resource.object("NamedResourceSpec");
   if (named !== null) {
-    throw failure(
-      "invalid",
-      `rpc error: code = InvalidArgument desc = a service reserves a number of ${named.text("Kind")}, not one by its name`,
-    );
+    const read = { kind: named.text("Kind"), value: 1, name: named.text("Value") };
+    named.done();
+    resource.done();
+    return read;
   }
   const counted = resource.object("DiscreteResourceSpec");
   const read = { kind: counted?.text("Kind") ?? "", value: counted?.number("Value") ?? 0 };
@@ -132,9 +138,11 @@ function writeResources({ limits, reservations, genericReservations }: TaskSpec)
       omitEmpty({
         NanoCPUs: reservations.nanoCpus,
         MemoryBytes: reservations.memoryBytes,
-        GenericResources: genericReservations.map(({ kind, value }) => ({
-          DiscreteResourceSpec: { Kind: kind, Value: value },
-        })),
+        GenericResources: genericReservations.map(({ kind, value, name }) =>
+          writeGenericResource(
+            name === undefined ? { kind, value, name: null } : { kind, value: null, name },
+          ),
+        ),
       }),
   });
 }

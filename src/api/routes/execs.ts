@@ -11,6 +11,7 @@ import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
 import { streamRoute } from "../streams.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
+import { compareVersions, versionOf } from "../version.ts";
 
 export function execRoutes(app: FastifyInstance, context: ApiContext): void {
   const { execs } = context.backend.containers;
@@ -54,7 +55,10 @@ export function execRoutes(app: FastifyInstance, context: ApiContext): void {
   });
 
   app.get("/exec/:id/json", async (request, reply) =>
-    sendJson(reply, writeExec(await execs.get(pathPart(request, "id")))),
+    sendJson(
+      reply,
+      writeExec(await execs.get(pathPart(request, "id")), versionOf(request.originalUrl)),
+    ),
   );
 }
 
@@ -94,7 +98,10 @@ function readStart(body: unknown): {
   return read;
 }
 
-function writeExec({ id, containerId, request, state, pid, exitCode }: Exec): object {
+function writeExec(exec: Exec, version: string): object {
+  const { id, containerId, request, state, pid } = exec;
+  // Clients of docker 20.10's API know one code for every program that could not be started.
+  const exitCode = exec.startFailed && compareVersions(version, "1.41") <= 0 ? 126 : exec.exitCode;
   const [entrypoint = "", ...args] = request.command;
   return {
     ID: id,

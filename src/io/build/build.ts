@@ -373,6 +373,8 @@ export class Build {
       digests: _digests,
       sizeBytes: _size,
       buildSteps: _steps,
+      parentId: _parent,
+      container: _container,
       ...own
     } = image;
     const config = withPath(own.config);

@@ -30,6 +30,7 @@ export function createCommit(context: CommitContext): ContainerBackend["commit"]
     const { comment, author } = request;
     const options = {
       parentId: image.id,
+      container: { id: container.id, image: container.imageRef },
       run: committedRun(containerRun(container, image.config), request.config, request.changes),
       author,
       comment,

@@ -200,7 +200,13 @@ export class ImageCatalog {
   image(id: Digest): Image {
     const { record, config } = this.#known(id);
     const sizeBytes = record.layers.reduce((sum, layer) => sum + layer.bytes, 0);
-    return { ...config, id, ...this.names.of(id), sizeBytes };
+    return {
+      ...config,
+      id,
+      ...this.names.of(id),
+      sizeBytes,
+      ...(record.parent && { parentId: record.parent }),
+    };
   }
 
   lookUp(reference: Reference): Digest | undefined {

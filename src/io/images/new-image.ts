@@ -16,6 +16,7 @@ export interface NewImage {
   readonly layer: AsyncIterable<Uint8Array> | null;
   /** The image below; null: none. */
   readonly parent: Image | null;
+  readonly container?: Image["container"];
   readonly platform: Pick<ConfigFile, "os" | "architecture" | "variant">;
   readonly run: ImageConfig;
   readonly author: string;
@@ -58,6 +59,7 @@ export async function makeImage(context: MakeContext, made: NewImage): Promise<D
       ...platform,
       diffIds,
       config: made.run,
+      ...(made.container && { container: made.container }),
       history: [...(parent?.history ?? []), step],
     };
     const blob = top === null ? null : layerBlob(top.file);

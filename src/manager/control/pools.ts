@@ -1,6 +1,7 @@
 /** The address pools that a cluster is founded with. */
 import { failure } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
+import { defaultAddressPool } from "../../model/defaults.ts";
 import { defaultGateway, firstFreeSubnet } from "../../overlay-net/addresses.ts";
 
 /** Throws ShoalError("invalid") when a pool is malformed, overlaps another, or lies over one of the host's routes. */
@@ -30,7 +31,8 @@ export function validatePools(
       throw failure("invalid", `address pools ${formatCidr(twin)} and ${pool} overlap`);
     }
     const route = blocks(routes).find((other) => overlaps(other, block));
-    if (route !== undefined) {
+    // Libraries name the default pool when only a subnet size is asked for; its subnets keep clear of routes.
+    if (route !== undefined && pool !== defaultAddressPool) {
       throw failure(
         "invalid",
         `address pool ${pool} overlaps ${formatCidr(route)}, which this host has a route to; choose another with --default-addr-pool`,
