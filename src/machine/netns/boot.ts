@@ -87,7 +87,7 @@ export function takesSigterm(identity: InitIdentity): boolean {
 }
 
 /** Processor time that a living process has used, in user mode and in the kernel. */
-export function processorSeconds({ pid }: InitIdentity): number {
+export function processorSeconds({ pid }: Pick<InitIdentity, "pid">): number {
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
   const [user, system] = stat
     .slice(stat.lastIndexOf(")") + 2)

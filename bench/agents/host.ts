@@ -1,0 +1,102 @@
+/** A process that holds many agents, each with its own certificate and session. It ends with its parent. */
+import { createNodeKey, heldCertificate } from "../../src/io/cluster/certificates.ts";
+import { fetchRoot, openSession, requestJoin } from "../../src/io/cluster/client.ts";
+import { systemClock } from "../../src/io/host/system-clock.ts";
+import { systemRandom } from "../../src/io/host/system-random.ts";
+import { silentLog } from "../../src/lib/log.ts";
+import { Semaphore } from "../../src/lib/semaphore.ts";
+import { digestOfToken } from "../../src/manager/ca/join-token.ts";
+import type { NodeDescription } from "../../src/model/node.ts";
+import { type Agent, createAgent } from "../../src/worker/agent.ts";
+import { emptyDb, emptyExecutor, emptyNetworks } from "./empty-machine.ts";
+import type { Counts, Order } from "./hosts.ts";
+
+const joinsAtOnceMax = 16;
+const reportMs = 200;
+/** The address that agents advertise: loopback, so that a manager that dials one stays in its own namespace. */
+const ownHost = "127.0.0.1";
+const clusterAddress = `${ownHost}:9`;
+
+const started = new Set<string>();
+/** The agents that a leader has put on record since the count began. */
+const registered = new Set<Agent>();
+let sessions = 0;
+let dials = 0;
+
+/** Resolves when the node is ready in the managers' rows, as `docker swarm join` does. */
+async function join(
+  hostname: string,
+  manager: string,
+  caPem: string,
+  token: string,
+): Promise<void> {
+  const { csrPem, keyPem } = await createNodeKey();
+  const request = { token, csrPem, availability: "active", clusterAddress, hostname } as const;
+  const { nodeId, certificatePem, managers } = await requestJoin(manager, caPem, request);
+  const identity = { caPem, certificatePem, keyPem };
+  const description: NodeDescription = {
+    hostname,
+    os: "linux",
+    architecture: "x86_64",
+    resources: { nanoCpus: 4e9, memoryBytes: 16 * 2 ** 30 },
+    genericResources: [],
+    engineVersion: "bench",
+    engineLabels: {},
+    dataPathAddress: ownHost,
+    underlayMtu: 1500,
+    routes: [],
+    certificate: heldCertificate(caPem, certificatePem),
+  };
+  await new Promise<void>((resolve, reject) => {
+    const agent = createAgent({
+      nodeId,
+      clusterAddress: () => clusterAddress,
+      managers,
+      connect(address) {
+        dials += 1;
+        return openSession(address, identity);
+      },
+      executor: emptyExecutor(started),
+      networks: emptyNetworks(),
+      db: emptyDb,
+      clock: systemClock,
+      random: systemRandom,
+      log: silentLog,
+      describe: async () => description,
+      onMembership: () => {},
+      onRegistered() {
+        sessions += 1;
+        registered.add(agent);
+        resolve();
+      },
+    });
+    agent.start().catch(reject);
+  });
+}
+
+async function obey(order: Order): Promise<void> {
+  if (order.kind === "count-anew") {
+    registered.clear();
+    return;
+  }
+  const { hostnames, managers, token } = order;
+  const caPem = await fetchRoot(managers[0] ?? "", digestOfToken(token));
+  const turns = new Semaphore(joinsAtOnceMax);
+  await Promise.all(
+    hostnames.map((name, index) =>
+      turns.run(() => join(name, managers[index % managers.length] ?? "", caPem, token)),
+    ),
+  );
+}
+
+process.on("message", (order: Order) => {
+  obey(order).catch((error: unknown) => {
+    process.stderr.write(`agents: ${String(error)}\n`);
+    process.exit(1);
+  });
+});
+process.on("disconnect", () => process.exit(0));
+setInterval(() => {
+  const connected = [...registered].filter((agent) => agent.connected).length;
+  process.send?.({ connected, sessions, dials, started: started.size } satisfies Counts);
+}, reportMs);
