@@ -38,6 +38,11 @@ export type ToAgent =
       readonly session: string;
       readonly heartbeatMs: number;
     }
+  /**
+   * The factor by which a large cluster stretches the welcome's period and the waits between dials; it is answered with a
+   * heartbeat at once. Agents of earlier releases ignore it and keep the welcome's period.
+   */
+  | { readonly kind: "pace"; readonly slowdown: number }
   /** Once a session: the cluster has on record that this node is here, ready, and what it says of itself. */
   | { readonly kind: "registered" }
   /** Where managers are now (`host:port`), and what this node is meant to be. Sent on welcome and on change. */

@@ -256,6 +256,7 @@ class WorkerAgent implements Agent {
         return;
       }
       case "welcome":
+      case "pace":
       case "heartbeat-reply":
       case "goodbye":
         return;

@@ -41,6 +41,9 @@ export class Session {
   #preferred: string | null = null;
   #redirects = 0;
   #waitMs = 0;
+  #heartbeatMs = 0;
+  /** The factor on all waits. It outlives its session, because the next leader has as many nodes. */
+  #slowdown = 1;
   #heartbeat = 0;
   #answered = 0;
   #problem: string | null = null;
@@ -130,7 +133,7 @@ export class Session {
           return reject(lastError);
         }
         open++;
-        cancel = clock.wakeAt(after(clock.now(), dialStaggerMs), next);
+        cancel = clock.wakeAt(after(clock.now(), dialStaggerMs * this.#slowdown), next);
         connect(address).then(
           (channel) => {
             if (settled) return channel.close("another manager was quicker");
@@ -154,8 +157,10 @@ export class Session {
     this.#channel = channel;
     this.#problem = null;
     this.#welcomed = false;
-    this.#cancelTimer = clock.wakeAt(after(clock.now(), welcomeTimeoutMs), () =>
-      channel.close(`no welcome in ${welcomeTimeoutMs} ms`),
+    if (this.#slowdown > 1) channel.stopPings?.();
+    const welcomeMs = welcomeTimeoutMs * this.#slowdown;
+    this.#cancelTimer = clock.wakeAt(after(clock.now(), welcomeMs), () =>
+      channel.close(`no welcome in ${welcomeMs} ms`),
     );
     channel.onClose((reason) => {
       if (this.#channel !== channel) return;
@@ -177,11 +182,21 @@ export class Session {
         this.#welcomed = true;
         this.#waitMs = 0;
         this.#redirects = 0;
+        this.#heartbeatMs = message.heartbeatMs;
+        this.#slowdown = 1;
         this.#heartbeat = 0;
         this.#answered = 0;
         this.#cancelTimer();
         this.#beat(channel, message.heartbeatMs);
         this.#options.onState(true);
+        return;
+      case "pace":
+        this.#slowdown = message.slowdown;
+        // This message is as good a sign of life as the answer that may be under way.
+        this.#answered = this.#heartbeat;
+        this.#cancelTimer();
+        channel.stopPings?.();
+        this.#beat(channel, this.#heartbeatMs * this.#slowdown);
         return;
       case "heartbeat-reply":
         this.#answered = Math.max(this.#answered, message.sequence);
@@ -216,6 +231,8 @@ export class Session {
   #lost(): void {
     if (!this.#welcomed) return;
     this.#welcomed = false;
+    // A leader that steps down redirects all its nodes at the same moment.
+    if (this.#slowdown > 1) this.#redirects = redirectsMax;
     this.#options.onState(false);
   }
 
@@ -233,6 +250,8 @@ export class Session {
     }
     // One more redirect is followed after each wait: it may name a leader that was just elected.
     this.#redirects = Math.min(this.#redirects, redirectsMax - 1);
+    // The handshakes of a large cluster are spread evenly, or they would all time out together.
+    if (this.#slowdown > 1) return this.#options.random.below(reconnectMsMax * this.#slowdown);
     const half = this.#waitMs / 2;
     this.#waitMs = Math.min(Math.max(this.#waitMs * 2, reconnectMsMin), reconnectMsMax);
     return half === 0 ? 0 : half + this.#options.random.below(half);

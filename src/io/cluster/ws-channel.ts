@@ -64,6 +64,7 @@ export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
       onClosed = callback;
       if (closedFor !== null) callback(closedFor);
     },
+    stopPings: () => clearInterval(pinger),
     close(reason) {
       if (closedFor !== null) return;
       closedFor = reason;

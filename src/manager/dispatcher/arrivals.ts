@@ -57,15 +57,17 @@ export class Arrivals {
    * message: a killed daemon sends none, but the original of a copied machine does, and keeps its session.
    */
   admit(channel: AgentChannel, peer: SessionPeer, hello: Hello, open: () => void): void {
-    const { clock, log, sessionOf, refuseDuplicate } = this.#parts;
+    const { log, sessionOf, refuseDuplicate } = this.#parts;
     const before = sessionOf(peer.nodeId);
     if (before === undefined || before.instance === hello.instance) {
       open();
       return;
     }
-    const askedAt = clock.now();
+    // The next slow heartbeat would come too late; this asks for one now.
+    if (before.slowdown > 1) before.channel.send({ kind: "pace", slowdown: before.slowdown });
+    const heardAt = before.lastHeardAt;
     this.#wait(channel, duplicateCheckMs, () => {
-      const isAlive = sessionOf(peer.nodeId) === before && before.lastHeardAt > askedAt;
+      const isAlive = sessionOf(peer.nodeId) === before && before.lastHeardAt > heardAt;
       if (!isAlive) {
         open();
         return;

@@ -10,6 +10,7 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Action, Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
+import { AbsentNodes } from "./absent-nodes.ts";
 import { Arrivals, type Hello } from "./arrivals.ts";
 import {
   assignmentsFor,
@@ -21,19 +22,13 @@ import {
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
 import { isToldToStop, LeavingTasks, nodesOn } from "./leaving-tasks.ts";
-import {
-  assignWindowMs,
-  leaderGraceMs,
-  leavingMsMax,
-  reconnectGraceMs,
-  statusesPerMessageMax,
-} from "./limits.ts";
+import { assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { addressOf, clusterOf, managersOf, updateNodeIfOther } from "./node-rows.ts";
 import { checkedReport, isDescription, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
 import {
   type AgentChannel,
-  absenceMs,
+  adjustPace,
   heartbeatMsOf,
   isMessage,
   membershipOf,
@@ -80,8 +75,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #arrivals: Arrivals;
   /** Sessions that know a network. */
   readonly #byNetwork = new Map<string, Set<Session>>();
-  /** Nodes without session, each with the function that cancels its "down" timer. */
-  readonly #absent = new Map<string, () => void>();
+  readonly #absent: AbsentNodes;
   readonly #stale = new Set<Session>();
   readonly #leaving = new LeavingTasks();
   readonly #isHeld = (taskId: string): boolean => this.#leaving.isHeld(taskId);
@@ -96,6 +90,7 @@ class LeaderDispatcher implements Dispatcher {
   constructor(parts: DispatcherParts) {
     this.#parts = parts;
     this.#writer = createRowWriter(parts);
+    this.#absent = new AbsentNodes(parts, (nodeId) => this.#declareDown(nodeId));
     this.#arrivals = new Arrivals({
       clock: parts.clock,
       log: parts.log,
@@ -109,11 +104,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#unwatch = this.#parts.store.watch((committed) => this.#observe(committed));
     const view = this.#parts.store.view();
     this.#networkOfAll = networkOfAll(view)?.id ?? null;
-    for (const node of view.table("nodes").all()) {
-      if (node.state === "ready" || node.state === "disconnected") {
-        this.#expect(node.id, leaderGraceMs);
-      }
-    }
+    this.#absent.expectAll();
     // An earlier leader may have been waiting for the nodes, or not even have told them.
     const running = [...view.table("tasks").by("state", "running")];
     this.#hold(running.filter(({ desired }) => isTerminal(desired)));
@@ -126,8 +117,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#unwatch?.();
     this.#cancelFlush?.();
     this.#writer.stop();
-    for (const cancel of this.#absent.values()) cancel();
-    this.#absent.clear();
+    this.#absent.forgetAll();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
   }
@@ -173,7 +163,7 @@ class LeaderDispatcher implements Dispatcher {
       if (session === null || this.#sessions.get(session.nodeId) !== session) return;
       this.#parts.log.info({ nodeId: peer.nodeId, reason }, "session closed");
       this.#drop(session);
-      this.#expect(session.nodeId, reconnectGraceMs);
+      this.#absent.expect(session.nodeId);
     });
   }
 
@@ -195,7 +185,7 @@ class LeaderDispatcher implements Dispatcher {
     }
     const before = this.#sessions.get(node.id);
     if (before !== undefined) this.#closeSession(before, "superseded");
-    this.#forgetAbsent(node.id);
+    this.#absent.arrived(node.id);
 
     this.#holdOwn(node.id, view);
     const session: Session = {
@@ -206,6 +196,7 @@ class LeaderDispatcher implements Dispatcher {
       listening: hello.clusterAddress,
       instance: hello.instance,
       heartbeatMs: heartbeatMsOf(cluster, random),
+      slowdown: 1,
       have: assignmentsFor(view, node.id, this.#isHeld),
       left: new Map(),
       revision: 1,
@@ -222,6 +213,7 @@ class LeaderDispatcher implements Dispatcher {
     for (const id of session.have.networks.keys()) this.#joinNetwork(session, id);
     this.#watchHeartbeats(session, after(session.lastHeardAt, silenceMs(cluster, session)));
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
+    adjustPace(session, view);
     this.#tellMembership(session, view, managersOf(view), cluster);
     channel.send({ kind: "assign-all", revision: session.revision, set: setOf(session.have) });
     this.#register(session, hello.description);
@@ -236,6 +228,7 @@ class LeaderDispatcher implements Dispatcher {
       case "heartbeat":
         session.load = message.load ?? session.load;
         session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
+        adjustPace(session, this.#parts.store.view());
         return;
       case "status":
         this.#takeStatuses(session, message.updates);
@@ -261,21 +254,6 @@ class LeaderDispatcher implements Dispatcher {
 
   // Liveness.
 
-  /** Gives a node without session some time to come, `usualMs` or what the cluster allows; then it is down. */
-  #expect(nodeId: string, usualMs: number): void {
-    this.#absent.get(nodeId)?.();
-    const { store, clock } = this.#parts;
-    const graceMs = absenceMs(clusterOf(store.view()), usualMs);
-    const cancel = clock.wakeAt(after(clock.now(), graceMs), () => this.#declareDown(nodeId));
-    this.#absent.set(nodeId, cancel);
-  }
-
-  /** The node has a session, is gone, or is down by its row: until then it may still lead clients to tasks. */
-  #forgetAbsent(nodeId: string): void {
-    this.#absent.get(nodeId)?.();
-    this.#absent.delete(nodeId);
-  }
-
   #watchHeartbeats(session: Session, at: InstantMs): void {
     const { store, clock, log } = this.#parts;
     session.cancelDeadline = clock.wakeAt(at, () => {
@@ -297,9 +275,7 @@ class LeaderDispatcher implements Dispatcher {
       );
       this.#drop(session);
       session.channel.close("heartbeats missed");
-      // Stops wait for it until its row says that it is down.
-      this.#absent.set(session.nodeId, () => {});
-      this.#declareDown(session.nodeId);
+      this.#absent.giveUp(session.nodeId);
     });
   }
 
@@ -413,7 +389,7 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #nodesOf(attachments: Task["attachments"]): Set<string> {
-    return nodesOn(attachments, this.#byNetwork, this.#absent.keys());
+    return nodesOn(attachments, this.#byNetwork, this.#absent.ids());
   }
 
   #holdFor(taskId: string, nodeIds: Iterable<string>, until: InstantMs): void {
@@ -444,13 +420,13 @@ class LeaderDispatcher implements Dispatcher {
   #observeNode({ before, after: now }: Extract<Change, { readonly table: "nodes" }>): void {
     if (now === null) {
       const id = before?.id ?? "";
-      this.#forgetAbsent(id);
+      this.#absent.forget(id);
       this.#release(this.#leaving.lost(id));
       const session = this.#sessions.get(id);
       if (session !== undefined) this.#closeSession(session, "removed");
     } else if (now.state !== "ready" && before !== null) {
       if (now.state === "down") {
-        this.#forgetAbsent(now.id);
+        this.#absent.forget(now.id);
         this.#release(this.#leaving.lost(now.id));
       }
       // A previous leader's "down" was committed after the node reconnected: write "ready" again.

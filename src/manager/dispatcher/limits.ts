@@ -1,8 +1,12 @@
 /** Limits of the dispatcher, each with its unit. */
 
-/** Longest time between two heartbeats of a node. Where a longer period was set its silence may be longer. */
+/** Longest time between two heartbeats of a node in a small cluster. Where a longer period was set its silence may be longer. */
 export const heartbeatMsMax = 1_000;
-/** Shortest; a spec below it would be all heartbeats. */
+/** Nodes for each step by which heartbeats and graces get longer, since one leader answers them all. */
+export const nodesPerSlowdown = 500;
+/** The last such step, as a factor: it gives docker's period of 5 s. */
+export const slowdownMax = 5;
+/** Shortest time between two heartbeats; a spec below it would be all heartbeats. */
 export const heartbeatMsMin = 100;
 /** Heartbeats are spread by so much either way, so that nodes do not beat together. */
 export const heartbeatSpread = 0.1;

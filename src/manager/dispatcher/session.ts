@@ -5,11 +5,19 @@ import type { Cluster } from "../../model/cluster.ts";
 import { defaultClusterSpec, nsPerMs } from "../../model/defaults.ts";
 import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
 import type { Node, NodeLoad, NodeRole } from "../../model/node.ts";
+import type { View } from "../../store/types.ts";
 import type { Channel } from "../../wire/channel.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import type { MutableAssignments, Stale } from "./assignments.ts";
-import { heartbeatMsMax, heartbeatMsMin, heartbeatSpread, missedHeartbeatsMax } from "./limits.ts";
-import { addressOf, rootOf } from "./node-rows.ts";
+import {
+  heartbeatMsMax,
+  heartbeatMsMin,
+  heartbeatSpread,
+  missedHeartbeatsMax,
+  nodesPerSlowdown,
+  slowdownMax,
+} from "./limits.ts";
+import { addressOf, clusterOf, rootOf } from "./node-rows.ts";
 
 export type AgentChannel = Channel<ToAgent, ToManager>;
 
@@ -31,6 +39,8 @@ export interface Session {
   /** The process that says hello, as it names itself. */
   readonly instance: string | undefined;
   readonly heartbeatMs: number;
+  /** The factor on `heartbeatMs` that the node was last told. */
+  slowdown: number;
   /** The assignments that the node was sent. */
   readonly have: MutableAssignments;
   /** Networks that it was told to leave, each with the revision that says so: until that is in force the node leads clients there. */
@@ -63,22 +73,40 @@ export interface SessionInfo {
 /** How long a session may be silent: as the cluster's spec says now. */
 export function silenceMs(
   cluster: Cluster | null,
-  { heartbeatMs }: Pick<Session, "heartbeatMs">,
+  { heartbeatMs, slowdown }: Pick<Session, "heartbeatMs" | "slowdown">,
 ): number {
-  return missedHeartbeatsMax * Math.max(periodMs(cluster), heartbeatMs);
+  return missedHeartbeatsMax * Math.max(periodMs(cluster, slowdown), heartbeatMs * slowdown);
 }
 
-/** How long a node may be without session: `usual`, and longer where the cluster's spec allows a longer silence. */
-export function absenceMs(cluster: Cluster | null, usual: number): number {
-  return Math.max(usual, missedHeartbeatsMax * periodMs(cluster));
+/** How long a node may be without session: `usual`, and longer where the cluster's size or spec allows a longer silence. */
+export function absenceMs(view: View, usual: number): number {
+  const slowdown = slowdownOf(view);
+  return Math.max(usual * slowdown, missedHeartbeatsMax * periodMs(clusterOf(view), slowdown));
+}
+
+/** The factor by which heartbeats and graces are longer at this cluster's size; the period of its spec bounds it. */
+export function slowdownOf(view: View): number {
+  const bySize = Math.ceil(view.table("nodes").size / nodesPerSlowdown);
+  const { heartbeatPeriodNs } = clusterOf(view)?.spec ?? defaultClusterSpec;
+  const bySpec = Math.floor(heartbeatPeriodNs / nsPerMs / heartbeatMsMax);
+  return Math.max(1, Math.min(bySize, bySpec, slowdownMax));
+}
+
+/** Tells the node the cluster's slowdown, unless it has it. */
+export function adjustPace(session: Session, view: View): void {
+  const slowdown = slowdownOf(view);
+  if (slowdown === session.slowdown) return;
+  session.slowdown = slowdown;
+  session.channel.stopPings?.();
+  session.channel.send({ kind: "pace", slowdown });
 }
 
 /** Period after which a silent node has missed a heartbeat. Where nobody set one it is shorter than docker's default: a node that lost power is then down in 3 s instead of 15. */
-function periodMs(cluster: Cluster | null): number {
+function periodMs(cluster: Cluster | null, slowdown: number): number {
   if (cluster === null) return heartbeatMsMax;
   const { heartbeatPeriodNs, heartbeatIsSet = false } = cluster.spec;
   const isSet = heartbeatIsSet || heartbeatPeriodNs !== defaultClusterSpec.heartbeatPeriodNs;
-  return isSet ? heartbeatPeriodNs / nsPerMs : heartbeatMsMax;
+  return isSet ? heartbeatPeriodNs / nsPerMs : heartbeatMsMax * slowdown;
 }
 
 export function heartbeatMsOf(cluster: Cluster | null, random: Random): number {

@@ -1,0 +1,82 @@
+/** Nodes without a session that are not down by their rows yet, and the time that each has to come. */
+import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import type { Store } from "../../store/types.ts";
+import { leaderGraceMs, reconnectGraceMs } from "./limits.ts";
+import { absenceMs, slowdownOf } from "./session.ts";
+
+export class AbsentNodes {
+  readonly #store: Store;
+  readonly #clock: Clock;
+  readonly #onOverdue: (nodeId: string) => void;
+  /** Each with the function that cancels its timer. */
+  readonly #waits = new Map<string, () => void>();
+  /** Nodes of the previous leader that have not come yet. Each comes once, so the grace has an end. */
+  readonly #unheard = new Set<string>();
+  #crowdedUntil = 0 as InstantMs;
+
+  constructor(
+    parts: { readonly store: Store; readonly clock: Clock },
+    onOverdue: (nodeId: string) => void,
+  ) {
+    this.#store = parts.store;
+    this.#clock = parts.clock;
+    this.#onOverdue = onOverdue;
+  }
+
+  ids(): Iterable<string> {
+    return this.#waits.keys();
+  }
+
+  /** Waits for every node that was up under the previous leader. */
+  expectAll(): void {
+    const until = this.#endOf(leaderGraceMs);
+    for (const { id, state } of this.#store.view().table("nodes").all()) {
+      if (state !== "ready" && state !== "disconnected") continue;
+      this.#unheard.add(id);
+      this.#wait(id, until);
+    }
+  }
+
+  /** Waits for a node whose session closed. */
+  expect(nodeId: string): void {
+    this.forget(nodeId);
+    this.#wait(nodeId, this.#endOf(reconnectGraceMs));
+  }
+
+  /** The node has had its time. It stays absent until its row says that it is down, since stops wait for it. */
+  giveUp(nodeId: string): void {
+    this.#waits.set(nodeId, () => {});
+    this.#onOverdue(nodeId);
+  }
+
+  /** The node has a session. In a large cluster the others may be queued behind its handshake, so their grace goes on. */
+  arrived(nodeId: string): void {
+    if (this.#unheard.has(nodeId) && slowdownOf(this.#store.view()) > 1) {
+      this.#crowdedUntil = this.#endOf(reconnectGraceMs);
+    }
+    this.forget(nodeId);
+  }
+
+  /** The node is gone, or down by its row: until then it may still lead clients to tasks. */
+  forget(nodeId: string): void {
+    this.#waits.get(nodeId)?.();
+    this.#waits.delete(nodeId);
+    this.#unheard.delete(nodeId);
+  }
+
+  forgetAll(): void {
+    for (const id of this.ids()) this.forget(id);
+  }
+
+  #endOf(usualMs: number): InstantMs {
+    return after(this.#clock.now(), absenceMs(this.#store.view(), usualMs));
+  }
+
+  #wait(nodeId: string, until: InstantMs): void {
+    const cancel = this.#clock.wakeAt(until, () => {
+      if (this.#crowdedUntil > until) this.#wait(nodeId, this.#crowdedUntil);
+      else this.giveUp(nodeId);
+    });
+    this.#waits.set(nodeId, cancel);
+  }
+}

@@ -1,0 +1,83 @@
+import { expect, test } from "vitest";
+import { insertRow, updateRow } from "../../store/actions.ts";
+import { beat, type DispatcherWorld, type Pair, setUp } from "../testing/dispatcher-world.ts";
+import { testNode } from "../testing/rows.ts";
+
+/** Adds nodes that nobody waits for, up to `size`. */
+function grown(size: number, t: DispatcherWorld = setUp()): DispatcherWorld {
+  const from = t.store.view().table("nodes").size;
+  const rows = Array.from({ length: size - from }, (_, at) =>
+    testNode(`more${from + at}`, { state: "down" }),
+  );
+  t.proposer.commit(rows.map((row) => insertRow("nodes", row)));
+  return t;
+}
+
+function slowdowns(pair: Pair): number[] {
+  return pair.sent.flatMap((message) => (message.kind === "pace" ? [message.slowdown] : []));
+}
+
+test.each([
+  [500, []],
+  [501, [2]],
+  [5_000, [5]],
+])("an agent among %i nodes is told the slowdowns %j", async (size, told) => {
+  const t = grown(size);
+  const pair = t.connect("n1");
+  expect(slowdowns(pair)).toEqual(told);
+  await beat(t, [pair], 1_000);
+  expect(slowdowns(pair)).toEqual(told);
+});
+
+test("an open session follows the cluster's size, but not beyond a period that was set", async () => {
+  const t = setUp();
+  const pair = t.connect("n1");
+  await beat(grown(2_001, t), [pair], 500);
+  for (const row of [...t.store.view().table("clusters").all()]) {
+    t.proposer.commit([
+      updateRow("clusters", row, { spec: { ...row.spec, heartbeatPeriodNs: 2.5e9 } }),
+    ]);
+  }
+  await beat(t, [pair], 500);
+  expect(slowdowns(pair)).toEqual([5, 2]);
+});
+
+test.each(["falls silent", "hangs up"])("a node that %s has three slow periods", async (how) => {
+  const t = grown(2_001);
+  const pair = t.connect("n1");
+  if (how === "hangs up") pair.hangUp();
+  await t.clock.advance(14_900);
+  expect(t.node("n1").state).toBe("ready");
+  await t.clock.advance(1_700);
+  expect(t.node("n1").state).toBe("down");
+});
+
+test.each([
+  [500, 5_000, 6_000],
+  [2_001, 1_000, 30_000],
+  [2_001, 29_000, 44_000],
+])(
+  "a new leader of %i nodes that hears one after %i ms waits %i ms for the others",
+  async (size, cameMs, waitsMs) => {
+    const t = grown(size);
+    t.dispatcher.stop(null);
+    const next = t.make();
+    next.start();
+    await t.clock.advance(cameMs);
+    const pair = t.connect("n1", {}, next);
+    await t.clock.advance(waitsMs - cameMs - 100);
+    // A node that comes a second time gains the others nothing.
+    pair.hangUp();
+    t.connect("n1", {}, next);
+    expect(t.node("n2").state).toBe("ready");
+    await t.clock.advance(200);
+    expect(t.node("n2").state).toBe("down");
+  },
+);
+
+test("a slow session is asked for a heartbeat when a copy of its machine comes", () => {
+  const t = grown(2_001);
+  const original = t.connect("n1", { instance: "a" });
+  t.connect("n1", { instance: "b" });
+  expect(slowdowns(original)).toEqual([5, 5]);
+});

@@ -1,0 +1,62 @@
+import { expect, test } from "vitest";
+import { silentLog } from "../lib/log.ts";
+import { Session } from "./session.ts";
+import { FakeClock, settle } from "./testing/fake-clock.ts";
+import { FakeManager } from "./testing/fakes.ts";
+
+/** A session that was slowed down five times; chance always gives the middle. */
+async function slowed() {
+  const clock = new FakeClock();
+  const managers: FakeManager[] = [];
+  const last = () => managers.at(-1) ?? new FakeManager();
+  new Session({
+    connect: async () => {
+      managers.push(new FakeManager());
+      return last().channel;
+    },
+    managers: () => ["m1"],
+    hello: () => ({ kind: "applied", revision: 0 }),
+    receive: () => {},
+    onState: () => {},
+    onGoodbye: () => {},
+    load: () => null,
+    clock,
+    random: { below: (limit) => Math.floor(limit / 2), id: () => "id" },
+    log: silentLog,
+  }).start();
+  await settle();
+  last().welcome();
+  last().say({ kind: "pace", slowdown: 5 });
+  const beats = () => last().heard.filter(({ kind }) => kind === "heartbeat").length;
+  return { clock, managers, last, beats };
+}
+
+test("a slowed agent beats at once, then at the longer period", async () => {
+  const { clock, beats } = await slowed();
+  await clock.pass(4_900);
+  expect(beats()).toBe(2);
+  await clock.pass(200);
+  expect(beats()).toBe(3);
+});
+
+test("slowed agents do not all dial at once, and follow one redirect after each wait", async () => {
+  const { clock, managers, last } = await slowed();
+  const dialsAfter = async (ms: number): Promise<number> => {
+    last().say({ kind: "goodbye", reason: "not-leader", leader: "m2" });
+    await clock.pass(ms);
+    return managers.length;
+  };
+  expect(await dialsAfter(4_900)).toBe(1);
+  expect(await dialsAfter(200)).toBe(2);
+  expect(await dialsAfter(1)).toBe(3);
+  expect(await dialsAfter(4_900)).toBe(3);
+});
+
+test("a leader that tells no pace gets the heartbeats of its welcome", async () => {
+  const { clock, last, beats } = await slowed();
+  last().hangUp("gone");
+  await clock.pass(5_000);
+  last().welcome();
+  await clock.pass(1_000);
+  expect(beats()).toBe(2);
+});
