@@ -14,7 +14,7 @@ export function requireTables(view: View, groups: readonly ActionGroup[]): void 
   const what = groups.flat().map(({ table }) => laterTables.get(table));
   const missing = what.find((words) => words !== undefined);
   if (missing === undefined) return;
-  for (const { manager, description } of view.table("nodes").all()) {
+  for (const { manager, description } of view.table("nodes").by("manager", "yes")) {
     // Only nodes of earlier releases do not say which certificate they hold.
     if (manager === null || description === null || description.certificate !== undefined) continue;
     throw failure(

@@ -133,7 +133,7 @@ class ClusterManager implements Manager {
   leaderAddress(): string | null {
     const leader = this.raft.status().leader;
     if (leader === null) return null;
-    for (const node of this.store.view().table("nodes").all()) {
+    for (const node of this.store.view().table("nodes").by("manager", "yes")) {
       if (node.manager?.raftId === leader) return node.manager.address;
     }
     return null;

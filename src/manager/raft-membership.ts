@@ -15,7 +15,7 @@ export function nextMembershipStep(view: View, status: RaftStatus): MembershipSt
   const { voters, learners, outgoing } = status.membership;
   if (outgoing.length > 0) return { kind: "none" };
   const wanted = new Set<PeerId>();
-  for (const node of view.table("nodes").all()) {
+  for (const node of view.table("nodes").by("manager", "yes")) {
     if (node.manager !== null && node.spec.role === "manager") wanted.add(node.manager.raftId);
   }
   const one = (kind: MembershipChange["changes"][number]["kind"], id: PeerId): MembershipStep => ({

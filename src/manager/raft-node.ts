@@ -288,7 +288,7 @@ class StoreRaftNode implements RaftNode {
 /** The address of each Raft peer, from the node rows. */
 export function peerAddresses(store: Store): ReadonlyMap<PeerId, string> {
   const addresses = new Map<PeerId, string>();
-  for (const node of store.view().table("nodes").all()) {
+  for (const node of store.view().table("nodes").by("manager", "yes")) {
     if (node.manager !== null) {
       addresses.set(present(node.manager, "manager record").raftId, node.manager.address);
     }

@@ -34,6 +34,8 @@ export const tableIndexes: TableIndexes = {
       valuesOf: (row: Node) =>
         row.description === null ? [] : [row.description.hostname.toLowerCase()],
     },
+    // One value, "yes": every join and every session asks for the managers.
+    manager: { unique: null, valuesOf: (row: Node) => (row.manager === null ? [] : ["yes"]) },
   },
   services: {
     name: { unique: "name-taken", valuesOf: (row: Service) => [row.spec.name.toLowerCase()] },

@@ -25,7 +25,7 @@ export function rootOf(cluster: Cluster | null): { readonly root?: TrustedRoot }
 /** `host:port` of every manager. */
 export function managersOf(view: View): readonly string[] {
   const found: string[] = [];
-  for (const node of view.table("nodes").all()) {
+  for (const node of view.table("nodes").by("manager", "yes")) {
     if (node.manager !== null) found.push(node.manager.address);
   }
   return found;
