@@ -1,13 +1,17 @@
 // Goal: a leader's snapshot that comes while entries are under way is no reason to stop. Method: a core that says what one says then.
 import { expect, test } from "vitest";
 import { silentLog } from "../lib/log.ts";
-import type { RaftCore, RaftStatus, Ready, Storage, Transport } from "../raft/types.ts";
+import type { RaftCore, RaftStatus, Ready, Snapshot, Storage, Transport } from "../raft/types.ts";
+import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
+import { decodeStore } from "../wire/codec.ts";
 import { createRaftNode } from "./raft-node.ts";
 import { createTestClock, settle } from "./testing/clock.ts";
 import { createTestRandom } from "./testing/random.ts";
+import { testNode } from "./testing/rows.ts";
 
-test("takes no snapshot of its own while a newer one waits to be installed", async () => {
+/** A follower with so many rows that applies entry 2, at which a snapshot is due. */
+function follower(rows: number) {
   const membership = {
     voters: ["a", "b"],
     outgoing: [],
@@ -15,16 +19,15 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
     learnersNext: [],
     autoLeave: false,
   };
-  // The core dropped its log for a snapshot up to 9; the entry it had handed out before counts as covered by it.
   const status: RaftStatus = {
     id: "a",
     role: "follower",
     term: 1,
     leader: "b",
     commit: 9,
-    applied: 0,
+    applied: 1,
     lastIndex: 9,
-    firstIndex: 10,
+    firstIndex: 1,
     membership,
     transferee: null,
     progress: [],
@@ -40,7 +43,7 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
     toSelf: [],
     save: null,
     mustSync: false,
-    committed: [{ index: 1, term: 1, kind: "empty", data: new Uint8Array() }],
+    committed: [{ index: 2, term: 1, kind: "empty", data: new Uint8Array() }],
     reads: [],
   };
   let waiting = true;
@@ -68,7 +71,7 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
     sendDeferred: () => {},
     status: () => status,
   };
-  const compacted: number[] = [];
+  const compacted: Snapshot[] = [];
   const storage: Storage = {
     load: async () => ({
       hardState: { term: 1, vote: null, commit: 0 },
@@ -77,7 +80,7 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
     }),
     save: async () => {},
     compact: async (snapshot) => {
-      compacted.push(snapshot.index);
+      compacted.push(snapshot);
     },
     close: async () => {},
   };
@@ -90,22 +93,62 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
   };
   const fatal: string[] = [];
   const store = createStore();
+  const clock = createTestClock();
+  const groups = Array.from({ length: rows }, (_, at) => [insertRow("nodes", testNode(`n${at}`))]);
+  store.apply(1, { proposalId: "p", at: clock.now(), groups });
   const node = createRaftNode({
     core,
     snapshot: null,
     storage,
     transport,
     store,
-    clock: createTestClock(),
+    clock,
     random: createTestRandom(),
     log: silentLog,
     endOfTurn: queueMicrotask,
     snapshotPolicy: () => ({ interval: 1, keep: 0 }),
     onFatal: (error) => fatal.push(error.message),
   });
-  node.start();
+  const start = (): void => {
+    node.start();
+    Object.assign(status, { applied: 2 });
+  };
+  return { node, start, store, clock, status, compacted, fatal };
+}
+
+test("encodes a large snapshot over several turns, with the rows of the first", async () => {
+  const { node, start, store, clock, compacted } = follower(1_100);
+  start();
   await settle();
-  expect(store.view().index).toBe(1);
+  expect(compacted.length).toBe(0);
+  const saved = store.save();
+  store.apply(3, {
+    proposalId: "q",
+    at: clock.now(),
+    groups: [[insertRow("nodes", testNode("z"))]],
+  });
+  await clock.advance(10);
+  expect(compacted.map(({ data }) => decodeStore(data))).toEqual([saved]);
+  await node.stop();
+});
+
+test.each(["a newer one comes", "it stops"])("drops a snapshot half made when %s", async (what) => {
+  const { node, start, clock, status, compacted, fatal } = follower(1_100);
+  start();
+  await settle();
+  if (what === "it stops") await node.stop();
+  else Object.assign(status, { firstIndex: 10 });
+  await clock.advance(10);
+  expect([compacted.length, fatal]).toEqual([0, []]);
+});
+
+test("takes no snapshot of its own while a newer one waits to be installed", async () => {
+  const { node, start, store, status, compacted, fatal } = follower(0);
+  // The core dropped its log for a snapshot up to 9; the entry it had handed out before counts as covered by it.
+  start();
+  Object.assign(status, { applied: 0, firstIndex: 10 });
+  await settle();
+  expect(store.view().index).toBe(2);
   expect(fatal).toEqual([]);
   expect(compacted).toEqual([]);
   await node.stop();

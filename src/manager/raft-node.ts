@@ -17,7 +17,7 @@ import type {
   Transport,
 } from "../raft/types.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
-import { decodeBody, decodeStore, encodeStore } from "../wire/codec.ts";
+import { decodeBody, decodeStore, encodingStore } from "../wire/codec.ts";
 import { requireTables } from "./earlier-managers.ts";
 import { diskLookMs, diskReserveBytes, tickMs } from "./limits.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
@@ -80,6 +80,7 @@ class StoreRaftNode implements RaftNode {
   #membershipApplied = false;
   #started = false;
   #diskFull = false;
+  #encoding = false;
   #lastSnapshotIndex: number;
   #cancelDiskLook: () => void = () => {};
 
@@ -215,7 +216,7 @@ class StoreRaftNode implements RaftNode {
       for (const observe of this.#membershipObservers) observe();
     }
     this.#noteLeadership(status);
-    if (!this.#driver.compacting) this.#snapshotWhenDue(status);
+    if (!this.#driver.compacting && !this.#encoding) this.#snapshotWhenDue(status);
   }
 
   #noteLeadership(status: RaftStatus): void {
@@ -230,7 +231,7 @@ class StoreRaftNode implements RaftNode {
   }
 
   #snapshotWhenDue(status: RaftStatus): void {
-    const { store, snapshotPolicy, log } = this.#options;
+    const { store, snapshotPolicy, clock } = this.#options;
     const applied = store.view().index;
     const { interval, keep } = snapshotPolicy();
     const { id, membership } = status;
@@ -240,14 +241,36 @@ class StoreRaftNode implements RaftNode {
       assert(status.firstIndex > applied, "the core and the store have applied the same entries");
       return;
     }
-    const data = encodeStore(store.save());
-    const snapshot: Snapshot = { index: applied, term: this.#appliedTerm, membership, data };
+    const term = this.#appliedTerm;
     this.#lastSnapshotIndex = applied;
-    this.#driver.compact(snapshot, Math.max(applied - keep, 0) + 1).then(
+    // Rows never change, so entries may be applied between the slices.
+    const slices = encodingStore(store.save());
+    const encodeSlice = (): void => {
+      const { done, value: data } = slices.next();
+      if (done === true) {
+        this.#compact({ index: applied, term, membership, data }, Math.max(applied - keep, 0) + 1);
+        return;
+      }
+      this.#encoding = true;
+      clock.wakeAt(clock.now(), () => {
+        this.#encoding = false;
+        // A leader's snapshot that came meanwhile is newer than this one.
+        if (this.#driver.running && this.status().firstIndex <= applied) encodeSlice();
+      });
+    };
+    encodeSlice();
+  }
+
+  #compact(snapshot: Snapshot, keepFrom: number): void {
+    const { log } = this.#options;
+    this.#driver.compact(snapshot, keepFrom).then(
       (room) => {
         if (room || !this.#driver.running) return;
         // The log is whole and goes on; the next try is an interval away.
-        log.warn({ index: applied }, "taking a snapshot failed: the log's disk has no room for it");
+        log.warn(
+          { index: snapshot.index },
+          "taking a snapshot failed: the log's disk has no room for it",
+        );
         this.#diskFull = true;
       },
       (error: Error) => this.#fatal(error),

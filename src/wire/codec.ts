@@ -2,6 +2,11 @@
 import { Packr } from "msgpackr";
 import { failure } from "../lib/errors.ts";
 import type { EntryBody, StoreSnapshot } from "../store/types.ts";
+import { snapshotRowsPerSliceMax } from "./limits.ts";
+
+/** Formats of msgpack. */
+const array32 = 0xdd;
+const map32 = 0xdf;
 
 /** Without records: an entry must be readable by itself, in any order, by any later version. */
 const packr = new Packr({
@@ -46,6 +51,41 @@ export function decodeBody(data: Uint8Array): EntryBody {
 /** Bytes of a whole store. */
 export function encodeStore(snapshot: StoreSnapshot): Uint8Array {
   return encode(snapshot);
+}
+
+/** The same value as `encodeStore` gives, with a pause after every `snapshotRowsPerSliceMax` rows. */
+export function* encodingStore({ index, tables }: StoreSnapshot): Generator<undefined, Uint8Array> {
+  const named = Object.entries<readonly unknown[]>(tables);
+  const slices: Uint8Array[] = [];
+  let parts = [
+    header(map32, 2),
+    ...["index", index, "tables"].map(encode),
+    header(map32, named.length),
+  ];
+  for (const [name, rows] of named) {
+    parts.push(encode(name), header(array32, rows.length));
+    for (const row of rows) {
+      parts.push(encode(row));
+      if (parts.length < snapshotRowsPerSliceMax) continue;
+      slices.push(Buffer.concat(parts));
+      parts = [];
+      yield;
+    }
+  }
+  slices.push(Buffer.concat(parts));
+  const bytes = new Uint8Array(slices.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const slice of slices) {
+    if (at > 0) yield;
+    bytes.set(slice, at);
+    at += slice.length;
+  }
+  return bytes;
+}
+
+/** The first bytes of a msgpack array or map of `count` members. */
+function header(format: number, count: number): Uint8Array {
+  return Uint8Array.of(format, count >>> 24, count >>> 16, count >>> 8, count);
 }
 
 /** The store of a snapshot's data. */

@@ -40,6 +40,8 @@ export const raftSocketControlBytesMax: number = raftSocketBytesMax + raftFrameB
 export const raftPingMs = 250;
 /** Silent intervals of raftPingMs after which a connection is taken for dead: 1.5 s, the middle of an election timeout of 1 to 2 s. A process that was stopped itself counts one. */
 export const raftSilentPingsMax = 6;
+/** Rows of a snapshot that are encoded in one turn of the event loop, so that heartbeats go on meanwhile. */
+export const snapshotRowsPerSliceMax = 1_000;
 /** Bytes of one piece of a snapshot. */
 export const raftSnapshotChunkBytesMax: number = 256 * 1024;
 /** Bytes of a snapshot that may be under way unacknowledged: between these, by how quickly the peer acknowledges. */
