@@ -11,12 +11,14 @@ import { type Agent, createAgent } from "../../src/worker/agent.ts";
 import { emptyDb, emptyExecutor, emptyNetworks } from "./empty-machine.ts";
 import type { Counts, Order } from "./hosts.ts";
 
-const joinsAtOnceMax = 16;
+const joinsAtOnceMax = 4;
 const reportMs = 200;
 /** The address that agents advertise: loopback, so that a manager that dials one stays in its own namespace. */
 const ownHost = "127.0.0.1";
 const clusterAddress = `${ownHost}:9`;
 
+/** One key for all: making it is work of the joining machine, not of a manager. */
+const { csrPem, keyPem } = await createNodeKey();
 const started = new Set<string>();
 /** The agents that a leader has put on record since the count began. */
 const registered = new Set<Agent>();
@@ -28,11 +30,10 @@ async function join(
   hostname: string,
   manager: string,
   caPem: string,
-  token: string,
+  { token, managers }: Extract<Order, { readonly kind: "join" }>,
 ): Promise<void> {
-  const { csrPem, keyPem } = await createNodeKey();
   const request = { token, csrPem, availability: "active", clusterAddress, hostname } as const;
-  const { nodeId, certificatePem, managers } = await requestJoin(manager, caPem, request);
+  const { nodeId, certificatePem } = await requestJoin(manager, caPem, request);
   const identity = { caPem, certificatePem, keyPem };
   const description: NodeDescription = {
     hostname,
@@ -51,10 +52,11 @@ async function join(
     const agent = createAgent({
       nodeId,
       clusterAddress: () => clusterAddress,
-      managers,
-      connect(address) {
+      // The founder leads, and tells the agent of the others.
+      managers: managers.slice(0, 1),
+      connect(address, slowdown) {
         dials += 1;
-        return openSession(address, identity);
+        return openSession(address, identity, slowdown);
       },
       executor: emptyExecutor(started),
       networks: emptyNetworks(),
@@ -84,7 +86,7 @@ async function obey(order: Order): Promise<void> {
   const turns = new Semaphore(joinsAtOnceMax);
   await Promise.all(
     hostnames.map((name, index) =>
-      turns.run(() => join(name, managers[index % managers.length] ?? "", caPem, token)),
+      turns.run(() => join(name, managers[index % managers.length] ?? "", caPem, order)),
     ),
   );
 }

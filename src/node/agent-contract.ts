@@ -27,7 +27,7 @@ export interface AgentOptions {
   readonly databaseDirectory: string;
   /** Where managers may be, best first. */
   readonly managers: readonly string[];
-  readonly connect: (address: string) => Promise<Channel<ToManager, ToAgent>>;
+  readonly connect: (address: string, slowdown: number) => Promise<Channel<ToManager, ToAgent>>;
   readonly onMembership: (message: Extract<ToAgent, { kind: "membership" }>) => void;
   /** The cluster does not know this node any more, or has another machine in its place. */
   readonly onRefused: (reason: "removed" | "duplicate") => void;

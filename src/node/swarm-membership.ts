@@ -290,7 +290,7 @@ export class SwarmMembership {
       },
       databaseDirectory: files.workerDirectory,
       managers: this.#state.managers,
-      connect: (address) => this.#connect(address),
+      connect: (address, slowdown) => this.#connect(address, slowdown),
       onMembership: (message) => {
         changes
           .run(() => this.#follow(message))
@@ -305,9 +305,9 @@ export class SwarmMembership {
     });
   }
 
-  async #connect(address: string): Promise<Channel<ToManager, ToAgent>> {
+  async #connect(address: string, slowdown: number): Promise<Channel<ToManager, ToAgent>> {
     try {
-      const session = await openSession(nearest(this.#state, address), this.identity);
+      const session = await openSession(nearest(this.#state, address), this.identity, slowdown);
       this.#reached = address;
       return session;
     } catch (error) {

@@ -20,7 +20,7 @@ import {
 import type { Executor } from "./executor.ts";
 import { describeMs, leaveNetworksMs, startsAtOnceMax } from "./limits.ts";
 import type { HeldPlace, Networks } from "./networks.ts";
-import { type AgentChannel, type GoodbyeReason, Session } from "./session.ts";
+import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
 import { StatusReports } from "./status-reports.ts";
 import { contentOf } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
@@ -40,7 +40,7 @@ export interface AgentOptions {
   readonly clusterAddress: () => string;
   /** `host:port` of managers, as known at the start; `membership` messages replace them. */
   readonly managers: readonly string[];
-  readonly connect: (address: string) => Promise<AgentChannel>;
+  readonly connect: SessionOptions["connect"];
   readonly executor: Executor;
   readonly networks: Networks;
   readonly db: WorkerDb;
@@ -116,10 +116,10 @@ class WorkerAgent implements Agent {
       this.#session.send({ kind: "status", updates }),
     );
     this.#session = new Session({
-      connect: async (address) => {
+      connect: async (address, slowdown) => {
         // Describe the node anew for each session: the last one may have ended because its address changed.
         await this.#describe().catch((error: unknown) => this.#describeFailed(error));
-        return await options.connect(address);
+        return await options.connect(address, slowdown);
       },
       managers: () => this.#managers,
       hello: () => ({

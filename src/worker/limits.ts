@@ -17,6 +17,8 @@ export const reconnectMsMin = 100;
 export const reconnectMsMax = 2_000;
 /** A manager that has not answered for so long does not keep the next one from being dialled. */
 export const dialStaggerMs = 200;
+/** The same in a large cluster, times its slowdown: there a slow manager is mostly a busy one, and a second dial adds to the load. */
+export const slowDialStaggerMs = 1_000;
 /** How long a manager may take to say welcome. */
 export const welcomeTimeoutMs = 3_000;
 /** Goodbyes that are followed at once to another manager, before back-off. */

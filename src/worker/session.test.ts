@@ -9,8 +9,12 @@ async function slowed() {
   const clock = new FakeClock();
   const managers: FakeManager[] = [];
   const last = () => managers.at(-1) ?? new FakeManager();
+  const dials: string[] = [];
+  const busy = new Set<string>();
   new Session({
-    connect: async () => {
+    connect: async (address, slowdown) => {
+      dials.push(`${address} x${slowdown}`);
+      if (busy.has(address)) await new Promise(() => {});
       managers.push(new FakeManager());
       return last().channel;
     },
@@ -28,7 +32,7 @@ async function slowed() {
   last().welcome();
   last().say({ kind: "pace", slowdown: 5 });
   const beats = () => last().heard.filter(({ kind }) => kind === "heartbeat").length;
-  return { clock, managers, last, beats };
+  return { clock, managers, last, beats, dials, busy };
 }
 
 test("a slowed agent beats at once, then at the longer period", async () => {
@@ -50,6 +54,14 @@ test("slowed agents do not all dial at once, and follow one redirect after each 
   expect(await dialsAfter(200)).toBe(2);
   expect(await dialsAfter(1)).toBe(3);
   expect(await dialsAfter(4_900)).toBe(3);
+});
+
+test("a slowed agent waits for a busy leader, since a follower would only send it back", async () => {
+  const { clock, last, dials, busy } = await slowed();
+  busy.add("m2");
+  last().say({ kind: "goodbye", reason: "not-leader", leader: "m2" });
+  await clock.pass(19_000);
+  expect(dials).toEqual(["m1 x1", "m2 x5"]);
 });
 
 test("a leader that tells no pace gets the heartbeats of its welcome", async () => {

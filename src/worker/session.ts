@@ -11,6 +11,7 @@ import {
   reconnectMsMax,
   reconnectMsMin,
   redirectsMax,
+  slowDialStaggerMs,
   welcomeTimeoutMs,
 } from "./limits.ts";
 
@@ -18,7 +19,8 @@ export type AgentChannel = Channel<ToManager, ToAgent>;
 export type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
 
 export interface SessionOptions {
-  readonly connect: (address: string) => Promise<AgentChannel>;
+  /** `slowdown` is the factor on the time that the handshake may take. */
+  readonly connect: (address: string, slowdown: number) => Promise<AgentChannel>;
   /** `host:port` of every manager that is known now. */
   readonly managers: () => readonly string[];
   readonly hello: () => ToManager;
@@ -106,6 +108,8 @@ export class Session {
   #candidates(): readonly string[] {
     const { managers, random } = this.#options;
     const preferred = this.#preferred;
+    // A leader with a queue of handshakes would lose every race against its followers.
+    if (preferred !== null && this.#slowdown > 1) return [preferred];
     const others = managers().filter((address) => address !== preferred);
     const mixed: string[] = [];
     while (others.length > 0) {
@@ -117,6 +121,7 @@ export class Session {
   /** The first channel that opens; each further address is dialled when those before are slow or failed. */
   #race(addresses: readonly string[]): Promise<AgentChannel> {
     const { clock, connect } = this.#options;
+    const staggerMs = this.#slowdown > 1 ? slowDialStaggerMs * this.#slowdown : dialStaggerMs;
     return new Promise((resolve, reject) => {
       let at = 0;
       let open = 0;
@@ -133,8 +138,8 @@ export class Session {
           return reject(lastError);
         }
         open++;
-        cancel = clock.wakeAt(after(clock.now(), dialStaggerMs * this.#slowdown), next);
-        connect(address).then(
+        cancel = clock.wakeAt(after(clock.now(), staggerMs), next);
+        connect(address, this.#slowdown).then(
           (channel) => {
             if (settled) return channel.close("another manager was quicker");
             settled = true;

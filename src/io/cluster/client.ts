@@ -123,12 +123,15 @@ export async function requestNetworkCheck(
   return (await ask(options, request, `asking ${address}`)) as NetworkCheckReply;
 }
 
-/** Opens a node's session with the manager at `address`. */
+/** Opens a node's session with the manager at `address`; the handshake may take `slowdown` times as long as usual. */
 export async function openSession(
   address: string,
   identity: TlsIdentity,
+  slowdown = 1,
 ): Promise<Channel<ToManager, ToAgent>> {
-  return channelOf(await openSocket(address, clusterPaths.session, identity));
+  return channelOf(
+    await openSocket(address, clusterPaths.session, identity, connectTimeoutMs * slowdown),
+  );
 }
 
 /** An open websocket to a manager. Rejects with the manager's words when it refuses. */
@@ -136,12 +139,13 @@ export async function openSocket(
   address: string,
   path: string,
   identity: TlsIdentity,
+  timeoutMs: number = connectTimeoutMs,
 ): Promise<WebSocket> {
   const { host, port } = splitAddress(address);
   const socket = new WebSocket(`wss://${host}:${port}${path}`, {
     // By an agent, because ws types know only a yes-or-no checkServerIdentity.
     agent: new Agent(clientOptions(identity, "manager")),
-    handshakeTimeout: connectTimeoutMs,
+    handshakeTimeout: timeoutMs,
     perMessageDeflate: false,
     maxPayload: messageBytesMax,
     ...(path === clusterPaths.raft ? raftSocketOptions : {}),

@@ -37,10 +37,10 @@ export class AbsentNodes {
     }
   }
 
-  /** Waits for a node whose session closed. */
+  /** Waits for a node whose session closed. In a large cluster it dials as slowly as if the leader had died. */
   expect(nodeId: string): void {
     this.forget(nodeId);
-    this.#wait(nodeId, this.#endOf(reconnectGraceMs));
+    this.#wait(nodeId, this.#endOf(this.#isLarge() ? leaderGraceMs : reconnectGraceMs));
   }
 
   /** The node has had its time. It stays absent until its row says that it is down, since stops wait for it. */
@@ -51,8 +51,8 @@ export class AbsentNodes {
 
   /** The node has a session. In a large cluster the others may be queued behind its handshake, so their grace goes on. */
   arrived(nodeId: string): void {
-    if (this.#unheard.has(nodeId) && slowdownOf(this.#store.view()) > 1) {
-      this.#crowdedUntil = this.#endOf(reconnectGraceMs);
+    if (this.#unheard.has(nodeId) && this.#isLarge()) {
+      this.#crowdedUntil = this.#endOf(leaderGraceMs);
     }
     this.forget(nodeId);
   }
@@ -66,6 +66,10 @@ export class AbsentNodes {
 
   forgetAll(): void {
     for (const id of this.ids()) this.forget(id);
+  }
+
+  #isLarge(): boolean {
+    return slowdownOf(this.#store.view()) > 1;
   }
 
   #endOf(usualMs: number): InstantMs {

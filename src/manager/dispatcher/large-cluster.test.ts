@@ -42,11 +42,14 @@ test("an open session follows the cluster's size, but not beyond a period that w
   expect(slowdowns(pair)).toEqual([5, 2]);
 });
 
-test.each(["falls silent", "hangs up"])("a node that %s has three slow periods", async (how) => {
+test.each([
+  ["falls silent", 15_000],
+  ["hangs up", 30_000],
+])("a node that %s has %i ms", async (how, ms) => {
   const t = grown(2_001);
   const pair = t.connect("n1");
   if (how === "hangs up") pair.hangUp();
-  await t.clock.advance(14_900);
+  await t.clock.advance(ms - 100);
   expect(t.node("n1").state).toBe("ready");
   await t.clock.advance(1_700);
   expect(t.node("n1").state).toBe("down");
@@ -54,8 +57,8 @@ test.each(["falls silent", "hangs up"])("a node that %s has three slow periods",
 
 test.each([
   [500, 5_000, 6_000],
-  [2_001, 1_000, 30_000],
-  [2_001, 29_000, 44_000],
+  [2_001, 1_000, 31_000],
+  [2_001, 29_000, 59_000],
 ])(
   "a new leader of %i nodes that hears one after %i ms waits %i ms for the others",
   async (size, cameMs, waitsMs) => {
