@@ -18,9 +18,9 @@ function slowdowns(pair: Pair): number[] {
 }
 
 test.each([
-  [500, []],
-  [501, [2]],
-  [5_000, [5]],
+  [100, []],
+  [101, [2]],
+  [1_000, [5]],
 ])("an agent among %i nodes is told the slowdowns %j", async (size, told) => {
   const t = grown(size);
   const pair = t.connect("n1");
@@ -32,7 +32,7 @@ test.each([
 test("an open session follows the cluster's size, but not beyond a period that was set", async () => {
   const t = setUp();
   const pair = t.connect("n1");
-  await beat(grown(2_001, t), [pair], 500);
+  await beat(grown(401, t), [pair], 500);
   for (const row of [...t.store.view().table("clusters").all()]) {
     t.proposer.commit([
       updateRow("clusters", row, { spec: { ...row.spec, heartbeatPeriodNs: 2.5e9 } }),
@@ -46,7 +46,7 @@ test.each([
   ["falls silent", 15_000],
   ["hangs up", 30_000],
 ])("a node that %s has %i ms", async (how, ms) => {
-  const t = grown(2_001);
+  const t = grown(401);
   const pair = t.connect("n1");
   if (how === "hangs up") pair.hangUp();
   await t.clock.advance(ms - 100);
@@ -56,9 +56,9 @@ test.each([
 });
 
 test.each([
-  [500, 5_000, 6_000],
-  [2_001, 1_000, 31_000],
-  [2_001, 29_000, 59_000],
+  [100, 5_000, 6_000],
+  [401, 1_000, 31_000],
+  [401, 29_000, 59_000],
 ])(
   "a new leader of %i nodes that hears one after %i ms waits %i ms for the others",
   async (size, cameMs, waitsMs) => {
@@ -79,7 +79,7 @@ test.each([
 );
 
 test("a slow session is asked for a heartbeat when a copy of its machine comes", () => {
-  const t = grown(2_001);
+  const t = grown(401);
   const original = t.connect("n1", { instance: "a" });
   t.connect("n1", { instance: "b" });
   expect(slowdowns(original)).toEqual([5, 5]);

@@ -3,7 +3,7 @@
 /** Longest time between two heartbeats of a node in a small cluster. Where a longer period was set its silence may be longer. */
 export const heartbeatMsMax = 1_000;
 /** Nodes for each step by which heartbeats and graces get longer, since one leader answers them all. */
-export const nodesPerSlowdown = 500;
+export const nodesPerSlowdown = 100;
 /** The last such step, as a factor: it gives docker's period of 5 s. */
 export const slowdownMax = 5;
 /** Shortest time between two heartbeats; a spec below it would be all heartbeats. */
