@@ -1,13 +1,15 @@
 /** A process that holds many agents, each with its own certificate and session. It ends with its parent. */
+import { setImmediate } from "node:timers/promises";
 import { createNodeKey, heldCertificate } from "../../src/io/cluster/certificates.ts";
 import { fetchRoot, openSession, requestJoin } from "../../src/io/cluster/client.ts";
+import type { TlsIdentity } from "../../src/io/cluster/listener.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { systemRandom } from "../../src/io/host/system-random.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { Semaphore } from "../../src/lib/semaphore.ts";
 import { digestOfToken } from "../../src/manager/ca/join-token.ts";
 import type { NodeDescription } from "../../src/model/node.ts";
-import { type Agent, createAgent } from "../../src/worker/agent.ts";
+import { type Agent, type AgentOptions, createAgent } from "../../src/worker/agent.ts";
 import { emptyDb, emptyExecutor, emptyNetworks } from "./empty-machine.ts";
 import type { Counts, Order } from "./hosts.ts";
 
@@ -19,11 +21,29 @@ const clusterAddress = `${ownHost}:9`;
 
 /** One key for all: making it is work of the joining machine, not of a manager. */
 const { csrPem, keyPem } = await createNodeKey();
+const dialTurns = new Semaphore(1);
 const started = new Set<string>();
 /** The agents that a leader has put on record since the count began. */
 const registered = new Set<Agent>();
 let sessions = 0;
 let dials = 0;
+
+/**
+ * An agent's way to dial. The process begins one handshake in a turn of its event loop, however many are under way:
+ * thousands in one turn would stop the heartbeats of the other agents, which machines of their own would not suffer.
+ */
+function dialler(identity: TlsIdentity): AgentOptions["connect"] {
+  let opened = 0;
+  return async (address, slowdown) => {
+    const before = opened;
+    await dialTurns.run(() => setImmediate());
+    if (opened > before) throw new Error("another manager answered while this dial waited");
+    dials += 1;
+    const channel = await openSession(address, identity, slowdown);
+    opened += 1;
+    return channel;
+  };
+}
 
 /** Resolves when the node is ready in the managers' rows, as `docker swarm join` does. */
 async function join(
@@ -54,10 +74,7 @@ async function join(
       clusterAddress: () => clusterAddress,
       // The founder leads, and tells the agent of the others.
       managers: managers.slice(0, 1),
-      connect(address, slowdown) {
-        dials += 1;
-        return openSession(address, identity, slowdown);
-      },
+      connect: dialler(identity),
       executor: emptyExecutor(started),
       networks: emptyNetworks(),
       db: emptyDb,
