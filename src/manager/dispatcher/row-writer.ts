@@ -35,6 +35,8 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
   const waiting = new Map<string, Waiting>();
   const underWay = new Map<string, Waiting>();
   let inFlight = 0;
+  /** Rows of one proposal: halved when they do not fit an entry, until nothing waits any more. */
+  let rowsMax = writesPerProposalMax;
   let cancelAlarm: (() => void) | null = null;
   let stopped = false;
 
@@ -53,7 +55,7 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
       const actions: Action[] = [];
       const view = store.view();
       for (const one of [...waiting.values()]) {
-        if (batch.length === writesPerProposalMax) break;
+        if (batch.length === rowsMax) break;
         if (underWay.has(one.key)) continue;
         waiting.delete(one.key);
         const action = one.write(view);
@@ -64,6 +66,7 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
           actions.push(action);
         }
       }
+      if (waiting.size === 0) rowsMax = writesPerProposalMax;
       if (batch.length === 0) return;
       send(batch, actions);
     }
@@ -79,6 +82,7 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
       },
       (error: unknown) => {
         if (!(error instanceof ShoalError)) throw asBug(error);
+        if (error.code === "invalid") rowsMax = Math.ceil(batch.length / 2);
         log.warn(
           { error: messageOf(error), rows: batch.length },
           "statuses not stored; again soon",
