@@ -36,6 +36,11 @@ export const tableIndexes: TableIndexes = {
     },
     // One value, "yes": every join and every session asks for the managers.
     manager: { unique: null, valuesOf: (row: Node) => (row.manager === null ? [] : ["yes"]) },
+    // "yes" or "no": every join asks for both.
+    "has-ingress-address": {
+      unique: null,
+      valuesOf: (row: Node) => [row.ingressAddress === null ? "no" : "yes"],
+    },
   },
   services: {
     name: { unique: "name-taken", valuesOf: (row: Service) => [row.spec.name.toLowerCase()] },

@@ -57,7 +57,7 @@ export type Change = {
 /** Named indexes of each table; `by` of any other name is a bug. */
 export interface Indexes {
   clusters: "name";
-  nodes: "hostname" | "manager";
+  nodes: "hostname" | "manager" | "has-ingress-address";
   services:
     | "name"
     | "network"

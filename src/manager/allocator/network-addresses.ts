@@ -148,7 +148,7 @@ function* usedAddresses(view: View, { id, spec }: Network): Generator<Ipv4> {
     yield* addressesOn(id, endpoint?.virtualAddresses ?? []);
   }
   if (!spec.ingress) return;
-  for (const { ingressAddress } of view.table("nodes").all()) {
+  for (const { ingressAddress } of view.table("nodes").by("has-ingress-address", "yes")) {
     const address = ingressAddress === null ? null : parseIpv4(ingressAddress);
     if (address !== null) yield address;
   }

@@ -46,11 +46,17 @@ function matters(change: Change): boolean {
 
 /** Nodes without an address that is good on the ingress network, and those that keep one of a network that is gone. */
 function nodesToWrite(view: View, ingress: Network | null): readonly Node[] {
-  return [...view.table("nodes").all()].filter(({ ingressAddress }) =>
-    ingress === null
-      ? ingressAddress !== null
-      : ingressAddress === null || !isGood(ingressAddress, ingress),
+  const nodes = view.table("nodes");
+  const found = [...nodes.by("has-ingress-address", "yes")].filter(
+    ({ ingressAddress }) => ingress === null || !isGood(ingressAddress ?? "", ingress),
   );
+  if (ingress === null) return found;
+  for (const node of nodes.by("has-ingress-address", "no")) {
+    // Enough to know that another decision must follow, whose group also holds the network's row.
+    if (found.length > nodesPerDecisionMax + 1) break;
+    found.push(node);
+  }
+  return found;
 }
 
 function isGood(text: string, { subnet, gateway }: Network): boolean {
