@@ -11,6 +11,7 @@ import {
   groupsPerEntryMax,
   jsonBytesPerEntryMax,
   keysPerPassMax,
+  passMsMax,
   proposeRetryMs,
 } from "./loop-limits.ts";
 import { createTimerQueue, type TimerQueue } from "./timer-queue.ts";
@@ -167,11 +168,12 @@ class Leadership {
     const view = store.view();
     const now = clock.now();
     let looks = 0;
+    let isCutShort = false;
     for (const controller of this.#parts.controllers) {
       const ready = this.#ready.get(controller);
       assert(ready !== undefined, `controller ${controller.name} has its keys`);
       for (const work of ready) {
-        if (looks === keysPerPassMax) break;
+        if (isCutShort) break;
         looks += 1;
         ready.delete(work);
         work.ready = false;
@@ -180,10 +182,17 @@ class Leadership {
         this.#timers.set(work, decision.requeueAt);
         this.#enqueue(work, decision.groups);
         this.#forgetIfIdle(work);
+        isCutShort = looks === keysPerPassMax || clock.now() - now >= passMsMax;
       }
     }
     this.#send();
-    if (looks === keysPerPassMax) this.#schedulePass();
+    if (!isCutShort) return;
+    // A timer, because a microtask would come before any socket is read.
+    this.#passScheduled = true;
+    clock.wakeAt(clock.now(), () => {
+      this.#passScheduled = false;
+      this.#schedulePass();
+    });
   }
 
   #reconcile(work: Work, view: View, now: ReturnType<Clock["now"]>): Decision | null {

@@ -91,3 +91,9 @@ test("a majority is counted among the managers that vote", () => {
   expect(keepsMajority(managers, voters, new Set(["a"]))).toBe(true);
   expect(keepsMajority(managers, voters, new Set(["a", "b"]))).toBe(false);
 });
+
+test("a cluster with more keys than one pass takes is rehearsed to its end", async () => {
+  const world = await worldWith(1, [replicated("web", 5)]);
+  world.addNodes(...Array.from({ length: 2_100 }, (_, at) => `more${at}`));
+  expect(await tried(world, "n2")).toHaveLength(1);
+});

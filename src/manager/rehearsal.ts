@@ -71,8 +71,11 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
     clock.now() > after(options.now, noticedMs) &&
     loop.isIdle() &&
     before.every((task) => heirOf(store, task, lost)?.status.state === "running");
-  do await turn();
-  while (!isDone() && (!loop.isIdle() || clock.next(end)));
+  do {
+    await turn();
+    // A pass that was cut short goes on by a timer that is due already.
+    if (!loop.isIdle()) clock.next(clock.now());
+  } while (!isDone() && (!loop.isIdle() || clock.next(end)));
   loop.stop();
   nodes.stop();
   return before.map((task) => outcomeOf(store, task, lost, options.now));
