@@ -3,6 +3,7 @@ import { assert } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { specVersionOfThisWrite } from "../model/service.ts";
 import type { Stored } from "../model/stored.ts";
+import { withSharedSpec } from "./shared-spec.ts";
 import { completeRow, type TableSet, tableOf } from "./tables.ts";
 import type { Action, ActionGroup, Change, EntryBody, GroupResult, TableName } from "./types.ts";
 
@@ -57,7 +58,10 @@ function applyGroup(
     if (clash !== null) return refused(clash);
     if (action.kind === "check") continue;
     if (action.kind === "remove" && isUsed(tables, action.table, id)) return refused("stale");
-    const after = action.kind === "put" ? stamped(action, before, index, at) : undefined;
+    const after =
+      action.kind === "put"
+        ? withSharedSpec(tables, action.table, stamped(action, before, index, at))
+        : undefined;
     const taken = after === undefined ? null : table.clashOf(after);
     if (taken !== null) return refused(taken);
     table.replace(before, after);
@@ -91,7 +95,8 @@ function stamped(
     const service = { ...row, specVersion: index, meta };
     return service;
   }
-  return { ...row, meta };
+  // A spread that adds a field would give every row a hidden class of its own in V8.
+  return Object.assign({}, row, { meta });
 }
 
 /** Takes back all steps from `keep` on, last first. */

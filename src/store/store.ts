@@ -3,6 +3,7 @@ import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
 import { applyEntry } from "./apply.ts";
 import { RowDigest } from "./digest.ts";
+import { withSharedSpec } from "./shared-spec.ts";
 import { completeRow, emptyTables, type TableSet, tableNames, tableOf } from "./tables.ts";
 import type {
   Change,
@@ -137,7 +138,7 @@ function tablesOf(snapshot: StoreSnapshot): TableSet {
     const table = tableOf(tables, name);
     for (const row of snapshot.tables[name]) {
       assert(table.get(row.id) === undefined, `a snapshot holds ${name} row ${row.id} once`);
-      table.replace(undefined, completeRow<Stored>(name, row));
+      table.replace(undefined, withSharedSpec(tables, name, completeRow<Stored>(name, row)));
     }
   }
   return tables;
