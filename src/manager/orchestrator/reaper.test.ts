@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
+import { reaperController } from "./reaper.ts";
 
 const second = 1_000;
 async function crashing(limit: number, maxAttempts: number | null): Promise<World> {
@@ -52,4 +53,12 @@ describe("history of a slot", () => {
       1,
     );
   });
+});
+
+test("a new leader does not look at slots without history", async () => {
+  const world = await crashing(5, null);
+  world.plan = healthy;
+  world.createService("well", testServiceSpec({ name: "well" }));
+  await world.clock.advance(second);
+  expect([...reaperController.keysAtStart(world.store.view())]).toEqual(["web/1"]);
 });

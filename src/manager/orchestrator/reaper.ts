@@ -17,7 +17,11 @@ export const reaperController: Controller = {
   keysForChange,
   *keysAtStart(view) {
     const keys = new Set<string>();
-    for (const task of view.table("tasks").all()) keys.add(keyOf(task));
+    for (const task of view.table("tasks").all()) {
+      // Live tasks of a service are never deleted, and most slots have no others.
+      if (!isLive(task) || view.table("services").get(task.serviceId) === undefined)
+        keys.add(keyOf(task));
+    }
     yield* keys;
   },
   reconcile(key, view, now): Decision {
