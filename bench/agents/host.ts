@@ -8,7 +8,7 @@ import { systemRandom } from "../../src/io/host/system-random.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { Semaphore } from "../../src/lib/semaphore.ts";
 import { digestOfToken } from "../../src/manager/ca/join-token.ts";
-import type { NodeDescription } from "../../src/model/node.ts";
+import type { HeldCertificate, NodeDescription } from "../../src/model/node.ts";
 import { type Agent, type AgentOptions, createAgent } from "../../src/worker/agent.ts";
 import { emptyDb, emptyExecutor, emptyNetworks } from "./empty-machine.ts";
 import type { Counts, Order } from "./hosts.ts";
@@ -25,6 +25,8 @@ const dialTurns = new Semaphore(1);
 const started = new Set<string>();
 /** The agents that a leader has put on record since the count began. */
 const registered = new Set<Agent>();
+/** The digests of root and key, which are the same for all. */
+let certificate: HeldCertificate | undefined;
 let sessions = 0;
 let dials = 0;
 
@@ -55,6 +57,7 @@ async function join(
   const request = { token, csrPem, availability: "active", clusterAddress, hostname } as const;
   const { nodeId, certificatePem } = await requestJoin(manager, caPem, request);
   const identity = { caPem, certificatePem, keyPem };
+  certificate ??= heldCertificate(caPem, certificatePem);
   const description: NodeDescription = {
     hostname,
     os: "linux",
@@ -66,7 +69,7 @@ async function join(
     dataPathAddress: ownHost,
     underlayMtu: 1500,
     routes: [],
-    certificate: heldCertificate(caPem, certificatePem),
+    certificate,
   };
   await new Promise<void>((resolve, reject) => {
     const agent = createAgent({
