@@ -12,7 +12,7 @@ import type { ActionGroup, Committed, Store, StoreSnapshot } from "../store/type
 import { allocatorController } from "./allocator/allocator.ts";
 import { createControllerLoop } from "./controller-loop.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
-import { silenceMs } from "./dispatcher/session.ts";
+import { silenceMs, slowdownOf } from "./dispatcher/session.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 
@@ -57,7 +57,10 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   });
   loop.start();
   const [cluster = null] = store.view().table("clusters").all();
-  const noticedMs = losesLeader ? leaderGraceMs : silenceMs(cluster, { heartbeatMs: 0 });
+  const slowdown = slowdownOf(store.view());
+  const noticedMs = losesLeader
+    ? leaderGraceMs * slowdown
+    : silenceMs(cluster, { heartbeatMs: 0, slowdown });
   clock.wakeAt(after(options.now, noticedMs), () => {
     const view = store.view();
     const rowsOf = [...lost].flatMap((id) => view.table("nodes").get(id) ?? []);
@@ -68,8 +71,11 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
     clock.now() > after(options.now, noticedMs) &&
     loop.isIdle() &&
     before.every((task) => heirOf(store, task, lost)?.status.state === "running");
-  do await turn();
-  while (!isDone() && (!loop.isIdle() || clock.next(end)));
+  do {
+    await turn();
+    // A pass that was cut short goes on by a timer that is due already.
+    if (!loop.isIdle()) clock.next(clock.now());
+  } while (!isDone() && (!loop.isIdle() || clock.next(end)));
   loop.stop();
   nodes.stop();
   return before.map((task) => outcomeOf(store, task, lost, options.now));

@@ -11,6 +11,7 @@ import {
   reconnectMsMax,
   reconnectMsMin,
   redirectsMax,
+  slowDialStaggerMs,
   welcomeTimeoutMs,
 } from "./limits.ts";
 
@@ -18,7 +19,8 @@ export type AgentChannel = Channel<ToManager, ToAgent>;
 export type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
 
 export interface SessionOptions {
-  readonly connect: (address: string) => Promise<AgentChannel>;
+  /** `slowdown` is the factor on the time that the handshake may take. */
+  readonly connect: (address: string, slowdown: number) => Promise<AgentChannel>;
   /** `host:port` of every manager that is known now. */
   readonly managers: () => readonly string[];
   readonly hello: () => ToManager;
@@ -41,6 +43,9 @@ export class Session {
   #preferred: string | null = null;
   #redirects = 0;
   #waitMs = 0;
+  #heartbeatMs = 0;
+  /** The factor on all waits. It outlives its session, because the next leader has as many nodes. */
+  #slowdown = 1;
   #heartbeat = 0;
   #answered = 0;
   #problem: string | null = null;
@@ -103,6 +108,8 @@ export class Session {
   #candidates(): readonly string[] {
     const { managers, random } = this.#options;
     const preferred = this.#preferred;
+    // A leader with a queue of handshakes would lose every race against its followers.
+    if (preferred !== null && this.#slowdown > 1) return [preferred];
     const others = managers().filter((address) => address !== preferred);
     const mixed: string[] = [];
     while (others.length > 0) {
@@ -114,6 +121,7 @@ export class Session {
   /** The first channel that opens; each further address is dialled when those before are slow or failed. */
   #race(addresses: readonly string[]): Promise<AgentChannel> {
     const { clock, connect } = this.#options;
+    const staggerMs = this.#slowdown > 1 ? slowDialStaggerMs * this.#slowdown : dialStaggerMs;
     return new Promise((resolve, reject) => {
       let at = 0;
       let open = 0;
@@ -130,8 +138,8 @@ export class Session {
           return reject(lastError);
         }
         open++;
-        cancel = clock.wakeAt(after(clock.now(), dialStaggerMs), next);
-        connect(address).then(
+        cancel = clock.wakeAt(after(clock.now(), staggerMs), next);
+        connect(address, this.#slowdown).then(
           (channel) => {
             if (settled) return channel.close("another manager was quicker");
             settled = true;
@@ -154,8 +162,10 @@ export class Session {
     this.#channel = channel;
     this.#problem = null;
     this.#welcomed = false;
-    this.#cancelTimer = clock.wakeAt(after(clock.now(), welcomeTimeoutMs), () =>
-      channel.close(`no welcome in ${welcomeTimeoutMs} ms`),
+    if (this.#slowdown > 1) channel.stopPings?.();
+    const welcomeMs = welcomeTimeoutMs * this.#slowdown;
+    this.#cancelTimer = clock.wakeAt(after(clock.now(), welcomeMs), () =>
+      channel.close(`no welcome in ${welcomeMs} ms`),
     );
     channel.onClose((reason) => {
       if (this.#channel !== channel) return;
@@ -177,11 +187,21 @@ export class Session {
         this.#welcomed = true;
         this.#waitMs = 0;
         this.#redirects = 0;
+        this.#heartbeatMs = message.heartbeatMs;
+        this.#slowdown = 1;
         this.#heartbeat = 0;
         this.#answered = 0;
         this.#cancelTimer();
         this.#beat(channel, message.heartbeatMs);
         this.#options.onState(true);
+        return;
+      case "pace":
+        this.#slowdown = message.slowdown;
+        // This message is as good a sign of life as the answer that may be under way.
+        this.#answered = this.#heartbeat;
+        this.#cancelTimer();
+        channel.stopPings?.();
+        this.#beat(channel, this.#heartbeatMs * this.#slowdown);
         return;
       case "heartbeat-reply":
         this.#answered = Math.max(this.#answered, message.sequence);
@@ -216,6 +236,8 @@ export class Session {
   #lost(): void {
     if (!this.#welcomed) return;
     this.#welcomed = false;
+    // A leader that steps down redirects all its nodes at the same moment.
+    if (this.#slowdown > 1) this.#redirects = redirectsMax;
     this.#options.onState(false);
   }
 
@@ -233,6 +255,8 @@ export class Session {
     }
     // One more redirect is followed after each wait: it may name a leader that was just elected.
     this.#redirects = Math.min(this.#redirects, redirectsMax - 1);
+    // The handshakes of a large cluster are spread evenly, or they would all time out together.
+    if (this.#slowdown > 1) return this.#options.random.below(reconnectMsMax * this.#slowdown);
     const half = this.#waitMs / 2;
     this.#waitMs = Math.min(Math.max(this.#waitMs * 2, reconnectMsMin), reconnectMsMax);
     return half === 0 ? 0 : half + this.#options.random.below(half);
