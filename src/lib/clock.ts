@@ -25,3 +25,11 @@ export function after(at: InstantMs, durationMs: number): InstantMs {
 export function sleep(clock: Clock, durationMs: number): Promise<void> {
   return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));
 }
+
+/** A clock on which every wait takes `factor` times as long. Its instants are good for durations only. */
+export function slowed(clock: Clock, factor: number): Clock {
+  return {
+    now: () => (clock.now() / factor) as InstantMs,
+    wakeAt: (at, callback) => clock.wakeAt(Math.ceil(at * factor) as InstantMs, callback),
+  };
+}

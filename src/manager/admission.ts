@@ -28,6 +28,8 @@ export interface ManagerParts {
   readonly random: Random;
   readonly log: Log;
   readonly authority: CertificateAuthority;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
 }
 
 /** The role of this node now: a demoted manager stays one until it has left the Raft membership. */

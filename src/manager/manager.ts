@@ -150,7 +150,7 @@ class ClusterManager implements Manager {
       const { store, raft, clock, random, log } = this.#options;
       const parts = { store, proposer: raft, clock, random, log };
       const loop = createControllerLoop({ ...parts, controllers: this.#controllers });
-      const dispatcher = createDispatcher(parts);
+      const dispatcher = createDispatcher({ ...parts, slowdown: this.#options.slowdown });
       this.#leadership = { loop, dispatcher };
       loop.start();
       dispatcher.start();

@@ -1,6 +1,6 @@
 /** A manager's Raft: the replicated store as the driver's state machine, with writes, reads, leadership and snapshots. */
 import { assert, present } from "../lib/assert.ts";
-import { after, type Clock } from "../lib/clock.ts";
+import { after, type Clock, slowed } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { Histogram } from "../lib/histogram.ts";
 import type { Log } from "../lib/log.ts";
@@ -41,6 +41,8 @@ export interface RaftNodeOptions {
   readonly snapshotPolicy: () => { readonly interval: number; readonly keep: number };
   /** The log can not be written any more: the manager must stop. Called once. */
   readonly onFatal: (error: Error) => void;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
 }
 export interface RaftNode extends Proposer {
   start(): void;
@@ -85,7 +87,8 @@ class StoreRaftNode implements RaftNode {
   #cancelDiskLook: () => void = () => {};
 
   constructor(options: RaftNodeOptions) {
-    const { core, storage, transport, clock, random, endOfTurn } = options;
+    const { core, storage, transport, random, endOfTurn, slowdown = 1 } = options;
+    const clock = slowdown === 1 ? options.clock : slowed(options.clock, slowdown);
     this.#options = options;
     this.#lastSnapshotIndex = options.snapshot?.index ?? 0;
     if (options.snapshot !== null) this.#loadSnapshot(options.snapshot);

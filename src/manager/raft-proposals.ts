@@ -122,4 +122,4 @@ export function createProposals(parts: {
   };
 }
 
-const unknownText = `writing to the cluster's state: no answer in ${proposeTimeoutMs} ms; whether it was written is unknown. `;
+const unknownText = `writing to the cluster's state: no answer in time; whether it was written is unknown. `;

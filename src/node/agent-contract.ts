@@ -28,6 +28,8 @@ export interface AgentOptions {
   /** Where managers may be, best first. */
   readonly managers: readonly string[];
   readonly connect: (address: string, slowdown: number) => Promise<Channel<ToManager, ToAgent>>;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
   readonly onMembership: (message: Extract<ToAgent, { kind: "membership" }>) => void;
   /** The cluster does not know this node any more, or has another machine in its place. */
   readonly onRefused: (reason: "removed" | "duplicate") => void;

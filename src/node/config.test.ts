@@ -165,6 +165,7 @@ test.each([
   [["-H", "tcp://:2375", "--tls=false"], "would give root on this machine to everybody"],
   [["--tls=false", ...certificates], "tls: false contradicts"],
   [["--tlsverify=false", ...certificates], "tlsverify: false is not supported"],
+  [["--slowdown", "31"], "give a factor from 1 to 30"],
   [["--log-driver", "syslog"], "error looking up logging plugin syslog"],
   [["--log-opt", "colour=red"], "unknown log opt 'colour' for json-file log driver"],
   [["--registry-mirror", "mirror:5000"], 'no scheme specified for "mirror:5000"'],

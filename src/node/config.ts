@@ -68,6 +68,8 @@ export interface Config {
   readonly pidFile: string | null;
   /** How long a stop may take before the process ends anyway. */
   readonly shutdownTimeoutMs: number;
+  /** The factor on heartbeats, elections and timeouts between nodes, for slow machines. */
+  readonly slowdown: number;
 }
 export type ServedAddress = { readonly host: string; readonly port: number };
 export interface RegistryConfig {
@@ -89,6 +91,8 @@ export interface AddressPool {
 const defaultConfigFile = "/etc/shoal/daemon.json";
 const defaultDownloads = 3;
 const defaultShutdownSeconds = 15;
+/** Largest `--slowdown`: an election takes up to a minute with it. */
+const slowdownMax = 30;
 
 export const usage: string = `Usage:  shoald [OPTIONS]
 
@@ -163,7 +167,13 @@ function configOf(settings: Settings): Config {
     coreBinary: settings.text("core") ?? ownPrograms().core,
     pidFile: settings.text("pidfile"),
     shutdownTimeoutMs: (settings.count("shutdown-timeout") ?? defaultShutdownSeconds) * 1000,
+    slowdown: checkedSlowdown(settings.count("slowdown") ?? 1),
   };
+}
+
+function checkedSlowdown(factor: number): number {
+  if (factor >= 1 && factor <= slowdownMax) return factor;
+  throw failure("invalid", `slowdown ${factor}: give a factor from 1 to ${slowdownMax}`);
 }
 
 /** Null: the API is in the clear, and then on loopback alone. */

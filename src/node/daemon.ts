@@ -78,6 +78,7 @@ export async function startDaemon(
   const encryption = encryptionProbe(native);
   const swarm = createSwarmNode({
     files: swarmFiles(dataRoot),
+    slowdown: config.slowdown,
     clock,
     random,
     log,

@@ -17,7 +17,7 @@ export interface JoinedCluster {
 }
 
 /** Has a manager take this node in; nothing is written or started here. */
-export async function joinCluster(request: JoinSwarmRequest): Promise<JoinedCluster> {
+export async function joinCluster(request: JoinSwarmRequest, slowdown = 1): Promise<JoinedCluster> {
   if (request.remoteAddresses.length === 0) {
     throw failure("invalid", "at least 1 RemoteAddr is required to join");
   }
@@ -32,13 +32,14 @@ export async function joinCluster(request: JoinSwarmRequest): Promise<JoinedClus
       ? listen
       : resolveAdvertise(request.advertiseAddress, listen, interfaces);
   const { csrPem, keyPem } = await createNodeKey();
-  const reply = await joinThroughAny(request.remoteAddresses, digest, {
+  const body = {
     token: request.joinToken.trim(),
     csrPem,
     availability: request.availability,
     clusterAddress: `${advertised.host}:${advertised.port}`,
     hostname: "",
-  });
+  };
+  const reply = await joinThroughAny(request.remoteAddresses, digest, body, slowdown);
   const host = advertised.host === "0.0.0.0" ? reply.seenAddress : advertised.host;
   const state: SwarmState = {
     version: 1,
@@ -63,12 +64,13 @@ async function joinThroughAny(
   addresses: readonly string[],
   digest: string,
   body: JoinRequest,
+  slowdown: number,
 ): Promise<JoinReply> {
   const failures: string[] = [];
   for (const address of addresses) {
     try {
       const caPem = await fetchRoot(address, digest);
-      return await requestJoin(address, caPem, body);
+      return await requestJoin(address, caPem, body, slowdown);
     } catch (error) {
       if (error instanceof ShoalError && error.code !== "unavailable") throw error;
       failures.push(messageOf(error));

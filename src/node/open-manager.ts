@@ -26,6 +26,7 @@ import { bootstrap } from "../raft/bootstrap.ts";
 import { createRaft } from "../raft/core.ts";
 import { RAFT_DEFAULTS } from "../raft/limits.ts";
 import { createStore } from "../store/store.ts";
+import { raftGreetingMsMax, raftPingMs } from "../wire/limits.ts";
 
 /** Entries between snapshots while the log holds some that are under an old data key, or were written before encryption. */
 const coverIntervalEntries = 100;
@@ -52,11 +53,13 @@ export interface OpenManagerOptions {
   readonly random: Random;
   readonly log: Log;
   readonly onFatal: (error: Error) => void;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
 }
 
 /** Opens the log and wires the manager; `manager.start()` sets it going. Throws naming the file when the log is damaged. */
 export async function openManager(options: OpenManagerOptions): Promise<OpenedManager> {
-  const { directory, raftId, clock, random, log } = options;
+  const { directory, raftId, clock, random, log, slowdown = 1 } = options;
   await mkdir(directory, { recursive: true, mode: 0o700 });
   if (options.begun && !options.founding) await refuseLostLog(directory);
   const cipher = await openDataKeyCipher(options.keyFile);
@@ -72,7 +75,8 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   const mayNotBe = byCertificate((nodeId, peer) =>
     peerObjection(store.view(), hasLeader(), nodeId, peer),
   );
-  const transport = createRaftTransport(raftId, options.dial, log, {}, mayNotBe);
+  const waits = { greetingMsMax: raftGreetingMsMax * slowdown, pingMs: raftPingMs * slowdown };
+  const transport = createRaftTransport(raftId, options.dial, log, waits, mayNotBe);
   try {
     let saved = await storage.load();
     if (options.founding && saved.hardState.term === 0) {
@@ -105,6 +109,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       clock,
       random,
       log,
+      slowdown,
       // Once all sockets were read, and all timers and finished syncs served.
       endOfTurn: setImmediate,
       snapshotPolicy: () => {
@@ -133,6 +138,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       clock,
       random,
       log,
+      slowdown,
       authority: authorityWith(options.identity),
     });
     return {

@@ -44,6 +44,7 @@ export function createWorkerOpener(parts: {
         clusterAddress: options.clusterAddress,
         managers: options.managers,
         connect: options.connect,
+        slowdown: options.slowdown,
         executor: createEngineExecutor({
           engine,
           images: parts.images,

@@ -88,6 +88,10 @@ const settings: readonly Setting[] = [
   text("registry-tlskey", "Path to its TLS key"),
   list("registry-mirrors", "registry-mirror", "Mirror that is asked before Docker Hub"),
   { ...text("shutdown-timeout", "Seconds that a stop may take (default 15)"), kind: "count" },
+  {
+    ...text("slowdown", "Factor on heartbeats and timeouts between nodes (default 1)"),
+    kind: "count",
+  },
   { ...text("storage-driver", "Only overlay2"), short: "s", only: "overlay2" },
   { ...text("tls", "Use TLS on tcp hosts (default true)"), kind: "switch" },
   text("tlscacert", "Trust client certificates signed by this CA"),

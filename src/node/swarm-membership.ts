@@ -48,6 +48,8 @@ export interface MembershipOptions {
   readonly onManager: (manager: Manager | null) => void;
   /** The manager's log cannot be written: the process must end. */
   readonly onFatal: (error: Error) => void;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
 }
 
 export class SwarmMembership {
@@ -222,7 +224,7 @@ export class SwarmMembership {
   /** Reads the manager's log; nothing runs yet. */
   async #openManager(founding: boolean): Promise<void> {
     assert(this.#opened === null, "a node has one manager");
-    const { files, clock, random, log, onFatal } = this.#options;
+    const { files, clock, random, log, onFatal, slowdown } = this.#options;
     const raftId = present(this.#state.raftId, "a manager's raft id");
     this.#opened = await openManager({
       directory: files.raftDirectory(raftId),
@@ -231,7 +233,8 @@ export class SwarmMembership {
       founding,
       begun: this.#state.raftBegun,
       identity: () => this.identity,
-      dial: (address) => openSocket(address, clusterPaths.raft, this.identity),
+      dial: (address) => openSocket(address, clusterPaths.raft, this.identity, slowdown),
+      slowdown,
       clock,
       random,
       log,
@@ -273,7 +276,13 @@ export class SwarmMembership {
   /** Resolves when the cluster has this node as ready. Rejects with docker's words when that takes too long. */
   async untilReady(): Promise<void> {
     const { managers } = this.#state;
-    await untilReady(this.#agent, this.#opened?.manager, managers, this.#options.clock);
+    await untilReady(
+      this.#agent,
+      this.#opened?.manager,
+      managers,
+      this.#options.clock,
+      this.#options.slowdown,
+    );
   }
 
   async #openAgent(): Promise<void> {
@@ -290,6 +299,7 @@ export class SwarmMembership {
       },
       databaseDirectory: files.workerDirectory,
       managers: this.#state.managers,
+      slowdown: this.#options.slowdown,
       connect: (address, slowdown) => this.#connect(address, slowdown),
       onMembership: (message) => {
         changes

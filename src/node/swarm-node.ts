@@ -36,7 +36,7 @@ import type { SwarmState } from "./swarm-state.ts";
 export interface SwarmNodeOptions
   extends Pick<
     MembershipOptions,
-    "files" | "clock" | "random" | "log" | "describe" | "openAgent" | "onFatal"
+    "files" | "clock" | "random" | "log" | "describe" | "openAgent" | "onFatal" | "slowdown"
   > {
   readonly taskLogs: (query: URLSearchParams, signal: AbortSignal) => AsyncIterable<string>;
   /** This node's images for others. */
@@ -215,7 +215,7 @@ class NodeInSwarm implements SwarmNode {
       if (membership !== null) return await this.#findManagers(membership, request);
       this.#joining = true;
       try {
-        const { state, identity } = await joinCluster(request);
+        const { state, identity } = await joinCluster(request, this.#options.slowdown);
         await this.#begin(state, identity, (membership) => membership.enter());
       } finally {
         this.#joining = false;

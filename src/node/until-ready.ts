@@ -13,7 +13,9 @@ export async function untilReady(
   manager: Manager | undefined,
   managers: readonly string[],
   clock: Clock,
+  slowdown = 1,
 ): Promise<void> {
+  const waitMs = readyTimeoutMs * slowdown;
   const state =
     manager === undefined
       ? Promise.resolve()
@@ -28,11 +30,11 @@ export async function untilReady(
         });
   let forget: () => void = () => {};
   const timeout = new Promise<never>((_, reject) => {
-    forget = clock.wakeAt(after(clock.now(), readyTimeoutMs), () =>
+    forget = clock.wakeAt(after(clock.now(), waitMs), () =>
       reject(
         failure(
           "unavailable",
-          `Timeout was reached before node joined: no manager answered at ${managers.join(", ")} in ${readyTimeoutMs / 1000} s; check that TCP port 2377 is open between the nodes`,
+          `Timeout was reached before node joined: no manager answered at ${managers.join(", ")} in ${waitMs / 1000} s; check that TCP port 2377 is open between the nodes`,
         ),
       ),
     );

@@ -56,6 +56,8 @@ export interface AgentOptions {
   readonly onRegistered?: () => void;
   /** A manager refused this node: `removed` means that it is no member any more. */
   readonly onGoodbye?: (reason: GoodbyeReason) => void;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
 }
 
 export interface Agent {
@@ -116,6 +118,7 @@ class WorkerAgent implements Agent {
       this.#session.send({ kind: "status", updates }),
     );
     this.#session = new Session({
+      slowdown: options.slowdown,
       connect: async (address, slowdown) => {
         // Describe the node anew for each session: the last one may have ended because its address changed.
         await this.#describe().catch((error: unknown) => this.#describeFailed(error));

@@ -33,6 +33,8 @@ export interface SessionOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
 }
 
 export class Session {
@@ -45,7 +47,7 @@ export class Session {
   #waitMs = 0;
   #heartbeatMs = 0;
   /** The factor on all waits. It outlives its session, because the next leader has as many nodes. */
-  #slowdown = 1;
+  #slowdown: number;
   #heartbeat = 0;
   #answered = 0;
   #problem: string | null = null;
@@ -53,6 +55,7 @@ export class Session {
 
   constructor(options: SessionOptions) {
     this.#options = options;
+    this.#slowdown = options.slowdown ?? 1;
   }
 
   get connected(): boolean {

@@ -63,12 +63,14 @@ export async function requestJoin(
   address: string,
   caPem: string,
   body: JoinRequest,
+  slowdown = 1,
 ): Promise<JoinReply> {
   const { host, port } = splitAddress(address);
   const options = {
     host,
     port,
     path: clusterPaths.join,
+    timeout: requestTimeoutMs * slowdown,
     method: "POST",
     ca: caPem,
     checkServerIdentity: managersOnly,
@@ -129,9 +131,7 @@ export async function openSession(
   identity: TlsIdentity,
   slowdown = 1,
 ): Promise<Channel<ToManager, ToAgent>> {
-  return channelOf(
-    await openSocket(address, clusterPaths.session, identity, connectTimeoutMs * slowdown),
-  );
+  return channelOf(await openSocket(address, clusterPaths.session, identity, slowdown));
 }
 
 /** An open websocket to a manager. Rejects with the manager's words when it refuses. */
@@ -139,13 +139,13 @@ export async function openSocket(
   address: string,
   path: string,
   identity: TlsIdentity,
-  timeoutMs: number = connectTimeoutMs,
+  slowdown = 1,
 ): Promise<WebSocket> {
   const { host, port } = splitAddress(address);
   const socket = new WebSocket(`wss://${host}:${port}${path}`, {
     // By an agent, because ws types know only a yes-or-no checkServerIdentity.
     agent: new Agent(clientOptions(identity, "manager")),
-    handshakeTimeout: timeoutMs,
+    handshakeTimeout: connectTimeoutMs * slowdown,
     perMessageDeflate: false,
     maxPayload: messageBytesMax,
     ...(path === clusterPaths.raft ? raftSocketOptions : {}),

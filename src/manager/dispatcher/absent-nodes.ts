@@ -7,6 +7,7 @@ import { absenceMs, slowdownOf } from "./session.ts";
 export class AbsentNodes {
   readonly #store: Store;
   readonly #clock: Clock;
+  readonly #slowdown: number;
   readonly #onOverdue: (nodeId: string) => void;
   /** Each with the function that cancels its timer. */
   readonly #waits = new Map<string, () => void>();
@@ -15,11 +16,12 @@ export class AbsentNodes {
   #crowdedUntil = 0 as InstantMs;
 
   constructor(
-    parts: { readonly store: Store; readonly clock: Clock },
+    parts: { readonly store: Store; readonly clock: Clock; readonly slowdown?: number | undefined },
     onOverdue: (nodeId: string) => void,
   ) {
     this.#store = parts.store;
     this.#clock = parts.clock;
+    this.#slowdown = parts.slowdown ?? 1;
     this.#onOverdue = onOverdue;
   }
 
@@ -69,11 +71,11 @@ export class AbsentNodes {
   }
 
   #isLarge(): boolean {
-    return slowdownOf(this.#store.view()) > 1;
+    return slowdownOf(this.#store.view(), this.#slowdown) > 1;
   }
 
   #endOf(usualMs: number): InstantMs {
-    return after(this.#clock.now(), absenceMs(this.#store.view(), usualMs));
+    return after(this.#clock.now(), absenceMs(this.#store.view(), usualMs, this.#slowdown));
   }
 
   #wait(nodeId: string, until: InstantMs): void {

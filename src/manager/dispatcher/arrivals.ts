@@ -25,10 +25,10 @@ export class Arrivals {
     this.#parts = parts;
   }
 
-  add(channel: AgentChannel): void {
-    this.#wait(channel, helloTimeoutMs, () =>
-      channel.close(`no hello within ${helloTimeoutMs} ms`),
-    );
+  add(channel: AgentChannel, slowdown = 1): void {
+    if (slowdown > 1) channel.stopPings?.();
+    const waitMs = helloTimeoutMs * slowdown;
+    this.#wait(channel, waitMs, () => channel.close(`no hello within ${waitMs} ms`));
   }
 
   /** True when it was waited for. */

@@ -45,6 +45,8 @@ export interface DispatcherParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
 }
 
 export interface Dispatcher {
@@ -140,7 +142,7 @@ class LeaderDispatcher implements Dispatcher {
       this.#closeChannel(channel, "not-leader");
       return;
     }
-    this.#arrivals.add(channel);
+    this.#arrivals.add(channel, this.#parts.slowdown);
     let session: Session | null = null;
     channel.onMessage((message) => {
       if (this.#stopped) return;
@@ -213,7 +215,7 @@ class LeaderDispatcher implements Dispatcher {
     for (const id of session.have.networks.keys()) this.#joinNetwork(session, id);
     this.#watchHeartbeats(session, after(session.lastHeardAt, silenceMs(cluster, session)));
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
-    adjustPace(session, view);
+    adjustPace(session, view, this.#parts.slowdown);
     this.#tellMembership(session, view, managersOf(view), cluster);
     channel.send({ kind: "assign-all", revision: session.revision, set: setOf(session.have) });
     this.#register(session, hello.description);
@@ -228,7 +230,7 @@ class LeaderDispatcher implements Dispatcher {
       case "heartbeat":
         session.load = message.load ?? session.load;
         session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
-        adjustPace(session, this.#parts.store.view());
+        adjustPace(session, this.#parts.store.view(), this.#parts.slowdown);
         return;
       case "status":
         this.#takeStatuses(session, message.updates);

@@ -29,6 +29,15 @@ test.each([
   expect(slowdowns(pair)).toEqual(told);
 });
 
+test("a leader with a slowdown of its own tells it in a small cluster, and waits that much longer", async () => {
+  const t = setUp(10);
+  expect(slowdowns(t.connect("n1"))).toEqual([10]);
+  await t.clock.advance(29_000);
+  expect([t.node("n1").state, t.node("n2").state]).toEqual(["ready", "ready"]);
+  await t.clock.advance(5_000);
+  expect([t.node("n1").state, t.node("n2").state]).toEqual(["down", "ready"]);
+});
+
 test("an open session follows the cluster's size, but not beyond a period that was set", async () => {
   const t = setUp();
   const pair = t.connect("n1");

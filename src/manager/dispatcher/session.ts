@@ -79,22 +79,22 @@ export function silenceMs(
 }
 
 /** How long a node may be without session: `usual`, and longer where the cluster's size or spec allows a longer silence. */
-export function absenceMs(view: View, usual: number): number {
-  const slowdown = slowdownOf(view);
+export function absenceMs(view: View, usual: number, least = 1): number {
+  const slowdown = slowdownOf(view, least);
   return Math.max(usual * slowdown, missedHeartbeatsMax * periodMs(clusterOf(view), slowdown));
 }
 
-/** The factor by which heartbeats and graces are longer at this cluster's size; the period of its spec bounds it. */
-export function slowdownOf(view: View): number {
+/** The factor by which heartbeats and graces are longer at this cluster's size; the period of its spec bounds it. `least` is the daemon's own. */
+export function slowdownOf(view: View, least = 1): number {
   const bySize = Math.ceil(view.table("nodes").size / nodesPerSlowdown);
   const { heartbeatPeriodNs } = clusterOf(view)?.spec ?? defaultClusterSpec;
   const bySpec = Math.floor(heartbeatPeriodNs / nsPerMs / heartbeatMsMax);
-  return Math.max(1, Math.min(bySize, bySpec, slowdownMax));
+  return Math.max(least, Math.min(bySize, bySpec, slowdownMax));
 }
 
 /** Tells the node the cluster's slowdown, unless it has it. */
-export function adjustPace(session: Session, view: View): void {
-  const slowdown = slowdownOf(view);
+export function adjustPace(session: Session, view: View, least = 1): void {
+  const slowdown = slowdownOf(view, least);
   if (slowdown === session.slowdown) return;
   session.slowdown = slowdown;
   session.channel.stopPings?.();

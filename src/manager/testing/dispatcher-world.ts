@@ -42,7 +42,7 @@ export interface DispatcherWorld {
 }
 
 /** A dispatcher that leads two nodes, `n1` and the manager `n2`, over a store of its own. */
-export function setUp(): DispatcherWorld {
+export function setUp(slowdown = 1): DispatcherWorld {
   const clock = createTestClock();
   const store = createStore();
   const proposer = createTestProposer(store, clock);
@@ -52,7 +52,14 @@ export function setUp(): DispatcherWorld {
     [insertRow("nodes", testNode("n2", { manager: { raftId: "r2", address: "192.0.2.2:2377" } }))],
   );
   const make = () =>
-    createDispatcher({ store, proposer, clock, random: createTestRandom(), log: silentLog });
+    createDispatcher({
+      store,
+      proposer,
+      clock,
+      random: createTestRandom(),
+      log: silentLog,
+      slowdown,
+    });
   const dispatcher = make();
   dispatcher.start();
   const node = (id: string) => {
