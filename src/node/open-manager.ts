@@ -7,6 +7,7 @@ import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";
 import { byCertificate } from "../io/raft-transport/identity.ts";
+import { slowedLimits } from "../io/raft-transport/limits.ts";
 import {
   createRaftTransport,
   type Dial,
@@ -26,7 +27,6 @@ import { bootstrap } from "../raft/bootstrap.ts";
 import { createRaft } from "../raft/core.ts";
 import { RAFT_DEFAULTS } from "../raft/limits.ts";
 import { createStore } from "../store/store.ts";
-import { raftGreetingMsMax, raftPingMs } from "../wire/limits.ts";
 
 /** Entries between snapshots while the log holds some that are under an old data key, or were written before encryption. */
 const coverIntervalEntries = 100;
@@ -75,8 +75,13 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   const mayNotBe = byCertificate((nodeId, peer) =>
     peerObjection(store.view(), hasLeader(), nodeId, peer),
   );
-  const waits = { greetingMsMax: raftGreetingMsMax * slowdown, pingMs: raftPingMs * slowdown };
-  const transport = createRaftTransport(raftId, options.dial, log, waits, mayNotBe);
+  const transport = createRaftTransport(
+    raftId,
+    options.dial,
+    log,
+    slowedLimits(slowdown),
+    mayNotBe,
+  );
   try {
     let saved = await storage.load();
     if (options.founding && saved.hardState.term === 0) {

@@ -90,3 +90,15 @@ export function validateTransportLimits(limits: RaftTransportLimits): void {
     "a snapshot outlives one lost connection",
   );
 }
+
+/** The timeouts of a daemon with this `--slowdown`. */
+export function slowedLimits(factor: number): Partial<RaftTransportLimits> {
+  const names = [
+    "greetingMsMax",
+    "farewellMsMax",
+    "pingMs",
+    "snapshotStallMsMax",
+    "snapshotPartMsMax",
+  ] as const;
+  return Object.fromEntries(names.map((name) => [name, raftTransportLimits[name] * factor]));
+}

@@ -1,0 +1,22 @@
+/** Goal: with `--slowdown` a manager may be held up for seconds and nothing happens. How: the leader is frozen for longer than the usual timeouts. */
+import { setTimeout as pass } from "node:timers/promises";
+import { expect, onTestFinished, test } from "vitest";
+import { Swarm } from "./lib/swarm.ts";
+
+/** Longer than the usual election timeout and three usual heartbeats. */
+const frozenMs = 4_000;
+
+test("a frozen leader keeps its term and its sessions", async () => {
+  const swarm = new Swarm("slow", 3, 0);
+  await swarm.make("--engine-opt", "slowdown=20");
+  onTestFinished(() => swarm.destroy());
+  const [leader = "", follower = ""] = swarm.managers;
+  const changes = async () => (await swarm.logs(1_000)).match(/leadership changed|session closed/g);
+  const before = await changes();
+  await swarm.machine("fault", leader, "freeze");
+  await pass(frozenMs);
+  await swarm.machine("heal");
+  await swarm.docker(follower, "node", "update", "--label-add", "written=yes", leader);
+  expect(await swarm.leader(follower)).toBe(leader);
+  expect(await changes()).toEqual(before);
+});
