@@ -13,6 +13,7 @@ import { AlreadyInState, type CreateRequest, Machines } from "../src/machine/pro
 import type { MachineRecord } from "../src/machine/record.ts";
 import { scp } from "../src/machine/scp.ts";
 import { MachineStore } from "../src/machine/store.ts";
+import { checkout, must } from "./lib/command.ts";
 import { type StandIn, writeStandIn } from "./support/stand-in.ts";
 
 const isRoot = process.geteuid?.() === 0;
@@ -27,6 +28,13 @@ beforeAll(() => {
 });
 afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
+});
+
+it.skipIf(!isRoot)("a namespace is removed also after the box's first `ip netns add`", async () => {
+  const unpin = `import("${checkout}/dist/src/machine/netns/network.js").then((one) => one.unpin("ours"))`;
+  const script = `mount -t tmpfs none /run; mkdir /run/netns; touch /run/netns/ours
+    unshare --net=/run/netns/ours true; ip netns add theirs; node -e '${unpin}'; ip netns exec theirs ls /run/netns`;
+  expect(await must("unshare", ["--mount", "sh", "-ec", script])).toBe("theirs");
 });
 
 describe.skipIf(!isRoot)("netns driver (skipped without root)", () => {

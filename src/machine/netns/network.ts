@@ -169,7 +169,22 @@ export async function unplugPort(switchNetns: string, port: string): Promise<voi
 export async function unpin(name: string): Promise<void> {
   const file = netnsFile(name);
   if (!existsSync(file)) return;
-  while (isPinned(name)) await must(`unpinning ${file}`, ["umount", "--lazy", file]);
+  if (isPinned(name)) await run(["umount", "--lazy", file]);
+  if (isPinned(name)) {
+    // The box's first `ip netns add` mounts the directory on itself, which hides the mounts below. A file that is removed
+    // from another mount namespace loses those, too.
+    const script = 'umount --lazy "$1"; while umount --lazy "$2"; do :; done; rm "$2"';
+    await must(`unpinning ${file}`, [
+      "unshare",
+      "--mount",
+      "sh",
+      "-c",
+      script,
+      "sh",
+      pinDirectory,
+      file,
+    ]);
+  }
   await rm(file, { force: true });
   try {
     rmdirSync(pinDirectory);
