@@ -53,6 +53,8 @@ export class Machine {
   #manager: SimManager | null = null;
   #agent: Agent | null = null;
   #lives = 0;
+  /** The root that signed this node's certificate, which is all that the simulator knows of one. */
+  #issuerKey = "";
   /** The daemon takes in one word of its managers after the other. */
   #turn: Promise<void> = Promise.resolve();
 
@@ -213,7 +215,7 @@ export class Machine {
       clock: world.clock(process),
       random: random.fork(`agent ${this.#lives}`),
       log: silentLog,
-      describe: async () => description(host),
+      describe: async () => description(host, this.#issuerKey),
       onMembership: (membership) => this.#inTurn(process, () => this.#follow(process, membership)),
     });
     this.#agent = agent;
@@ -225,6 +227,11 @@ export class Machine {
     const place = this.#place;
     if (!process.alive || place === null) return;
     if (membership.managers.length > 0) place.managers = membership.managers;
+    const { issuerKey = this.#issuerKey } = membership.root ?? {};
+    if (issuerKey !== this.#issuerKey) {
+      this.#issuerKey = issuerKey;
+      this.#agent?.describe();
+    }
     const raftId = membership.role === "manager" ? membership.raftId : null;
     if (raftId === place.raftId) return;
     const old = this.#manager;
@@ -258,7 +265,7 @@ export function nodeIdOf(host: string): string {
   return `node-${host}`;
 }
 
-function description(host: string): NodeDescription {
+function description(host: string, issuerKey: string): NodeDescription {
   return {
     hostname: host,
     os: "linux",
@@ -270,5 +277,6 @@ function description(host: string): NodeDescription {
     dataPathAddress: host,
     underlayMtu: 1500,
     routes: [],
+    certificate: { trustRoot: "", issuerKey, key: host },
   };
 }

@@ -171,7 +171,7 @@ export class Workload {
     const kinds = [
       ...["create", "create", "create", "scale", "scale", "update", "update", "rollback"],
       ...["remove", "network", "remove-network", "availability", "read"],
-      ...["attach", "attach", "detach", "rebalance"],
+      ...["attach", "attach", "detach", "rebalance", "rotate"],
       ...(promotes ? ["role", "role", "role"] : []),
     ];
     const kind = this.#random.pick(kinds);
@@ -193,6 +193,13 @@ export class Workload {
             this.#cluster.world.now(),
           ).group;
         };
+      case "rotate":
+        return (view) =>
+          [...view.table("clusters").all()].map((row) => {
+            const { certificatePem, keyPem, digest } = row.rootCa;
+            const nextRoot = { certificatePem, keyPem, digest, keyDigest: name, bridgePem: "" };
+            return updateRow("clusters", row, { nextRoot });
+          });
       case "scale":
         return this.#serviceChange((service) => {
           const { kind } = service.spec.mode;

@@ -50,8 +50,22 @@ function whatIsMissing(cluster: Cluster): string | null {
     if (index !== view.index) return `a manager is at index ${index}, the leader at ${view.index}`;
   }
   return (
-    membershipMissing(cluster, view) ?? nodesMissing(cluster, view) ?? tasksMissing(cluster, view)
+    membershipMissing(cluster, view) ??
+    nodesMissing(cluster, view) ??
+    rotationMissing(view) ??
+    tasksMissing(cluster, view)
   );
+}
+
+/** Each rotation of the root certificate ends, and nodes that were away have followed it. */
+function rotationMissing(view: View): string | null {
+  const [{ rootCa, nextRoot } = {}] = view.table("clusters").all();
+  if (nextRoot != null) return `the rotation to ${nextRoot.keyDigest} goes on`;
+  for (const { id, state, description } of view.table("nodes").all()) {
+    const isCurrent = description?.certificate?.issuerKey === (rootCa?.keyDigest ?? "");
+    if (state === "ready" && !isCurrent) return `${id} has a certificate of an earlier root`;
+  }
+  return null;
 }
 
 /** Raft's membership is what the rows say, and each manager's machine knows. */
