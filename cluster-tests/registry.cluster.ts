@@ -1,4 +1,5 @@
 /** Goal: an image that was pushed to one manager's registry is pulled from another one's when the first is gone. How: two real daemons and the docker command. */
+import { existsSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
@@ -53,5 +54,53 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
       const said = await docker(second, "run", "--rm", "--network", "none", image, "echo", "here");
       expect(said).toBe("here");
     }
+  });
+
+  const at = (name: string) => `${registry}/team/${name}:1`;
+  const runs = (image: string) =>
+    docker(second, "run", "--rm", "--network", "none", image, "echo", "here");
+  const hasClients = ["skopeo", "podman"].every((name) => existsSync(`/usr/bin/${name}`));
+
+  test.skipIf(!hasClients)("skopeo and podman pull and push (needs both)", async () => {
+    await first.start("--registry", registry);
+    await until("a majority", () => second.docker("node", "ls"));
+    const layout = `oci:${second.folder}/layout:1`;
+    await second.inside(
+      "skopeo",
+      "copy",
+      "--src-tls-verify=false",
+      `docker://${at("after")}`,
+      layout,
+    );
+    await second.inside(
+      "skopeo",
+      "copy",
+      "--dest-tls-verify=false",
+      layout,
+      `docker://${at("skopeo")}`,
+    );
+    const places = ["root", "runroot", "tmpdir"].map(
+      (name) => `--${name}=${second.folder}/${name}`,
+    );
+    const podman = (verb: string, ...args: string[]) =>
+      second.inside(
+        "podman",
+        ...places,
+        "--storage-driver=vfs",
+        verb,
+        "--tls-verify=false",
+        ...args,
+      );
+    await podman("pull", at("skopeo"));
+    await podman("push", at("skopeo"), at("podman"));
+    expect(await runs(at("podman"))).toBe("here");
+  });
+
+  test("Debian's registry serves an image of ours as a mirror", async () => {
+    const settings = `{version: 0.1, storage: {inmemory: {}}, http: {addr: "127.0.0.1:5001"}, proxy: {remoteurl: "http://${registry}"}}`;
+    const file = `${second.folder}/mirror.yml`;
+    const serve = `setsid docker-registry serve ${file} >/dev/null 2>&1 </dev/null &`;
+    await second.inside("sh", "-c", `echo '${settings}' > ${file}; ${serve}`);
+    expect(await until("the mirror", () => runs("127.0.0.1:5001/team/after:1"))).toBe("here");
   });
 });

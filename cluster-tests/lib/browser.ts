@@ -49,7 +49,16 @@ export class Browser {
   /** Opens an empty page. Rejects when `program` is missing. */
   static async open(program = "chromium"): Promise<Browser> {
     const folder = await mkdtemp(join(tmpdir(), "shoal-browser-"));
-    const flags = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"];
+    const flags = [
+      "--headless=new",
+      "--no-sandbox",
+      "--disable-gpu",
+      "--disable-dev-shm-usage",
+      "--disable-background-networking",
+      "--disable-component-update",
+      "--disable-sync",
+      "--no-first-run",
+    ];
     const own = [`--user-data-dir=${folder}`, "--remote-debugging-port=0", "about:blank"];
     const child = spawn(program, [...flags, ...own], { stdio: ["ignore", "ignore", "pipe"] });
     const address = await new Promise<string>((resolve, reject) => {

@@ -1,0 +1,79 @@
+/** Goal: the dashboard follows and changes a real swarm. How: headless Chromium on three managers; SHOAL_PICTURES names a folder for screenshots. */
+import { spawnSync } from "node:child_process";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { Browser } from "./lib/browser.ts";
+import { must, programs } from "./lib/command.ts";
+import { Swarm } from "./lib/swarm.ts";
+
+const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;
+const pictures = process.env["SHOAL_PICTURES"];
+
+test.skipIf(!hasBrowser)(
+  `sign in, watch a deployment, scale, see why a task waits, roll back, lose the manager${hasBrowser ? "" : " (SKIPPED: there is no chromium)"}`,
+  async () => {
+    const browser = await Browser.open();
+    onTestFinished(() => browser.close());
+    const swarm = new Swarm("page", 3, 0);
+    await swarm.make("--engine-opt", "dashboard=0.0.0.0:8080");
+    onTestFinished(() => swarm.destroy());
+    const [first = ""] = swarm.managers;
+    const [address, ...others] = (await swarm.addresses()).values();
+    // The browser may hold the daemons up.
+    await swarm.docker(first, "swarm", "update", "--dispatcher-heartbeat", "20s");
+    await swarm.loadBusybox();
+    const look = async (name: string) => {
+      if (pictures === undefined) return;
+      for (const width of [390, 1280]) {
+        await browser.resize(width, 800);
+        await browser.screenshot(join(pictures, `${name}-${width}.png`));
+      }
+    };
+    const confirm = async (button: string, preview: string) => {
+      await browser.click(button);
+      await browser.untilShown(preview);
+      await browser.evaluate(`document.querySelector("dialog .main").click()`);
+      await browser.until(`document.querySelector("dialog") === null`);
+    };
+
+    const said = await must(join(programs, "shoal"), ["dashboard"], {
+      env: swarm.dockerEnvironment(first),
+    });
+    const link = /http:\S+/.exec(said)?.[0] ?? "";
+    expect(new URL(link).hostname).toBe(address);
+    await browser.resize(1280, 800);
+    await browser.goto(link);
+    await browser.untilShown("3/3 nodes");
+    const id = await swarm.docker(
+      first,
+      ...[
+        "service",
+        "create",
+        "-d",
+        "--name",
+        "web",
+        "--replicas",
+        "2",
+        "--stop-grace-period",
+        "0s",
+      ],
+      ...["--replicas-max-per-node", "1", "--no-resolve-image", "busybox", "sleep", "1d"],
+    );
+    await browser.untilShown("2/2 tasks");
+    await look("deployed");
+
+    await browser.evaluate(`location.hash = "#/services/${id}"`);
+    await browser.untilShown("Why each task is where it is");
+    await browser.evaluate(`document.querySelector("[name=replicas]").value = "4"`);
+    await confirm("Scale", "2 tasks more of web");
+    await browser.untilShown("3/4 tasks");
+    await browser.untilShown("max replicas per node");
+    await look("waiting");
+    await confirm("Roll back", "Roll web back");
+    await browser.untilShown("2/2 tasks");
+
+    await swarm.machine("kill", first);
+    await browser.until(`${JSON.stringify(others)}.includes(location.hostname)`);
+    await browser.untilShown("Why each task is where it is");
+  },
+);
