@@ -18,13 +18,8 @@ mod validate;
 mod watcher;
 mod zygote;
 
-use shoal_runtime::sys::arena;
 use std::path::PathBuf;
 use std::process::ExitCode;
-
-/// A monitor opens a region (`monitor::run`); everybody else has the C library's heap.
-#[global_allocator]
-static ALLOCATOR: arena::Allocator = arena::Allocator;
 
 const USAGE: &str = "usage:
   shoal-core serve --root DIR --socket PATH [--cgroup-parent PATH] [--pool N]

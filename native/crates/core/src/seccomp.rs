@@ -4,7 +4,6 @@ use shoal_protocol::Failure;
 use shoal_protocol::calls::{self, Create};
 use shoal_runtime::Filter;
 use shoal_runtime::plan::Plan;
-use shoal_runtime::sys::arena;
 use shoal_seccomp::compile;
 use shoal_seccomp::docker::World;
 use std::borrow::Cow;
@@ -18,9 +17,7 @@ static USUAL: OnceLock<Option<Filter>> = OnceLock::new();
 
 /// Compiles what most containers will ask for. One that cannot be compiled is refused when it is asked for.
 pub fn warm() {
-    let compiled = default_filter(USUAL_BOUNDING);
-    let usual = arena::outside(|| compiled.as_ref().ok().cloned());
-    USUAL.get_or_init(|| usual);
+    USUAL.get_or_init(|| default_filter(USUAL_BOUNDING).ok());
 }
 
 /// The filter of a container; None when it may make every call. The usual one is the same memory for every monitor.

@@ -6,9 +6,7 @@ use crate::monitor;
 use crate::records::Handoff;
 use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::detect::{self, Layout};
-use shoal_runtime::sys::{
-    affinity, arena, cloned_binary, file, hugepage_text, memory, process, socket,
-};
+use shoal_runtime::sys::{affinity, cloned_binary, file, memory, process, socket};
 use shoal_runtime::{empty_mount_ns, proc, rlimits};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
@@ -30,11 +28,7 @@ enum Request {
 
 /// The whole life of a zygote: reads requests from stdin, a message socket, until the core is gone.
 pub fn run(open_files: Option<u64>) -> ! {
-    let code = match serve(open_files) {
-        Ok(()) => 0,
-        Err(_) => 1,
-    };
-    process::exit_now(code)
+    process::exit_now(i32::from(serve(open_files).is_err()))
 }
 
 fn serve(open_files: Option<u64>) -> io::Result<()> {
@@ -50,22 +44,15 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
     process::ignore_signal(libc::SIGPIPE);
     // The kernel reaps monitors, so that each costs one fork and nobody waits for it. They do not inherit this.
     process::ignore_signal(libc::SIGCHLD);
-    let requests = RequestSocket::take()?;
-    // SAFETY: a zygote has one thread. Where it cannot be done code is faulted in, as in any process.
-    drop(unsafe { hugepage_text::own() });
+    let requests = take_requests()?;
     let home = file::open(NETWORK, libc::O_RDONLY)?;
     // Without it inits copy the host's mounts, and leave them.
     drop(empty_mount_ns::open());
-    // SAFETY: a zygote has one thread, and never starts another. Without memory for the region the heap serves.
-    drop(unsafe { arena::open() });
     crate::seccomp::warm();
     // Read once for all monitors; one that still lacks it tells why.
-    drop(arena::outside(proc::boot_id));
-    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")?;
-    let layout = arena::outside(|| detect::layout(&mountinfo));
-    drop(mountinfo);
+    drop(proc::boot_id());
+    let layout = detect::layout(&std::fs::read_to_string("/proc/self/mountinfo")?);
     // Less memory here means less that each monitor copies when it writes.
-    arena::release();
     memory::give_back();
     let mut word = [0u8; 8];
     loop {
@@ -143,18 +130,14 @@ impl ZygoteFds<'_> {
 }
 
 /// Stdin is the request socket; it moves to a number above the standard streams, which become /dev/null.
-struct RequestSocket;
-
-impl RequestSocket {
-    fn take() -> io::Result<OwnedFd> {
-        // SAFETY: stdin is open for the life of this process and this is its only user.
-        let socket = unsafe { BorrowedFd::borrow_raw(0) }.try_clone_to_owned()?;
-        let null = file::open("/dev/null", libc::O_RDWR)?;
-        for number in 0..3 {
-            process::duplicate_to(null.as_fd(), number)?;
-        }
-        Ok(socket)
+fn take_requests() -> io::Result<OwnedFd> {
+    // SAFETY: stdin is open for the life of this process and this is its only user.
+    let socket = unsafe { BorrowedFd::borrow_raw(0) }.try_clone_to_owned()?;
+    let null = file::open("/dev/null", libc::O_RDWR)?;
+    for number in 0..3 {
+        process::duplicate_to(null.as_fd(), number)?;
     }
+    Ok(socket)
 }
 
 /// The core's handle of its zygote, which it replaces when that has died.

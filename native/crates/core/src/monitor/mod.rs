@@ -11,7 +11,6 @@ mod health;
 mod streams;
 
 pub use self::create::CreateHandoff;
-use self::create::MonitorSetup;
 use self::execs::Execs;
 use self::health::Health;
 pub use self::health::RESULTS_MAX as HEALTH_RESULTS_MAX;
@@ -22,7 +21,7 @@ use shoal_protocol::calls::Status;
 use shoal_protocol::oci::Spec;
 use shoal_runtime::cgroup::{Driver, OomWatch, detect::Layout};
 use shoal_runtime::channel::{self, InitMessage};
-use shoal_runtime::sys::{affinity, arena, memory, process, socket};
+use shoal_runtime::sys::{affinity, memory, process, socket};
 use shoal_seccomp::Program as Filter;
 use std::borrow::Cow;
 use std::fs::File;
@@ -42,13 +41,9 @@ const REST_AFTER: Duration = Duration::from_millis(20);
 /// The whole life of a monitor. Over `control` it gets its directory (`CreateHandoff`) and the container's root, through `network` the container's
 /// network namespace, where the zygote makes it.
 pub fn run(layout: &Layout, control: OwnedFd, network: Option<OwnedFd>) -> ! {
-    // SAFETY: a fork of the zygote, which has one thread; no monitor ever starts another. Without memory for the region the heap serves.
-    drop(unsafe { arena::open() });
-    let created = create(layout, &control, network);
-    arena::close();
-    match created {
-        Ok((mut monitor, is_starting)) => {
-            monitor.announce(control, is_starting);
+    match create::create(layout, &control, network) {
+        Ok(mut monitor) => {
+            drop(control);
             monitor.serve()
         }
         Err(failure) => {
@@ -59,25 +54,21 @@ pub fn run(layout: &Layout, control: OwnedFd, network: Option<OwnedFd>) -> ! {
     }
 }
 
-/// Creates the container; also tells whether its program is being started.
-// Not a part of `run`, whose frame stays on the stack: each page of it is one more to be faulted in, copied for init, and given back.
-#[inline(never)]
-fn create(
-    layout: &Layout,
-    control: &OwnedFd,
-    network: Option<OwnedFd>,
-) -> Result<(Box<Monitor>, bool), Failure> {
-    let (setup, exec) = MonitorSetup::open(layout, control)?;
-    let is_starting = exec.is_some();
-    let monitor = setup.create(control, network, exec)?;
-    Ok((arena::outside(|| Box::new(monitor)), is_starting))
-}
-
 struct Connection {
     socket: OwnedFd,
     subscribed: bool,
     /// It is taken out of the list when nobody goes through that any more.
     closed: bool,
+}
+
+impl Connection {
+    fn new(socket: OwnedFd, subscribed: bool) -> Self {
+        Self {
+            socket,
+            subscribed,
+            closed: false,
+        }
+    }
 }
 
 /// The parts of the plan that the monitor keeps.
@@ -205,11 +196,7 @@ impl Monitor {
             && let Ok(socket) = socket::accept(self.listener.as_fd())
         {
             drop(socket::set_timeouts(socket.as_fd(), SEND_TIMEOUT_MS));
-            self.connections.push(Connection {
-                socket,
-                subscribed: false,
-                closed: false,
-            });
+            self.connections.push(Connection::new(socket, false));
         }
         if ready.of(self.children.as_raw_fd()) != 0 {
             self.reap();
@@ -231,7 +218,6 @@ impl Monitor {
     fn rest(&mut self) {
         self.at_rest = true;
         affinity::restore();
-        arena::release();
         self.buffer = Vec::new();
         self.streams.rest();
         memory::give_back();

@@ -1,7 +1,5 @@
-//! Memory from the kernel, and given back to it.
+//! Memory given back to the kernel.
 
-use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous};
-use std::io;
 use std::ptr;
 
 /// Stack that stays below the frame of `give_back`, in bytes: for the calls it makes, and what the machine's ABI lets them use below that.
@@ -29,15 +27,6 @@ pub fn give_back() {
             libc::MADV_DONTNEED,
         )
     };
-}
-
-/// New memory, zero at first, as large as whole pages. What is never written to costs nothing.
-pub(super) fn map(bytes: usize) -> io::Result<*mut u8> {
-    let access = ProtFlags::READ | ProtFlags::WRITE;
-    let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
-    // SAFETY: a new mapping, which is nobody's yet.
-    let start = unsafe { mmap_anonymous(ptr::null_mut(), bytes, access, flags) }?;
-    Ok(start.cast())
 }
 
 #[cfg(test)]

@@ -2,12 +2,10 @@
 //! the kernel's error untouched.
 
 pub mod affinity;
-pub mod arena;
 pub mod bpf;
 mod calls;
 pub mod cloned_binary;
 pub mod file;
-pub mod hugepage_text;
 pub mod memory;
 pub mod mount;
 pub mod process;
