@@ -23,7 +23,6 @@ pub mod route;
 pub mod sandbox;
 pub mod sandboxes;
 pub mod services;
-pub mod services_ipv6;
 pub mod settings;
 pub mod snapshot;
 pub mod stale;

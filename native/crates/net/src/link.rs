@@ -4,10 +4,10 @@ use crate::error::SandboxError;
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
 use crate::netlink::message::{Message, address_fixed, link_fixed};
-use crate::netlink::socket::{NetlinkError, NetlinkSocket};
-use crate::types::{Cidr, Mac};
+use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
+use crate::types::{Address, Cidr, Mac, octets};
 use std::collections::HashMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Devices of a sandbox: its bridge, its tunnel to the other nodes, and its end of the link to this machine.
 pub const BRIDGE: &str = "br0";
@@ -45,35 +45,42 @@ pub struct Vxlan {
 
 /// The link of this name; None when there is none.
 pub fn find(socket: &mut NetlinkSocket, name: &str) -> Result<Option<Link>, NetlinkError> {
-    let request = Message::new(nl::RTM_GETLINK, 0, &link_fixed(nl::AF_UNSPEC, 0, 0, 0))
-        .string(nl::IFLA_IFNAME, name);
-    match socket.get(&request) {
-        Ok(body) => Ok(parse(&body)),
-        Err(error) if error.is(libc::ENODEV) => Ok(None),
-        Err(error) => Err(error),
-    }
+    let found = socket.get(&message(nl::RTM_GETLINK, 0).string(nl::IFLA_IFNAME, name));
+    ignore(libc::ENODEV, found.map(|body| parse(&body)))
 }
 
 /// All links of the namespace.
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Link>, NetlinkError> {
-    let bodies = socket.dump(&Message::new(
-        nl::RTM_GETLINK,
-        0,
-        &link_fixed(nl::AF_UNSPEC, 0, 0, 0),
-    ))?;
-    Ok(bodies.iter().filter_map(|body| parse(body)).collect())
+    socket.dump(&message(nl::RTM_GETLINK, 0), parse)
 }
 
 /// Removes a link; nothing to do when it is gone.
 pub fn remove(socket: &mut NetlinkSocket, index: u32) -> Result<(), NetlinkError> {
-    match socket.request(&Message::new(
-        nl::RTM_DELLINK,
-        0,
-        &link_fixed(nl::AF_UNSPEC, index, 0, 0),
-    )) {
-        Err(error) if error.is(libc::ENODEV) => Ok(()),
-        other => other,
-    }
+    let removed = socket.request(&message(nl::RTM_DELLINK, index));
+    ignore(libc::ENODEV, removed)
+}
+
+/// A request (`RTM_*`) about the link of this index; 0 names none.
+pub fn message(kind: u16, index: u32) -> Message {
+    Message::new(kind, 0, &link_fixed(nl::AF_UNSPEC, index, 0, 0))
+}
+
+/// A request that makes a link with these flags (`IFF_*`); `data` adds the settings of its kind.
+pub fn create(name: &str, kind: &str, flags: u32, data: impl Fn(Message) -> Message) -> Message {
+    let fixed = link_fixed(nl::AF_UNSPEC, 0, flags, flags);
+    Message::new(nl::RTM_NEWLINK, nl::NLM_F_CREATE | nl::NLM_F_EXCL, &fixed)
+        .string(nl::IFLA_IFNAME, name)
+        .nest(nl::IFLA_LINKINFO, |info| {
+            info.string(nl::IFLA_INFO_KIND, kind)
+                .nest(nl::IFLA_INFO_DATA, data)
+        })
+}
+
+/// A request that makes a veth pair; `settings` adds those of the peer.
+pub fn veth_pair(name: &str, peer: &str, settings: impl Fn(Message) -> Message) -> Message {
+    let fixed = link_fixed(nl::AF_UNSPEC, 0, 0, 0);
+    let peer = |end: Message| settings(end.raw(&fixed).string(nl::IFLA_IFNAME, peer));
+    create(name, "veth", 0, |data| data.nest(nl::VETH_INFO_PEER, peer))
 }
 
 /// A request that changes a link: up, and what the caller adds.
@@ -85,104 +92,84 @@ pub fn change(index: u32) -> Message {
     )
 }
 
-/// IPv4 addresses of a link, in the kernel's order.
-pub fn addresses(socket: &mut NetlinkSocket, index: u32) -> Result<Vec<Cidr>, NetlinkError> {
-    let bodies = socket.dump(&Message::new(nl::RTM_GETADDR, 0, &address_fixed(0, 0)))?;
-    Ok(bodies
-        .iter()
-        .filter_map(|body| {
-            let (fixed, attributes) = body.split_at_checked(8)?;
-            let owner = u32::from_ne_bytes([fixed[4], fixed[5], fixed[6], fixed[7]]);
-            (fixed[0] == nl::AF_INET && owner == index).then_some(())?;
-            Some(Cidr {
-                address: Attributes::new(attributes).ipv4(nl::IFA_LOCAL)?,
-                prefix_length: fixed[1],
-            })
-        })
-        .collect())
+/// The addresses of a family, each with the index of its link and the address at the other end, which is itself unless that was told.
+fn all_addresses<A: Address>(
+    socket: &mut NetlinkSocket,
+) -> Result<Vec<(u32, Cidr<A>, A)>, NetlinkError> {
+    let request = Message::new(nl::RTM_GETADDR, 0, &address_fixed(A::FAMILY, 0, 0));
+    socket.dump(&request, |body| {
+        let (&[family, prefix_length, _, _, index @ ..], rest) = body.split_first_chunk::<8>()?;
+        let address = |kind| A::from_bytes(Attributes::new(rest).get(kind)?);
+        let peer = address(nl::IFA_ADDRESS);
+        let own = Cidr::new(address(nl::IFA_LOCAL).or(peer)?, prefix_length);
+        (family == A::FAMILY).then(|| (u32::from_ne_bytes(index), own, peer.unwrap_or(own.address)))
+    })
+}
+
+/// Addresses of a link in the kernel's order, without the link-local ones of IPv6, which the kernel gave it.
+pub fn addresses<A: Address>(
+    socket: &mut NetlinkSocket,
+    index: u32,
+) -> Result<Vec<Cidr<A>>, NetlinkError> {
+    let automatic = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let mut all = all_addresses::<A>(socket)?;
+    all.retain(|(owner, own, _)| *owner == index && !automatic(own.address.into()));
+    Ok(all.into_iter().map(|(_, own, _)| own).collect())
 }
 
 /// All IPv4 addresses of the namespace.
 pub fn own_addresses(socket: &mut NetlinkSocket) -> Result<Vec<Ipv4Addr>, NetlinkError> {
-    let bodies = socket.dump(&Message::new(nl::RTM_GETADDR, 0, &address_fixed(0, 0)))?;
-    Ok(bodies
-        .iter()
-        .filter(|body| body.first() == Some(&nl::AF_INET))
-        .filter_map(|body| Attributes::new(body.get(8..)?).ipv4(nl::IFA_LOCAL))
-        .collect())
+    let all = all_addresses(socket)?;
+    Ok(all.into_iter().map(|(_, own, _)| own.address).collect())
 }
 
 /// By link, the IPv4 address at its other end, where that was told.
 pub fn peers(socket: &mut NetlinkSocket) -> Result<HashMap<u32, Ipv4Addr>, NetlinkError> {
-    let bodies = socket.dump(&Message::new(nl::RTM_GETADDR, 0, &address_fixed(0, 0)))?;
-    Ok(bodies
-        .iter()
-        .filter_map(|body| {
-            let (fixed, rest) = body.split_at_checked(8)?;
-            let owner = u32::from_ne_bytes(fixed[4..8].try_into().ok()?);
-            let attributes = Attributes::new(rest);
-            let peer = attributes.ipv4(nl::IFA_ADDRESS)?;
-            (fixed[0] == nl::AF_INET && attributes.ipv4(nl::IFA_LOCAL)? != peer)
-                .then_some((owner, peer))
-        })
-        .collect())
+    let all = all_addresses::<Ipv4Addr>(socket)?.into_iter();
+    let told = all.filter(|(_, own, peer)| own.address != *peer);
+    Ok(told.map(|(index, _, peer)| (index, peer)).collect())
 }
 
-/// Makes `wanted` the only IPv4 address of a link that is of a network; services' addresses stand beside it.
-pub fn set_address(
+/// Makes `wanted` the only address of its family on a link; services' addresses stay beside it, but not on an uplink (one IPv6 address by itself).
+pub fn set_address<A: Address>(
     socket: &mut NetlinkSocket,
     index: u32,
-    wanted: Cidr,
+    wanted: Cidr<A>,
 ) -> Result<(), NetlinkError> {
-    let mut there = false;
-    for cidr in addresses(socket, index)? {
-        if cidr == wanted {
-            there = true;
-        } else if !cidr.is_single() {
+    let there = addresses(socket, index)?;
+    for &cidr in &there {
+        if cidr != wanted && (!cidr.is_single() || (A::IS_IPV6 && wanted.is_single())) {
             remove_address(socket, index, cidr)?;
         }
     }
-    if there {
-        Ok(())
-    } else {
-        add_address(socket, index, wanted, wanted.address)
+    if there.contains(&wanted) {
+        return Ok(());
     }
+    socket.request(&add_address(index, wanted, wanted.address))
 }
 
-/// Gives a link an address; `peer` is at the other end, or the address itself.
-pub fn add_address(
-    socket: &mut NetlinkSocket,
-    index: u32,
-    cidr: Cidr,
-    peer: Ipv4Addr,
-) -> Result<(), NetlinkError> {
-    socket.request(
-        &Message::new(
-            nl::RTM_NEWADDR,
-            nl::NLM_F_CREATE | nl::NLM_F_REPLACE,
-            &address_fixed(cidr.prefix_length, index),
-        )
-        .attribute(nl::IFA_LOCAL, &cidr.address.octets())
-        .attribute(nl::IFA_ADDRESS, &peer.octets()),
-    )
+/// A request that gives a link an address; `peer` is at the other end, or the address itself.
+pub fn add_address<A: Address>(index: u32, cidr: Cidr<A>, peer: A) -> Message {
+    let fixed = address_fixed(A::FAMILY, cidr.prefix_length, index);
+    // Others need not be asked whether they have it.
+    let flags = if A::IS_IPV6 { libc::IFA_F_NODAD } else { 0 };
+    let put = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
+    Message::new(nl::RTM_NEWADDR, put, &fixed)
+        .u32(nl::IFA_FLAGS, flags)
+        .attribute(nl::IFA_LOCAL, &octets(cidr.address))
+        .attribute(nl::IFA_ADDRESS, &octets(peer))
 }
 
 /// Takes an address from a link; nothing to do when it is gone.
-pub fn remove_address(
+pub fn remove_address<A: Address>(
     socket: &mut NetlinkSocket,
     index: u32,
-    cidr: Cidr,
+    cidr: Cidr<A>,
 ) -> Result<(), NetlinkError> {
-    let request = Message::new(
-        nl::RTM_DELADDR,
-        0,
-        &address_fixed(cidr.prefix_length, index),
-    )
-    .attribute(nl::IFA_LOCAL, &cidr.address.octets());
-    match socket.request(&request) {
-        Err(error) if !error.is(libc::EADDRNOTAVAIL) => Err(error),
-        _ => Ok(()),
-    }
+    let fixed = address_fixed(A::FAMILY, cidr.prefix_length, index);
+    let request =
+        Message::new(nl::RTM_DELADDR, 0, &fixed).attribute(nl::IFA_LOCAL, &octets(cidr.address));
+    ignore(libc::EADDRNOTAVAIL, socket.request(&request))
 }
 
 fn parse(body: &[u8]) -> Option<Link> {

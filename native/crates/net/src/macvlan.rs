@@ -6,10 +6,9 @@ use crate::error::SandboxError;
 use crate::link::{self, BRIDGE, Link, require};
 use crate::named_netns::NamedNetns;
 use crate::namespace;
-use crate::netfilter::read;
-use crate::netfilter::transaction::{Data, Element};
+use crate::netfilter::transaction::Element;
 use crate::netlink::constants as nl;
-use crate::netlink::message::{Message, link_fixed};
+use crate::netlink::message::Message;
 use crate::netlink::socket::NetlinkSocket;
 use crate::networks::ContainerNamespace;
 use crate::sandbox::{self, Endpoint};
@@ -17,7 +16,7 @@ use crate::services::{self, CONTAINERS};
 use crate::uplink::Host;
 use serde::Deserialize;
 use std::net::Ipv4Addr;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 
 const KIND: &str = "macvlan";
 const VLAN: &str = "vlan";
@@ -28,29 +27,17 @@ const OWN_PARENT_END: &str = "parent1";
 const MARK: &str = "shoal";
 const VLAN_ID_MAX: u16 = 4094;
 
-/// Ways between the macvlan interfaces of one parent.
+/// Ways between the macvlan interfaces of one parent, by their numbers in linux/if_link.h.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
     /// None.
-    Private,
+    Private = 1,
     /// A switch outside, which has to send frames back.
-    Vepa,
-    Bridge,
+    Vepa = 2,
+    Bridge = 4,
     /// One interface only, which has the parent to itself.
-    Passthru,
-}
-
-impl Mode {
-    /// Its number in linux/if_link.h.
-    fn number(self) -> u32 {
-        match self {
-            Self::Private => 1,
-            Self::Vepa => 2,
-            Self::Bridge => 4,
-            Self::Passthru => 8,
-        }
-    }
+    Passthru = 8,
 }
 
 /// Parent and mode of the macvlan interfaces of one network.
@@ -78,18 +65,17 @@ pub fn add_endpoint(
     let mut inner = namespace::inside(container, NetlinkSocket::open)?;
     match link::find(&mut inner, endpoint.name)? {
         Some(there) if there.kind == KIND => {}
-        Some(_) => {
-            return Err(SandboxError::Conflict(format!(
-                "the container already has another interface named {}; remove that endpoint first",
-                endpoint.name
-            )));
-        }
+        Some(_) => return Err(sandbox::name_taken(endpoint.name)),
         None => {
             let from = match wanted.parent {
                 Some(_) => &mut host.socket,
                 None => &mut sandbox.socket,
             };
-            from.request(&interface(container, endpoint, parent.index, wanted.mode))?;
+            let mode = |data: Message| data.u32(nl::IFLA_MACVLAN_MODE, wanted.mode as u32);
+            let interface = link::create(endpoint.name, KIND, 0, mode)
+                .u32(nl::IFLA_LINK, parent.index)
+                .attribute(nl::IFLA_ADDRESS, &endpoint.mac.0);
+            from.request(&interface.namespace(container))?;
         }
     }
     let end = require(&mut inner, endpoint.name)?;
@@ -99,16 +85,10 @@ pub fn add_endpoint(
     }
     let mtu = endpoint.mtu.min(parent.mtu);
     sandbox::address_interface(container, &mut inner, endpoint, mtu)?;
-    remember(sandbox, container_id, endpoint)
-}
-
-/// Takes a container's interface away, where the container is still there.
-pub fn remove_endpoint(
-    sandbox: &mut NamedNetns,
-    port: &str,
-    container: ContainerNamespace<'_>,
-) -> Result<(), SandboxError> {
-    remove_where(sandbox, container, |known| known == port)
+    let address = endpoint.address.address;
+    let note = format!("{} {container_id} {}", endpoint.port, endpoint.name);
+    let same = |known: &Element| known.key.starts_with(&address.octets());
+    Ok(services::add_container(sandbox, address, note, same)?)
 }
 
 /// A sandbox ends: its containers lose their interfaces, and VLAN devices that were made for it alone go.
@@ -120,7 +100,7 @@ pub fn clear(
     if link::find(&mut sandbox.socket, BRIDGE)?.is_some() {
         return Ok(());
     }
-    remove_where(sandbox, container, |_| true)?;
+    remove_endpoints(sandbox, container, |_| true)?;
     for link in link::all(&mut host.socket)? {
         let Some(mut users) = users_of(&link) else {
             continue;
@@ -136,7 +116,8 @@ pub fn clear(
     Ok(())
 }
 
-fn remove_where(
+/// Takes the interfaces of the wanted ports away, where their containers are still there.
+pub fn remove_endpoints(
     sandbox: &mut NamedNetns,
     container: ContainerNamespace<'_>,
     is_wanted: impl Fn(&str) -> bool,
@@ -188,23 +169,11 @@ fn parent_on_host(host: &mut Host, sandbox: &str, name: &str) -> Result<Link, Sa
         .filter(|(_, id)| (1..=VLAN_ID_MAX).contains(id))
         .ok_or_else(|| missing(name))?;
     let below = link::find(&mut host.socket, below)?.ok_or_else(|| missing(below))?;
-    let made = host.socket.request(
-        &Message::new(
-            nl::RTM_NEWLINK,
-            nl::NLM_F_CREATE | nl::NLM_F_EXCL,
-            &link_fixed(nl::AF_UNSPEC, 0, nl::IFF_UP, nl::IFF_UP),
-        )
-        .string(nl::IFLA_IFNAME, name)
+    let id = |data: Message| data.attribute(nl::IFLA_VLAN_ID, &id.to_ne_bytes());
+    let device = link::create(name, VLAN, nl::IFF_UP, id)
         .u32(nl::IFLA_LINK, below.index)
-        .string(nl::IFLA_IFALIAS, &format!("{MARK} {sandbox}"))
-        .nest(nl::IFLA_LINKINFO, |info| {
-            info.string(nl::IFLA_INFO_KIND, VLAN)
-                .nest(nl::IFLA_INFO_DATA, |data| {
-                    data.attribute(nl::IFLA_VLAN_ID, &id.to_ne_bytes())
-                })
-        }),
-    );
-    made.map_err(|error| {
+        .string(nl::IFLA_IFALIAS, &format!("{MARK} {sandbox}"));
+    host.socket.request(&device).map_err(|error| {
         SandboxError::Missing(format!("failed to create {name} vlan link: {error}"))
     })?;
     require(&mut host.socket, name)
@@ -226,19 +195,7 @@ fn mark(host: &mut Host, index: u32, users: &[String]) -> Result<(), SandboxErro
 /// The parent of a network without one on this machine.
 fn own_parent(socket: &mut NetlinkSocket) -> Result<Link, SandboxError> {
     if link::find(socket, OWN_PARENT)?.is_none() {
-        let fixed = link_fixed(nl::AF_UNSPEC, 0, 0, 0);
-        socket.request(
-            &Message::new(nl::RTM_NEWLINK, nl::NLM_F_CREATE | nl::NLM_F_EXCL, &fixed)
-                .string(nl::IFLA_IFNAME, OWN_PARENT)
-                .nest(nl::IFLA_LINKINFO, |info| {
-                    info.string(nl::IFLA_INFO_KIND, "veth")
-                        .nest(nl::IFLA_INFO_DATA, |data| {
-                            data.nest(nl::VETH_INFO_PEER, |peer| {
-                                peer.raw(&fixed).string(nl::IFLA_IFNAME, OWN_PARENT_END)
-                            })
-                        })
-                }),
-        )?;
+        socket.request(&link::veth_pair(OWN_PARENT, OWN_PARENT_END, |peer| peer))?;
     }
     // An end without the other one has no carrier, and passes nothing on.
     for end in [OWN_PARENT_END, OWN_PARENT] {
@@ -248,24 +205,6 @@ fn own_parent(socket: &mut NetlinkSocket) -> Result<Link, SandboxError> {
         }
     }
     require(socket, OWN_PARENT)
-}
-
-fn interface(container: &OwnedFd, endpoint: &Endpoint<'_>, parent: u32, mode: Mode) -> Message {
-    Message::new(
-        nl::RTM_NEWLINK,
-        nl::NLM_F_CREATE | nl::NLM_F_EXCL,
-        &link_fixed(nl::AF_UNSPEC, 0, 0, 0),
-    )
-    .string(nl::IFLA_IFNAME, endpoint.name)
-    .u32(nl::IFLA_LINK, parent)
-    .attribute(nl::IFLA_ADDRESS, &endpoint.mac.0)
-    .attribute(nl::IFLA_NET_NS_FD, &container.as_raw_fd().to_ne_bytes())
-    .nest(nl::IFLA_LINKINFO, |info| {
-        info.string(nl::IFLA_INFO_KIND, KIND)
-            .nest(nl::IFLA_INFO_DATA, |data| {
-                data.u32(nl::IFLA_MACVLAN_MODE, mode.number())
-            })
-    })
 }
 
 /// A container's interface, and a socket of its namespace; None when either is gone.
@@ -285,7 +224,7 @@ fn interface_of(
 
 /// Port, container and interface of each that was given one.
 fn remembered(sandbox: &mut NamedNetns) -> Result<Vec<(String, String, String)>, SandboxError> {
-    let elements = read::elements(sandbox.filter.socket()?, CONTAINERS)?;
+    let elements = sandbox.filter.elements(nl::AF_INET, CONTAINERS)?;
     Ok(elements
         .iter()
         .filter_map(|element| {
@@ -293,30 +232,4 @@ fn remembered(sandbox: &mut NamedNetns) -> Result<Vec<(String, String, String)>,
             Some((words.next()?, words.next()?, words.next()?))
         })
         .collect())
-}
-
-fn remember(
-    sandbox: &mut NamedNetns,
-    container_id: &str,
-    endpoint: &Endpoint<'_>,
-) -> Result<Vec<Ipv4Addr>, SandboxError> {
-    let address = endpoint.address.address.octets();
-    let added = Element {
-        key: [address, address].concat(),
-        data: Data::None,
-        comment: Some(format!(
-            "{} {container_id} {}",
-            endpoint.port, endpoint.name
-        )),
-    };
-    let mut gone = read::elements(sandbox.filter.socket()?, CONTAINERS)?;
-    gone.retain(|known| known.key == added.key || services::port_of(known) == Some(endpoint.port));
-    if gone == [added.clone()] {
-        return Ok(Vec::new());
-    }
-    sandbox.filter.change(services::structure, |transaction| {
-        transaction.remove(CONTAINERS, &gone);
-        transaction.put(CONTAINERS, std::slice::from_ref(&added));
-    })?;
-    Ok(services::addresses_of(&gone))
 }

@@ -7,25 +7,24 @@ use crate::link::Vxlan;
 use crate::macvlan;
 use crate::named_netns::{self, NamedNetns};
 use crate::namespace;
-use crate::operations::{EndpointIpv6, Operation};
+use crate::operations::{EndpointAdd, EndpointIpv6, Operation, VxlanAdd};
 use crate::peer_run;
 use crate::port::Port;
-use crate::ports::{PortSnapshot, Ports, Publication};
-use crate::ports_ipv6::{PortOfIpv6, PortsOfIpv6};
+use crate::ports::{PortSnapshot, Ports};
+use crate::ports_ipv6::PortsOfIpv6;
 use crate::sandbox::{self, Endpoint};
 use crate::sandboxes::Sandboxes;
 use crate::services;
-use crate::services_ipv6;
 use crate::snapshot::{self, Snapshot};
 use crate::stale::Stale;
-use crate::types::{self, Cidr};
-use crate::uplink::{self, Host, Uplink};
+use crate::types::{self, Address, Cidr};
+use crate::uplink::{self, Host};
 use crate::vni;
 use serde::Deserialize;
 use serde_json::Value;
 use shoal_protocol::Failure;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
@@ -153,22 +152,35 @@ impl Networks {
         container: ContainerNamespace<'_>,
         stale: &mut Stale,
     ) -> Result<(), SandboxError> {
+        let (host, sandboxes) = (&mut self.host, &mut self.sandboxes);
+        let is_ipv6 = |address: &Option<String>| address.iter().any(|text| text.contains(':'));
         match operation {
-            Operation::PortPut { .. } | Operation::PortRemove { .. } => {
-                return self.change_port(operation, stale);
+            Operation::PortPut(put) if is_ipv6(&put.address) => {
+                let held = self.ports.has_all(put.protocol, put.port);
+                self.ports_of_ipv6.put(host, put, held)
             }
-            Operation::EncryptionPut { .. } | Operation::EncryptionRemove {} => {
-                return self.change_encryption(operation);
+            Operation::PortPut(put) => self.ports.put(host, sandboxes, put, stale),
+            Operation::PortRemove(of) if is_ipv6(&of.address) => {
+                let port = Port::read(of.protocol, of.port, of.address.as_deref())?;
+                self.ports_of_ipv6.remove(host, port)
             }
-            _ => {}
+            Operation::PortRemove(of) => {
+                let port = Port::read(of.protocol, of.port, of.address.as_deref())?;
+                self.ports.remove(host, sandboxes, port, stale)
+            }
+            Operation::EncryptionPut(put) => self.encryption.put(host, Wanted::read(put)?),
+            Operation::EncryptionRemove {} => self.encryption.remove(host),
+            _ => self.in_sandbox(operation, container, stale),
         }
-        let Self {
-            sandboxes,
-            host,
-            ports,
-            encryption,
-            ..
-        } = self;
+    }
+
+    fn in_sandbox(
+        &mut self,
+        operation: &Operation,
+        container: ContainerNamespace<'_>,
+        stale: &mut Stale,
+    ) -> Result<(), SandboxError> {
+        let (host, sandboxes, ports) = (&mut self.host, &mut self.sandboxes, &mut self.ports);
         let name = operation.sandbox();
         if !named_netns::is_name(name) {
             return Err(SandboxError::Invalid(format!(
@@ -204,17 +216,15 @@ impl Networks {
                 sandbox::add_bridge(sandbox, gateway, mac, checked_mtu(*mtu)?)
             }
             Operation::Ipv6Add { address, .. } => ipv6::add(host, name, sandbox, address.parse()?),
-            Operation::VxlanAdd {
-                port, encrypted, ..
-            } => {
+            Operation::VxlanAdd(add) => {
                 // First, so that no packet is ever sent as it is.
-                if *encrypted {
-                    encryption.guard(host, *port)?;
+                if add.encrypted {
+                    self.encryption.guard(host, add.port)?;
                 }
-                add_vxlan(host, sandboxes, operation)
+                add_vxlan(host, sandboxes, add)
             }
-            Operation::EndpointAdd { .. } => {
-                let gone = add_endpoint(host, (name, sandbox), operation, container)?;
+            Operation::EndpointAdd(add) => {
+                let gone = add_endpoint(host, (name, sandbox), add, container)?;
                 stale.addresses(name, gone);
                 Ok(())
             }
@@ -224,121 +234,29 @@ impl Networks {
                 stale.addresses(name, gone);
                 Ok(())
             }
-            Operation::UplinkAdd {
-                device,
-                address,
-                subnet,
-                masquerade,
-                routed,
-                ..
-            } => {
-                let wanted = Uplink {
-                    sandbox: name,
-                    device: types::interface_name(device)?,
-                    address: types::ipv4(address)?,
-                    subnet: subnet.parse()?,
-                    masquerade: *masquerade,
-                    routed: *routed,
-                };
-                uplink::add(host, sandbox, wanted)
-            }
+            Operation::UplinkAdd(add) => uplink::add(host, sandbox, add),
             Operation::UplinkRemove { device, .. } => {
                 let device = types::interface_name(device)?;
                 ports.lose_sandbox(host, name)?;
                 uplink::remove(host, device)
             }
-            Operation::ServicePut { .. } | Operation::ServiceRemove { .. } => {
-                change_service((name, sandbox), operation, stale)
-            }
-            Operation::SandboxAdd { .. }
-            | Operation::PortPut { .. }
-            | Operation::PortRemove { .. }
-            | Operation::EncryptionPut { .. }
-            | Operation::EncryptionRemove {}
-            | Operation::FdbPut { .. }
-            | Operation::FdbRemove { .. }
-            | Operation::NeighbourPut { .. }
-            | Operation::NeighbourRemove { .. } => {
-                unreachable!("done above, or applied in a run of peers")
-            }
-        }
-    }
-
-    /// Changes the keys between this node and others, or ends their use.
-    fn change_encryption(&mut self, operation: &Operation) -> Result<(), SandboxError> {
-        let Operation::EncryptionPut {
-            port,
-            local,
-            remotes,
-            secrets,
-            sending,
-        } = operation
-        else {
-            return self.encryption.remove(&mut self.host);
-        };
-        let wanted = Wanted::read(*port, local, remotes, secrets, *sending)?;
-        self.encryption.put(&mut self.host, wanted)
-    }
-
-    /// Publishes a port, or ends that.
-    fn change_port(
-        &mut self,
-        operation: &Operation,
-        stale: &mut Stale,
-    ) -> Result<(), SandboxError> {
-        let Self {
-            sandboxes,
-            host,
-            ports,
-            ports_of_ipv6,
-            ..
-        } = self;
-        match operation {
-            Operation::PortPut {
-                protocol,
-                port,
-                address: Some(address),
-                targets,
-                ..
-            } if address.contains(':') => {
-                let held = ports.has_all(*protocol, *port);
-                let port = PortOfIpv6::read(*protocol, *port, address)?;
-                ports_of_ipv6.put(host, port, targets, held)
-            }
-            Operation::PortRemove {
-                protocol,
-                port,
-                address: Some(address),
-            } if address.contains(':') => {
-                let port = PortOfIpv6::read(*protocol, *port, address)?;
-                ports_of_ipv6.remove(host, port)
-            }
-            Operation::PortPut {
-                protocol,
-                port,
-                address,
-                sandbox,
-                targets,
-                keeps_client,
+            Operation::ServicePut {
+                address, backends, ..
             } => {
-                let port = Port::read(*protocol, *port, address.as_deref())?;
-                let wanted = Publication {
-                    port,
-                    sandbox: sandbox.as_deref(),
-                    targets,
-                    keeps_client: *keeps_client,
-                };
-                ports.put(host, sandboxes, wanted, stale)
+                if address.contains(':') {
+                    let backends = Ipv6Addr::read_all(backends)?;
+                    return services::put(sandbox, Ipv6Addr::read(address)?, &backends);
+                }
+                let (address, backends) = (Ipv4Addr::read(address)?, Ipv4Addr::read_all(backends)?);
+                services::put(sandbox, address, &backends)?;
+                stale.service(name, address, &backends);
+                Ok(())
             }
-            Operation::PortRemove {
-                protocol,
-                port,
-                address,
-            } => {
-                let port = Port::read(*protocol, *port, address.as_deref())?;
-                ports.remove(host, sandboxes, port, stale)
-            }
-            _ => unreachable!("only published ports come here"),
+            Operation::ServiceRemove { address, .. } => match types::address(address)? {
+                IpAddr::V4(address) => services::remove(sandbox, address),
+                IpAddr::V6(address) => services::remove(sandbox, address),
+            },
+            _ => unreachable!("done above, or applied in a run of peers"),
         }
     }
 }
@@ -347,70 +265,42 @@ impl Networks {
 fn add_vxlan(
     host: &mut Host,
     sandboxes: &mut Sandboxes,
-    operation: &Operation,
+    add: &VxlanAdd,
 ) -> Result<(), SandboxError> {
-    let Operation::VxlanAdd {
-        sandbox,
-        vni,
-        local,
-        port,
-        mtu,
-        ..
-    } = operation
-    else {
-        unreachable!("only new devices come here")
-    };
-    if *vni == 0 || *vni > VNI_MAX || *port == 0 {
+    let VxlanAdd { vni, port, mtu, .. } = *add;
+    if vni == 0 || vni > VNI_MAX || port == 0 {
         return Err(SandboxError::Invalid(format!(
             "VNI {vni} or port {port} is out of range (1 to {VNI_MAX}, 1 to 65535)"
         )));
     }
-    let wanted = Vxlan {
-        vni: *vni,
-        local: types::ipv4(local)?,
-        port: *port,
-    };
-    vni::add_vxlan(host, sandboxes, sandbox, wanted, checked_mtu(*mtu)?)
+    let local = Ipv4Addr::read(&add.local)?;
+    let wanted = Vxlan { vni, local, port };
+    vni::add_vxlan(host, sandboxes, &add.sandbox, wanted, checked_mtu(mtu)?)
 }
 
 /// Gives a container its interface in a sandbox. Gives the addresses of containers that were found to be gone.
 fn add_endpoint(
     host: &mut Host,
     sandbox: (&str, &mut NamedNetns),
-    operation: &Operation,
+    add: &EndpointAdd,
     container: ContainerNamespace<'_>,
 ) -> Result<Vec<Ipv4Addr>, SandboxError> {
-    let Operation::EndpointAdd {
-        port,
-        container_id,
-        name: interface,
-        address,
-        mac,
-        mtu,
-        gateway,
-        isolated,
-        ipv6,
-        macvlan,
-        ..
-    } = operation
-    else {
-        unreachable!("only new endpoints come here")
-    };
-    let ipv6 = match ipv6 {
+    let container_id = &add.container_id;
+    let ipv6 = match &add.ipv6 {
         Some(EndpointIpv6 { address, gateway }) => Some((
             address.parse()?,
-            gateway.as_deref().map(types::ipv6).transpose()?,
+            gateway.as_deref().map(Ipv6Addr::read).transpose()?,
         )),
         None => None,
     };
     let endpoint = Endpoint {
-        port: types::interface_name(port)?,
-        name: types::interface_name(interface)?,
-        address: address.parse()?,
-        mac: mac.parse()?,
-        mtu: checked_mtu(*mtu)?,
-        gateway: gateway.as_deref().map(types::ipv4).transpose()?,
-        isolated: *isolated,
+        port: types::interface_name(&add.port)?,
+        name: types::interface_name(&add.name)?,
+        address: add.address.parse()?,
+        mac: add.mac.parse()?,
+        mtu: checked_mtu(add.mtu)?,
+        gateway: add.gateway.as_deref().map(Ipv4Addr::read).transpose()?,
+        isolated: add.isolated,
         ipv6,
     };
     let missing = || {
@@ -423,50 +313,12 @@ fn add_endpoint(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(missing()),
         other => other?,
     };
-    match macvlan {
+    match &add.macvlan {
         Some(macvlan) => {
             let container = (container_id.as_str(), &namespace);
             macvlan::add_endpoint(host, sandbox, container, &endpoint, macvlan)
         }
         None => sandbox::add_endpoint(sandbox.1, &namespace, &endpoint),
-    }
-}
-
-/// Sends a virtual address to other backends, or to none.
-fn change_service(
-    (name, sandbox): (&str, &mut NamedNetns),
-    operation: &Operation,
-    stale: &mut Stale,
-) -> Result<(), SandboxError> {
-    match operation {
-        Operation::ServicePut {
-            address, backends, ..
-        } if address.contains(':') => {
-            let backends = backends
-                .iter()
-                .map(|text| types::ipv6(text))
-                .collect::<Result<Vec<_>, _>>()?;
-            services_ipv6::put(sandbox, types::ipv6(address)?, &backends)
-        }
-        Operation::ServiceRemove { address, .. } if address.contains(':') => {
-            services_ipv6::remove(sandbox, types::ipv6(address)?)
-        }
-        Operation::ServicePut {
-            address, backends, ..
-        } => {
-            let address = types::ipv4(address)?;
-            let backends = backends
-                .iter()
-                .map(|text| types::ipv4(text))
-                .collect::<Result<Vec<_>, _>>()?;
-            services::put(sandbox, address, &backends)?;
-            stale.service(name, address, &backends);
-            Ok(())
-        }
-        Operation::ServiceRemove { address, .. } => {
-            services::remove(sandbox, types::ipv4(address)?)
-        }
-        _ => unreachable!("only services come here"),
     }
 }
 

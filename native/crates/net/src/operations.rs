@@ -1,6 +1,7 @@
 //! Network operations as they come in frames (NetworkOp of src/wire/native.ts).
 
 use crate::macvlan::Macvlan;
+use crate::types::Address;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -31,16 +32,7 @@ pub enum Operation {
         sandbox: String,
         address: String,
     },
-    UplinkAdd {
-        sandbox: String,
-        device: String,
-        address: String,
-        subnet: String,
-        masquerade: bool,
-        /// Containers leave this machine with their own addresses.
-        #[serde(default)]
-        routed: bool,
-    },
+    UplinkAdd(UplinkAdd),
     UplinkRemove {
         sandbox: String,
         device: String,
@@ -54,75 +46,20 @@ pub enum Operation {
         sandbox: String,
         address: String,
     },
-    PortPut {
-        protocol: Protocol,
-        port: u16,
-        /// None: every address of this machine.
-        address: Option<String>,
-        /// None: told from the targets' addresses.
-        sandbox: Option<String>,
-        targets: Vec<Target>,
-        /// The targets see the client's address also where it is masqueraded otherwise.
-        #[serde(default)]
-        keeps_client: bool,
-    },
-    PortRemove {
-        protocol: Protocol,
-        port: u16,
-        address: Option<String>,
-    },
-    VxlanAdd {
-        sandbox: String,
-        vni: u32,
-        local: String,
-        port: u16,
-        mtu: u32,
-        /// Packets to the port leave and arrive encrypted, or not at all.
-        #[serde(default)]
-        encrypted: bool,
-    },
+    PortPut(PortPut),
+    PortRemove(PortRemove),
+    VxlanAdd(VxlanAdd),
     /// The keys for encrypted networks, for all nodes that this one has such a network in common with.
-    EncryptionPut {
-        port: u16,
-        local: String,
-        remotes: Vec<String>,
-        secrets: Vec<EncryptionSecret>,
-        sending: u32,
-    },
+    EncryptionPut(EncryptionPut),
     /// No network here is encrypted any more.
     EncryptionRemove {},
-    EndpointAdd {
-        sandbox: String,
-        port: String,
-        container_id: String,
-        name: String,
-        address: String,
-        mac: String,
-        mtu: u32,
-        gateway: Option<String>,
-        #[serde(default)]
-        isolated: bool,
-        /// None: it has no IPv6.
-        #[serde(default)]
-        ipv6: Option<EndpointIpv6>,
-        /// None: its other end is a port of the sandbox's bridge.
-        #[serde(default)]
-        macvlan: Option<Macvlan>,
-    },
+    EndpointAdd(EndpointAdd),
     EndpointRemove {
         sandbox: String,
         port: String,
     },
-    FdbPut {
-        sandbox: String,
-        mac: String,
-        remote: String,
-    },
-    FdbRemove {
-        sandbox: String,
-        mac: String,
-        remote: String,
-    },
+    FdbPut(FdbChange),
+    FdbRemove(FdbChange),
     NeighbourPut {
         sandbox: String,
         address: String,
@@ -134,13 +71,101 @@ pub enum Operation {
     },
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct UplinkAdd {
+    pub sandbox: String,
+    pub device: String,
+    pub address: String,
+    pub subnet: String,
+    pub masquerade: bool,
+    /// Containers leave this machine with their own addresses.
+    #[serde(default)]
+    pub routed: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct PortPut {
+    pub protocol: Protocol,
+    pub port: u16,
+    /// None: every address of this machine.
+    pub address: Option<String>,
+    /// None: told from the targets' addresses.
+    pub sandbox: Option<String>,
+    pub targets: Vec<Target>,
+    /// The targets see the client's address also where it is masqueraded otherwise.
+    #[serde(default)]
+    pub keeps_client: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct PortRemove {
+    pub protocol: Protocol,
+    pub port: u16,
+    pub address: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct VxlanAdd {
+    pub sandbox: String,
+    pub vni: u32,
+    pub local: String,
+    pub port: u16,
+    pub mtu: u32,
+    /// Packets to the port leave and arrive encrypted, or not at all.
+    #[serde(default)]
+    pub encrypted: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct EncryptionPut {
+    pub port: u16,
+    pub local: String,
+    pub remotes: Vec<String>,
+    pub secrets: Vec<EncryptionSecret>,
+    pub sending: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct EndpointAdd {
+    pub sandbox: String,
+    pub port: String,
+    pub container_id: String,
+    pub name: String,
+    pub address: String,
+    pub mac: String,
+    pub mtu: u32,
+    pub gateway: Option<String>,
+    #[serde(default)]
+    pub isolated: bool,
+    /// None: it has no IPv6.
+    #[serde(default)]
+    pub ipv6: Option<EndpointIpv6>,
+    /// None: its other end is a port of the sandbox's bridge.
+    #[serde(default)]
+    pub macvlan: Option<Macvlan>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct FdbChange {
+    pub sandbox: String,
+    pub mac: String,
+    pub remote: String,
+}
+
 /// Protocol of a published port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
-    Tcp,
-    Udp,
-    Sctp,
+    Tcp = 6,
+    Udp = 17,
+    Sctp = 132,
 }
 
 impl Protocol {
@@ -148,11 +173,7 @@ impl Protocol {
 
     /// Its number in IP packets.
     pub fn number(self) -> u8 {
-        match self {
-            Self::Tcp => 6,
-            Self::Udp => 17,
-            Self::Sctp => 132,
-        }
+        self as u8
     }
 
     pub fn of_number(number: u8) -> Option<Self> {
@@ -201,6 +222,12 @@ pub struct Target {
     pub port: u16,
 }
 
+impl Target {
+    pub fn read<A: Address>(&self) -> Result<A::Socket, String> {
+        Ok(A::read(&self.address)?.with_port(self.port))
+    }
+}
+
 impl Operation {
     /// The sandbox that it is about; empty when it is about this machine.
     pub fn sandbox(&self) -> &str {
@@ -213,15 +240,15 @@ impl Operation {
             | Self::SandboxRemove { sandbox }
             | Self::BridgeAdd { sandbox, .. }
             | Self::Ipv6Add { sandbox, .. }
-            | Self::UplinkAdd { sandbox, .. }
+            | Self::UplinkAdd(UplinkAdd { sandbox, .. })
             | Self::UplinkRemove { sandbox, .. }
             | Self::ServicePut { sandbox, .. }
             | Self::ServiceRemove { sandbox, .. }
-            | Self::VxlanAdd { sandbox, .. }
-            | Self::EndpointAdd { sandbox, .. }
+            | Self::VxlanAdd(VxlanAdd { sandbox, .. })
+            | Self::EndpointAdd(EndpointAdd { sandbox, .. })
             | Self::EndpointRemove { sandbox, .. }
-            | Self::FdbPut { sandbox, .. }
-            | Self::FdbRemove { sandbox, .. }
+            | Self::FdbPut(FdbChange { sandbox, .. })
+            | Self::FdbRemove(FdbChange { sandbox, .. })
             | Self::NeighbourPut { sandbox, .. }
             | Self::NeighbourRemove { sandbox, .. } => sandbox,
         }
@@ -243,6 +270,7 @@ impl Operation {
 
     /// The operation and its value, for failures.
     pub fn doing(&self) -> String {
+        let sandbox = self.sandbox();
         match self {
             Self::SandboxAdd { sandbox } => format!("adding sandbox {sandbox:?}"),
             Self::SandboxRemove { sandbox } => format!("removing sandbox {sandbox:?}"),
@@ -252,21 +280,15 @@ impl Operation {
             Self::BridgeAdd {
                 sandbox, address, ..
             } => format!("adding the bridge with {address} to sandbox {sandbox:?}"),
-            Self::UplinkAdd {
-                sandbox,
-                device,
-                subnet,
-                ..
-            } => {
-                format!("connecting sandbox {sandbox:?} ({subnet}) with this machine by {device:?}")
-            }
+            Self::UplinkAdd(add) => format!(
+                "connecting sandbox {sandbox:?} ({}) with this machine by {:?}",
+                add.subnet, add.device
+            ),
             Self::UplinkRemove { sandbox, device } => {
                 format!("removing the link {device:?} between this machine and sandbox {sandbox:?}")
             }
             Self::ServicePut {
-                sandbox,
-                address,
-                backends,
+                address, backends, ..
             } => format!(
                 "giving {address} in sandbox {sandbox:?} {} backends",
                 backends.len()
@@ -274,76 +296,45 @@ impl Operation {
             Self::ServiceRemove { sandbox, address } => {
                 format!("removing {address} from sandbox {sandbox:?}")
             }
-            Self::PortPut {
-                protocol,
-                port,
-                address,
-                ..
-            } => format!(
-                "publishing port {}{port}/{protocol}",
-                before_port(address.as_deref())
-            ),
-            Self::PortRemove {
-                protocol,
-                port,
-                address,
-            } => {
+            Self::PortPut(put) => {
+                let address = before_port(put.address.as_deref());
+                format!("publishing port {address}{}/{}", put.port, put.protocol)
+            }
+            Self::PortRemove(of) => {
+                let address = before_port(of.address.as_deref());
                 format!(
-                    "no longer publishing port {}{port}/{protocol}",
-                    before_port(address.as_deref())
+                    "no longer publishing port {address}{}/{}",
+                    of.port, of.protocol
                 )
             }
-            Self::VxlanAdd {
-                sandbox,
-                vni,
-                local,
-                port,
-                ..
-            } => format!(
-                "adding the VXLAN device of VNI {vni} ({local} port {port}) to sandbox {sandbox:?}"
+            Self::VxlanAdd(add) => format!(
+                "adding the VXLAN device of VNI {} ({} port {}) to sandbox {sandbox:?}",
+                add.vni, add.local, add.port
             ),
-            Self::EncryptionPut {
-                local,
-                remotes,
-                secrets,
-                sending,
-                ..
-            } => format!(
-                "encrypting between {local} and {} nodes with secret {sending} of {}",
-                remotes.len(),
-                secrets.len()
+            Self::EncryptionPut(put) => format!(
+                "encrypting between {} and {} nodes with secret {} of {}",
+                put.local,
+                put.remotes.len(),
+                put.sending,
+                put.secrets.len()
             ),
             Self::EncryptionRemove {} => "ending the encryption between nodes".into(),
-            Self::EndpointAdd {
-                sandbox,
-                port,
-                container_id,
-                name,
-                address,
-                ..
-            } => {
-                format!(
-                    "joining container {container_id} as {name} with {address} to sandbox {sandbox:?} by port {port:?}"
-                )
-            }
+            Self::EndpointAdd(add) => format!(
+                "joining container {} as {} with {} to sandbox {sandbox:?} by port {:?}",
+                add.container_id, add.name, add.address, add.port
+            ),
             Self::EndpointRemove { sandbox, port } => {
                 format!("removing port {port:?} of sandbox {sandbox:?}")
             }
-            Self::FdbPut {
-                sandbox,
-                mac,
-                remote,
-            } => format!("forwarding {mac} to {remote} in sandbox {sandbox:?}"),
-            Self::FdbRemove {
-                sandbox,
-                mac,
-                remote,
-            } => format!("no longer forwarding {mac} to {remote} in sandbox {sandbox:?}"),
-            Self::NeighbourPut {
-                sandbox,
-                address,
-                mac,
-            } => format!("answering that {address} is {mac} in sandbox {sandbox:?}"),
+            Self::FdbPut(FdbChange { mac, remote, .. }) => {
+                format!("forwarding {mac} to {remote} in sandbox {sandbox:?}")
+            }
+            Self::FdbRemove(FdbChange { mac, remote, .. }) => {
+                format!("no longer forwarding {mac} to {remote} in sandbox {sandbox:?}")
+            }
+            Self::NeighbourPut { address, mac, .. } => {
+                format!("answering that {address} is {mac} in sandbox {sandbox:?}")
+            }
             Self::NeighbourRemove { sandbox, address } => {
                 format!("no longer answering for {address} in sandbox {sandbox:?}")
             }
@@ -368,7 +359,7 @@ mod tests {
         assert!(!operation.removes());
         assert!(matches!(
             operation,
-            Operation::EndpointAdd { mtu: 1450, .. }
+            Operation::EndpointAdd(EndpointAdd { mtu: 1450, .. })
         ));
         for bad in [
             json!({"op": "bridge-add", "sandbox": "s"}),

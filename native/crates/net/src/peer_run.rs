@@ -4,132 +4,75 @@ use crate::error::SandboxError;
 use crate::link;
 use crate::link::VXLAN;
 use crate::operations::Operation;
-use crate::peers::PeerChange;
+use crate::peers;
 use crate::sandboxes::Sandboxes;
 use crate::stale::Stale;
-use crate::types;
-use shoal_protocol::{Failure, FailureCode};
-use std::net::IpAddr;
+use shoal_protocol::Failure;
 
 /// The operations at the front that change peers of the same sandbox.
 pub fn front(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
-    let mut run: Vec<&Operation> = Vec::new();
-    for operation in operations {
-        match operation {
-            Ok(
-                next @ (Operation::FdbPut { .. }
-                | Operation::FdbRemove { .. }
+    let mut sandbox = None;
+    let read = operations.iter().map_while(|read| read.as_ref().ok());
+    read.take_while(|next| {
+        matches!(
+            next,
+            Operation::FdbPut(_)
+                | Operation::FdbRemove(_)
                 | Operation::NeighbourPut { .. }
-                | Operation::NeighbourRemove { .. }),
-            ) if run
-                .first()
-                .is_none_or(|first| first.sandbox() == next.sandbox()) =>
-            {
-                run.push(next)
-            }
-            _ => break,
-        }
-    }
-    run
+                | Operation::NeighbourRemove { .. }
+        ) && *sandbox.get_or_insert(next.sandbox()) == next.sandbox()
+    })
+    .collect()
 }
 
-/// Applies changes of one sandbox's peers.
+/// Applies changes of one sandbox's peers; tells what became of each.
 pub fn apply(
     sandboxes: &mut Sandboxes,
     run: &[&Operation],
     stale: &mut Stale,
 ) -> Vec<Option<Failure>> {
-    let prepared = sandboxes
-        .get(run[0].sandbox())
-        .map_err(SandboxError::from)
-        .and_then(|sandbox| match sandbox {
-            Some(sandbox) => {
-                Ok(link::find(&mut sandbox.socket, VXLAN)?.map(|device| (sandbox, device.index)))
-            }
-            None => Ok(None),
-        });
-    let (sandbox, vxlan) = match prepared {
-        Ok(Some(prepared)) => prepared,
-        Ok(None) => {
-            let missing = |operation: &&Operation| {
-                (!operation.removes()).then(|| {
-                    Failure::new(
-                        FailureCode::NotFound,
-                        operation.doing(),
-                        format!("there is no such sandbox with a {VXLAN}; add it first"),
-                    )
-                })
-            };
-            return run.iter().map(missing).collect();
+    let outcomes = send(sandboxes, run, stale);
+    let mut failures = outcomes.unwrap_or_else(|error| vec![Some(error.failure("")); run.len()]);
+    for (failure, operation) in failures.iter_mut().zip(run) {
+        if let Some(failure) = failure {
+            failure.doing = operation.doing();
         }
-        Err(error) => {
-            let failure = error.failure("");
-            return run
-                .iter()
-                .map(|operation| {
-                    Some(Failure {
-                        doing: operation.doing(),
-                        ..failure.clone()
-                    })
-                })
-                .collect();
-        }
-    };
-    let changes: Vec<Result<PeerChange, String>> =
-        run.iter().map(|operation| peer_change(operation)).collect();
-    let messages: Vec<_> = changes
-        .iter()
-        .filter_map(|change| change.as_ref().ok())
-        .map(|change| change.message(vxlan))
-        .collect();
-    let mut outcomes = match sandbox.socket.batch(&messages) {
-        Ok(outcomes) => outcomes.into_iter(),
-        Err(error) => {
-            return run
-                .iter()
-                .map(|operation| Some(Failure::io(operation.doing(), &error)))
-                .collect();
-        }
-    };
-    stale.addresses(
-        run[0].sandbox(),
-        changes.iter().filter_map(|change| match change {
-            Ok(PeerChange::RemoveNeighbour {
-                address: IpAddr::V4(address),
-            }) => Some(*address),
-            _ => None,
-        }),
-    );
-    run.iter()
-        .zip(&changes)
-        .map(|(operation, change)| match change {
-            Err(message) => Some(Failure::invalid(operation.doing(), message.clone())),
-            Ok(change) => outcomes
-                .next()
-                .flatten()
-                .filter(|error| !change.is_done(error))
-                .map(|error| SandboxError::from(error).failure(operation.doing())),
-        })
-        .collect()
+    }
+    failures
 }
 
-fn peer_change(operation: &Operation) -> Result<PeerChange, String> {
-    Ok(match operation {
-        Operation::FdbPut { mac, remote, .. } => PeerChange::PutForward {
-            mac: mac.parse()?,
-            remote: types::ipv4(remote)?,
-        },
-        Operation::FdbRemove { mac, remote, .. } => PeerChange::RemoveForward {
-            mac: mac.parse()?,
-            remote: types::ipv4(remote)?,
-        },
-        Operation::NeighbourPut { address, mac, .. } => PeerChange::PutNeighbour {
-            address: types::address(address)?,
-            mac: mac.parse()?,
-        },
-        Operation::NeighbourRemove { address, .. } => PeerChange::RemoveNeighbour {
-            address: types::address(address)?,
-        },
-        _ => unreachable!("a run holds changes of peers only"),
-    })
+/// As `apply`, but failures do not name their operation yet, and an error is that of all.
+fn send(
+    sandboxes: &mut Sandboxes,
+    run: &[&Operation],
+    stale: &mut Stale,
+) -> Result<Vec<Option<Failure>>, SandboxError> {
+    let name = run[0].sandbox();
+    let found = match sandboxes.get(name)? {
+        Some(sandbox) => link::find(&mut sandbox.socket, VXLAN)?.zip(Some(sandbox)),
+        None => None,
+    };
+    let Some((vxlan, sandbox)) = found else {
+        let why = format!("there is no such sandbox with a {VXLAN}; add it first");
+        let missing = |one: &&Operation| (!one.removes()).then(|| Failure::not_found("", &why));
+        return Ok(run.iter().map(missing).collect());
+    };
+    let mut failures = vec![None; run.len()];
+    let mut sent = Vec::new();
+    for (at, operation) in run.iter().enumerate() {
+        match peers::message(operation, vxlan.index) {
+            Ok(message) => sent.push((at, message)),
+            Err(why) => failures[at] = Some(Failure::invalid("", why)),
+        }
+    }
+    let (places, messages): (Vec<_>, Vec<_>) = sent.into_iter().unzip();
+    for (at, refused) in places.into_iter().zip(sandbox.socket.batch(&messages)?) {
+        if let Operation::NeighbourRemove { address, .. } = run[at] {
+            stale.addresses(name, address.parse().ok());
+        }
+        failures[at] = refused
+            .filter(|error| !(run[at].removes() && error.is(libc::ENOENT)))
+            .map(|error| SandboxError::from(error).failure(""));
+    }
+    Ok(failures)
 }

@@ -1,28 +1,27 @@
 //! A port of this machine, and how the packet filter knows it.
 
 use crate::operations::Protocol;
-use crate::services::address_of;
-use crate::types;
+use crate::types::{Address, octets};
 use std::fmt;
 use std::net::Ipv4Addr;
 
 /// A port of this machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Port {
+pub struct Port<A = Ipv4Addr> {
     pub protocol: Protocol,
     pub number: u16,
     /// The one address that it is open on; None: every one.
-    pub address: Option<Ipv4Addr>,
+    pub address: Option<A>,
 }
 
-impl Port {
+impl<A: Address> Port<A> {
     /// The port that an operation names.
     pub fn read(protocol: Protocol, number: u16, address: Option<&str>) -> Result<Self, String> {
-        let address = address.map(types::ipv4).transpose()?;
+        let address = address.map(A::read).transpose()?;
         Ok(Self {
             protocol,
             number,
-            address: address.filter(|address| !address.is_unspecified()),
+            address: address.filter(|address| *address != A::ANY),
         })
     }
 
@@ -35,14 +34,10 @@ impl Port {
         one_address && (self.protocol, self.number) == (other.protocol, other.number)
     }
 
-    /// Protocol, port and address as the packet filter compares them: each fills four bytes.
+    /// Protocol, port and address as the packet filter compares them: each fills whole registers.
     pub fn key(&self) -> Vec<u8> {
-        let address = self.address.unwrap_or(Ipv4Addr::UNSPECIFIED);
-        [
-            inner_key(self.protocol, self.number),
-            address.octets().to_vec(),
-        ]
-        .concat()
+        let address = octets(self.address.unwrap_or(A::ANY));
+        [inner_key(self.protocol, self.number), address].concat()
     }
 
     pub fn of_key(key: &[u8]) -> Option<Self> {
@@ -52,14 +47,16 @@ impl Port {
         Some(Self {
             protocol: Protocol::of_number(*protocol)?,
             number: u16::from_be_bytes([*high, *low]),
-            address: address_of(address).filter(|address| !address.is_unspecified()),
+            address: A::from_bytes(address).filter(|address| *address != A::ANY),
         })
     }
 }
 
-impl fmt::Display for Port {
+impl<A: Address> fmt::Display for Port<A> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(address) = self.address {
+        if A::IS_IPV6 {
+            write!(formatter, "[{}]:", self.address.unwrap_or(A::ANY))?;
+        } else if let Some(address) = self.address {
             write!(formatter, "{address}:")?;
         }
         write!(formatter, "{}/{}", self.number, self.protocol)

@@ -3,35 +3,25 @@
 use crate::error::SandboxError;
 use crate::named_netns::NamedNetns;
 use crate::namespace;
-use crate::netfilter::expressions::Meta;
-use crate::netfilter::read;
-use crate::netfilter::transaction::{ADDRESS_PORT, Data, Element, Transaction};
-use crate::netlink::socket::{NetlinkError, NetlinkSocket};
-use crate::operations::{Protocol, Target};
+use crate::netfilter::transaction::{Data, Element, Transaction};
+use crate::netlink::constants::AF_INET;
+use crate::netlink::socket::NetlinkError;
+use crate::operations::{PortPut, Protocol, Target};
 use crate::port::{Port, inner_key};
 use crate::reservation::{self, Reservation};
 use crate::sandboxes::Sandboxes;
-use crate::services::{self, KEPT, PORTS, address_of, leads_to, numbered, single};
+use crate::services::{self, KEPT, PORTS};
 use crate::stale::Stale;
-use crate::types;
+use crate::types::{Address, octets};
 use crate::uplink::{self, Host, PUBLISHED, Way};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 /// The published ports of this machine.
 pub struct Ports {
     reserved: BTreeMap<Port, Reservation>,
-}
-
-/// Wanted properties of a published port.
-pub struct Publication<'a> {
-    pub port: Port,
-    /// The sandbox that has the targets; None: told from their addresses.
-    pub sandbox: Option<&'a str>,
-    pub targets: &'a [Target],
-    /// The targets see the client's address also where it is masqueraded otherwise.
-    pub keeps_client: bool,
 }
 
 /// A published port and where it leads.
@@ -51,6 +41,13 @@ pub struct PortSnapshot {
 pub struct TargetSnapshot {
     pub address: IpAddr,
     pub port: u16,
+}
+
+impl From<SocketAddr> for TargetSnapshot {
+    fn from(target: SocketAddr) -> Self {
+        let (address, port) = (target.ip(), target.port());
+        Self { address, port }
+    }
 }
 
 impl Ports {
@@ -74,25 +71,17 @@ impl Ports {
         &mut self,
         host: &mut Host,
         sandboxes: &mut Sandboxes,
-        wanted: Publication<'_>,
+        wanted: &PortPut,
         stale: &mut Stale,
     ) -> Result<(), SandboxError> {
-        let port = wanted.port;
+        let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
         if port.number == 0 {
             return Err(SandboxError::Invalid("there is no port 0".into()));
         }
-        let targets = wanted
-            .targets
-            .iter()
-            .map(|target| {
-                Ok(SocketAddrV4::new(
-                    types::ipv4(&target.address)?,
-                    target.port,
-                ))
-            })
-            .collect::<Result<Vec<_>, String>>()?;
+        let targets = wanted.targets.iter().map(Target::read::<Ipv4Addr>);
+        let targets = targets.collect::<Result<Vec<_>, _>>()?;
         let ways = uplink::all(host)?;
-        let way = way_to(&ways, wanted.sandbox, &targets)?;
+        let way = way_to(&ways, wanted.sandbox.as_deref(), &targets)?;
         self.reserve(host, port)?;
         let before = published(host)?;
         let after = way.map(|way| {
@@ -137,18 +126,8 @@ impl Ports {
                 "port {port} is taken: {other} is published already"
             )));
         }
-        let reserved =
-            namespace::inside(&host.namespace, || reservation::reserve(port)).map_err(|error| {
-                match (error.raw_os_error(), port.address) {
-                    (Some(libc::EADDRINUSE), _) => SandboxError::Conflict(format!(
-                        "port {port} is used by a process of this machine"
-                    )),
-                    (Some(libc::EADDRNOTAVAIL), Some(address)) => {
-                        SandboxError::Invalid(format!("this machine has no address {address}"))
-                    }
-                    _ => error.into(),
-                }
-            })?;
+        let reserved = namespace::inside(&host.namespace, || reservation::reserve(port))
+            .map_err(|error| not_reserved(port, error))?;
         self.reserved.insert(port, reserved);
         Ok(())
     }
@@ -177,12 +156,10 @@ impl Ports {
         let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
             return Ok(());
         };
-        let mut lost = published(host)?;
-        lost.retain(|(_, inner)| *inner.ip() == way.address);
-        let lost: Vec<Element> = lost.into_iter().map(leads_into).collect();
-        let mut transaction = Transaction::begin();
-        transaction.remove(PUBLISHED, &lost);
-        Ok(transaction.commit(host.filter.socket()?)?)
+        let mut lost = host.filter.elements(AF_INET, PUBLISHED)?;
+        lost.retain(|element| element.value().starts_with(&way.address.octets()));
+        let remove = |transaction: &mut Transaction| transaction.remove(PUBLISHED, &lost);
+        Ok(host.filter.commit(AF_INET, remove)?)
     }
 
     /// All published ports, sorted, as the kernel has them.
@@ -197,29 +174,27 @@ impl Ports {
             .keys()
             .map(|port| (*port, Default::default()))
             .collect();
-        let mut known: HashMap<&str, InSandbox> = HashMap::new();
-        for (port, inner) in published(host)? {
+        // Each sandbox is read once: the maps of targets by chain, and the ports whose clients keep their addresses.
+        let mut known = HashMap::new();
+        for (port, inner) in published::<Ipv4Addr>(host)? {
             let way = ways.iter().find(|way| way.address == *inner.ip());
             let mut targets = Vec::new();
             let mut keeps_client = false;
             if let Some(way) = way
                 && let Some(sandbox) = sandboxes.get(&way.sandbox)?
             {
-                let filter = sandbox.filter.socket()?;
+                let filter = &mut sandbox.filter;
                 if !known.contains_key(way.sandbox.as_str()) {
-                    known.insert(&way.sandbox, InSandbox::read(filter)?);
+                    let kept = filter.elements(AF_INET, KEPT)?;
+                    let kept: HashSet<_> = kept.into_iter().map(|one| one.key).collect();
+                    known.insert(way.sandbox.as_str(), (filter.lookups(AF_INET)?, kept));
                 }
-                let there = &known[way.sandbox.as_str()];
-                keeps_client = there.kept.contains(&inner_key(port.protocol, inner.port()));
-                if let Some(map) = there.maps.get(&chain_of(port.protocol, inner.port())) {
-                    targets = read::elements(filter, map)?
-                        .iter()
-                        .filter_map(|element| socket_address_of(&element.data))
-                        .map(|target| TargetSnapshot {
-                            address: (*target.ip()).into(),
-                            port: target.port(),
-                        })
-                        .collect();
+                let (maps, kept) = &known[way.sandbox.as_str()];
+                keeps_client = kept.contains(&inner_key(port.protocol, inner.port()));
+                if let Some(map) = maps.get(&chain_of(port.protocol, inner.port())) {
+                    let elements = filter.elements(AF_INET, map)?;
+                    let read = elements.iter().filter_map(target_of::<Ipv4Addr>);
+                    targets.extend(read.map(SocketAddr::from).map(TargetSnapshot::from));
                     targets.sort_unstable();
                 }
             }
@@ -238,47 +213,23 @@ impl Ports {
     }
 }
 
-/// The published ports in a sandbox's nftables maps.
-struct InSandbox {
-    /// The map of targets that each chain looks into.
-    maps: HashMap<String, String>,
-    /// Keys of the ports whose clients keep their addresses.
-    kept: HashSet<Vec<u8>>,
-}
-
-impl InSandbox {
-    fn read(filter: &mut NetlinkSocket) -> Result<Self, NetlinkError> {
-        Ok(Self {
-            maps: read::lookups(filter)?.into_iter().collect(),
-            kept: read::elements(filter, KEPT)?
-                .into_iter()
-                .map(|element| element.key)
-                .collect(),
-        })
-    }
-}
-
 /// Ports that an earlier core published.
 fn adopted(host: &mut Host) -> Result<Vec<(Port, SocketAddrV4)>, NetlinkError> {
-    if !read::has_table(host.filter.socket()?)? {
+    if !host.filter.has_table()? {
         return Ok(Vec::new());
     }
     host.filter.prepare(uplink::structure)?;
     published(host)
 }
 
-/// The published ports that lead somewhere, each with the address and port of a sandbox.
-fn published(host: &mut Host) -> Result<Vec<(Port, SocketAddrV4)>, NetlinkError> {
-    let elements = read::elements(host.filter.socket()?, PUBLISHED)?;
-    Ok(elements
-        .iter()
-        .filter_map(|element| {
-            Some((
-                Port::of_key(&element.key)?,
-                socket_address_of(&element.data)?,
-            ))
-        })
-        .collect())
+/// Published ports, each with where it leads: to a sandbox, on IPv6 to a container.
+type Published<A> = Vec<(Port<A>, <A as Address>::Socket)>;
+
+/// The published ports that lead somewhere.
+pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkError> {
+    let elements = host.filter.elements(A::FAMILY, PUBLISHED)?;
+    let read = |one: &Element| Some((Port::of_key(&one.key)?, target_of::<A>(one)?));
+    Ok(elements.iter().filter_map(read).collect())
 }
 
 /// The number by which a sandbox knows a published port. Ports of one number on two addresses have two there: the one it has already, its own, or
@@ -339,50 +290,18 @@ fn put_targets(
 ) -> Result<(), SandboxError> {
     services::prepare(sandbox)?;
     let chain = chain_of(protocol, inner);
-    let before = kept(sandbox.filter.socket()?, protocol, inner)?;
-    let after = [single(inner_key(protocol, inner))];
-    let count = u32::try_from(targets.len()).expect("a request has a limit");
+    let key = inner_key(protocol, inner);
+    let before = sandbox.filter.find(AF_INET, KEPT, &key)?;
+    let targets: Vec<_> = targets.iter().copied().map(target_bytes).collect();
     Ok(sandbox.filter.change(services::structure, |transaction| {
-        transaction.chain(&chain);
-        transaction.clear_chain(&chain);
-        let bytes = targets.iter().copied().map(socket_address_bytes);
-        let (map, identity) = transaction.map_of_rule(ADDRESS_PORT, numbered(bytes));
-        transaction.rule(&chain, |rule| {
-            rule.meta(0, Meta::Protocol)
-                .equals(0, &[protocol.number()])
-                .count(0, count)
-                .map(map, Some(identity), 0)
-                .redirect(0, Some(1))
-        });
-        // As for services: for packets that are under way while the chain is replaced.
-        if let Some(first) = targets.first() {
-            transaction.rule(&chain, |rule| {
-                rule.meta(0, Meta::Protocol)
-                    .equals(0, &[protocol.number()])
-                    .put(0, &first.ip().octets())
-                    .put(1, &first.port().to_be_bytes())
-                    .redirect(0, Some(1))
-            });
-        }
-        transaction.put(PORTS, &[leads_to(&inner_key(protocol, inner), &chain)]);
+        transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, |rule| rule.protocol(protocol));
+        transaction.put_jump(PORTS, &key, &chain);
         if keeps_client {
-            transaction.put(KEPT, &after);
+            transaction.put(KEPT, &[Element::new(key.clone(), Data::None)]);
         } else {
             transaction.remove(KEPT, &before);
         }
     })?)
-}
-
-/// The port's element among those whose clients keep their addresses, when it is there.
-fn kept(
-    filter: &mut NetlinkSocket,
-    protocol: Protocol,
-    inner: u16,
-) -> Result<Vec<Element>, NetlinkError> {
-    let key = inner_key(protocol, inner);
-    let mut found = read::elements(filter, KEPT)?;
-    found.retain(|element| element.key == key);
-    Ok(found)
 }
 
 /// Removes the targets of a port that a sandbox had at this address.
@@ -399,64 +318,65 @@ fn remove_targets(
     let Some(sandbox) = way.map_or(Ok(None), |way| sandboxes.get(&way.sandbox))? else {
         return Ok(());
     };
-    let filter = sandbox.filter.socket()?;
     let key = inner_key(protocol, inner.port());
-    let mut gone = read::elements(filter, PORTS)?;
-    gone.retain(|element| element.key == key);
+    let gone = sandbox.filter.find(AF_INET, PORTS, &key)?;
     if gone.is_empty() {
         return Ok(());
     }
-    let kept = kept(filter, protocol, inner.port())?;
-    let mut transaction = Transaction::begin();
-    transaction.remove(KEPT, &kept);
-    transaction.remove(PORTS, &gone);
-    transaction.remove_chain(&chain_of(protocol, inner.port()));
-    Ok(transaction.commit(filter)?)
+    let kept = sandbox.filter.find(AF_INET, KEPT, &key)?;
+    Ok(sandbox.filter.commit(AF_INET, |transaction| {
+        transaction.remove(KEPT, &kept);
+        transaction.remove(PORTS, &gone);
+        transaction.remove_chain(&chain_of(protocol, inner.port()));
+    })?)
 }
 
-/// Has the port lead into a sandbox, or nowhere; gives where it led before.
-fn publish(
+/// Has the port lead to a target, or nowhere; gives where it led before.
+pub fn publish<A: Address>(
     host: &mut Host,
-    before: &[(Port, SocketAddrV4)],
-    port: Port,
-    to: Option<SocketAddrV4>,
-) -> Result<Option<SocketAddrV4>, SandboxError> {
+    before: &Published<A>,
+    port: Port<A>,
+    to: Option<A::Socket>,
+) -> Result<Option<A::Socket>, SandboxError> {
     let led = before.iter().find(|(other, _)| *other == port);
     let led = led.map(|(_, inner)| *inner);
     if led != to {
-        let element = |inner| leads_into((port, inner));
-        let mut transaction = Transaction::begin();
-        transaction.remove(PUBLISHED, led.map(element).as_slice());
-        transaction.put(PUBLISHED, to.map(element).as_slice());
-        transaction.commit(host.filter.socket()?)?;
+        let element = |target| Element::new(port.key(), Data::Bytes(target_bytes(target)));
+        host.filter.commit(A::FAMILY, |transaction| {
+            transaction.remove(PUBLISHED, led.map(element).as_slice());
+            transaction.put(PUBLISHED, to.map(element).as_slice());
+        })?;
     }
     Ok(led)
-}
-
-fn leads_into((port, inner): (Port, SocketAddrV4)) -> Element {
-    Element {
-        key: port.key(),
-        data: Data::Bytes(socket_address_bytes(inner)),
-        comment: None,
-    }
 }
 
 fn chain_of(protocol: Protocol, inner: u16) -> String {
     format!("port-{inner}-{protocol}")
 }
 
-/// Address and port as the packet filter has them: each fills four bytes.
-fn socket_address_bytes(address: SocketAddrV4) -> Vec<u8> {
-    let [high, low] = address.port().to_be_bytes();
-    [&address.ip().octets()[..], &[high, low, 0, 0]].concat()
+/// Address and port as the packet filter has them: each fills whole registers.
+fn target_bytes(target: impl Into<SocketAddr>) -> Vec<u8> {
+    let target = target.into();
+    let [high, low] = target.port().to_be_bytes();
+    [octets(target.ip()), vec![high, low, 0, 0]].concat()
 }
 
-fn socket_address_of(data: &Data) -> Option<SocketAddrV4> {
-    let Data::Bytes(bytes) = data else {
-        return None;
-    };
-    let port = u16::from_be_bytes([*bytes.get(4)?, *bytes.get(5)?]);
-    Some(SocketAddrV4::new(address_of(bytes)?, port))
+fn target_of<A: Address>(element: &Element) -> Option<A::Socket> {
+    let (address, [high, low, _, _]) = element.value().split_last_chunk()?;
+    Some(A::from_bytes(address)?.with_port(u16::from_be_bytes([*high, *low])))
+}
+
+/// The reason why a port could not be reserved.
+pub fn not_reserved<A: Address>(port: Port<A>, error: io::Error) -> SandboxError {
+    match (error.raw_os_error(), port.address) {
+        (Some(libc::EADDRINUSE), _) => {
+            SandboxError::Conflict(format!("port {port} is used by a process of this machine"))
+        }
+        (Some(libc::EADDRNOTAVAIL), Some(address)) => {
+            SandboxError::Invalid(format!("this machine has no address {address}"))
+        }
+        _ => error.into(),
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::namespace;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 use serde::Deserialize;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::OwnedFd;
@@ -76,7 +77,7 @@ pub fn ping(
     };
     // UdpSocket serves for ICMP, too: it sends datagrams to an address, and receives with a time limit.
     let socket = UdpSocket::from(socket);
-    let identity = u16::from_be_bytes([rand_byte(), rand_byte()]);
+    let identity = RandomState::new().hash_one(0) as u16;
     let mut answered = vec![false; targets.len()];
     for _ in 0..ROUNDS {
         for (number, target) in (0u16..).zip(targets) {
@@ -131,11 +132,6 @@ fn listen(
     Ok(())
 }
 
-fn rand_byte() -> u8 {
-    use std::hash::{BuildHasher, RandomState};
-    RandomState::new().hash_one(0).to_ne_bytes()[0]
-}
-
 /// An ICMP echo request that fills an IP packet of this length.
 fn request(identity: u16, number: u16, bytes: usize) -> Vec<u8> {
     let length = bytes.saturating_sub(IP_HEADER_BYTES).max(ICMP_HEADER_BYTES);
@@ -152,12 +148,7 @@ fn request(identity: u16, number: u16, bytes: usize) -> Vec<u8> {
 fn reply(packet: &[u8], identity: u16) -> Option<u16> {
     let header = usize::from(packet.first()? & 0xf) * 4;
     let message = packet.get(header..)?;
-    let field = |at: usize| {
-        Some(u16::from_be_bytes([
-            *message.get(at)?,
-            *message.get(at + 1)?,
-        ]))
-    };
+    let field = |at: usize| Some(u16::from_be_bytes(*message.get(at..)?.first_chunk()?));
     (*message.first()? == ECHO_REPLY && field(4)? == identity).then_some(field(6)?)
 }
 

@@ -4,22 +4,20 @@
 //! others are static entries of the VXLAN device, so a late frame or a forged one cannot redirect traffic.
 
 use crate::error::SandboxError;
-use crate::ipv6;
 use crate::link::{self, BRIDGE, Link, VXLAN, Vxlan, require};
 use crate::macvlan;
 use crate::named_netns::NamedNetns;
 use crate::namespace;
 use crate::netlink::constants as nl;
 use crate::netlink::message::{Message, link_fixed, neighbour_fixed};
-use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
 use crate::networks::ContainerNamespace;
 use crate::route;
 use crate::services;
-use crate::services_ipv6;
 use crate::settings;
-use crate::types::{Cidr, Cidr6, Mac};
+use crate::types::{Cidr, Mac};
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 
 /// Hops that a packet between nodes may take.
 const VXLAN_TTL: u8 = 64;
@@ -36,7 +34,7 @@ pub struct Endpoint<'a> {
     /// It reaches no other such port of the bridge.
     pub isolated: bool,
     /// Its IPv6 address and way to everywhere else.
-    pub ipv6: Option<(Cidr6, Option<Ipv6Addr>)>,
+    pub ipv6: Option<(Cidr<Ipv6Addr>, Option<Ipv6Addr>)>,
 }
 
 /// Makes the bridge with this MAC and exactly this address, up.
@@ -47,33 +45,21 @@ pub fn add_bridge(
     mtu: u32,
 ) -> Result<(), SandboxError> {
     let socket = &mut sandbox.socket;
-    if link::find(socket, BRIDGE)?.is_none() {
-        create_up(
-            socket,
-            Message::new(
-                nl::RTM_NEWLINK,
-                nl::NLM_F_CREATE | nl::NLM_F_EXCL,
-                &link_fixed(nl::AF_UNSPEC, 0, nl::IFF_UP, nl::IFF_UP),
-            )
-            .string(nl::IFLA_IFNAME, BRIDGE)
-            .attribute(nl::IFLA_ADDRESS, &mac.0)
+    let settings = |link: Message| {
+        link.attribute(nl::IFLA_ADDRESS, &mac.0)
             .u32(nl::IFLA_MTU, mtu)
-            .nest(nl::IFLA_LINKINFO, |info| {
-                info.string(nl::IFLA_INFO_KIND, "bridge")
-                    .nest(nl::IFLA_INFO_DATA, |data| {
-                        data.u32(nl::IFLA_BR_STP_STATE, 0)
-                            .u8(nl::IFLA_BR_MCAST_SNOOPING, 0)
-                    })
-            }),
-        )?;
+    };
+    if link::find(socket, BRIDGE)?.is_none() {
+        let bridge = link::create(BRIDGE, "bridge", nl::IFF_UP, |data| {
+            data.u32(nl::IFLA_BR_STP_STATE, 0)
+                .u8(nl::IFLA_BR_MCAST_SNOOPING, 0)
+        });
+        // A bridge that somebody made between our look and our request is as good.
+        ignore(libc::EEXIST, socket.request(&settings(bridge)))?;
     }
     let bridge = require(socket, BRIDGE)?;
     if bridge.mtu != mtu || bridge.mac != Some(mac) || !bridge.up {
-        socket.request(
-            &link::change(bridge.index)
-                .attribute(nl::IFLA_ADDRESS, &mac.0)
-                .u32(nl::IFLA_MTU, mtu),
-        )?;
+        socket.request(&settings(link::change(bridge.index)))?;
     }
     link::set_address(socket, bridge.index, gateway)?;
     Ok(())
@@ -95,30 +81,15 @@ pub fn add_vxlan(
     if link::find(&mut sandbox.socket, VXLAN)?.is_none() {
         // The request goes to the host's namespace and names the sandbox: the kernel makes the device there in one step, with the
         // tunnel's socket here. So no crash can leave it half-way, in the host's namespace.
-        host.request(
-            &Message::new(
-                nl::RTM_NEWLINK,
-                nl::NLM_F_CREATE | nl::NLM_F_EXCL,
-                &link_fixed(nl::AF_UNSPEC, 0, 0, 0),
-            )
-            .string(nl::IFLA_IFNAME, VXLAN)
-            .u32(nl::IFLA_MTU, mtu)
-            .attribute(
-                nl::IFLA_NET_NS_FD,
-                &sandbox.namespace.as_raw_fd().to_ne_bytes(),
-            )
-            .nest(nl::IFLA_LINKINFO, |info| {
-                info.string(nl::IFLA_INFO_KIND, "vxlan")
-                    .nest(nl::IFLA_INFO_DATA, |data| {
-                        data.u32(nl::IFLA_VXLAN_ID, wanted.vni)
-                            .attribute(nl::IFLA_VXLAN_LOCAL, &wanted.local.octets())
-                            .attribute(nl::IFLA_VXLAN_PORT, &wanted.port.to_be_bytes())
-                            .u8(nl::IFLA_VXLAN_TTL, VXLAN_TTL)
-                            .u8(nl::IFLA_VXLAN_LEARNING, 0)
-                            .u8(nl::IFLA_VXLAN_PROXY, 1)
-                    })
-            }),
-        )?;
+        let device = link::create(VXLAN, "vxlan", 0, |data| {
+            data.u32(nl::IFLA_VXLAN_ID, wanted.vni)
+                .attribute(nl::IFLA_VXLAN_LOCAL, &wanted.local.octets())
+                .attribute(nl::IFLA_VXLAN_PORT, &wanted.port.to_be_bytes())
+                .u8(nl::IFLA_VXLAN_TTL, VXLAN_TTL)
+                .u8(nl::IFLA_VXLAN_LEARNING, 0)
+                .u8(nl::IFLA_VXLAN_PROXY, 1)
+        });
+        host.request(&device.u32(nl::IFLA_MTU, mtu).namespace(&sandbox.namespace))?;
     }
     let socket = &mut sandbox.socket;
     let vxlan = require(socket, VXLAN)?;
@@ -151,12 +122,16 @@ pub fn add_endpoint(
     }
     if link::find(&mut sandbox.socket, endpoint.port)?.is_none() {
         if link::find(&mut inner, endpoint.name)?.is_some() {
-            return Err(SandboxError::Conflict(format!(
-                "the container already has another interface named {}; remove that endpoint first",
-                endpoint.name
-            )));
+            return Err(name_taken(endpoint.name));
         }
-        sandbox.socket.request(&veth_pair(container, endpoint))?;
+        let pair = link::veth_pair(endpoint.port, endpoint.name, |peer| {
+            peer.attribute(nl::IFLA_ADDRESS, &endpoint.mac.0)
+                .u32(nl::IFLA_MTU, endpoint.mtu)
+                .namespace(container)
+        });
+        sandbox
+            .socket
+            .request(&pair.u32(nl::IFLA_MTU, endpoint.mtu))?;
     }
     let port = require(&mut sandbox.socket, endpoint.port)?;
     enslave(&mut sandbox.socket, &port, &bridge, endpoint.mtu)?;
@@ -171,14 +146,22 @@ pub fn add_endpoint(
     )?;
     address_interface(container, &mut inner, endpoint, endpoint.mtu)?;
     if let Some((address, _)) = endpoint.ipv6 {
-        services_ipv6::add_container(sandbox, address.address)?;
+        services::add_container_ipv6(&mut sandbox.filter, address.address)?;
     }
     services::prepare(sandbox)?;
-    Ok(services::add_container(
-        sandbox,
-        endpoint.port,
-        endpoint.address.address,
-    )?)
+    let links = link::all(&mut sandbox.socket)?;
+    let (address, note) = (endpoint.address.address, endpoint.port.to_owned());
+    Ok(services::add_container(sandbox, address, note, |known| {
+        let port = known.comment.as_ref();
+        links.iter().all(|link| Some(&link.name) != port)
+    })?)
+}
+
+/// The refusal of an interface whose name a container has already.
+pub fn name_taken(name: &str) -> SandboxError {
+    SandboxError::Conflict(format!(
+        "the container already has another interface named {name}; remove that endpoint first"
+    ))
 }
 
 /// Brings a container's interface up, with its addresses and its way to everywhere else. `inner` is of the container's namespace.
@@ -199,10 +182,13 @@ pub fn address_interface(
     }
     link::set_address(inner, end.index, endpoint.address)?;
     if let Some(gateway) = endpoint.gateway {
-        route::set_default(inner, gateway, end.index)?;
+        inner.request(&route::default(gateway, end.index))?;
     }
     if let Some((address, gateway)) = endpoint.ipv6 {
-        ipv6::add_endpoint(inner, end.index, address, gateway)?;
+        link::set_address(inner, end.index, address)?;
+        if let Some(gateway) = gateway {
+            inner.request(&route::default(gateway, end.index))?;
+        }
     }
     Ok(())
 }
@@ -222,69 +208,27 @@ pub fn remove_endpoint(
             )));
         }
         None if link::find(&mut sandbox.socket, BRIDGE)?.is_none() => {
-            macvlan::remove_endpoint(sandbox, port, container)?;
+            macvlan::remove_endpoints(sandbox, container, |known| known == port)?;
         }
         None => {}
     }
-    Ok(services::remove_container(sandbox, port)?)
+    Ok(services::remove_container(&mut sandbox.filter, port)?)
 }
 
 /// Removes all links of the sandbox now rather than some time after the namespace is let go, so that the VNI is free on return. The kernel waits
 /// for its packets once for each removal, so they go as one group.
 pub fn clear(sandbox: &mut NamedNetns) -> Result<(), SandboxError> {
     const GROUP: u32 = 1;
-    let group = |kind, index| {
-        Message::new(kind, 0, &link_fixed(nl::AF_UNSPEC, index, 0, 0)).u32(nl::IFLA_GROUP, GROUP)
-    };
+    let group = |kind, index| link::message(kind, index).u32(nl::IFLA_GROUP, GROUP);
     let links = link::all(&mut sandbox.socket)?;
     let ours: Vec<Message> = links
         .iter()
         .filter(|link| !link.kind.is_empty())
         .map(|link| group(nl::RTM_SETLINK, link.index))
         .collect();
-    let gone = |error: &NetlinkError| error.is(libc::ENODEV);
-    for refused in sandbox.socket.batch(&ours)?.into_iter().flatten() {
-        if !gone(&refused) {
-            return Err(refused.into());
-        }
-    }
-    match sandbox.socket.request(&group(nl::RTM_DELLINK, 0)) {
-        Err(error) if !gone(&error) => Err(error.into()),
-        _ => Ok(()),
-    }
-}
-
-/// Creates a link. That somebody made it between our look and our request is success.
-fn create_up(socket: &mut NetlinkSocket, message: Message) -> Result<(), NetlinkError> {
-    match socket.request(&message) {
-        Err(error) if error.is(libc::EEXIST) => Ok(()),
-        other => other,
-    }
-}
-
-fn veth_pair(container: &impl AsFd, endpoint: &Endpoint<'_>) -> Message {
-    Message::new(
-        nl::RTM_NEWLINK,
-        nl::NLM_F_CREATE | nl::NLM_F_EXCL,
-        &link_fixed(nl::AF_UNSPEC, 0, 0, 0),
-    )
-    .string(nl::IFLA_IFNAME, endpoint.port)
-    .u32(nl::IFLA_MTU, endpoint.mtu)
-    .nest(nl::IFLA_LINKINFO, |info| {
-        info.string(nl::IFLA_INFO_KIND, "veth")
-            .nest(nl::IFLA_INFO_DATA, |data| {
-                data.nest(nl::VETH_INFO_PEER, |peer| {
-                    peer.raw(&link_fixed(nl::AF_UNSPEC, 0, 0, 0))
-                        .string(nl::IFLA_IFNAME, endpoint.name)
-                        .attribute(nl::IFLA_ADDRESS, &endpoint.mac.0)
-                        .u32(nl::IFLA_MTU, endpoint.mtu)
-                        .attribute(
-                            nl::IFLA_NET_NS_FD,
-                            &container.as_fd().as_raw_fd().to_ne_bytes(),
-                        )
-                })
-            })
-    })
+    sandbox.socket.request_all(&ours, libc::ENODEV)?;
+    let removed = sandbox.socket.request(&group(nl::RTM_DELLINK, 0));
+    Ok(ignore(libc::ENODEV, removed)?)
 }
 
 /// Makes a link an up port of the bridge. Its MTU comes first: a port with a small one would shrink the bridge's.

@@ -5,21 +5,22 @@ use crate::error::SandboxError;
 use crate::link::{self, BRIDGE, GATEWAY, require};
 use crate::named_netns::NamedNetns;
 use crate::namespace;
+use crate::netfilter::Filter;
 use crate::netfilter::constants::NF_ACCEPT;
 use crate::netfilter::expressions::{
-    Connection, Direction, Expressions, FRAME_DESTINATION, FRAME_SOURCE, IP_DESTINATION,
-    IP_PROTOCOL, IP_SOURCE, Meta,
+    Connection, Direction, Expressions, FRAME_DESTINATION, FRAME_SOURCE, IP_DESTINATION, IP_SOURCE,
+    IPV6_DESTINATION, IPV6_SOURCE, Meta,
 };
-use crate::netfilter::read;
 use crate::netfilter::transaction::{
-    ADDRESS, ADDRESS_PAIR, AFTER_ROUTING, ARRIVED_ON_CONNECTION, BEFORE_ROUTING, CHAIN, Data,
-    Element, PROTOCOL_PORT, Transaction,
+    ADDRESS, AFTER_ROUTING, ARRIVED_ON_CONNECTION, BEFORE_ROUTING, CHAIN, Data, Element, Kind,
+    PROTOCOL_PORT, Transaction,
 };
+use crate::netlink::constants::{AF_INET, AF_INET6};
 use crate::netlink::socket::NetlinkError;
 use crate::settings;
-use crate::types::Cidr;
-use std::collections::HashMap;
-use std::net::Ipv4Addr;
+use crate::types::{Address, Cidr, octets};
+use serde::Serialize;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Maps an address to the chain of its service.
 const SERVICES: &str = "services";
@@ -35,7 +36,6 @@ pub const MASQUERADED: &str = "masqueraded";
 pub const ROUTED: &str = "routed";
 /// Addresses of this machine, for those rules.
 const MACHINE: &str = "machine";
-const PROTOCOL_ICMP: u8 = 1;
 
 const EVERY_ADDRESS: [u8; 4] = [0; 4];
 
@@ -45,7 +45,7 @@ pub fn structure(transaction: &mut Transaction) {
     transaction.set(SERVICES, ADDRESS, Some(CHAIN));
     transaction.set(PORTS, PROTOCOL_PORT, Some(CHAIN));
     transaction.set(KEPT, PROTOCOL_PORT, None);
-    transaction.set(CONTAINERS, ADDRESS_PAIR, None);
+    transaction.set(CONTAINERS, ADDRESS.and(ADDRESS), None);
     transaction.set(MASQUERADED, ADDRESS, None);
     transaction.hooked_chain("arriving", BEFORE_ROUTING);
     transaction.rule("arriving", |rule| {
@@ -93,6 +93,28 @@ pub fn structure(transaction: &mut Transaction) {
     });
 }
 
+/// Our table for IPv6 in a sandbox, without services.
+pub fn structure_ipv6(transaction: &mut Transaction) {
+    let address = Kind::address::<Ipv6Addr>();
+    transaction.table();
+    transaction.set(SERVICES, address, Some(CHAIN));
+    transaction.set(CONTAINERS, address.and(address), None);
+    transaction.hooked_chain("arriving", BEFORE_ROUTING);
+    transaction.rule("arriving", |rule| {
+        rule.load(0, IPV6_DESTINATION).follow(SERVICES, 0)
+    });
+    transaction.hooked_chain("leaving", AFTER_ROUTING);
+    transaction.rule("leaving", |rule| {
+        by_name(rule, Meta::OutputName, GATEWAY).masquerade()
+    });
+    transaction.rule("leaving", |rule| {
+        rule.load(0, IPV6_SOURCE)
+            .load(4, IPV6_DESTINATION)
+            .is_in(CONTAINERS, 0)
+            .masquerade()
+    });
+}
+
 /// Sends answers to clients outside the network back through the node that let the request in: it alone knows the address that the client asked.
 /// The connection's mark remembers that node's bridge, and becomes the target address of the answer's frame.
 fn answers(transaction: &mut Transaction) {
@@ -120,7 +142,7 @@ fn by_name(rule: Expressions, key: Meta, name: &str) -> Expressions {
 }
 
 /// The name of a device as the packet filter compares it.
-pub fn whole_name(name: &str) -> Vec<u8> {
+fn whole_name(name: &str) -> Vec<u8> {
     let mut whole = name.as_bytes().to_vec();
     whole.resize(16, 0);
     whole
@@ -141,11 +163,8 @@ pub fn set_routed(
     sandbox: &mut NamedNetns,
     machine: Option<&[Ipv4Addr]>,
 ) -> Result<(), NetlinkError> {
-    let filter = sandbox.filter.socket()?;
-    let (switch, before) = (
-        read::elements(filter, ROUTED)?,
-        read::elements(filter, MACHINE)?,
-    );
+    let switch = sandbox.filter.elements(AF_INET, ROUTED)?;
+    let before = sandbox.filter.elements(AF_INET, MACHINE)?;
     if switch.is_empty() && machine.is_none() {
         return Ok(());
     }
@@ -157,11 +176,10 @@ pub fn set_routed(
         };
         let addresses: Vec<Element> = machine
             .iter()
-            .map(|address| single(address.octets().to_vec()))
+            .map(|address| Element::new(address.octets(), Data::None))
             .collect();
         transaction.put(MACHINE, &addresses);
         transaction.chain(ROUTED);
-        transaction.clear_chain(ROUTED);
         transaction.rule(ROUTED, |rule| {
             by_name(rule, Meta::OutputName, GATEWAY)
                 .load(0, IP_DESTINATION)
@@ -171,125 +189,117 @@ pub fn set_routed(
         transaction.rule(ROUTED, |rule| {
             by_name(rule, Meta::OutputName, GATEWAY).verdict(NF_ACCEPT)
         });
-        transaction.put(ROUTED, &[leads_to(&EVERY_ADDRESS, ROUTED)]);
+        transaction.put_jump(ROUTED, &EVERY_ADDRESS, ROUTED);
     })
 }
 
 /// Sends new connections to `address` to the backends in turn; without any they are refused.
-pub fn put(
+pub fn put<A: Address>(
     sandbox: &mut NamedNetns,
-    address: Ipv4Addr,
-    backends: &[Ipv4Addr],
+    address: A,
+    backends: &[A],
 ) -> Result<(), SandboxError> {
     let bridge = require(&mut sandbox.socket, BRIDGE)?;
-    prepare(sandbox)?;
     if !namespace::inside(&sandbox.namespace, settings::filter_bridged)? {
         return Err(SandboxError::Missing(
             "this kernel has no br_netfilter, which services' addresses need; load that module, or have the services resolve to their tasks (endpoint mode dnsrr)".into(),
         ));
     }
     let chain = chain_of(address);
-    sandbox.filter.change(structure, |transaction| {
-        transaction.chain(&chain);
-        transaction.clear_chain(&chain);
-        if let Ok(count @ 1..) = u32::try_from(backends.len()) {
-            let (map, identity) = transaction.map_of_rule(
-                ADDRESS,
-                numbered(backends.iter().map(|backend| backend.octets().to_vec())),
-            );
-            transaction.rule(&chain, |rule| {
-                // The bridge answers pings itself.
-                rule.load(0, IP_PROTOCOL)
-                    .differs(0, &[PROTOCOL_ICMP])
-                    .count(0, count)
-                    .map(map, Some(identity), 0)
-                    .redirect(0, None)
-            });
-            // A packet that is under way while this chain is replaced no longer finds anything in the map.
-            transaction.rule(&chain, |rule| {
-                rule.load(0, IP_PROTOCOL)
-                    .differs(0, &[PROTOCOL_ICMP])
-                    .put(0, &backends[0].octets())
-                    .redirect(0, None)
-            });
-        }
-        transaction.put(SERVICES, &[leads_to(&address.octets(), &chain)]);
-    })?;
+    let backends: Vec<_> = backends.iter().copied().map(octets).collect();
+    let change = |transaction: &mut Transaction| {
+        // The bridge answers pings itself.
+        let icmp = if A::IS_IPV6 { 58 } else { 1 };
+        transaction.round_robin::<A>(&chain, &backends, false, |rule| {
+            rule.meta(0, Meta::Protocol).differs(0, &[icmp])
+        });
+        transaction.put_jump(SERVICES, &octets(address), &chain);
+    };
     let single = Cidr::single(address);
+    let mut add = link::add_address(bridge.index, single, address);
+    if A::IS_IPV6 {
+        sandbox.filter.commit(AF_INET6, structure_ipv6)?;
+        sandbox.filter.commit(AF_INET6, change)?;
+        // The address is preferred for no time and valid for ever, so that the sandbox never takes it as its own source.
+        let lifetimes = [0, u32::MAX, 0, 0].map(u32::to_ne_bytes).concat();
+        add = add.attribute(libc::IFA_CACHEINFO, &lifetimes);
+    } else {
+        prepare(sandbox)?;
+        sandbox.filter.change(structure, change)?;
+    }
     if !link::addresses(&mut sandbox.socket, bridge.index)?.contains(&single) {
-        link::add_address(&mut sandbox.socket, bridge.index, single, address)?;
+        sandbox.socket.request(&add)?;
     }
     Ok(())
 }
 
 /// Removes a service's address; nothing to do when it is gone.
-pub fn remove(sandbox: &mut NamedNetns, address: Ipv4Addr) -> Result<(), SandboxError> {
+pub fn remove<A: Address>(sandbox: &mut NamedNetns, address: A) -> Result<(), SandboxError> {
     if let Some(bridge) = link::find(&mut sandbox.socket, BRIDGE)? {
         link::remove_address(&mut sandbox.socket, bridge.index, Cidr::single(address))?;
     }
-    let filter = sandbox.filter.socket()?;
-    let key = address.octets();
-    let there = read::elements(filter, SERVICES)?
-        .into_iter()
-        .find(|element| element.key == key);
-    let Some(element) = there else {
+    let there = sandbox.filter.find(A::FAMILY, SERVICES, &octets(address))?;
+    if there.is_empty() {
         return Ok(());
-    };
-    let mut transaction = Transaction::begin();
-    transaction.remove(SERVICES, &[element]);
-    transaction.remove_chain(&chain_of(address));
-    Ok(transaction.commit(filter)?)
+    }
+    Ok(sandbox.filter.commit(A::FAMILY, |transaction| {
+        transaction.remove(SERVICES, &there);
+        transaction.remove_chain(&chain_of(address));
+    })?)
 }
 
-/// The services of a sandbox with their backends, both in the order of addresses.
-pub fn all(sandbox: &mut NamedNetns) -> Result<Vec<(Ipv4Addr, Vec<Ipv4Addr>)>, SandboxError> {
-    let Some(bridge) = link::find(&mut sandbox.socket, BRIDGE)? else {
+/// A service as the kernel has it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ServiceSnapshot {
+    pub address: String,
+    pub backends: Vec<String>,
+}
+
+/// The services among a bridge's addresses with their backends, both in the order of addresses.
+pub fn all<A: Address>(
+    filter: &mut Filter,
+    of_bridge: &[Cidr<A>],
+) -> Result<Vec<ServiceSnapshot>, NetlinkError> {
+    let singles = of_bridge.iter().filter(|cidr| cidr.is_single());
+    let mut addresses: Vec<A> = singles.map(|cidr| cidr.address).collect();
+    if addresses.is_empty() {
         return Ok(Vec::new());
-    };
-    let mut found: Vec<(Ipv4Addr, Vec<Ipv4Addr>)> =
-        link::addresses(&mut sandbox.socket, bridge.index)?
-            .into_iter()
-            .filter(|cidr| cidr.is_single())
-            .map(|cidr| (cidr.address, Vec::new()))
-            .collect();
-    found.sort_unstable();
-    if found.is_empty() {
-        return Ok(found);
     }
-    let filter = sandbox.filter.socket()?;
-    let maps: HashMap<String, String> = read::lookups(filter)?.into_iter().collect();
-    for (address, backends) in &mut found {
-        if let Some(map) = maps.get(&chain_of(*address)) {
-            *backends = read::elements(filter, map)?
-                .iter()
-                .filter_map(|element| match &element.data {
-                    Data::Bytes(bytes) => address_of(bytes),
-                    _ => None,
-                })
-                .collect();
-            backends.sort_unstable();
+    addresses.sort_unstable();
+    let maps = filter.lookups(A::FAMILY)?;
+    let read = |address: A| {
+        let mut backends = Vec::new();
+        if let Some(map) = maps.get(&chain_of(address)) {
+            let elements = filter.elements(A::FAMILY, map)?;
+            backends.extend(elements.iter().filter_map(|one| A::from_bytes(one.value())));
         }
-    }
-    Ok(found)
+        backends.sort_unstable();
+        Ok(ServiceSnapshot {
+            address: address.to_string(),
+            backends: backends.iter().map(A::to_string).collect(),
+        })
+    };
+    addresses.into_iter().map(read).collect()
 }
 
-/// Remembers a local container, so that it can be a client of itself. Forgets those whose ports are gone, and gives their addresses.
+/// Remembers a local container's IPv6 address, so that it can be a client of itself. It stays when the container goes: nobody else is meant by it.
+pub fn add_container_ipv6(filter: &mut Filter, address: Ipv6Addr) -> Result<(), NetlinkError> {
+    let pair = Element::new(address.octets().repeat(2), Data::None);
+    filter.commit(AF_INET6, structure_ipv6)?;
+    filter.commit(AF_INET6, |transaction| transaction.put(CONTAINERS, &[pair]))
+}
+
+/// Remembers a local container, so that it can be a client of itself. The note begins with its port. Forgets those that are gone, and gives their addresses.
 pub fn add_container(
     sandbox: &mut NamedNetns,
-    port: &str,
     address: Ipv4Addr,
+    note: String,
+    is_gone: impl Fn(&Element) -> bool,
 ) -> Result<Vec<Ipv4Addr>, NetlinkError> {
-    let links = link::all(&mut sandbox.socket)?;
-    let mut gone = read::elements(sandbox.filter.socket()?, CONTAINERS)?;
-    gone.retain(|element| {
-        let known = element.comment.as_deref();
-        known == Some(port) || !links.iter().any(|link| Some(link.name.as_str()) == known)
-    });
-    let added = Element {
-        key: [address.octets(), address.octets()].concat(),
-        data: Data::None,
-        comment: Some(port.to_owned()),
-    };
+    let mut added = Element::new(address.octets().repeat(2), Data::None);
+    added.comment = Some(note);
+    let mut gone = sandbox.filter.elements(AF_INET, CONTAINERS)?;
+    gone.retain(|known| port_of(known) == port_of(&added) || is_gone(known));
     if gone == [added.clone()] {
         return Ok(Vec::new());
     }
@@ -301,16 +311,10 @@ pub fn add_container(
 }
 
 /// Forgets the container behind a port; gives the addresses it had.
-pub fn remove_container(
-    sandbox: &mut NamedNetns,
-    port: &str,
-) -> Result<Vec<Ipv4Addr>, NetlinkError> {
-    let filter = sandbox.filter.socket()?;
-    let mut gone = read::elements(filter, CONTAINERS)?;
+pub fn remove_container(filter: &mut Filter, port: &str) -> Result<Vec<Ipv4Addr>, NetlinkError> {
+    let mut gone = filter.elements(AF_INET, CONTAINERS)?;
     gone.retain(|element| port_of(element) == Some(port));
-    let mut transaction = Transaction::begin();
-    transaction.remove(CONTAINERS, &gone);
-    transaction.commit(filter)?;
+    filter.commit(AF_INET, |transaction| transaction.remove(CONTAINERS, &gone))?;
     Ok(addresses_of(&gone))
 }
 
@@ -322,44 +326,10 @@ pub fn port_of(container: &Element) -> Option<&str> {
 pub fn addresses_of(containers: &[Element]) -> Vec<Ipv4Addr> {
     containers
         .iter()
-        .filter_map(|element| address_of(&element.key))
+        .filter_map(|element| Ipv4Addr::from_bytes(&element.key))
         .collect()
 }
 
-/// Backends by their number, as the counter of new connections gives it.
-pub fn numbered(backends: impl IntoIterator<Item = Vec<u8>>) -> Vec<Element> {
-    (0u32..)
-        .zip(backends)
-        .map(|(number, backend)| Element {
-            key: number.to_ne_bytes().to_vec(),
-            data: Data::Bytes(backend),
-            comment: None,
-        })
-        .collect()
-}
-
-/// An element of a set.
-pub fn single(key: Vec<u8>) -> Element {
-    Element {
-        key,
-        data: Data::None,
-        comment: None,
-    }
-}
-
-pub fn leads_to(key: &[u8], chain: &str) -> Element {
-    Element {
-        key: key.to_vec(),
-        data: Data::Chain(chain.to_owned()),
-        comment: None,
-    }
-}
-
-/// The address that a value of the packet filter begins with.
-pub fn address_of(bytes: &[u8]) -> Option<Ipv4Addr> {
-    Some(Ipv4Addr::from(<[u8; 4]>::try_from(bytes.get(..4)?).ok()?))
-}
-
-fn chain_of(address: Ipv4Addr) -> String {
+fn chain_of(address: impl Address) -> String {
     format!("service-{address}")
 }

@@ -7,14 +7,13 @@ use crate::macvlan;
 use crate::named_netns::NamedNetns;
 use crate::networks::ContainerNamespace;
 use crate::peers;
-use crate::services;
-use crate::services_ipv6;
-use crate::uplink::{self, Host, Way};
+use crate::services::{self, ServiceSnapshot};
+use crate::uplink::{self, Host, UplinkSnapshot, Way};
 use serde::Serialize;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// One sandbox. A bridge or VXLAN device that is down, or no port of the bridge, is told as absent, so that whoever compares adds it again and mends it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Snapshot {
     pub sandbox: String,
@@ -34,22 +33,6 @@ pub struct Snapshot {
 pub struct BridgeSnapshot {
     pub address: String,
     pub mtu: u32,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct UplinkSnapshot {
-    pub device: String,
-    pub address: String,
-    pub subnet: String,
-    pub masquerade: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub routed: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ServiceSnapshot {
-    pub address: String,
-    pub backends: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -84,52 +67,23 @@ pub fn read(
     let named = |wanted: &str| links.iter().find(|link| link.name == wanted);
     let mut snapshot = Snapshot {
         sandbox: name.to_owned(),
-        bridge: None,
-        vxlan: None,
-        ports: Vec::new(),
-        fdb: Vec::new(),
-        neighbours: Vec::new(),
-        uplink: None,
-        services: Vec::new(),
-        ipv6: None,
+        uplink: uplink::read(ways, name, sandbox)?,
+        ..Snapshot::default()
     };
-    snapshot.uplink =
-        uplink::read(ways, name, sandbox)?.map(|(way, masquerade, routed)| UplinkSnapshot {
-            device: way.device,
-            address: way.address.to_string(),
-            subnet: way.subnet.to_string(),
-            masquerade,
-            routed,
-        });
-    let device = snapshot
-        .uplink
-        .as_ref()
-        .map(|uplink| uplink.device.as_str());
-    let of_bridge = ipv6::of_bridge(sandbox)?;
-    snapshot.ipv6 = ipv6::read(host, device, &of_bridge)?.map(|address| address.to_string());
-    snapshot.services = services::all(sandbox)?
-        .into_iter()
-        .map(|(address, backends)| ServiceSnapshot {
-            address: address.to_string(),
-            backends: backends.iter().map(Ipv4Addr::to_string).collect(),
-        })
-        .collect();
-    for (address, backends) in services_ipv6::all(sandbox, &of_bridge)? {
-        snapshot.services.push(ServiceSnapshot {
-            address: address.to_string(),
-            backends: backends.iter().map(Ipv6Addr::to_string).collect(),
-        });
-    }
     let Some(bridge) = named(BRIDGE) else {
         snapshot.ports = macvlan::ports(sandbox, container)?;
         return Ok(snapshot);
     };
     let socket = &mut sandbox.socket;
+    let of_ipv4 = link::addresses::<Ipv4Addr>(socket, bridge.index)?;
+    let of_ipv6 = link::addresses::<Ipv6Addr>(socket, bridge.index)?;
+    let device = snapshot.uplink.as_ref().map(|uplink| &*uplink.device);
+    snapshot.ipv6 = ipv6::read(host, device, &of_ipv6)?.map(|address| address.to_string());
+    let filter = &mut sandbox.filter;
+    snapshot.services = services::all(filter, &of_ipv4)?;
+    snapshot.services.extend(services::all(filter, &of_ipv6)?);
     let on_bridge = |link: &Link| link.up && link.master == Some(bridge.index);
-    if let Some(address) = link::addresses(socket, bridge.index)?
-        .iter()
-        .find(|cidr| !cidr.is_single() && bridge.up)
-    {
+    if let Some(address) = of_ipv4.iter().find(|cidr| !cidr.is_single() && bridge.up) {
         snapshot.bridge = Some(BridgeSnapshot {
             address: address.to_string(),
             mtu: bridge.mtu,

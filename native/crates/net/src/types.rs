@@ -1,7 +1,8 @@
 //! The words of network operations: MAC addresses, addresses with a prefix, interface names.
 
+use crate::netlink::constants::{AF_INET, AF_INET6};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::str::FromStr;
 
 /// Longest name of an interface (IFNAMSIZ without its NUL).
@@ -45,26 +46,94 @@ impl fmt::Display for Mac {
     }
 }
 
-/// An address and the length of its network's prefix: `10.0.1.3/24`.
+/// An IPv4 or IPv6 address, for code that is the same in both families.
+pub trait Address: Copy + Ord + FromStr + fmt::Display + Into<IpAddr> {
+    /// `AF_INET` or `AF_INET6`.
+    const FAMILY: u8;
+    const IS_IPV6: bool = Self::FAMILY == AF_INET6;
+    const BITS: u8;
+    const ANY: Self;
+    type Socket: Copy + Eq + Into<SocketAddr>;
+
+    /// The address that a value of the kernel begins with.
+    fn from_bytes(bytes: &[u8]) -> Option<Self>;
+    fn with_port(self, port: u16) -> Self::Socket;
+
+    fn read(text: &str) -> Result<Self, String> {
+        let version = if Self::IS_IPV6 { 6 } else { 4 };
+        text.parse()
+            .map_err(|_| format!("{text:?} is not an IPv{version} address"))
+    }
+
+    fn read_all(texts: &[String]) -> Result<Vec<Self>, String> {
+        texts.iter().map(|text| Self::read(text)).collect()
+    }
+}
+
+impl Address for Ipv4Addr {
+    const FAMILY: u8 = AF_INET;
+    const BITS: u8 = 32;
+    const ANY: Self = Self::UNSPECIFIED;
+    type Socket = SocketAddrV4;
+
+    fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        bytes.first_chunk::<4>().copied().map(Self::from)
+    }
+
+    fn with_port(self, port: u16) -> SocketAddrV4 {
+        SocketAddrV4::new(self, port)
+    }
+}
+
+impl Address for Ipv6Addr {
+    const FAMILY: u8 = AF_INET6;
+    const BITS: u8 = 128;
+    const ANY: Self = Self::UNSPECIFIED;
+    type Socket = SocketAddrV6;
+
+    fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        bytes.first_chunk::<16>().copied().map(Self::from)
+    }
+
+    fn with_port(self, port: u16) -> SocketAddrV6 {
+        SocketAddrV6::new(self, port, 0, 0)
+    }
+}
+
+/// The bytes of an address, as the kernel has them.
+pub fn octets(address: impl Into<IpAddr>) -> Vec<u8> {
+    match address.into() {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    }
+}
+
+/// An address and the length of its network's prefix: `10.0.1.3/24`, `fd00::2/64`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cidr {
-    pub address: Ipv4Addr,
+pub struct Cidr<A = Ipv4Addr> {
+    pub address: A,
     pub prefix_length: u8,
 }
 
-impl Cidr {
-    /// One address by itself, of no network.
-    pub fn single(address: Ipv4Addr) -> Self {
+impl<A: Address> Cidr<A> {
+    pub fn new(address: A, prefix_length: u8) -> Self {
         Self {
             address,
-            prefix_length: 32,
+            prefix_length,
         }
     }
 
-    pub fn is_single(self) -> bool {
-        self.prefix_length == 32
+    /// One address by itself, of no network.
+    pub fn single(address: A) -> Self {
+        Self::new(address, A::BITS)
     }
 
+    pub fn is_single(self) -> bool {
+        self.prefix_length == A::BITS
+    }
+}
+
+impl Cidr {
     /// Whether an address is of this network.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         let shift = 32 - u32::from(self.prefix_length);
@@ -78,67 +147,24 @@ impl Cidr {
     }
 }
 
-impl FromStr for Cidr {
+impl<A: Address> FromStr for Cidr<A> {
     type Err = String;
+
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = text.split_once('/').and_then(|(address, length)| {
-            let prefix_length = length.parse().ok().filter(|length| *length <= 32)?;
-            Some(Self {
-                address: address.parse().ok()?,
-                prefix_length,
-            })
+            let length = length.parse().ok().filter(|length| *length <= A::BITS)?;
+            Some(Self::new(address.parse().ok()?, length))
         });
-        parsed.ok_or_else(|| {
-            format!(
-                "{text:?} is not an IPv4 address with a prefix length (write it as 10.0.1.3/24)"
-            )
-        })
+        let wanted = if A::IS_IPV6 {
+            "IPv6 address with a prefix length (write it as fd00::2/64)"
+        } else {
+            "IPv4 address with a prefix length (write it as 10.0.1.3/24)"
+        };
+        parsed.ok_or_else(|| format!("{text:?} is not an {wanted}"))
     }
 }
 
-impl fmt::Display for Cidr {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}/{}", self.address, self.prefix_length)
-    }
-}
-
-/// An IPv6 address and the length of its network's prefix: `fd00::2/64`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cidr6 {
-    pub address: Ipv6Addr,
-    pub prefix_length: u8,
-}
-
-impl Cidr6 {
-    /// One address by itself, of no network.
-    pub fn single(address: Ipv6Addr) -> Self {
-        Self {
-            address,
-            prefix_length: 128,
-        }
-    }
-
-    pub fn is_single(self) -> bool {
-        self.prefix_length == 128
-    }
-}
-
-impl FromStr for Cidr6 {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
-        let parsed = text.split_once('/').and_then(|(address, length)| {
-            Some(Self {
-                address: address.parse().ok()?,
-                prefix_length: length.parse().ok().filter(|length| *length <= 128)?,
-            })
-        });
-        parsed.ok_or_else(|| {
-            format!("{text:?} is not an IPv6 address with a prefix length (write it as fd00::2/64)")
-        })
-    }
-}
-
-impl fmt::Display for Cidr6 {
+impl<A: Address> fmt::Display for Cidr<A> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}/{}", self.address, self.prefix_length)
     }
@@ -147,22 +173,10 @@ impl fmt::Display for Cidr6 {
 /// Reads an address of either family.
 pub fn address(text: &str) -> Result<IpAddr, String> {
     if text.contains(':') {
-        ipv6(text).map(IpAddr::from)
+        Ipv6Addr::read(text).map(IpAddr::from)
     } else {
-        ipv4(text).map(IpAddr::from)
+        Ipv4Addr::read(text).map(IpAddr::from)
     }
-}
-
-/// Reads an IPv6 address.
-pub fn ipv6(text: &str) -> Result<Ipv6Addr, String> {
-    text.parse()
-        .map_err(|_| format!("{text:?} is not an IPv6 address"))
-}
-
-/// Reads an IPv4 address.
-pub fn ipv4(text: &str) -> Result<Ipv4Addr, String> {
-    text.parse()
-        .map_err(|_| format!("{text:?} is not an IPv4 address"))
 }
 
 /// Checks the name of an interface as the kernel does, and refuses `%`, which it would fill in by itself.

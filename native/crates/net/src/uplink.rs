@@ -10,24 +10,24 @@ use crate::namespace;
 use crate::netfilter::Filter;
 use crate::netfilter::constants::{NF_ACCEPT, NF_DROP};
 use crate::netfilter::expressions::{
-    Connection, Expressions, IP_DESTINATION, IP_SOURCE, Meta, STATE_KNOWN, STATUS_REDIRECTED,
-    TCP_FLAGS,
+    Connection, Expressions, Field, IP_DESTINATION, IP_SOURCE, Meta, STATE_KNOWN,
+    STATUS_REDIRECTED, TCP_FLAGS,
 };
-use crate::netfilter::read;
 use crate::netfilter::transaction::{
-    ADDRESS_PORT, AFTER_ROUTING, ARRIVED, BEFORE_ROUTING, Data, Element, FORWARDED,
-    FROM_THIS_MACHINE, PROTOCOL_PORT_ADDRESS, Transaction,
+    AFTER_ROUTING, ARRIVED, BEFORE_ROUTING, Data, Element, FORWARDED, FROM_THIS_MACHINE, Kind,
+    PORT, PROTOCOL_PORT, Transaction,
 };
 use crate::netlink::constants as nl;
-use crate::netlink::message::{Message, link_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use crate::operations::{Protocol, UplinkAdd};
 use crate::route;
-use crate::services;
+use crate::services::{self, MASQUERADED, ROUTED};
 use crate::settings;
-use crate::types::Cidr;
+use crate::types::{self, Address, Cidr, octets};
+use serde::Serialize;
 use std::io;
 use std::net::Ipv4Addr;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 
 /// Names of our devices in the host's namespace begin so, unless a user chose them.
@@ -48,15 +48,14 @@ pub struct Host {
     pub filter: Filter,
 }
 
-/// Wanted properties of an uplink.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Uplink<'a> {
-    pub sandbox: &'a str,
-    pub device: &'a str,
-    pub address: Ipv4Addr,
-    pub subnet: Cidr,
+/// An uplink as the kernel has it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct UplinkSnapshot {
+    pub device: String,
+    pub address: String,
+    pub subnet: String,
     pub masquerade: bool,
-    /// Containers leave this machine with their own addresses.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub routed: bool,
 }
 
@@ -79,7 +78,6 @@ pub fn structure(transaction: &mut Transaction) {
             .equals(0, &[169, 254, 0, 0])
     };
     transaction.table();
-    transaction.set(PUBLISHED, PROTOCOL_PORT_ADDRESS, Some(ADDRESS_PORT));
     // Answers may go to 127.0.0.1. Nobody outside this machine may: a port that is published there is for its own processes.
     transaction.hooked_chain("arrived", ARRIVED);
     transaction.rule("arrived", |rule| {
@@ -89,18 +87,7 @@ pub fn structure(transaction: &mut Transaction) {
             .equals(0, &[127])
             .verdict(NF_DROP)
     });
-    for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", FROM_THIS_MACHINE)] {
-        transaction.hooked_chain(chain, hook);
-        let publish = |rule: Expressions| rule.map(PUBLISHED, None, 0).redirect(0, Some(1));
-        transaction.rule(chain, |rule| {
-            let rule = rule.to_this_machine().protocol_and_port();
-            publish(rule.load(2, IP_DESTINATION))
-        });
-        transaction.rule(chain, |rule| {
-            let rule = rule.to_this_machine().protocol_and_port();
-            publish(rule.put(2, &Ipv4Addr::UNSPECIFIED.octets()))
-        });
-    }
+    published::<Ipv4Addr>(transaction, IP_DESTINATION);
     forwarded(transaction);
     transaction.hooked_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| link_local(rule).masquerade());
@@ -114,6 +101,20 @@ pub fn structure(transaction: &mut Transaction) {
     }
 }
 
+/// The map of published ports, and the rules that look into it: for the address that was asked, then for every one.
+pub fn published<A: Address>(transaction: &mut Transaction, destination: Field) {
+    let address = Kind::address::<A>();
+    let (key, target) = (PROTOCOL_PORT.and(address), address.and(PORT));
+    transaction.set(PUBLISHED, key, Some(target));
+    let port = |rule: Expressions| rule.to_this_machine().protocol_and_port();
+    let publish = |rule: Expressions| rule.map(PUBLISHED, None, 0).redirect::<A>(true);
+    for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", FROM_THIS_MACHINE)] {
+        transaction.hooked_chain(chain, hook);
+        transaction.rule(chain, |rule| publish(port(rule).load(2, destination)));
+        transaction.rule(chain, |rule| publish(port(rule).put(2, &octets(A::ANY))));
+    }
+}
+
 /// Packets between this machine's other networks and the sandboxes.
 pub fn forwarded(transaction: &mut Transaction) {
     transaction.hooked_chain("forwarded", FORWARDED);
@@ -124,12 +125,10 @@ pub fn forwarded(transaction: &mut Transaction) {
         Meta::OutputGroup,
     ] {
         transaction.rule("forwarded", |rule| {
-            const PROTOCOL_TCP: u8 = 6;
             const SYN: u8 = 2;
             const SYN_AND_RESET: u8 = 6;
             ours(rule, device)
-                .meta(0, Meta::Protocol)
-                .equals(0, &[PROTOCOL_TCP])
+                .protocol(Protocol::Tcp)
                 .load(0, TCP_FLAGS)
                 .mask(0, &[SYN_AND_RESET])
                 .equals(0, &[SYN])
@@ -171,11 +170,14 @@ fn is_ours(link: &Link) -> bool {
 pub fn add(
     host: &mut Host,
     sandbox: &mut NamedNetns,
-    wanted: Uplink<'_>,
+    wanted: &UplinkAdd,
 ) -> Result<(), SandboxError> {
+    let device = types::interface_name(&wanted.device)?;
+    let address = Ipv4Addr::read(&wanted.address)?;
+    let subnet: Cidr = wanted.subnet.parse()?;
     services::prepare(sandbox)?;
     host.filter.prepare(structure)?;
-    let there = link::find(&mut host.socket, wanted.device)?;
+    let there = link::find(&mut host.socket, device)?;
     let inner = link::find(&mut sandbox.socket, GATEWAY)?;
     let same = match (&there, &inner) {
         (Some(there), Some(inner)) => {
@@ -187,33 +189,42 @@ pub fn add(
         if let Some(inner) = inner {
             link::remove(&mut sandbox.socket, inner.index)?;
         }
-        if let Some(there) = link::find(&mut host.socket, wanted.device)? {
-            require_ours(&there)?;
-            link::remove(&mut host.socket, there.index)?;
-        }
-        host.socket.request(&veth_pair(sandbox, wanted.device))?;
+        remove(host, device)?;
+        let pair = link::veth_pair(device, GATEWAY, |peer| {
+            peer.u32(nl::IFLA_MTU, MTU).namespace(&sandbox.namespace)
+        });
+        let pair = pair.u32(nl::IFLA_GROUP, GROUP).u32(nl::IFLA_MTU, MTU);
+        host.socket.request(&pair)?;
     }
     namespace::inside(&sandbox.namespace, settings::of_sandbox)?;
-    namespace::inside(&host.namespace, || settings::of_host(wanted.device))?;
-    let outer = require(&mut host.socket, wanted.device)?.index;
+    namespace::inside(&host.namespace, || settings::of_host(device))?;
+    let outer = require(&mut host.socket, device)?.index;
     let inner = require(&mut sandbox.socket, GATEWAY)?.index;
-    connect(&mut sandbox.socket, inner, wanted.address, HOST_ADDRESS)?;
-    connect(&mut host.socket, outer, HOST_ADDRESS, wanted.address)?;
-    route::set_default(&mut sandbox.socket, HOST_ADDRESS, inner)?;
-    set_masquerade(sandbox, wanted)?;
+    connect(&mut sandbox.socket, inner, address, HOST_ADDRESS)?;
+    connect(&mut host.socket, outer, HOST_ADDRESS, address)?;
+    sandbox
+        .socket
+        .request(&route::default(HOST_ADDRESS, inner))?;
+    let before = sandbox.filter.elements(nl::AF_INET, MASQUERADED)?;
+    sandbox.filter.commit(nl::AF_INET, |transaction| {
+        transaction.remove(MASQUERADED, &before);
+        if wanted.masquerade {
+            transaction.put(MASQUERADED, &[Element::new(address.octets(), Data::None)]);
+        }
+    })?;
     let mut machine = link::own_addresses(&mut host.socket)?;
     machine.sort_unstable();
     machine.dedup();
     services::set_routed(sandbox, wanted.routed.then_some(machine.as_slice()))?;
     // This machine reaches containers by their own addresses too, where that takes no other network's place.
     let taken = route::all(&mut host.socket)?.into_iter().any(|route| {
-        route.to.prefix_length != 0 && route.device != outer && route.to.overlaps(wanted.subnet)
+        route.to.prefix_length != 0 && route.device != outer && route.to.overlaps(subnet)
     });
     if !taken {
-        route::put(&mut host.socket, wanted.subnet, wanted.address, outer)?;
+        host.socket.request(&route::via(subnet, address, outer))?;
     }
     // Last, as it tells that all is there.
-    let alias = format!("{} {}", wanted.sandbox, wanted.subnet);
+    let alias = format!("{} {}", wanted.sandbox, subnet);
     Ok(host
         .socket
         .request(&link::change(outer).string(nl::IFLA_IFALIAS, &alias))?)
@@ -222,22 +233,13 @@ pub fn add(
 /// Removes the link; nothing to do when it is gone.
 pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     match link::find(&mut host.socket, device)? {
-        Some(found) => {
-            require_ours(&found)?;
-            Ok(link::remove(&mut host.socket, found.index)?)
-        }
         None => Ok(()),
+        Some(link) if is_ours(&link) => Ok(link::remove(&mut host.socket, link.index)?),
+        Some(link) => Err(SandboxError::Conflict(format!(
+            "this machine has another interface named {}; remove that, or choose another name",
+            link.name
+        ))),
     }
-}
-
-fn require_ours(link: &Link) -> Result<(), SandboxError> {
-    if is_ours(link) {
-        return Ok(());
-    }
-    Err(SandboxError::Conflict(format!(
-        "this machine has another interface named {}; remove that, or choose another name",
-        link.name
-    )))
 }
 
 /// This machine's end of an uplink, as the kernel has it.
@@ -253,7 +255,7 @@ pub struct Way {
 /// All uplinks that are whole at this machine's end.
 pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
     // Somebody may have flushed the packet filter: then nothing is whole.
-    if !read::has_table(host.filter.socket()?)? {
+    if !host.filter.has_table()? {
         return Ok(Vec::new());
     }
     let links = link::all(&mut host.socket)?;
@@ -274,27 +276,32 @@ pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
         .collect())
 }
 
-/// An uplink as the kernel has it, whether it masquerades, and whether containers leave with their own addresses. None unless it is whole.
+/// Reads an uplink back. None unless it is whole.
 pub fn read(
     ways: &[Way],
     name: &str,
     sandbox: &mut NamedNetns,
-) -> Result<Option<(Way, bool, bool)>, SandboxError> {
+) -> Result<Option<UplinkSnapshot>, SandboxError> {
     let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
         return Ok(None);
     };
     let Some(inner) = link::find(&mut sandbox.socket, GATEWAY)?.filter(|link| link.up) else {
         return Ok(None);
     };
-    let addressed = link::addresses(&mut sandbox.socket, inner.index)?
+    let addressed = link::addresses::<Ipv4Addr>(&mut sandbox.socket, inner.index)?
         .iter()
         .any(|cidr| cidr.address == way.address);
-    if !addressed || !read::has_table(sandbox.filter.socket()?)? {
+    if !addressed || !sandbox.filter.has_table()? {
         return Ok(None);
     }
-    let masquerade = !read::elements(sandbox.filter.socket()?, services::MASQUERADED)?.is_empty();
-    let routed = !read::elements(sandbox.filter.socket()?, services::ROUTED)?.is_empty();
-    Ok(Some((way.clone(), masquerade, routed)))
+    let filter = &mut sandbox.filter;
+    Ok(Some(UplinkSnapshot {
+        device: way.device.clone(),
+        address: way.address.to_string(),
+        subnet: way.subnet.to_string(),
+        masquerade: !filter.elements(nl::AF_INET, MASQUERADED)?.is_empty(),
+        routed: !filter.elements(nl::AF_INET, ROUTED)?.is_empty(),
+    }))
 }
 
 /// Gives one end its only address, and tells it who is at the other.
@@ -304,54 +311,11 @@ fn connect(
     own: Ipv4Addr,
     other: Ipv4Addr,
 ) -> Result<(), NetlinkError> {
-    for cidr in link::addresses(socket, index)? {
+    for cidr in link::addresses::<Ipv4Addr>(socket, index)? {
         if cidr.address != own {
             link::remove_address(socket, index, cidr)?;
         }
     }
     socket.request(&link::change(index).u32(nl::IFLA_MTU, MTU))?;
-    link::add_address(socket, index, Cidr::single(own), other)
-}
-
-fn set_masquerade(sandbox: &mut NamedNetns, wanted: Uplink<'_>) -> Result<(), NetlinkError> {
-    let filter = sandbox.filter.socket()?;
-    let before = read::elements(filter, services::MASQUERADED)?;
-    let after: Vec<Element> = wanted
-        .masquerade
-        .then(|| Element {
-            key: wanted.address.octets().to_vec(),
-            data: Data::None,
-            comment: None,
-        })
-        .into_iter()
-        .collect();
-    let mut transaction = Transaction::begin();
-    transaction.remove(services::MASQUERADED, &before);
-    transaction.put(services::MASQUERADED, &after);
-    transaction.commit(filter)
-}
-
-fn veth_pair(sandbox: &NamedNetns, device: &str) -> Message {
-    Message::new(
-        nl::RTM_NEWLINK,
-        nl::NLM_F_CREATE | nl::NLM_F_EXCL,
-        &link_fixed(nl::AF_UNSPEC, 0, 0, 0),
-    )
-    .string(nl::IFLA_IFNAME, device)
-    .u32(nl::IFLA_GROUP, GROUP)
-    .u32(nl::IFLA_MTU, MTU)
-    .nest(nl::IFLA_LINKINFO, |info| {
-        info.string(nl::IFLA_INFO_KIND, "veth")
-            .nest(nl::IFLA_INFO_DATA, |data| {
-                data.nest(nl::VETH_INFO_PEER, |peer| {
-                    peer.raw(&link_fixed(nl::AF_UNSPEC, 0, 0, 0))
-                        .string(nl::IFLA_IFNAME, GATEWAY)
-                        .u32(nl::IFLA_MTU, MTU)
-                        .attribute(
-                            nl::IFLA_NET_NS_FD,
-                            &sandbox.namespace.as_raw_fd().to_ne_bytes(),
-                        )
-                })
-            })
-    })
+    socket.request(&link::add_address(index, Cidr::single(own), other))
 }

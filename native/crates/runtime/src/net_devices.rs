@@ -8,7 +8,7 @@ use crate::sys::{file, process};
 use shoal_net::link::{self, Link};
 use shoal_net::netlink::attributes::Attributes;
 use shoal_net::netlink::constants as nl;
-use shoal_net::netlink::message::{Message, link_fixed};
+use shoal_net::netlink::message::{Message, address_fixed, link_fixed};
 use shoal_net::netlink::socket::{NetlinkError, NetlinkSocket};
 use shoal_protocol::oci::NetDevice;
 use shoal_protocol::{Doing, Failure, FailureCode};
@@ -121,10 +121,7 @@ impl Address {
     }
 
     fn request(&self, index: u32) -> Message {
-        let mut fixed = [0; 8];
-        fixed[0] = self.family;
-        fixed[1] = self.prefix_length;
-        fixed[4..8].copy_from_slice(&index.to_ne_bytes());
+        let fixed = address_fixed(self.family, self.prefix_length, index);
         let flags = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
         let whole = Message::new(nl::RTM_NEWADDR, flags, &fixed).u32(nl::IFA_FLAGS, self.flags);
         self.attributes
@@ -266,18 +263,14 @@ fn find(socket: &mut NetlinkSocket, name: &str) -> Result<Option<Link>, NetlinkE
 
 fn addresses(socket: &mut NetlinkSocket, index: u32) -> Result<Vec<Address>, NetlinkError> {
     let all = Message::new(nl::RTM_GETADDR, 0, &[0; 8]);
-    let bodies = socket.dump(&all)?;
-    Ok(bodies
-        .iter()
-        .filter_map(|body| Address::read(body, index))
-        .collect())
+    socket.dump(&all, |body| Address::read(body, index))
 }
 
 /// Moves a link into a namespace and renames it, in one request.
 fn change_namespace(index: u32, name: &str, namespace: &OwnedFd) -> Message {
-    Message::new(nl::RTM_NEWLINK, 0, &link_fixed(nl::AF_UNSPEC, index, 0, 0))
+    link::message(nl::RTM_NEWLINK, index)
         .string(nl::IFLA_IFNAME, name)
-        .u32(nl::IFLA_NET_NS_FD, namespace.as_raw_fd().cast_unsigned())
+        .namespace(namespace)
 }
 
 /// Gives a link that has moved its addresses again, and sets it up.

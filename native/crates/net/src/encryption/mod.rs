@@ -12,11 +12,11 @@ use crate::error::SandboxError;
 use crate::namespace;
 use crate::netfilter::constants::NF_DROP;
 use crate::netfilter::expressions::{DESTINATION_PORT, Expressions, Meta};
-use crate::netfilter::read;
 use crate::netfilter::transaction::{ARRIVED, BEFORE_CONNECTIONS, Transaction};
-use crate::netlink::socket::{NetlinkError, NetlinkSocket};
-use crate::operations::EncryptionSecret;
-use crate::types;
+use crate::netlink::constants::AF_INET;
+use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
+use crate::operations::{EncryptionPut, Protocol};
+use crate::types::Address;
 use crate::uplink::{self, Host};
 use keys::Secret;
 use serde::Serialize;
@@ -61,21 +61,14 @@ pub struct Encryption {
 
 impl Wanted {
     /// Reads the values of an operation.
-    pub fn read(
-        port: u16,
-        local: &str,
-        remotes: &[String],
-        secrets: &[EncryptionSecret],
-        sending: u32,
-    ) -> Result<Self, String> {
+    pub fn read(put: &EncryptionPut) -> Result<Self, String> {
+        let sending = put.sending;
         let wanted = Self {
-            port,
-            local: types::ipv4(local)?,
-            remotes: remotes
-                .iter()
-                .map(|text| types::ipv4(text))
-                .collect::<Result<_, _>>()?,
-            secrets: secrets
+            port: put.port,
+            local: Ipv4Addr::read(&put.local)?,
+            remotes: Ipv4Addr::read_all(&put.remotes)?,
+            secrets: put
+                .secrets
                 .iter()
                 .map(|secret| Secret::read(secret.number, &secret.secret))
                 .collect::<Result<_, _>>()?,
@@ -89,12 +82,6 @@ impl Wanted {
 
     /// The states that the kernel should have: to each node one, and from each node one for every secret.
     fn states(&self) -> Vec<State> {
-        let state = |secret: &Secret, from: Ipv4Addr, to: Ipv4Addr| State {
-            from,
-            to,
-            number: secret.packet_number(from),
-            key: secret.key(from, to),
-        };
         let mut states = Vec::with_capacity(self.remotes.len() * (self.secrets.len() + 1));
         for remote in &self.remotes {
             for secret in &self.secrets {
@@ -159,12 +146,8 @@ impl Encryption {
     pub fn remove(&mut self, host: &mut Host) -> Result<(), SandboxError> {
         self.applied = None;
         for chain in [ARRIVING, LEAVING] {
-            let mut transaction = Transaction::begin();
-            transaction.remove_chain(chain);
-            match transaction.commit(host.filter.socket()?) {
-                Err(error) if !error.is(libc::ENOENT) => return Err(error.into()),
-                _ => {}
-            }
+            let remove = |transaction: &mut Transaction| transaction.remove_chain(chain);
+            ignore(libc::ENOENT, host.filter.commit(AF_INET, remove))?;
         }
         let socket = self.socket(host)?;
         let all: Vec<Step> = states(socket)?
@@ -189,8 +172,7 @@ impl Encryption {
         if states.is_empty() && policies.is_empty() {
             return Ok(None);
         }
-        let filter = host.filter.socket()?;
-        let guarded = read::has_rules(filter, ARRIVING)? && read::has_rules(filter, LEAVING)?;
+        let guarded = host.filter.has_rules(ARRIVING)? && host.filter.has_rules(LEAVING)?;
         let whole = self.applied.as_ref().filter(|wanted| {
             guarded
                 && policies.len() == 2
@@ -214,12 +196,7 @@ impl Encryption {
 pub fn problem() -> Option<String> {
     let secret = Secret::read(0, &"5".repeat(2 * keys::SECRET_BYTES)).expect("hexadecimal digits");
     let (from, to) = (Ipv4Addr::new(192, 0, 2, 1), Ipv4Addr::new(192, 0, 2, 2));
-    let state = State {
-        from,
-        to,
-        number: secret.packet_number(from),
-        key: secret.key(from, to),
-    };
+    let state = state(&secret, from, to);
     let tried = namespace::inside_new(|| {
         let refused = NetlinkSocket::open_xfrm()?
             .request(&xfrm::add_state(&state))
@@ -227,6 +204,16 @@ pub fn problem() -> Option<String> {
         Ok(refused.map(|error| explained(error).to_string()))
     });
     tried.unwrap_or_else(|error| Some(explained(error.into()).to_string()))
+}
+
+/// The kernel's state for packets from one node to another.
+fn state(secret: &Secret, from: Ipv4Addr, to: Ipv4Addr) -> State {
+    State {
+        from,
+        to,
+        number: secret.packet_number(from),
+        key: secret.key(from, to),
+    }
 }
 
 /// A refusal that says what the kernel lacks.
@@ -309,27 +296,17 @@ fn take(socket: &mut NetlinkSocket, steps: &[Step]) -> Result<(), SandboxError> 
 }
 
 fn states(socket: &mut NetlinkSocket) -> Result<Vec<KnownState>, NetlinkError> {
-    let bodies = socket.dump(&xfrm::all_states())?;
-    Ok(bodies
-        .iter()
-        .filter_map(|body| xfrm::read_state(body))
-        .collect())
+    socket.dump(&xfrm::all_states(), xfrm::read_state)
 }
 
 fn policies(socket: &mut NetlinkSocket) -> Result<Vec<(Direction, u16)>, NetlinkError> {
-    let bodies = socket.dump(&xfrm::all_policies())?;
-    Ok(bodies
-        .iter()
-        .filter_map(|body| xfrm::read_policy(body))
-        .collect())
+    socket.dump(&xfrm::all_policies(), xfrm::read_policy)
 }
 
 /// Chains that drop packets to the port which came or would leave unencrypted.
 fn drop_plain(change: &mut Transaction, port: u16) {
-    const PROTOCOL_UDP: u8 = 17;
     let to_port = |rule: Expressions| {
-        rule.meta(0, Meta::Protocol)
-            .equals(0, &[PROTOCOL_UDP])
+        rule.protocol(Protocol::Udp)
             .load(0, DESTINATION_PORT)
             .equals(0, &port.to_be_bytes())
     };

@@ -3,6 +3,7 @@
 use super::xfrm::{add_state, put_policy, read_policy, read_state, remove_state};
 use super::*;
 use crate::netlink::message::{HEADER_BYTES, Message};
+use crate::operations::EncryptionSecret;
 use std::fmt::Write;
 
 const ONE: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 2);
@@ -201,17 +202,18 @@ fn secrets_are_read_strictly_and_never_printed() {
         number: 7,
         secret: good.clone(),
     };
-    let wanted = Wanted::read(
-        4790,
-        "10.0.0.1",
-        &["10.0.0.2".into()],
-        std::slice::from_ref(&secret),
-        7,
-    );
+    let put = |sending| EncryptionPut {
+        port: 4790,
+        local: "10.0.0.1".into(),
+        remotes: vec!["10.0.0.2".into()],
+        secrets: vec![secret.clone()],
+        sending,
+    };
+    let wanted = Wanted::read(&put(7));
     let text = format!(
         "{secret:?} {wanted:?} {:?}",
         wanted.clone().unwrap().states()
     );
     assert!(!text.contains("0f0f") && !text.contains("15, 15"), "{text}");
-    assert!(Wanted::read(4790, "10.0.0.1", &[], &[secret], 8).is_err());
+    assert!(Wanted::read(&put(8)).is_err());
 }

@@ -4,9 +4,9 @@ use super::constants::{
     NFTA_DATA_VALUE, NFTA_DATA_VERDICT, NFTA_EXPR_DATA, NFTA_EXPR_NAME, NFTA_LIST_ELEM,
     NFTA_VERDICT_CODE,
 };
-use crate::netlink::constants::{AF_INET, AF_INET6};
 use crate::netlink::message::Message;
 use crate::operations::Protocol;
+use crate::types::Address;
 
 /// The kernel's number of our register 0.
 const REGISTER_BASE: u32 = 8;
@@ -20,7 +20,6 @@ pub struct Field(u32, u32, u32);
 /// The last four bytes of a frame's Ethernet addresses, which are the IPv4 address of whoever has them (`types::mac_of`).
 pub const FRAME_DESTINATION: Field = Field(0, 2, 4);
 pub const FRAME_SOURCE: Field = Field(0, 8, 4);
-pub const IP_PROTOCOL: Field = Field(1, 9, 1);
 pub const IP_SOURCE: Field = Field(1, 12, 4);
 pub const IP_DESTINATION: Field = Field(1, 16, 4);
 pub const IPV6_SOURCE: Field = Field(1, 8, 16);
@@ -249,28 +248,22 @@ impl Expressions {
         })
     }
 
-    /// Sends the connection to the address in one register and, when there is one, the port in another.
-    pub fn redirect(self, address: u32, port: Option<u32>) -> Self {
-        self.redirect_to(AF_INET, address, port)
-    }
-
-    /// As `redirect`, to an IPv6 address in four registers.
-    pub fn redirect_ipv6(self, address: u32, port: Option<u32>) -> Self {
-        self.redirect_to(AF_INET6, address, port)
-    }
-
-    fn redirect_to(self, family: u8, address: u32, port: Option<u32>) -> Self {
+    /// Sends the connection to the address in the first registers and, `with_port`, to the port in the one behind them.
+    pub fn redirect<A: Address>(self, with_port: bool) -> Self {
         const DESTINATION: u32 = 1;
         self.add("nat", |data| {
             let data = data
                 .be32(1, DESTINATION)
-                .be32(2, u32::from(family))
-                .be32(3, REGISTER_BASE + address);
-            match port {
-                Some(port) => data.be32(5, REGISTER_BASE + port),
-                None => data,
-            }
+                .be32(2, A::FAMILY.into())
+                .be32(3, REGISTER_BASE);
+            let port = REGISTER_BASE + u32::from(A::BITS / 32);
+            if with_port { data.be32(5, port) } else { data }
         })
+    }
+
+    /// Goes on only for packets of this protocol.
+    pub fn protocol(self, protocol: Protocol) -> Self {
+        self.meta(0, Meta::Protocol).equals(0, &[protocol.number()])
     }
 
     /// Writes a register into a frame's header, which has no checksum.

@@ -3,7 +3,7 @@
 use super::constants as nf;
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants::{AF_INET, NLA_F_NESTED};
-use crate::netlink::message::{Message, netfilter_fixed};
+use crate::netlink::message::Message;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -22,22 +22,18 @@ pub struct Flow {
 
 /// All flows of the socket's namespace.
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
-    let bodies = socket.dump(&message(nf::IPCTNL_MSG_CT_GET))?;
-    Ok(bodies
-        .iter()
-        .filter_map(|body| {
-            let attributes = Attributes::new(body.get(4..)?);
-            let reply = attributes.get(nf::CTA_TUPLE_REPLY)?;
-            let (protocol, _, to) = tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
-            let (_, by, _) = tuple(Attributes::new(reply))?;
-            Some(Flow {
-                protocol,
-                to,
-                by,
-                reply: reply.to_vec(),
-            })
+    socket.dump(&message(nf::IPCTNL_MSG_CT_GET), |body| {
+        let attributes = Attributes::new(body.get(4..)?);
+        let reply = attributes.get(nf::CTA_TUPLE_REPLY)?;
+        let (protocol, _, to) = tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
+        let (_, by, _) = tuple(Attributes::new(reply))?;
+        Some(Flow {
+            protocol,
+            to,
+            by,
+            reply: reply.to_vec(),
         })
-        .collect())
+    })
 }
 
 /// Forgets flows, so that their next packet is as a first one.
@@ -49,15 +45,7 @@ pub fn forget(socket: &mut NetlinkSocket, flows: &[Flow]) -> Result<(), NetlinkE
                 .attribute(nf::CTA_TUPLE_REPLY | NLA_F_NESTED, &flow.reply)
         })
         .collect();
-    let outcomes = socket.batch(&messages).map_err(NetlinkError::from)?;
-    match outcomes
-        .into_iter()
-        .flatten()
-        .find(|error| !error.is(libc::ENOENT))
-    {
-        Some(error) => Err(error),
-        None => Ok(()),
-    }
+    socket.request_all(&messages, libc::ENOENT)
 }
 
 /// Protocol, source and destination.
@@ -76,9 +64,5 @@ fn tuple(attributes: Attributes<'_>) -> Option<(u8, SocketAddrV4, SocketAddrV4)>
 }
 
 fn message(kind: u16) -> Message {
-    Message::new(
-        nf::SUBSYSTEM_CONNTRACK << 8 | kind,
-        0,
-        &netfilter_fixed(AF_INET, 0),
-    )
+    Message::netfilter(nf::SUBSYSTEM_CONNTRACK, kind, 0, AF_INET)
 }

@@ -3,9 +3,10 @@
 pub mod constants;
 pub mod expressions;
 pub mod flows;
-pub mod read;
+mod read;
 pub mod transaction;
 
+use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use std::io;
 use transaction::Transaction;
@@ -37,11 +38,20 @@ impl Filter {
         self.prepared
     }
 
-    /// Makes our table as `structure` says, in one step; what it holds beside its fixed rules stays.
+    /// Makes changes to our table of an address family, all or none.
+    pub fn commit(
+        &mut self,
+        family: u8,
+        changes: impl FnOnce(&mut Transaction),
+    ) -> Result<(), NetlinkError> {
+        let mut transaction = Transaction::begin(family);
+        changes(&mut transaction);
+        transaction.commit(self.socket()?)
+    }
+
+    /// Makes our table for IPv4 as `structure` says, in one step; what it holds beside its fixed rules stays.
     pub fn prepare(&mut self, structure: fn(&mut Transaction)) -> Result<(), NetlinkError> {
-        let mut transaction = Transaction::begin();
-        structure(&mut transaction);
-        transaction.commit(self.socket()?)?;
+        self.commit(AF_INET, structure)?;
         self.prepared = true;
         Ok(())
     }
@@ -52,15 +62,11 @@ impl Filter {
         structure: fn(&mut Transaction),
         change: impl Fn(&mut Transaction),
     ) -> Result<(), NetlinkError> {
-        let mut transaction = Transaction::begin();
-        change(&mut transaction);
-        match transaction.commit(self.socket()?) {
-            Err(error) if error.is(libc::ENOENT) => {
-                let mut whole = Transaction::begin();
-                structure(&mut whole);
-                change(&mut whole);
-                whole.commit(self.socket()?)
-            }
+        match self.commit(AF_INET, &change) {
+            Err(error) if error.is(libc::ENOENT) => self.commit(AF_INET, |whole| {
+                structure(whole);
+                change(whole);
+            }),
             other => other,
         }
     }

@@ -1,94 +1,74 @@
 //! Reads our table back from the kernel.
 
+use super::Filter;
 use super::constants as nf;
 use super::transaction::{Data, Element, TABLE};
 use crate::netlink::attributes::Attributes;
-use crate::netlink::constants::{AF_INET, AF_INET6};
-use crate::netlink::message::{Message, netfilter_fixed};
-use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use crate::netlink::constants::AF_INET;
+use crate::netlink::message::Message;
+use crate::netlink::socket::{NetlinkError, ignore};
+use std::collections::HashMap;
 
 /// nfgenmsg stands before the attributes.
 const FIXED_BYTES: usize = 4;
 
-/// Whether our table is there.
-pub fn has_table(socket: &mut NetlinkSocket) -> Result<bool, NetlinkError> {
-    match socket.get(&get(AF_INET, nf::NFT_MSG_GETTABLE).string(nf::NFTA_TABLE_NAME, TABLE)) {
-        Ok(_) => Ok(true),
-        Err(error) if error.is(libc::ENOENT) => Ok(false),
-        Err(error) => Err(error),
+impl Filter {
+    /// Whether our table for IPv4 is there.
+    pub fn has_table(&mut self) -> Result<bool, NetlinkError> {
+        let request = get(AF_INET, nf::NFT_MSG_GETTABLE).string(nf::NFTA_TABLE_NAME, TABLE);
+        ignore(libc::ENOENT, self.socket()?.get(&request).map(|_| true))
     }
-}
 
-/// Whether a chain of our table has rules.
-pub fn has_rules(socket: &mut NetlinkSocket, chain: &str) -> Result<bool, NetlinkError> {
-    let request = get(AF_INET, nf::NFT_MSG_GETRULE)
-        .string(nf::NFTA_RULE_TABLE, TABLE)
-        .string(nf::NFTA_RULE_CHAIN, chain);
-    Ok(!absent_is_empty(socket.dump(&request))?.is_empty())
-}
-
-/// The elements of a set; none when there is no such set.
-pub fn elements(socket: &mut NetlinkSocket, set: &str) -> Result<Vec<Element>, NetlinkError> {
-    elements_of(socket, AF_INET, set)
-}
-
-/// As `elements`, of our table for IPv6.
-pub fn elements_ipv6(socket: &mut NetlinkSocket, set: &str) -> Result<Vec<Element>, NetlinkError> {
-    elements_of(socket, AF_INET6, set)
-}
-
-fn elements_of(
-    socket: &mut NetlinkSocket,
-    family: u8,
-    set: &str,
-) -> Result<Vec<Element>, NetlinkError> {
-    let request = get(family, nf::NFT_MSG_GETSETELEM)
-        .string(nf::NFTA_SET_ELEM_LIST_TABLE, TABLE)
-        .string(nf::NFTA_SET_ELEM_LIST_SET, set);
-    let bodies = absent_is_empty(socket.dump(&request))?;
-    Ok(bodies
-        .iter()
-        .filter_map(|body| attributes(body)?.nest(nf::NFTA_SET_ELEM_LIST_ELEMENTS))
-        .flat_map(Attributes::into_iter)
-        .filter_map(|(_, element)| read_element(Attributes::new(element)))
-        .collect())
-}
-
-/// The sets that each chain's rules look into, by the chain's name.
-pub fn lookups(socket: &mut NetlinkSocket) -> Result<Vec<(String, String)>, NetlinkError> {
-    lookups_of(socket, AF_INET)
-}
-
-/// As `lookups`, of our table for IPv6.
-pub fn lookups_ipv6(socket: &mut NetlinkSocket) -> Result<Vec<(String, String)>, NetlinkError> {
-    lookups_of(socket, AF_INET6)
-}
-
-fn lookups_of(
-    socket: &mut NetlinkSocket,
-    family: u8,
-) -> Result<Vec<(String, String)>, NetlinkError> {
-    let request = get(family, nf::NFT_MSG_GETRULE).string(nf::NFTA_RULE_TABLE, TABLE);
-    let bodies = absent_is_empty(socket.dump(&request))?;
-    let mut found = Vec::new();
-    for body in &bodies {
-        let Some(rule) = attributes(body) else {
-            continue;
-        };
-        let chain = rule.string(nf::NFTA_RULE_CHAIN);
-        let expressions = rule.nest(nf::NFTA_RULE_EXPRESSIONS);
-        if let (Some(chain), Some(expressions)) = (chain, expressions) {
-            found.extend(
-                expressions
-                    .into_iter()
-                    .map(|(_, expression)| Attributes::new(expression))
-                    .filter(|expression| expression.string(nf::NFTA_EXPR_NAME) == Some("lookup"))
-                    .filter_map(|expression| expression.nest(nf::NFTA_EXPR_DATA)?.string(1))
-                    .map(|set| (chain.to_owned(), set.to_owned())),
-            );
-        }
+    /// Whether a chain of that table has rules.
+    pub fn has_rules(&mut self, chain: &str) -> Result<bool, NetlinkError> {
+        let request = get(AF_INET, nf::NFT_MSG_GETRULE)
+            .string(nf::NFTA_RULE_TABLE, TABLE)
+            .string(nf::NFTA_RULE_CHAIN, chain);
+        let rules = self.socket()?.dump(&request, |_| Some(()));
+        Ok(!ignore(libc::ENOENT, rules)?.is_empty())
     }
-    Ok(found)
+
+    /// The elements of a set; none when there is no such set.
+    pub fn elements(&mut self, family: u8, set: &str) -> Result<Vec<Element>, NetlinkError> {
+        let request = get(family, nf::NFT_MSG_GETSETELEM)
+            .string(nf::NFTA_SET_ELEM_LIST_TABLE, TABLE)
+            .string(nf::NFTA_SET_ELEM_LIST_SET, set);
+        let lists = self.socket()?.dump(&request, |body| {
+            let list = attributes(body)?.nest(nf::NFTA_SET_ELEM_LIST_ELEMENTS)?;
+            let read = |(_, element)| read_element(Attributes::new(element));
+            Some(list.iter().filter_map(read).collect::<Vec<_>>())
+        });
+        Ok(ignore(libc::ENOENT, lists)?.into_iter().flatten().collect())
+    }
+
+    /// The element of a set that has this key, as a list of one or none.
+    pub fn find(
+        &mut self,
+        family: u8,
+        set: &str,
+        key: &[u8],
+    ) -> Result<Vec<Element>, NetlinkError> {
+        let mut found = self.elements(family, set)?;
+        found.retain(|element| element.key == key);
+        Ok(found)
+    }
+
+    /// The last set that each chain's rules look into, by the chain's name.
+    pub fn lookups(&mut self, family: u8) -> Result<HashMap<String, String>, NetlinkError> {
+        let request = get(family, nf::NFT_MSG_GETRULE).string(nf::NFTA_RULE_TABLE, TABLE);
+        let found = self.socket()?.dump(&request, |body| {
+            let rule = attributes(body)?;
+            let set = rule
+                .nest(nf::NFTA_RULE_EXPRESSIONS)?
+                .iter()
+                .map(|(_, expression)| Attributes::new(expression))
+                .filter(|expression| expression.string(nf::NFTA_EXPR_NAME) == Some("lookup"))
+                .filter_map(|expression| expression.nest(nf::NFTA_EXPR_DATA)?.string(1))
+                .last()?;
+            Some((rule.string(nf::NFTA_RULE_CHAIN)?.to_owned(), set.to_owned()))
+        });
+        Ok(ignore(libc::ENOENT, found)?.into_iter().collect())
+    }
 }
 
 fn read_element(element: Attributes<'_>) -> Option<Element> {
@@ -116,23 +96,10 @@ fn read_element(element: Attributes<'_>) -> Option<Element> {
     })
 }
 
-fn absent_is_empty(
-    dumped: Result<Vec<Vec<u8>>, NetlinkError>,
-) -> Result<Vec<Vec<u8>>, NetlinkError> {
-    match dumped {
-        Err(error) if error.is(libc::ENOENT) => Ok(Vec::new()),
-        other => other,
-    }
-}
-
 fn attributes(body: &[u8]) -> Option<Attributes<'_>> {
     body.get(FIXED_BYTES..).map(Attributes::new)
 }
 
 fn get(family: u8, kind: u16) -> Message {
-    Message::new(
-        nf::SUBSYSTEM_NFTABLES << 8 | kind,
-        0,
-        &netfilter_fixed(family, 0),
-    )
+    Message::netfilter(nf::SUBSYSTEM_NFTABLES, kind, 0, family)
 }

@@ -2,9 +2,11 @@
 
 use super::constants as nf;
 use super::expressions::Expressions;
-use crate::netlink::constants::{AF_INET, AF_INET6, NLM_F_CREATE};
+use crate::netlink::constants::NLM_F_CREATE;
 use crate::netlink::message::{Message, netfilter_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use crate::types::Address;
+use std::net::Ipv4Addr;
 
 /// Our table; there is one of IPv4 and, where a network has it, one of IPv6.
 pub const TABLE: &str = "shoal";
@@ -18,55 +20,26 @@ pub struct Kind {
     bytes: u32,
 }
 
-const fn pair(first: u32, second: u32) -> u32 {
-    first << 6 | second
+impl Kind {
+    const fn new(number: u32, bytes: u32) -> Self {
+        Self { number, bytes }
+    }
+
+    pub const fn address<A: Address>() -> Self {
+        Self::new(if A::IS_IPV6 { 8 } else { 7 }, A::BITS as u32 / 8)
+    }
+
+    /// The concatenation of two values.
+    pub const fn and(self, next: Self) -> Self {
+        Self::new(self.number << 6 | next.number, self.bytes + next.bytes)
+    }
 }
 
-pub const COUNT: Kind = Kind {
-    number: 4,
-    bytes: 4,
-};
-pub const ADDRESS: Kind = Kind {
-    number: 7,
-    bytes: 4,
-};
-pub const ADDRESS_PAIR: Kind = Kind {
-    number: pair(7, 7),
-    bytes: 8,
-};
-pub const ADDRESS_PORT: Kind = Kind {
-    number: pair(7, 13),
-    bytes: 8,
-};
-pub const PROTOCOL_PORT: Kind = Kind {
-    number: pair(12, 13),
-    bytes: 8,
-};
-pub const PROTOCOL_PORT_ADDRESS: Kind = Kind {
-    number: pair(pair(12, 13), 7),
-    bytes: 12,
-};
-/// Protocol, port and IPv6 address.
-pub const PROTOCOL_PORT_IPV6: Kind = Kind {
-    number: pair(pair(12, 13), 8),
-    bytes: 24,
-};
-pub const IPV6: Kind = Kind {
-    number: 8,
-    bytes: 16,
-};
-pub const IPV6_PAIR: Kind = Kind {
-    number: pair(8, 8),
-    bytes: 32,
-};
-pub const IPV6_PORT: Kind = Kind {
-    number: pair(8, 13),
-    bytes: 20,
-};
-pub const CHAIN: Kind = Kind {
-    number: nf::NFT_DATA_VERDICT,
-    bytes: 0,
-};
+pub const COUNT: Kind = Kind::new(4, 4);
+pub const ADDRESS: Kind = Kind::address::<Ipv4Addr>();
+pub const PORT: Kind = Kind::new(13, 4);
+pub const PROTOCOL_PORT: Kind = Kind::new(12, 4).and(PORT);
+pub const CHAIN: Kind = Kind::new(nf::NFT_DATA_VERDICT, 0);
 
 /// The value of a map's key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,6 +58,24 @@ pub struct Element {
     pub comment: Option<String>,
 }
 
+impl Element {
+    pub fn new(key: impl Into<Vec<u8>>, data: Data) -> Self {
+        Self {
+            key: key.into(),
+            data,
+            comment: None,
+        }
+    }
+
+    /// The value of a map's element; empty for any other.
+    pub fn value(&self) -> &[u8] {
+        match &self.data {
+            Data::Bytes(bytes) => bytes,
+            Data::None | Data::Chain(_) => &[],
+        }
+    }
+}
+
 /// Where a chain of its own accord sees packets.
 #[derive(Debug, Clone, Copy)]
 pub struct Hook {
@@ -95,51 +86,23 @@ pub struct Hook {
     pub priority: i32,
 }
 
-pub const BEFORE_ROUTING: Hook = Hook {
-    kind: "nat",
-    at: nf::NF_INET_PRE_ROUTING,
-    priority: -100,
-};
-pub const FROM_THIS_MACHINE: Hook = Hook {
-    kind: "nat",
-    at: nf::NF_INET_LOCAL_OUT,
-    priority: -100,
-};
-pub const AFTER_ROUTING: Hook = Hook {
-    kind: "nat",
-    at: nf::NF_INET_POST_ROUTING,
-    priority: 100,
-};
-pub const FORWARDED: Hook = Hook {
-    kind: "filter",
-    at: nf::NF_INET_FORWARD,
-    priority: 0,
-};
+const fn hook(kind: &'static str, at: u32, priority: i32) -> Hook {
+    Hook { kind, at, priority }
+}
+
+pub const BEFORE_ROUTING: Hook = hook("nat", nf::NF_INET_PRE_ROUTING, -100);
+pub const FROM_THIS_MACHINE: Hook = hook("nat", nf::NF_INET_LOCAL_OUT, -100);
+pub const AFTER_ROUTING: Hook = hook("nat", nf::NF_INET_POST_ROUTING, 100);
+pub const FORWARDED: Hook = hook("filter", nf::NF_INET_FORWARD, 0);
 /// Before connections are looked up, so that addresses are still those on the wire.
-pub const ARRIVED: Hook = Hook {
-    kind: "filter",
-    at: nf::NF_INET_PRE_ROUTING,
-    priority: -300,
-};
+pub const ARRIVED: Hook = hook("filter", nf::NF_INET_PRE_ROUTING, -300);
 
 /// Packets that arrive, once connections are known and before their addresses change.
-pub const ARRIVED_ON_CONNECTION: Hook = Hook {
-    kind: "filter",
-    at: nf::NF_INET_PRE_ROUTING,
-    priority: -150,
-};
+pub const ARRIVED_ON_CONNECTION: Hook = hook("filter", nf::NF_INET_PRE_ROUTING, -150);
 /// Packets that this machine sends, once connections are known and before their addresses change.
-pub const AFTER_CONNECTIONS: Hook = Hook {
-    kind: "filter",
-    at: nf::NF_INET_LOCAL_OUT,
-    priority: -150,
-};
+pub const AFTER_CONNECTIONS: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -150);
 /// Packets that this machine sends, before connections are looked up.
-pub const BEFORE_CONNECTIONS: Hook = Hook {
-    kind: "filter",
-    at: nf::NF_INET_LOCAL_OUT,
-    priority: -300,
-};
+pub const BEFORE_CONNECTIONS: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -300);
 
 /// Messages of one transaction.
 pub struct Transaction {
@@ -150,16 +113,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    pub fn begin() -> Self {
-        Self::of(AF_INET)
-    }
-
-    /// Of the table for IPv6.
-    pub fn begin_ipv6() -> Self {
-        Self::of(AF_INET6)
-    }
-
-    fn of(family: u8) -> Self {
+    pub(super) fn begin(family: u8) -> Self {
         Self {
             family,
             messages: vec![batch(nf::NFNL_MSG_BATCH_BEGIN)],
@@ -194,19 +148,14 @@ impl Transaction {
         });
     }
 
-    pub fn remove_table(&mut self) {
-        self.push(nf::NFT_MSG_DELTABLE, |message| {
-            message.string(nf::NFTA_TABLE_NAME, TABLE)
-        });
-    }
-
-    /// A chain that others lead to.
+    /// A chain that others lead to, without rules.
     pub fn chain(&mut self, name: &str) {
         self.push(nf::NFT_MSG_NEWCHAIN, |message| {
             message
                 .string(nf::NFTA_CHAIN_TABLE, TABLE)
                 .string(nf::NFTA_CHAIN_NAME, name)
         });
+        self.clear_chain(name);
     }
 
     /// A chain that sees packets at a hook, without rules.
@@ -225,7 +174,7 @@ impl Transaction {
     }
 
     /// Takes the rules out of a chain.
-    pub fn clear_chain(&mut self, name: &str) {
+    fn clear_chain(&mut self, name: &str) {
         self.push(nf::NFT_MSG_DELRULE, |message| {
             message
                 .string(nf::NFTA_RULE_TABLE, TABLE)
@@ -246,7 +195,8 @@ impl Transaction {
     /// Appends a rule to a chain.
     pub fn rule(&mut self, chain: &str, build: impl FnOnce(Expressions) -> Expressions) {
         const APPEND: u16 = 0x800;
-        let message = new(self.family, nf::NFT_MSG_NEWRULE, NLM_F_CREATE | APPEND)
+        let message = self
+            .message(nf::NFT_MSG_NEWRULE, NLM_F_CREATE | APPEND)
             .string(nf::NFTA_RULE_TABLE, TABLE)
             .string(nf::NFTA_RULE_CHAIN, chain)
             .nest(nf::NFTA_RULE_EXPRESSIONS, |list| {
@@ -260,17 +210,55 @@ impl Transaction {
         self.add_set(name, 0, key, data);
     }
 
-    /// A map that lives as long as the one rule that looks into it; gives its name and identity for that rule.
-    pub fn map_of_rule(&mut self, data: Kind, elements: Vec<Element>) -> (&'static str, u32) {
-        const NAME: &str = "__map%d";
+    /// Makes a chain that sends the new connections which `wanted` lets pass to the targets in turn. A target is an address, and `with_port` a port.
+    pub fn round_robin<A: Address>(
+        &mut self,
+        chain: &str,
+        targets: &[Vec<u8>],
+        with_port: bool,
+        wanted: impl Fn(Expressions) -> Expressions,
+    ) {
+        /// A map that lives as long as the one rule that looks into it.
+        const MAP: &str = "__map%d";
+        self.chain(chain);
+        let Ok(count @ 1..) = u32::try_from(targets.len()) else {
+            return;
+        };
+        let address = Kind::address::<A>();
+        let kind = if with_port {
+            address.and(PORT)
+        } else {
+            address
+        };
         let flags = nf::NFT_SET_ANONYMOUS | nf::NFT_SET_CONSTANT;
-        let identity = self.add_set(NAME, flags, COUNT, Some(data));
-        self.elements(nf::NFT_MSG_NEWSETELEM, NAME, Some(identity), &elements);
-        (NAME, identity)
+        let identity = Some(self.add_set(MAP, flags, COUNT, Some(kind)));
+        let numbered: Vec<_> = (0..count)
+            .zip(targets)
+            .map(|(at, target)| Element::new(at.to_ne_bytes(), Data::Bytes(target.clone())))
+            .collect();
+        self.elements(nf::NFT_MSG_NEWSETELEM, MAP, identity, &numbered);
+        self.rule(chain, |rule| {
+            let rule = wanted(rule).count(0, count).map(MAP, identity, 0);
+            rule.redirect::<A>(with_port)
+        });
+        // A packet that is under way while this chain is replaced no longer finds anything in the map.
+        self.rule(chain, |rule| {
+            let (address, port) = targets[0].split_at(address.bytes as usize);
+            let mut rule = wanted(rule).put(0, address);
+            if with_port {
+                rule = rule.put((A::BITS / 32).into(), &port[..2]);
+            }
+            rule.redirect::<A>(with_port)
+        });
     }
 
     pub fn put(&mut self, set: &str, elements: &[Element]) {
         self.elements(nf::NFT_MSG_NEWSETELEM, set, None, elements);
+    }
+
+    /// Has a key of a map lead to a chain.
+    pub fn put_jump(&mut self, map: &str, key: &[u8], chain: &str) {
+        self.put(map, &[Element::new(key, Data::Chain(chain.to_owned()))]);
     }
 
     /// Removes elements, which must be there.
@@ -331,7 +319,11 @@ impl Transaction {
             | nf::NFT_MSG_NEWSETELEM => NLM_F_CREATE,
             _ => 0,
         };
-        self.messages.push(fill(new(self.family, kind, flags)));
+        self.messages.push(fill(self.message(kind, flags)));
+    }
+
+    fn message(&self, kind: u16, flags: u16) -> Message {
+        Message::netfilter(nf::SUBSYSTEM_NFTABLES, kind, flags, self.family)
     }
 }
 
@@ -367,14 +359,6 @@ fn comment_bytes(comment: &str) -> Vec<u8> {
     bytes.extend_from_slice(comment.as_bytes());
     bytes.push(0);
     bytes
-}
-
-fn new(family: u8, kind: u16, flags: u16) -> Message {
-    Message::new(
-        nf::SUBSYSTEM_NFTABLES << 8 | kind,
-        flags,
-        &netfilter_fixed(family, 0),
-    )
 }
 
 fn batch(kind: u16) -> Message {

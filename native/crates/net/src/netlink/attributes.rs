@@ -15,9 +15,21 @@ impl<'a> Attributes<'a> {
         Self { bytes }
     }
 
+    /// Types and payloads, until the bytes end or do not hold a whole attribute.
+    pub fn iter(self) -> impl Iterator<Item = (u16, &'a [u8])> {
+        let mut rest = self.bytes;
+        std::iter::from_fn(move || {
+            let [a, b, c, d] = *rest.first_chunk()?;
+            let length = usize::from(u16::from_ne_bytes([a, b]));
+            let payload = rest.get(4..length)?;
+            rest = rest.get(aligned(length)..).unwrap_or(&[]);
+            Some((u16::from_ne_bytes([c, d]) & NLA_TYPE_MASK, payload))
+        })
+    }
+
     /// The payload of the first attribute of a type.
     pub fn get(self, kind: u16) -> Option<&'a [u8]> {
-        self.into_iter()
+        self.iter()
             .find(|(found, _)| *found == kind)
             .map(|(_, payload)| payload)
     }
@@ -28,12 +40,7 @@ impl<'a> Attributes<'a> {
 
     /// A string up to its NUL.
     pub fn string(self, kind: u16) -> Option<&'a str> {
-        let bytes = self.get(kind)?;
-        let end = bytes
-            .iter()
-            .position(|byte| *byte == 0)
-            .unwrap_or(bytes.len());
-        std::str::from_utf8(&bytes[..end]).ok()
+        std::str::from_utf8(self.get(kind)?.split(|byte| *byte == 0).next()?).ok()
     }
 
     pub fn u8(self, kind: u16) -> Option<u8> {
@@ -41,53 +48,17 @@ impl<'a> Attributes<'a> {
     }
 
     pub fn u32(self, kind: u16) -> Option<u32> {
-        Some(u32::from_ne_bytes(
-            self.get(kind)?.get(..4)?.try_into().ok()?,
-        ))
-    }
-
-    /// Four bytes in network order.
-    pub fn be32(self, kind: u16) -> Option<u32> {
-        Some(u32::from_be_bytes(
-            self.get(kind)?.get(..4)?.try_into().ok()?,
-        ))
+        Some(u32::from_ne_bytes(*self.get(kind)?.first_chunk()?))
     }
 
     /// Two bytes in network order.
     pub fn be16(self, kind: u16) -> Option<u16> {
-        Some(u16::from_be_bytes(
-            self.get(kind)?.get(..2)?.try_into().ok()?,
-        ))
+        Some(u16::from_be_bytes(*self.get(kind)?.first_chunk()?))
     }
 
     pub fn ipv4(self, kind: u16) -> Option<Ipv4Addr> {
         let bytes: [u8; 4] = self.get(kind)?.try_into().ok()?;
         Some(Ipv4Addr::from(bytes))
-    }
-}
-
-impl<'a> IntoIterator for Attributes<'a> {
-    type Item = (u16, &'a [u8]);
-    type IntoIter = AttributeIterator<'a>;
-    fn into_iter(self) -> AttributeIterator<'a> {
-        AttributeIterator { rest: self.bytes }
-    }
-}
-
-/// Walks attributes until the bytes end or do not hold a whole one.
-pub struct AttributeIterator<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Iterator for AttributeIterator<'a> {
-    type Item = (u16, &'a [u8]);
-    fn next(&mut self) -> Option<Self::Item> {
-        let header = self.rest.get(..4)?;
-        let length = usize::from(u16::from_ne_bytes([header[0], header[1]]));
-        let kind = u16::from_ne_bytes([header[2], header[3]]) & NLA_TYPE_MASK;
-        let payload = self.rest.get(4..length)?;
-        self.rest = self.rest.get(aligned(length)..).unwrap_or(&[]);
-        Some((kind, payload))
     }
 }
 

@@ -1,6 +1,10 @@
 //! One rtnetlink request, built front to back.
 
-use super::constants::{NLA_F_NESTED, NLM_F_REQUEST};
+use super::constants::{
+    IFLA_NET_NS_FD, NLA_F_NESTED, NLM_F_REQUEST, RT_SCOPE_UNIVERSE, RT_TABLE_MAIN, RTN_UNICAST,
+    RTPROT_STATIC,
+};
+use std::os::fd::{AsRawFd, OwnedFd};
 
 /// Bytes of nlmsghdr.
 pub const HEADER_BYTES: usize = 16;
@@ -26,10 +30,12 @@ impl Message {
         bytes.extend_from_slice(&kind.to_ne_bytes());
         bytes.extend_from_slice(&(flags | NLM_F_REQUEST).to_ne_bytes());
         bytes.extend_from_slice(&[0; 8]);
-        bytes.extend_from_slice(fixed);
-        let mut message = Self { bytes };
-        message.pad();
-        message
+        Self { bytes }.raw(fixed)
+    }
+
+    /// A request to a subsystem of the packet filter, about an address family.
+    pub fn netfilter(subsystem: u16, kind: u16, flags: u16, family: u8) -> Self {
+        Self::new(subsystem << 8 | kind, flags, &netfilter_fixed(family, 0))
     }
 
     /// Adds an attribute with these bytes.
@@ -37,9 +43,7 @@ impl Message {
         let length = u16::try_from(4 + payload.len()).expect("attributes are short");
         self.bytes.extend_from_slice(&length.to_ne_bytes());
         self.bytes.extend_from_slice(&kind.to_ne_bytes());
-        self.bytes.extend_from_slice(payload);
-        self.pad();
-        self
+        self.raw(payload)
     }
 
     /// Adds an attribute of one byte.
@@ -55,6 +59,11 @@ impl Message {
     /// Adds an attribute of four bytes in network order.
     pub fn be32(self, kind: u16, value: u32) -> Self {
         self.attribute(kind, &value.to_be_bytes())
+    }
+
+    /// Names the network namespace that a link is to be in.
+    pub fn namespace(self, namespace: &OwnedFd) -> Self {
+        self.u32(IFLA_NET_NS_FD, namespace.as_raw_fd().cast_unsigned())
     }
 
     /// Adds a NUL-terminated string.
@@ -79,7 +88,7 @@ impl Message {
     /// Appends bytes that are no attribute (the fixed part inside VETH_INFO_PEER).
     pub fn raw(mut self, bytes: &[u8]) -> Self {
         self.bytes.extend_from_slice(bytes);
-        self.pad();
+        self.bytes.resize(aligned(self.bytes.len()), 0);
         self
     }
 
@@ -93,10 +102,6 @@ impl Message {
         header[0..4].copy_from_slice(&length.to_ne_bytes());
         header[6..8].copy_from_slice(&(own | flags).to_ne_bytes());
         header[8..12].copy_from_slice(&sequence.to_ne_bytes());
-    }
-
-    fn pad(&mut self) {
-        self.bytes.resize(aligned(self.bytes.len()), 0);
     }
 }
 
@@ -116,29 +121,17 @@ pub fn link_fixed(family: u8, index: u32, flags: u32, change: u32) -> [u8; 16] {
     fixed
 }
 
-/// struct ifaddrmsg: an IPv4 address of a link, universe scope.
-pub fn address_fixed(prefix_length: u8, index: u32) -> [u8; 8] {
-    let mut fixed = [0; 8];
-    fixed[0] = super::constants::AF_INET;
-    fixed[1] = prefix_length;
-    fixed[4..8].copy_from_slice(&index.to_ne_bytes());
-    fixed
+/// struct ifaddrmsg: an address of a link, universe scope.
+pub fn address_fixed(family: u8, prefix_length: u8, index: u32) -> [u8; 8] {
+    let [a, b, c, d] = index.to_ne_bytes();
+    [family, prefix_length, 0, 0, a, b, c, d]
 }
 
-/// struct rtmsg: an IPv4 route of the main table to a destination with this prefix length.
-pub fn route_fixed(prefix_length: u8, scope: u8) -> [u8; 12] {
-    use super::constants as nl;
+/// struct rtmsg: a route of the main table to a destination with this prefix length, universe scope.
+pub fn route_fixed(family: u8, prefix_length: u8) -> [u8; 12] {
     let mut fixed = [0; 12];
-    fixed[..8].copy_from_slice(&[
-        nl::AF_INET,
-        prefix_length,
-        0,
-        0,
-        nl::RT_TABLE_MAIN,
-        nl::RTPROT_STATIC,
-        scope,
-        nl::RTN_UNICAST,
-    ]);
+    fixed[..2].copy_from_slice(&[family, prefix_length]);
+    fixed[4..8].copy_from_slice(&[RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST]);
     fixed
 }
 

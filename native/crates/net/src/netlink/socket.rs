@@ -47,6 +47,14 @@ impl NetlinkError {
     }
 }
 
+/// The outcome of a request for which this refusal means that there was nothing to do, or to read.
+pub fn ignore<T: Default>(errno: i32, outcome: Result<T, NetlinkError>) -> Result<T, NetlinkError> {
+    match outcome {
+        Err(error) if error.is(errno) => Ok(T::default()),
+        other => other,
+    }
+}
+
 impl std::fmt::Display for NetlinkError {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let error = io::Error::from_raw_os_error(self.errno);
@@ -109,14 +117,14 @@ impl NetlinkSocket {
 
     /// Sends one request and waits for its acknowledgement.
     pub fn request(&mut self, message: &Message) -> Result<(), NetlinkError> {
-        match self
-            .batch(std::slice::from_ref(message))
-            .map_err(NetlinkError::from)?
-            .pop()
-        {
-            Some(Some(error)) => Err(error),
-            _ => Ok(()),
-        }
+        let refused = self.batch(std::slice::from_ref(message))?.pop();
+        refused.flatten().map_or(Ok(()), Err)
+    }
+
+    /// Sends requests as `batch` does; fails with the first refusal that is not `ignored`.
+    pub fn request_all(&mut self, messages: &[Message], ignored: i32) -> Result<(), NetlinkError> {
+        let mut refusals = self.batch(messages)?.into_iter().flatten();
+        refusals.try_for_each(|error| ignore(ignored, Err(error)))
     }
 
     /// Sends requests in order, many in one send, and tells what became of each. The kernel goes on after one that fails.
@@ -124,21 +132,10 @@ impl NetlinkSocket {
     pub fn batch(&mut self, messages: &[Message]) -> io::Result<Vec<Option<NetlinkError>>> {
         let mut outcomes = Vec::with_capacity(messages.len());
         for chunk in messages.chunks(BATCH_MESSAGES_MAX) {
-            let first = self.sequence.wrapping_add(1);
-            let mut bytes = Vec::new();
-            for (offset, message) in chunk.iter().enumerate() {
-                self.sequence = self.sequence.wrapping_add(1);
-                // Refusals are always answered, so one acknowledgement at the end tells that all were handled.
-                let ack = if offset + 1 == chunk.len() {
-                    nl::NLM_F_ACK
-                } else {
-                    0
-                };
-                message.write(&mut bytes, ack, self.sequence);
-            }
-            self.send(&bytes)?;
-            let mut errors: Vec<Option<NetlinkError>> = vec![None; chunk.len()];
             let last = chunk.len() - 1;
+            // Refusals are always answered, so one acknowledgement at the end tells that all were handled.
+            let first = self.send(chunk, last, nl::NLM_F_ACK)?;
+            let mut errors = vec![None; chunk.len()];
             let mut done = false;
             while !done {
                 self.receive(|answer| {
@@ -157,16 +154,9 @@ impl NetlinkSocket {
     /// Sends messages as one datagram, of which the kernel does all or nothing. The last but one asks for the acknowledgement, as the
     /// last only ends the transaction. The first refusal is told with the place of its message.
     pub fn transaction(&mut self, messages: &[Message]) -> Result<(), (usize, NetlinkError)> {
-        let first = self.sequence.wrapping_add(1);
         let asks = messages.len() - 2;
-        let mut bytes = Vec::new();
-        for (offset, message) in messages.iter().enumerate() {
-            self.sequence = self.sequence.wrapping_add(1);
-            let ack = if offset == asks { nl::NLM_F_ACK } else { 0 };
-            message.write(&mut bytes, ack, self.sequence);
-        }
         let io = |error: io::Error| (0, error.into());
-        self.send(&bytes).map_err(io)?;
+        let first = self.send(messages, asks, nl::NLM_F_ACK).map_err(io)?;
         let mut outcome = Ok(());
         let mut done = false;
         while !done {
@@ -188,11 +178,7 @@ impl NetlinkSocket {
 
     /// Reads one object: the body of the first answer.
     pub fn get(&mut self, message: &Message) -> Result<Vec<u8>, NetlinkError> {
-        self.sequence = self.sequence.wrapping_add(1);
-        let sequence = self.sequence;
-        let mut bytes = Vec::new();
-        message.write(&mut bytes, 0, sequence);
-        self.send(&bytes).map_err(NetlinkError::from)?;
+        let sequence = self.send(std::slice::from_ref(message), 0, 0)?;
         let mut found = None;
         while found.is_none() {
             self.receive(|answer| {
@@ -205,20 +191,19 @@ impl NetlinkSocket {
                         _ => Ok(answer.body.to_vec()),
                     });
                 }
-            })
-            .map_err(NetlinkError::from)?;
+            })?;
         }
         found.expect("the loop ends with an answer")
     }
 
-    /// Reads all objects of a kind. Read again from the start when the kernel says that they changed meanwhile.
-    pub fn dump(&mut self, message: &Message) -> Result<Vec<Vec<u8>>, NetlinkError> {
+    /// Reads all objects of a kind that `read` takes. Read again from the start when the kernel says that they changed meanwhile.
+    pub fn dump<T>(
+        &mut self,
+        message: &Message,
+        read: impl Fn(&[u8]) -> Option<T>,
+    ) -> Result<Vec<T>, NetlinkError> {
         for _ in 0..DUMP_ATTEMPTS_MAX {
-            self.sequence = self.sequence.wrapping_add(1);
-            let sequence = self.sequence;
-            let mut bytes = Vec::new();
-            message.write(&mut bytes, nl::NLM_F_DUMP, sequence);
-            self.send(&bytes).map_err(NetlinkError::from)?;
+            let sequence = self.send(std::slice::from_ref(message), 0, nl::NLM_F_DUMP)?;
             let mut objects = Vec::new();
             let mut interrupted = false;
             let mut outcome = None;
@@ -232,10 +217,9 @@ impl NetlinkSocket {
                         // It ends with the error that the reading met, if any.
                         nl::NLMSG_DONE => outcome = Some(refusal(&answer).map_or(Ok(()), Err)),
                         nl::NLMSG_ERROR => outcome = Some(refusal(&answer).map_or(Ok(()), Err)),
-                        _ => objects.push(answer.body.to_vec()),
+                        _ => objects.extend(read(answer.body)),
                     }
-                })
-                .map_err(NetlinkError::from)?;
+                })?;
             }
             match outcome {
                 Some(Err(error)) => return Err(error),
@@ -251,9 +235,17 @@ impl NetlinkSocket {
         })
     }
 
-    fn send(&self, bytes: &[u8]) -> io::Result<()> {
-        retry_on_intr(|| net::send(&self.fd, bytes, SendFlags::empty()))?;
-        Ok(())
+    /// Sends messages in one datagram, the one at `flagged` with further flags; gives the sequence number of the first.
+    fn send(&mut self, messages: &[Message], flagged: usize, flags: u16) -> io::Result<u32> {
+        let first = self.sequence.wrapping_add(1);
+        let mut bytes = Vec::new();
+        for (offset, message) in messages.iter().enumerate() {
+            self.sequence = self.sequence.wrapping_add(1);
+            let flags = if offset == flagged { flags } else { 0 };
+            message.write(&mut bytes, flags, self.sequence);
+        }
+        retry_on_intr(|| net::send(&self.fd, &bytes, SendFlags::empty()))?;
+        Ok(first)
     }
 
     /// Receives one datagram and hands each message in it to `each`.

@@ -13,11 +13,10 @@ use crate::namespace;
 use serde::Deserialize;
 use serde_json::Value;
 use server::{Command, Server};
-use shoal_protocol::Failure;
+use shoal_protocol::{Doing, Failure};
 use state_file::Saved;
 use std::collections::HashMap;
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,25 +45,18 @@ pub struct Resolver {
 impl Resolver {
     /// Reads the saved tables, starts the answering thread, and listens for the clients whose containers are there.
     pub fn new(state_dir: &Path, container_netns: Arc<ContainerNetns>) -> Result<Self, Failure> {
-        let saved = Saved::new(state_dir).map_err(|error| {
-            Failure::io(
-                format!("preparing the resolver's directory {}", state_dir.display()),
-                &error,
-            )
-        })?;
-        let directory = saved.load().map_err(|error| {
-            Failure::io(
-                format!("reading the resolver's tables in {}", state_dir.display()),
-                &error,
-            )
-        })?;
+        let shown = state_dir.display();
+        let saved = Saved::new(state_dir)
+            .doing(format_args!("preparing the resolver's directory {shown}"))?;
+        let directory = saved
+            .load()
+            .doing(format_args!("reading the resolver's tables in {shown}"))?;
         let ids: Vec<String> = directory
             .clients()
             .map(|client| client.container_id.clone())
             .collect();
         let directory = Arc::new(Mutex::new(directory));
-        let server = Server::start(Arc::clone(&directory))
-            .map_err(|error| Failure::io("starting the resolver", &error))?;
+        let server = Server::start(Arc::clone(&directory)).doing("starting the resolver")?;
         let resolver = Self {
             directory,
             saved,
@@ -156,40 +148,29 @@ impl Resolver {
         let Some(path) = (self.container_netns)(id) else {
             return Ok(());
         };
-        let failed = |error: io::Error| {
-            Failure::io(
-                format!("listening at {} for container {id}", sockets::ADDRESS),
-                &error,
-            )
-        };
+        let doing = format!("listening at {} for container {id}", sockets::ADDRESS);
         let namespace = match namespace::open(&path) {
             // It ended between the two looks; whoever runs it will say so.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
                 return Ok(());
             }
-            other => File::from(other.map_err(failed)?),
+            other => File::from(other.doing(&doing)?),
         };
-        let inode = namespace.metadata().map_err(failed)?.ino();
+        let inode = namespace.metadata().doing(&doing)?.ino();
         if listening.get(id) == Some(&inode) {
             return Ok(());
         }
         let namespace = namespace.into();
-        let (udp, tcp) = sockets::listen(&namespace).map_err(failed)?;
-        self.server.tell(Command::Open {
-            container: id.to_owned(),
-            namespace,
-            udp,
-            tcp,
-        });
+        let (udp, tcp) = sockets::listen(&namespace).doing(&doing)?;
+        self.server
+            .tell(Command::Open(id.to_owned(), namespace, udp, tcp));
         listening.insert(id.to_owned(), inode);
         Ok(())
     }
 
     fn close(&self, listening: &mut HashMap<String, u64>, id: &str) {
         if listening.remove(id).is_some() {
-            self.server.tell(Command::Close {
-                container: id.to_owned(),
-            });
+            self.server.tell(Command::Close(id.to_owned()));
         }
     }
 
@@ -198,7 +179,7 @@ impl Resolver {
         let bytes = Saved::encode(&lock(&self.directory));
         self.saved
             .write(&bytes)
-            .map_err(|error| Failure::io("saving the resolver's tables", &error))
+            .doing("saving the resolver's tables")
     }
 }
 

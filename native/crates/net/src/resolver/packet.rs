@@ -30,26 +30,18 @@ const OPCODE_MASK: u16 = 0x7800;
 /// Answer codes; BADVERS is the extended one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
-    NoError,
-    FormatError,
-    ServerFailure,
-    NoSuchName,
-    NotImplemented,
-    Refused,
-    BadVersion,
+    NoError = 0,
+    FormatError = 1,
+    ServerFailure = 2,
+    NoSuchName = 3,
+    NotImplemented = 4,
+    Refused = 5,
+    BadVersion = 16,
 }
 
 impl Code {
     pub fn number(self) -> u16 {
-        match self {
-            Self::NoError => 0,
-            Self::FormatError => 1,
-            Self::ServerFailure => 2,
-            Self::NoSuchName => 3,
-            Self::NotImplemented => 4,
-            Self::Refused => 5,
-            Self::BadVersion => 16,
-        }
+        self as u16
     }
 }
 
@@ -107,25 +99,13 @@ pub fn parse(packet: &[u8]) -> Parsed {
     if field(4) != 1 {
         return refuse(Code::FormatError);
     }
-    match read_question(packet, id, flags) {
-        Some(mut query) => {
-            let records = usize::from(field(6)) + usize::from(field(8)) + usize::from(field(10));
-            match read_edns(packet, HEADER_BYTES + query.question.len(), records) {
-                Some(edns) => {
-                    query.edns = edns;
-                    if edns.is_some_and(|edns| edns.version != 0) {
-                        return Parsed::Refuse(query.answer(
-                            Code::BadVersion,
-                            &[],
-                            MESSAGE_BYTES_MAX,
-                        ));
-                    }
-                    Parsed::Query(query)
-                }
-                None => refuse(Code::FormatError),
-            }
-        }
+    let records = usize::from(field(6)) + usize::from(field(8)) + usize::from(field(10));
+    match read_question(packet, id, flags, records) {
         None => refuse(Code::FormatError),
+        Some(query) if query.edns.is_some_and(|edns| edns.version != 0) => {
+            Parsed::Refuse(query.answer(Code::BadVersion, &[], MESSAGE_BYTES_MAX))
+        }
+        Some(query) => Parsed::Query(query),
     }
 }
 
@@ -170,6 +150,11 @@ impl Query {
         bytes[10..12].copy_from_slice(&u16::from(opt.is_some()).to_be_bytes());
         bytes.extend(opt.into_iter().flatten());
         bytes
+    }
+
+    /// The answer when no server gives one.
+    pub fn failed(&self) -> Vec<u8> {
+        self.answer(Code::ServerFailure, &[], MESSAGE_BYTES_MAX)
     }
 
     /// The address that a reverse question asks about: `4.3.2.1.in-addr.arpa`, or 32 digits and `ip6.arpa`.
@@ -280,7 +265,7 @@ fn opt_record(code: Code) -> Vec<u8> {
     record
 }
 
-fn read_question(packet: &[u8], id: u16, flags: u16) -> Option<Query> {
+fn read_question(packet: &[u8], id: u16, flags: u16, records: usize) -> Option<Query> {
     let mut at = HEADER_BYTES;
     let mut name = String::new();
     loop {
@@ -310,7 +295,7 @@ fn read_question(packet: &[u8], id: u16, flags: u16) -> Option<Query> {
         kind: u16::from_be_bytes([tail[0], tail[1]]),
         class: u16::from_be_bytes([tail[2], tail[3]]),
         question: packet[HEADER_BYTES..at + 4].to_vec(),
-        edns: None,
+        edns: read_edns(packet, at + 4, records)?,
     })
 }
 

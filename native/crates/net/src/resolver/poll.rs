@@ -8,22 +8,11 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-/// Readiness that is waited for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Interest {
-    Read,
-    Write,
-    Both,
-    /// Failures are told whatever else is waited for.
-    Failure,
-}
-
-/// Readiness of a socket. A failed one is ready for both, so that the next call on it tells why.
+/// Readiness of a socket. A failed one is ready to be read, so that the next call on it tells why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ready {
     pub token: u64,
     pub read: bool,
-    pub write: bool,
 }
 
 /// Most sockets told at once.
@@ -41,14 +30,14 @@ impl Poll {
         })
     }
 
-    pub fn add(&self, socket: &impl AsFd, token: u64, interest: Interest) -> io::Result<()> {
+    pub fn add(&self, socket: &impl AsFd, token: u64, interest: EventFlags) -> io::Result<()> {
         let token = EventData::new_u64(token);
-        Ok(epoll::add(&self.epoll, socket, token, interest.flags())?)
+        Ok(epoll::add(&self.epoll, socket, token, interest)?)
     }
 
-    pub fn change(&self, socket: &impl AsFd, token: u64, interest: Interest) -> io::Result<()> {
+    pub fn change(&self, socket: &impl AsFd, token: u64, interest: EventFlags) -> io::Result<()> {
         let token = EventData::new_u64(token);
-        Ok(epoll::modify(&self.epoll, socket, token, interest.flags())?)
+        Ok(epoll::modify(&self.epoll, socket, token, interest)?)
     }
 
     /// Waits until a socket is ready or the time is over; None waits for ever.
@@ -65,21 +54,9 @@ impl Poll {
             Ready {
                 token: data.u64(),
                 read: flags.intersects(EventFlags::IN | failed),
-                write: flags.intersects(EventFlags::OUT | failed),
             }
         };
         Ok(events.iter().map(ready).collect())
-    }
-}
-
-impl Interest {
-    fn flags(self) -> EventFlags {
-        match self {
-            Self::Read => EventFlags::IN,
-            Self::Write => EventFlags::OUT,
-            Self::Both => EventFlags::IN | EventFlags::OUT,
-            Self::Failure => EventFlags::empty(),
-        }
     }
 }
 

@@ -1,11 +1,12 @@
 //! The thread that answers: one wait for the sockets of all containers, their connections and the questions on their way to other servers.
 
 use super::lock;
-use super::packet::{Code, MESSAGE_BYTES_MAX, Parsed, Query, parse};
-use super::poll::{Interest, Poll, Ready, Waker};
+use super::packet::{MESSAGE_BYTES_MAX, Parsed, parse};
+use super::poll::{Poll, Ready, Waker};
 use super::sockets;
 use super::upstream::{Asked, Pending, Progress, ReplyTo, framed, unframed};
 use super::zones::{Answer, Directory, Upstreams};
+use rustix::event::epoll::EventFlags;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -31,22 +32,15 @@ const WAKE_TOKEN: u64 = 0;
 
 /// Requests of the managing side to the thread.
 pub enum Command {
-    /// Answers on these sockets for a container, in place of any that it had.
-    Open {
-        container: String,
-        namespace: OwnedFd,
-        udp: UdpSocket,
-        tcp: TcpListener,
-    },
-    Close {
-        container: String,
-    },
+    /// Answers on these sockets for a container with this namespace, in place of any that it had.
+    Open(String, OwnedFd, UdpSocket, TcpListener),
+    Close(String),
     Stop,
 }
 
 /// The thread, from outside. It ends when this is dropped.
 pub struct Server {
-    commands: Mutex<Sender<Command>>,
+    commands: Sender<Command>,
     waker: Arc<Waker>,
     thread: Option<JoinHandle<()>>,
 }
@@ -56,9 +50,10 @@ impl Server {
     pub fn start(directory: Arc<Mutex<Directory>>) -> io::Result<Self> {
         let (commands, received) = mpsc::channel();
         let waker = Arc::new(Waker::new()?);
-        let mut poll = Poll::new()?;
-        poll.add(&waker.as_ref(), WAKE_TOKEN, Interest::Read)?;
+        let poll = Poll::new()?;
+        poll.add(&waker.as_ref(), WAKE_TOKEN, EventFlags::IN)?;
         let mut turn = Turn {
+            poll,
             directory,
             namespaces: HashMap::new(),
             sources: HashMap::new(),
@@ -71,9 +66,9 @@ impl Server {
         let of_thread = Arc::clone(&waker);
         let thread = thread::Builder::new()
             .name("resolver".into())
-            .spawn(move || turn.run(&mut poll, &received, &of_thread))?;
+            .spawn(move || turn.run(&received, &of_thread))?;
         Ok(Self {
-            commands: Mutex::new(commands),
+            commands,
             waker,
             thread: Some(thread),
         })
@@ -81,7 +76,7 @@ impl Server {
 
     /// Hands a command over; it is carried out soon.
     pub fn tell(&self, command: Command) {
-        lock(&self.commands)
+        self.commands
             .send(command)
             .expect("the thread ends only after this is dropped");
         self.waker.wake();
@@ -97,18 +92,30 @@ impl Drop for Server {
     }
 }
 
-/// The socket that a token stands for.
+/// The socket that a token stands for; the first two with their container.
 enum Source {
-    Datagrams {
-        container: String,
-        socket: UdpSocket,
-    },
-    Listener {
-        container: String,
-        listener: TcpListener,
-    },
+    Datagrams(String, UdpSocket),
+    Listener(String, TcpListener),
     Connection(Connection),
     Asked(Box<Asked>),
+}
+
+impl Source {
+    fn container(&self) -> &str {
+        match self {
+            Self::Datagrams(container, _) | Self::Listener(container, _) => container,
+            Self::Connection(connection) => &connection.container,
+            Self::Asked(asked) => &asked.pending.container,
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Datagrams(..) | Self::Listener(..) => None,
+            Self::Connection(connection) => Some(connection.deadline),
+            Self::Asked(asked) => Some(asked.deadline),
+        }
+    }
 }
 
 struct Connection {
@@ -133,6 +140,7 @@ enum Reply {
 
 /// The thread's own state.
 struct Turn {
+    poll: Poll,
     directory: Arc<Mutex<Directory>>,
     /// Of each container that asks.
     namespaces: HashMap<String, Arc<OwnedFd>>,
@@ -146,14 +154,15 @@ struct Turn {
 }
 
 impl Turn {
-    fn run(&mut self, poll: &mut Poll, commands: &Receiver<Command>, waker: &Waker) {
+    fn run(&mut self, commands: &Receiver<Command>, waker: &Waker) {
         loop {
             let now = Instant::now();
             let time = self
                 .deadlines
                 .first()
                 .map(|(deadline, _)| deadline.saturating_duration_since(now));
-            let ready = poll
+            let ready = self
+                .poll
                 .wait(time)
                 .expect("the set of sockets is ours and open");
             for event in ready {
@@ -161,41 +170,30 @@ impl Turn {
                     waker.clear();
                     for command in commands.try_iter() {
                         match command {
-                            Command::Open {
-                                container,
-                                namespace,
-                                udp,
-                                tcp,
-                            } => {
-                                self.open(poll, &container, udp, tcp);
+                            Command::Open(container, namespace, udp, tcp) => {
+                                self.open(&container, udp, tcp);
                                 self.namespaces.insert(container, Arc::new(namespace));
                             }
-                            Command::Close { container } => self.close(&container),
+                            Command::Close(container) => self.close(&container),
                             Command::Stop => return,
                         }
                     }
                 } else {
-                    self.handle(poll, event);
+                    self.handle(event);
                 }
             }
-            self.expire(poll);
-            self.tell_ended(poll);
+            self.expire();
+            self.tell_ended();
         }
     }
 
-    fn open(&mut self, poll: &Poll, container: &str, udp: UdpSocket, tcp: TcpListener) {
+    fn open(&mut self, container: &str, udp: UdpSocket, tcp: TcpListener) {
         self.close(container);
         for source in [
-            Source::Datagrams {
-                container: container.to_owned(),
-                socket: udp,
-            },
-            Source::Listener {
-                container: container.to_owned(),
-                listener: tcp,
-            },
+            Source::Datagrams(container.to_owned(), udp),
+            Source::Listener(container.to_owned(), tcp),
         ] {
-            if self.insert(poll, source, Interest::Read, None).is_none() {
+            if !self.insert(source) {
                 eprintln!(
                     "shoal-core: resolver: cannot wait for container {container}: out of memory for the set of sockets"
                 );
@@ -205,85 +203,80 @@ impl Turn {
 
     fn close(&mut self, container: &str) {
         self.namespaces.remove(container);
-        self.sources.retain(|_, source| match source {
-            Source::Datagrams { container: of, .. } | Source::Listener { container: of, .. } => {
-                of != container
-            }
-            Source::Connection(connection) => connection.container != container,
-            Source::Asked(asked) => asked.pending.container != container,
-        });
+        self.sources
+            .retain(|_, source| source.container() != container);
         let sources = &self.sources;
         self.deadlines
             .retain(|(_, token)| sources.contains_key(token));
     }
 
-    fn insert(
-        &mut self,
-        poll: &Poll,
-        source: Source,
-        interest: Interest,
-        deadline: Option<Instant>,
-    ) -> Option<u64> {
-        let token = self.next_token;
+    /// Waits for a new source; false when that cannot be done.
+    fn insert(&mut self, source: Source) -> bool {
+        let (poll, token) = (&self.poll, self.next_token);
         let added = match &source {
-            Source::Datagrams { socket, .. } => poll.add(socket, token, interest),
-            Source::Listener { listener, .. } => poll.add(listener, token, interest),
-            Source::Connection(connection) => poll.add(&connection.stream, token, interest),
-            Source::Asked(asked) => poll.add(asked.as_ref(), token, interest),
+            Source::Datagrams(_, socket) => poll.add(socket, token, EventFlags::IN),
+            Source::Listener(_, listener) => poll.add(listener, token, EventFlags::IN),
+            Source::Connection(connection) => poll.add(&connection.stream, token, EventFlags::IN),
+            Source::Asked(asked) => poll.add(asked.as_ref(), token, asked.interest()),
         };
-        added.ok()?;
         self.next_token += 1;
-        self.deadlines
-            .extend(deadline.map(|deadline| (deadline, token)));
+        added.map(|()| self.put(token, source)).is_ok()
+    }
+
+    fn put(&mut self, token: u64, source: Source) {
+        let deadline = source.deadline();
+        self.deadlines.extend(deadline.map(|at| (at, token)));
         self.sources.insert(token, source);
-        Some(token)
+    }
+
+    fn take(&mut self, token: u64) -> Option<Source> {
+        let source = self.sources.remove(&token)?;
+        if let Some(deadline) = source.deadline() {
+            self.deadlines.remove(&(deadline, token));
+        }
+        Some(source)
+    }
+
+    /// The number of sources of a kind: of all containers, and of this one.
+    fn count(&self, container: &str, is_kind: fn(&Source) -> bool) -> (usize, usize) {
+        let all = self.sources.values().filter(|source| is_kind(source));
+        let own = all.clone().filter(|source| source.container() == container);
+        (all.count(), own.count())
     }
 
     /// Handles one ready socket. It is taken out meanwhile, so that answering may change the others.
-    fn handle(&mut self, poll: &Poll, event: Ready) {
+    fn handle(&mut self, event: Ready) {
         // A token of this round may be of a source that an earlier one has closed.
-        let Some(source) = self.sources.remove(&event.token) else {
+        let Some(source) = self.take(event.token) else {
             return;
         };
         let kept = match source {
-            Source::Datagrams { container, socket } => {
-                self.datagrams(poll, event.token, &container, &socket);
-                Some(Source::Datagrams { container, socket })
+            Source::Datagrams(ref container, ref socket) => {
+                self.datagrams(event.token, container, socket);
+                Some(source)
             }
-            Source::Listener {
-                container,
-                listener,
-            } => {
-                self.accept(poll, &container, &listener);
-                Some(Source::Listener {
-                    container,
-                    listener,
-                })
+            Source::Listener(ref container, ref listener) => {
+                self.accept(container, listener);
+                Some(source)
             }
             Source::Connection(mut connection) => {
-                let before = connection.deadline;
-                let open = self.converse(poll, event, &mut connection);
-                self.deadlines.remove(&(before, event.token));
-                if open {
-                    self.deadlines.insert((connection.deadline, event.token));
-                }
+                let open = self.converse(event, &mut connection);
                 open.then_some(Source::Connection(connection))
             }
-            Source::Asked(asked) => self.asked(poll, event.token, asked),
+            Source::Asked(asked) => self.asked(event.token, asked),
         };
         if let Some(source) = kept {
-            self.sources.insert(event.token, source);
+            self.put(event.token, source);
         }
-        self.tell_ended(poll);
+        self.tell_ended();
     }
 
-    fn datagrams(&mut self, poll: &Poll, token: u64, container: &str, socket: &UdpSocket) {
+    fn datagrams(&mut self, token: u64, container: &str, socket: &UdpSocket) {
         for _ in 0..PACKETS_PER_TURN_MAX {
             let mut buffer = std::mem::take(&mut self.buffer);
             let received = socket.recv_from(&mut buffer);
             if let Ok((length, peer)) = received
                 && let Reply::Now(bytes) = self.reply(
-                    poll,
                     container,
                     &buffer[..length],
                     ReplyTo::Datagram {
@@ -303,7 +296,7 @@ impl Turn {
     }
 
     /// Answers a packet, or sends its question on.
-    fn reply(&mut self, poll: &Poll, container: &str, packet: &[u8], reply_to: ReplyTo) -> Reply {
+    fn reply(&mut self, container: &str, packet: &[u8], reply_to: ReplyTo) -> Reply {
         let query = match parse(packet) {
             Parsed::Query(query) => query,
             Parsed::Refuse(answer) => return Reply::Now(answer),
@@ -319,40 +312,28 @@ impl Turn {
                 };
                 Reply::Now(query.answer(code, &records, bytes_max))
             }
-            Answer::Forward(_) if !self.may_ask(container) => Reply::Now(failed(&query)),
+            Answer::Forward(_) if !self.may_ask(container) => Reply::Now(query.failed()),
             Answer::Forward(Upstreams { servers, inside }) => {
                 let namespace = self.namespaces.get(container).filter(|_| inside).cloned();
                 let container = container.to_owned();
                 let pending = Pending::new(container, query, packet, reply_to, servers, namespace);
-                self.ask(poll, pending);
+                self.ask(pending);
                 Reply::Later
             }
         }
     }
 
     fn may_ask(&self, container: &str) -> bool {
-        let mut all = 0;
-        let mut own = 0;
-        for source in self.sources.values() {
-            if let Source::Asked(asked) = source {
-                all += 1;
-                own += usize::from(asked.pending.container == container);
-            }
-        }
+        let (all, own) = self.count(container, |source| matches!(source, Source::Asked(_)));
         all < OUTSTANDING_MAX && own < OUTSTANDING_OF_ONE_MAX
     }
 
-    fn ask(&mut self, poll: &Poll, pending: Pending) {
+    fn ask(&mut self, pending: Pending) {
         let reply_to = pending.reply_to;
         let answer = match pending.ask(Instant::now()) {
             Ok(asked) => {
-                let (interest, deadline) = (asked.interest(), asked.deadline);
                 let unasked = asked.pending.failed();
-                let source = Source::Asked(Box::new(asked));
-                if self
-                    .insert(poll, source, interest, Some(deadline))
-                    .is_some()
-                {
+                if self.insert(Source::Asked(Box::new(asked))) {
                     return;
                 }
                 unasked
@@ -363,32 +344,22 @@ impl Turn {
     }
 
     /// Goes on with a question at another server; gives it back while it waits.
-    fn asked(&mut self, poll: &Poll, token: u64, mut asked: Box<Asked>) -> Option<Source> {
+    fn asked(&mut self, token: u64, mut asked: Box<Asked>) -> Option<Source> {
         match asked.advance(&mut self.buffer) {
-            Progress::Wait => {
-                if poll.change(asked.as_ref(), token, asked.interest()).is_ok() {
-                    return Some(Source::Asked(asked));
-                }
-                self.deadlines.remove(&(asked.deadline, token));
-                self.ask(poll, asked.pending);
+            Progress::Wait if self.poll.change(&*asked, token, asked.interest()).is_ok() => {
+                return Some(Source::Asked(asked));
             }
-            Progress::Answer(answer) => {
-                self.deadlines.remove(&(asked.deadline, token));
-                self.ended.push((asked.pending.reply_to, answer));
-            }
-            Progress::Failed => {
-                self.deadlines.remove(&(asked.deadline, token));
-                self.ask(poll, asked.pending);
-            }
+            Progress::Answer(answer) => self.ended.push((asked.pending.reply_to, answer)),
+            Progress::Wait | Progress::Failed => self.ask(asked.pending),
         }
         None
     }
 
-    fn tell_ended(&mut self, poll: &Poll) {
+    fn tell_ended(&mut self) {
         for (reply_to, answer) in std::mem::take(&mut self.ended) {
             match reply_to {
                 ReplyTo::Datagram { socket, peer } => {
-                    if let Some(Source::Datagrams { socket, .. }) = self.sources.get(&socket) {
+                    if let Some(Source::Datagrams(_, socket)) = self.sources.get(&socket) {
                         // A datagram that cannot be sent is a lost one: the client asks again.
                         let _lost = socket.send_to(&answer, peer);
                     }
@@ -397,10 +368,8 @@ impl Turn {
                     if let Some(Source::Connection(connection)) = self.sources.get_mut(&token) {
                         connection.waiting -= 1;
                         connection.output.extend(framed(&answer));
-                        if !connection.flush(poll, token) {
-                            let deadline = connection.deadline;
-                            self.sources.remove(&token);
-                            self.deadlines.remove(&(deadline, token));
+                        if !connection.flush(&self.poll, token) {
+                            self.take(token);
                         }
                     }
                 }
@@ -408,14 +377,8 @@ impl Turn {
         }
     }
 
-    fn accept(&mut self, poll: &Poll, container: &str, listener: &TcpListener) {
-        let (mut all, mut own) = (0, 0);
-        for source in self.sources.values() {
-            if let Source::Connection(connection) = source {
-                all += 1;
-                own += usize::from(connection.container == container);
-            }
-        }
+    fn accept(&mut self, container: &str, listener: &TcpListener) {
+        let (mut all, mut own) = self.count(container, |one| matches!(one, Source::Connection(_)));
         for _ in 0..PACKETS_PER_TURN_MAX {
             let Ok((stream, _)) = listener.accept() else {
                 return;
@@ -437,15 +400,7 @@ impl Turn {
                 finished: false,
                 deadline,
             };
-            if self
-                .insert(
-                    poll,
-                    Source::Connection(connection),
-                    Interest::Read,
-                    Some(deadline),
-                )
-                .is_some()
-            {
+            if self.insert(Source::Connection(connection)) {
                 all += 1;
                 own += 1;
             }
@@ -453,7 +408,7 @@ impl Turn {
     }
 
     /// Reads what a connection asks, answers, and writes; false when it is over.
-    fn converse(&mut self, poll: &Poll, event: Ready, connection: &mut Connection) -> bool {
+    fn converse(&mut self, event: Ready, connection: &mut Connection) -> bool {
         // A client that is done and owed nothing more to write is waited for by nothing but its failure.
         if connection.finished && connection.output.is_empty() {
             return false;
@@ -476,7 +431,6 @@ impl Turn {
         while let Some(packet) = unframed(&connection.input).map(<[u8]>::to_vec) {
             connection.input.drain(..2 + packet.len());
             match self.reply(
-                poll,
                 &connection.container,
                 &packet,
                 ReplyTo::Connection { token: event.token },
@@ -491,21 +445,18 @@ impl Turn {
                 return false;
             }
         }
-        connection.flush(poll, event.token)
+        connection.flush(&self.poll, event.token)
     }
 
     /// Moves questions whose server took too long to the next, and closes idle connections.
-    fn expire(&mut self, poll: &Poll) {
+    fn expire(&mut self) {
         let now = Instant::now();
-        while let Some((deadline, token)) = self
-            .deadlines
-            .first()
-            .copied()
-            .filter(|(deadline, _)| *deadline <= now)
+        while let Some(&(deadline, token)) = self.deadlines.first()
+            && deadline <= now
         {
             self.deadlines.remove(&(deadline, token));
             if let Some(Source::Asked(asked)) = self.sources.remove(&token) {
-                self.ask(poll, asked.pending);
+                self.ask(asked.pending);
             }
         }
     }
@@ -525,18 +476,12 @@ impl Connection {
         if self.finished && self.output.is_empty() && self.waiting == 0 {
             return false;
         }
-        let interest = match (self.finished, self.output.is_empty()) {
-            (false, true) => Interest::Read,
-            (true, true) => Interest::Failure,
-            (false, false) => Interest::Both,
-            (true, false) => Interest::Write,
-        };
+        // Failures are told whatever else is waited for.
+        let mut interest = EventFlags::empty();
+        interest.set(EventFlags::IN, !self.finished);
+        interest.set(EventFlags::OUT, !self.output.is_empty());
         poll.change(&self.stream, token, interest).is_ok()
     }
-}
-
-fn failed(query: &Query) -> Vec<u8> {
-    query.answer(Code::ServerFailure, &[], MESSAGE_BYTES_MAX)
 }
 
 /// Numbers for spreading load; not for secrets.

@@ -3,10 +3,9 @@
 use crate::link;
 use crate::namespace;
 use crate::netfilter::Filter;
-use crate::netfilter::expressions::{
-    DESTINATION_PORT, IP_DESTINATION, IP_SOURCE, Meta, SOURCE_PORT,
-};
+use crate::netfilter::expressions::{DESTINATION_PORT, IP_DESTINATION, IP_SOURCE, SOURCE_PORT};
 use crate::netfilter::transaction::{AFTER_CONNECTIONS, BEFORE_CONNECTIONS, Transaction};
+use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::operations::Protocol;
 use rustix::io::Errno;
@@ -32,7 +31,9 @@ pub fn listen(namespace: &OwnedFd) -> io::Result<(UdpSocket, TcpListener)> {
         }
         let udp = UdpSocket::bind((ADDRESS, 0))?;
         let tcp = TcpListener::bind((ADDRESS, 0))?;
-        lead_questions(udp.local_addr()?.port(), tcp.local_addr()?.port()).map_err(kernel)?;
+        let ports = (udp.local_addr()?.port(), tcp.local_addr()?.port());
+        let led = Filter::open().commit(AF_INET, |change| lead_questions(change, ports));
+        led.map_err(kernel)?;
         udp.set_nonblocking(true)?;
         tcp.set_nonblocking(true)?;
         Ok((udp, tcp))
@@ -48,8 +49,7 @@ fn kernel(error: NetlinkError) -> io::Error {
 
 /// Changes the ports of questions and answers on their way, in the calling thread's namespace. Without the kernel's memory of connections, which would
 /// slow down all that the container sends.
-fn lead_questions(udp: u16, tcp: u16) -> Result<(), NetlinkError> {
-    let mut transaction = Transaction::begin();
+fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
     transaction.table();
     transaction.hooked_chain("questions", AFTER_CONNECTIONS);
     transaction.hooked_chain("answers", BEFORE_CONNECTIONS);
@@ -61,15 +61,13 @@ fn lead_questions(udp: u16, tcp: u16) -> Result<(), NetlinkError> {
             transaction.rule(chain, |rule| {
                 rule.load(0, address)
                     .equals(0, &ADDRESS.octets())
-                    .meta(0, Meta::Protocol)
-                    .equals(0, &[protocol.number()])
+                    .protocol(protocol)
                     .load(0, field)
                     .equals(0, &from.to_be_bytes())
                     .set_port(field, protocol, to)
             });
         }
     }
-    transaction.commit(Filter::open().socket()?)
 }
 
 /// A UDP socket of its own port for one question, so that an answer cannot be guessed by its port.

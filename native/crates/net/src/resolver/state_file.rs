@@ -15,18 +15,11 @@ pub struct Saved {
     directory: PathBuf,
 }
 
-#[derive(Serialize)]
-struct Written<'a> {
+#[derive(Serialize, Deserialize)]
+struct Tables<Zone, Client> {
     version: u32,
-    zones: Vec<&'a ZoneMessage>,
-    clients: Vec<&'a ClientMessage>,
-}
-
-#[derive(Deserialize)]
-struct Read {
-    version: u32,
-    zones: Vec<ZoneMessage>,
-    clients: Vec<ClientMessage>,
+    zones: Vec<Zone>,
+    clients: Vec<Client>,
 }
 
 impl Saved {
@@ -67,7 +60,7 @@ impl Saved {
 
     /// The tables as bytes.
     pub fn encode(directory: &Directory) -> Vec<u8> {
-        let written = Written {
+        let written = Tables {
             version: VERSION,
             zones: directory.zones().collect(),
             clients: directory.clients().collect(),
@@ -84,7 +77,8 @@ impl Saved {
 }
 
 fn decode(bytes: &[u8]) -> Result<Directory, String> {
-    let read: Read = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    let read: Tables<ZoneMessage, ClientMessage> =
+        serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     if read.version != VERSION {
         return Err(format!("version {} instead of {VERSION}", read.version));
     }

@@ -1,9 +1,9 @@
 //! One question that is asked of other name servers, one after the other, by the way it came: UDP or TCP.
 
 use super::packet::{Code, MESSAGE_BYTES_MAX, Query};
-use super::poll::Interest;
 use super::sockets;
 use crate::namespace;
+use rustix::event::epoll::EventFlags;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -81,10 +81,7 @@ impl Pending {
 
     /// Answer to the client when no server answers.
     pub fn failed(&self) -> Vec<u8> {
-        self.refusal.clone().unwrap_or_else(|| {
-            self.query
-                .answer(Code::ServerFailure, &[], MESSAGE_BYTES_MAX)
-        })
+        self.refusal.clone().unwrap_or_else(|| self.query.failed())
     }
 
     /// Asks the next server that can be sent to; gives what the client is told when no server is left.
@@ -130,10 +127,10 @@ impl Pending {
 }
 
 impl Asked {
-    pub fn interest(&self) -> Interest {
+    pub fn interest(&self) -> EventFlags {
         match &self.socket {
-            Socket::Tcp { output, .. } if !output.is_empty() => Interest::Write,
-            _ => Interest::Read,
+            Socket::Tcp { output, .. } if !output.is_empty() => EventFlags::OUT,
+            _ => EventFlags::IN,
         }
     }
 

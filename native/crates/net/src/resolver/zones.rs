@@ -222,8 +222,9 @@ impl Zone {
         let mut names: HashMap<String, Name> = HashMap::with_capacity(message.records.len());
         let mut best: HashMap<IpAddr, (bool, usize, Reverse<bool>, usize)> = HashMap::new();
         let mut left_out = Vec::new();
+        let name_of = |of: &RecordMessage| of.name.trim_end_matches('.').to_ascii_lowercase();
         for (index, record) in message.records.iter().enumerate() {
-            let name = record.name.trim_end_matches('.').to_ascii_lowercase();
+            let name = name_of(record);
             if !is_name(&name) {
                 left_out.push(format!("{:?} is not a DNS name", record.name));
                 continue;
@@ -259,15 +260,7 @@ impl Zone {
         }
         let reverse = best
             .into_iter()
-            .map(|(address, (.., index))| {
-                (
-                    address,
-                    message.records[index]
-                        .name
-                        .trim_end_matches('.')
-                        .to_ascii_lowercase(),
-                )
-            })
+            .map(|(address, (.., index))| (address, name_of(&message.records[index])))
             .collect();
         let zone = Self {
             message,
