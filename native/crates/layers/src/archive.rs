@@ -1,6 +1,6 @@
 //! The calls that make archives of directories: `diff` and `export`.
 
-use crate::diff::{self, Packing, Written};
+use crate::diff::{self, Packing};
 use crate::{LayerError, sys};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -48,13 +48,8 @@ const LAYERS_MAX: usize = 500;
 pub fn diff(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Value, Failure> {
     let request: Diff = read("diff", body)?;
     let doing = format!("packing the changes in {}", request.upper.display());
-    (|| {
-        let upper = vec![open(&request.upper)?];
-        ready();
-        diff::write(upper, true, request.compression, out)
-    })()
-    .map(|written| answer(&written))
-    .map_err(|error: LayerError| error.into_failure(&doing))
+    pack(&[request.upper], true, request.compression, ready, out)
+        .map_err(|error| error.into_failure(&doing))
 }
 
 /// Writes `{layers, upper, compression}`, layers from the lowest on and an upper directory or none, as the one tree that they show.
@@ -83,31 +78,29 @@ pub fn export(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Val
         let [root] = paths.as_slice() else {
             return Err(Failure::invalid(doing, "a part is of one directory"));
         };
-        return (|| {
-            let root = open(root)?;
-            diff::write_part(
-                root.as_fd(),
-                part.path.as_bytes(),
-                part.name.as_bytes(),
-                Late { ready, out },
-            )
-        })()
-        .map(|written| answer(&written))
-        .map_err(|error: LayerError| {
-            error.into_failure(&format!("copying {:?} of a container", part.path))
-        });
+        let (path, name) = (part.path.as_bytes(), part.name.as_bytes());
+        return open(root)
+            .and_then(|root| diff::write_part(root.as_fd(), path, name, Late { ready, out }))
+            .map(|written| json!(written))
+            .map_err(|error| {
+                error.into_failure(&format!("copying {:?} of a container", part.path))
+            });
     }
-    (|| {
-        let layers = paths
-            .iter()
-            .rev()
-            .map(|path| open(path))
-            .collect::<Result<_, _>>()?;
-        ready();
-        diff::write(layers, false, request.compression, out)
-    })()
-    .map(|written| answer(&written))
-    .map_err(|error: LayerError| error.into_failure(&doing))
+    pack(&paths, false, request.compression, ready, out).map_err(|error| error.into_failure(&doing))
+}
+
+/// Writes directories, the lowest first, as `diff::write` does.
+fn pack(
+    paths: &[PathBuf],
+    alone: bool,
+    packing: Packing,
+    ready: &dyn Fn(),
+    out: &mut dyn Write,
+) -> Result<Value, LayerError> {
+    let layers: Result<_, _> = paths.iter().rev().map(|path| open(path)).collect();
+    let layers = layers?;
+    ready();
+    Ok(json!(diff::write(layers, alone, packing, out)?))
 }
 
 /// Says that it is ready before its first byte: until then what is missing is a plain refusal.
@@ -135,14 +128,4 @@ fn read<T: DeserializeOwned>(call: &str, body: &Value) -> Result<T, Failure> {
 
 fn open(path: &Path) -> Result<std::os::fd::OwnedFd, LayerError> {
     sys::open_directory(path).map_err(|error| LayerError::of_directory(path, &error))
-}
-
-fn answer(written: &Written) -> Value {
-    json!({
-        "digest": written.digest,
-        "size": written.size,
-        "diffId": written.diff_id,
-        "bytes": written.bytes,
-        "files": written.entries,
-    })
 }

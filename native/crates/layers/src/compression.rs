@@ -111,23 +111,7 @@ fn is_skippable(magic: &[u8]) -> bool {
 }
 
 /// Bytes that were read to look at, and then the rest.
-struct Replayed<R> {
-    head: [u8; 4],
-    used: usize,
-    inner: R,
-}
-
-impl<R: Read> Read for Replayed<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.used == self.head.len() {
-            return self.inner.read(buffer);
-        }
-        let count = buffer.len().min(self.head.len() - self.used);
-        buffer[..count].copy_from_slice(&self.head[self.used..self.used + count]);
-        self.used += count;
-        Ok(count)
-    }
-}
+type Replayed<R> = io::Chain<io::Cursor<[u8; 4]>, R>;
 
 /// zstd frames one after the other, as parallel compressors write them, without those that are to be skipped.
 struct ZstdFrames<R: Read> {
@@ -165,11 +149,7 @@ impl<R: Read> ZstdFrames<R> {
                 self.source = Some(source);
                 continue;
             }
-            let replayed = Replayed {
-                head,
-                used: 0,
-                inner: source,
-            };
+            let replayed = io::Cursor::new(head).chain(source);
             self.frame = Some(StreamingDecoder::new(replayed).map_err(|error| damaged(&error))?);
             return Ok(true);
         }
@@ -188,7 +168,8 @@ impl<R: Read> Read for ZstdFrames<R> {
                 if count > 0 {
                     return Ok(count);
                 }
-                self.source = self.frame.take().map(|frame| frame.into_inner().inner);
+                let replayed = self.frame.take().map(StreamingDecoder::into_inner);
+                self.source = replayed.map(|replayed| replayed.into_inner().1);
             }
             if !self.next_frame()? {
                 return Ok(0);

@@ -3,6 +3,7 @@
 use crate::attributes::is_kept;
 use crate::digest::HashingReader;
 use crate::limits::{COPY_BYTES, ENTRIES_MAX, TAR_BYTES_MAX};
+use crate::paths;
 use crate::tar::{Entry, Kind, Time};
 use crate::tar_writer::{TarWriter, writing};
 use crate::walk::{self, Found, reading};
@@ -10,7 +11,7 @@ use crate::{Escaped, LayerError, sys};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use rustix::fs::Stat;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
@@ -30,7 +31,8 @@ pub enum Packing {
 }
 
 /// The archive that was written.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Written {
     /// `sha256:…` and length of the archive as it was written.
     pub digest: String,
@@ -38,7 +40,7 @@ pub struct Written {
     /// The same of the uncompressed tar.
     pub diff_id: String,
     pub bytes: u64,
-    pub entries: u64,
+    pub files: u64,
 }
 
 /// Writes layers, the uppermost first, as one archive. `alone`: the only one with its whiteouts, else as one tree.
@@ -46,39 +48,23 @@ pub fn write(
     layers: Vec<OwnedFd>,
     alone: bool,
     packing: Packing,
-    out: impl Write,
+    mut out: impl Write,
 ) -> Result<Written, LayerError> {
-    let out = BufWriter::with_capacity(COPY_BYTES, out);
-    match packing {
-        Packing::None => {
-            let (_, diff_id, bytes, entries) = tree(layers, alone, out)?;
-            Ok(Written {
-                digest: diff_id.clone(),
-                size: bytes,
-                diff_id,
-                bytes,
-                entries,
-            })
-        }
-        Packing::Gzip => {
-            let encoder = GzEncoder::new(HashingReader::new(out), Compression::new(GZIP_LEVEL));
-            let (encoder, diff_id, bytes, entries) =
-                tree(layers, alone, BufWriter::with_capacity(COPY_BYTES, encoder))?;
-            let encoder = encoder
-                .into_inner()
-                .map_err(|error| writing(error.into_error()))?;
-            let mut out = encoder.finish().map_err(writing)?;
-            out.flush().map_err(writing)?;
-            let (_, digest, size) = out.into_parts();
-            Ok(Written {
-                digest,
-                size,
-                diff_id,
-                bytes,
-                entries,
-            })
-        }
+    let tree = |out: &mut dyn Write| {
+        let mut archive = Archive::new(out, alone);
+        walk::walk(layers, alone, &mut |path, found| archive.add(path, found))?;
+        archive.finish()
+    };
+    if packing == Packing::None {
+        return tree(&mut out);
     }
+    let out = HashingReader::new(BufWriter::with_capacity(COPY_BYTES, out));
+    let mut encoder = GzEncoder::new(out, Compression::new(GZIP_LEVEL));
+    let mut written = tree(&mut encoder)?;
+    let mut out = encoder.finish().map_err(writing)?;
+    out.flush().map_err(writing)?;
+    (_, written.digest, written.size) = out.into_parts();
+    Ok(written)
 }
 
 /// Writes what is at `path` of a running root, a link at its end not followed, as an archive in which it is called `name`.
@@ -89,23 +75,14 @@ pub fn write_part(
     out: impl Write,
 ) -> Result<Written, LayerError> {
     let failed = |error: io::Error| reading(path, error);
-    let (above, last) = match path.iter().rposition(|byte| *byte == b'/') {
-        Some(at) => (&path[..at], &path[at + 1..]),
-        None => (&b""[..], path),
-    };
     // `a/` and `a/.` are the directory that a link leads to.
-    let last = if last.is_empty() { b"." } else { last };
+    let (above, last) = paths::split_last(path);
     let parent =
         sys::open_in_root(root, above, libc::O_PATH | libc::O_DIRECTORY).map_err(failed)?;
     let status = sys::status(parent.as_fd(), last)
         .map_err(failed)?
         .ok_or_else(|| failed(io::Error::from_raw_os_error(libc::ENOENT)))?;
-    let mut archive = Archive {
-        tar: TarWriter::new(BufWriter::with_capacity(COPY_BYTES, out)),
-        alone: false,
-        names: HashMap::new(),
-        buffer: vec![0; COPY_BYTES],
-    };
+    let mut archive = Archive::new(out, false);
     if status.st_mode & libc::S_IFMT == libc::S_IFDIR {
         let top = sys::open_child(parent.as_fd(), last, libc::O_DIRECTORY).map_err(failed)?;
         walk::walk(vec![top], false, &mut |path, found| {
@@ -124,36 +101,11 @@ pub fn write_part(
         };
         archive.add(name, found)?;
     }
-    let entries = archive.tar.entries();
-    let (_, diff_id, bytes) = archive.tar.finish()?;
-    Ok(Written {
-        digest: diff_id.clone(),
-        size: bytes,
-        diff_id,
-        bytes,
-        entries,
-    })
-}
-
-fn tree<W: Write>(
-    layers: Vec<OwnedFd>,
-    alone: bool,
-    out: W,
-) -> Result<(W, String, u64, u64), LayerError> {
-    let mut archive = Archive {
-        tar: TarWriter::new(out),
-        alone,
-        names: HashMap::new(),
-        buffer: vec![0; COPY_BYTES],
-    };
-    walk::walk(layers, alone, &mut |path, found| archive.add(path, found))?;
-    let entries = archive.tar.entries();
-    let (out, diff_id, bytes) = archive.tar.finish()?;
-    Ok((out, diff_id, bytes, entries))
+    archive.finish()
 }
 
 struct Archive<W: Write> {
-    tar: TarWriter<W>,
+    tar: TarWriter<BufWriter<W>>,
     alone: bool,
     /// First paths of files that have several, by device and inode.
     names: HashMap<(u64, u64), Vec<u8>>,
@@ -161,6 +113,27 @@ struct Archive<W: Write> {
 }
 
 impl<W: Write> Archive<W> {
+    fn new(out: W, alone: bool) -> Self {
+        Self {
+            tar: TarWriter::new(BufWriter::with_capacity(COPY_BYTES, out)),
+            alone,
+            names: HashMap::new(),
+            buffer: vec![0; COPY_BYTES],
+        }
+    }
+
+    fn finish(self) -> Result<Written, LayerError> {
+        let files = self.tar.entries();
+        let (_, diff_id, bytes) = self.tar.finish()?;
+        Ok(Written {
+            digest: diff_id.clone(),
+            size: bytes,
+            diff_id,
+            bytes,
+            files,
+        })
+    }
+
     fn add(&mut self, path: &[u8], found: Found<'_>) -> Result<(), LayerError> {
         if self.tar.entries() >= ENTRIES_MAX || self.tar.bytes() > TAR_BYTES_MAX {
             return Err(LayerError::Broken(format!(
@@ -218,9 +191,7 @@ impl<W: Write> Archive<W> {
                 (Kind::Directory, path) => [path, b"/"].concat(),
                 (_, path) => path.to_vec(),
             },
-            link: Vec::new(),
             kind,
-            size: 0,
             mode: status.st_mode & 0o7777,
             uid: status.st_uid,
             gid: status.st_gid,
@@ -228,21 +199,16 @@ impl<W: Write> Archive<W> {
                 seconds: status.st_mtime,
                 nanoseconds: u32::try_from(status.st_mtime_nsec).unwrap_or(0),
             },
-            xattrs: Vec::new(),
-            sparse: None,
+            ..Entry::default()
         };
         if kind != Kind::Directory && status.st_nlink > 1 {
-            match self.names.get(&(status.st_dev, status.st_ino)) {
-                Some(first) => {
-                    entry.kind = Kind::HardLink;
-                    entry.link.clone_from(first);
-                    return self.tar.entry(&entry);
-                }
-                None => {
-                    self.names
-                        .insert((status.st_dev, status.st_ino), path.to_vec());
-                }
+            let inode = (status.st_dev, status.st_ino);
+            if let Some(first) = self.names.get(&inode) {
+                entry.kind = Kind::HardLink;
+                entry.link.clone_from(first);
+                return self.tar.entry(&entry);
             }
+            self.names.insert(inode, path.to_vec());
         }
         let failed = |error: io::Error| reading(path, error);
         entry.xattrs = xattrs(parent, name, kind).map_err(failed)?;
@@ -261,28 +227,16 @@ impl<W: Write> Archive<W> {
     }
 
     /// The content, as long as the header says: of a file that shrinks meanwhile the rest is zeros, of one that grows it is left out.
-    fn file(&mut self, path: &[u8], entry: &Entry, mut file: File) -> Result<(), LayerError> {
+    fn file(&mut self, path: &[u8], entry: &Entry, file: File) -> Result<(), LayerError> {
         self.tar.entry(entry)?;
         let mut left = entry.size;
-        let mut ended = false;
+        let mut content = file.chain(io::repeat(0));
         while left > 0 {
-            let want = self
-                .buffer
-                .len()
-                .min(usize::try_from(left).unwrap_or(usize::MAX));
-            let got = if ended {
-                self.buffer[..want].fill(0);
-                want
-            } else {
-                match file.read(&mut self.buffer[..want]) {
-                    Ok(got) => got,
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                    Err(error) => return Err(reading(path, error)),
-                }
-            };
-            ended |= got == 0;
-            self.tar.content(&self.buffer[..got])?;
-            left -= got as u64;
+            let piece = &mut self.buffer[..left.min(COPY_BYTES as u64) as usize];
+            let read = content.read_exact(piece);
+            read.map_err(|error| reading(path, error))?;
+            self.tar.content(piece)?;
+            left -= piece.len() as u64;
         }
         self.tar.pad(entry.size)
     }
@@ -292,15 +246,7 @@ impl<W: Write> Archive<W> {
 fn marker(path: Vec<u8>) -> Entry {
     Entry {
         path,
-        link: Vec::new(),
-        kind: Kind::File,
-        size: 0,
-        mode: 0,
-        uid: 0,
-        gid: 0,
-        modified: Time::default(),
-        xattrs: Vec::new(),
-        sparse: None,
+        ..Entry::default()
     }
 }
 

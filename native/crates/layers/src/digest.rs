@@ -14,13 +14,7 @@ impl Sha256Digest {
 
     /// `sha256:` and 64 digits.
     pub fn finish(self) -> String {
-        let digits: String = self
-            .0
-            .finalize()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        format!("sha256:{digits}")
+        format!("sha256:{:x}", self.0.finalize())
     }
 }
 

@@ -44,8 +44,8 @@ impl Parents {
 
     /// Opens the directory that an entry is in, making what is missing of it.
     pub fn of(&mut self, entry: &Entry, above: &[&[u8]]) -> Result<Rc<OwnedFd>, LayerError> {
-        let same = |held: &(Vec<u8>, _)| is_joined(&held.0, above);
-        if let Some(at) = self.open.iter().position(same) {
+        let path = above.join(&b'/');
+        if let Some(at) = self.open.iter().position(|(held, _)| *held == path) {
             if at > 0
                 && let Some(held) = self.open.remove(at)
             {
@@ -65,8 +65,7 @@ impl Parents {
         self.check_depth(entry, opened.as_fd())?;
         let opened = Rc::new(opened);
         self.open.truncate(OPEN_PARENTS_MAX - 1);
-        self.open
-            .push_front((above.join(&b'/'), Rc::clone(&opened)));
+        self.open.push_front((path, Rc::clone(&opened)));
         Ok(opened)
     }
 
@@ -128,24 +127,6 @@ impl Parents {
             Err(error) => Err(writing(entry, error)),
         }
     }
-}
-
-/// Whether a path is these parts with `/` between them.
-fn is_joined(path: &[u8], parts: &[&[u8]]) -> bool {
-    let mut rest = path;
-    for (at, part) in parts.iter().enumerate() {
-        if at > 0 {
-            let Some(after) = rest.strip_prefix(b"/") else {
-                return false;
-            };
-            rest = after;
-        }
-        let Some(after) = rest.strip_prefix(*part) else {
-            return false;
-        };
-        rest = after;
-    }
-    rest.is_empty()
 }
 
 pub fn writing(entry: &Entry, error: io::Error) -> LayerError {

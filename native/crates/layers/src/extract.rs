@@ -7,15 +7,16 @@ use crate::attributes::{OPAQUE, has_access_list, set_xattrs};
 use crate::dir_cache::{IMPLIED_MODE, Parents, writing};
 use crate::limits::ENTRIES_MAX;
 use crate::paths::{self, Marker};
+use crate::sparse::Part;
 use crate::tar::{Entry, Kind, Tar, Time};
 use crate::writeback::{self, Progress};
 use crate::{Escaped, LayerError, sys};
 use rustix::fs::Stat;
 use std::fs::{self, File};
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 
 /// Treatment of entries that are device nodes.
@@ -106,19 +107,12 @@ fn write_content(
     progress: &mut Progress,
 ) -> Result<(), LayerError> {
     let failed = |error: io::Error| writing(entry, error);
-    let Some(sparse) = &entry.sparse else {
-        loop {
-            let there = tar.content(u64::MAX)?;
-            if there.is_empty() {
-                return Ok(());
-            }
-            file.write_all(there).map_err(failed)?;
-            let count = there.len();
-            tar.used(count);
-            progress.wrote(count as u64);
-        }
-    };
-    for part in &sparse.parts {
+    let whole = [Part {
+        offset: 0,
+        length: entry.size,
+    }];
+    let sparse = entry.sparse.as_ref();
+    for part in sparse.map_or(&whole[..], |sparse| &sparse.parts) {
         let mut done = 0;
         while done < part.length {
             let there = tar.content(part.length - done)?;
@@ -130,7 +124,7 @@ fn write_content(
             done += count as u64;
         }
     }
-    file.set_len(sparse.size).map_err(failed)
+    sparse.map_or(Ok(()), |sparse| file.set_len(sparse.size).map_err(failed))
 }
 
 /// Writes the content of the entry at hand.
@@ -157,10 +151,7 @@ struct Created {
 impl Tree {
     /// An empty directory becomes the tree's root, as if by an entry that is not there.
     pub fn new(root: OwnedFd) -> Result<Self, LayerError> {
-        let failed = |what: &str| {
-            let what = what.to_owned();
-            move |error| LayerError::Write(what, error)
-        };
+        let failed = |what: &'static str| move |error| LayerError::Write(what.into(), error);
         sys::set_mode(root.as_fd(), b".", IMPLIED_MODE)
             .map_err(failed("setting the mode of the root"))?;
         sys::remove_default_access(root.as_fd())
@@ -265,7 +256,7 @@ impl Tree {
                 self.times.push((parts.join(&b'/'), entry.modified));
             }
             Kind::SymbolicLink => self.make(entry, parent, name, || {
-                sys::make_link(parent, name, &entry.link)
+                Ok(rustix::fs::symlinkat(&entry.link[..], parent, name)?)
             })?,
             Kind::Fifo => self.make(entry, parent, name, || {
                 sys::make_node(parent, name, libc::S_IFIFO | permissions, 0, 0)
@@ -279,13 +270,7 @@ impl Tree {
         }
         self.set_metadata(parent, name, entry, made_mode)?;
         if entry.kind != Kind::Directory {
-            sys::set_time(
-                parent,
-                name,
-                entry.modified.seconds,
-                entry.modified.nanoseconds,
-            )
-            .map_err(failed)?;
+            sys::set_time(parent, name, entry.modified).map_err(failed)?;
         }
         Ok(())
     }
@@ -357,9 +342,10 @@ impl Tree {
         }
         set_xattrs(entry, |key, value| sys::set_xattr_of(fd, key, value))?;
         if !self.created.plain || entry.mode > 0o777 || has_access_list(entry) {
-            sys::set_mode_of(fd, entry.mode).map_err(failed)?;
+            let mode = fs::Permissions::from_mode(entry.mode);
+            file.set_permissions(mode).map_err(failed)?;
         }
-        sys::set_time_of(fd, entry.modified.seconds, entry.modified.nanoseconds).map_err(failed)
+        sys::set_time_of(fd, entry.modified).map_err(failed)
     }
 
     /// Whether a new file already belongs to the entry's owner.
@@ -421,12 +407,7 @@ impl Tree {
         let flags = libc::O_PATH | libc::O_DIRECTORY;
         let target_parent = match sys::open_in_root(self.parents.root(), &above.join(&b'/'), flags)
         {
-            Err(error)
-                if matches!(
-                    error.raw_os_error(),
-                    Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP)
-                ) =>
-            {
+            Err(error) if leads_nowhere(&error) => {
                 return Err(missing());
             }
             other => other.map_err(|error| writing(entry, error))?,
@@ -484,11 +465,7 @@ impl Tree {
     fn finish(self) -> Result<(), LayerError> {
         let mut last: Option<(&[u8], OwnedFd)> = None;
         for (path, time) in &self.times {
-            let (above, name) = match path.iter().rposition(|byte| *byte == b'/') {
-                Some(at) => (&path[..at], &path[at + 1..]),
-                None if path.is_empty() => (&b""[..], &b"."[..]),
-                None => (&b""[..], &path[..]),
-            };
+            let (above, name) = paths::split_last(path);
             let mut set = || {
                 let held = last.take().filter(|(held, _)| *held == above);
                 let parent = match held {
@@ -499,17 +476,13 @@ impl Tree {
                         libc::O_PATH | libc::O_DIRECTORY,
                     )?,
                 };
-                let set = sys::set_time(parent.as_fd(), name, time.seconds, time.nanoseconds);
+                let set = sys::set_time(parent.as_fd(), name, *time);
                 last = Some((above, parent));
                 set
             };
             match set() {
                 // A later entry replaced it, or what it was in.
-                Err(error)
-                    if matches!(
-                        error.raw_os_error(),
-                        Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP)
-                    ) => {}
+                Err(error) if leads_nowhere(&error) => {}
                 other => other.map_err(|error| {
                     LayerError::Write(format!("setting the time of {}", Escaped(path)), error)
                 })?,
@@ -517,6 +490,12 @@ impl Tree {
         }
         Ok(())
     }
+}
+
+/// Whether a path could not be followed because of what the tree holds.
+fn leads_nowhere(error: &io::Error) -> bool {
+    let errno = error.raw_os_error();
+    matches!(errno, Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP))
 }
 
 fn is(found: &Stat, kind: u32) -> bool {

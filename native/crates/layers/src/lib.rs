@@ -70,7 +70,7 @@ pub fn unpack(body: &Value) -> Result<Value, Failure> {
         ));
     };
     compression::open(archive)
-        .and_then(|source| unpack_into(&request, source, &|| {}, &doing))
+        .and_then(|source| unpack_into(&request, source, &|| {}))
         .map_err(|error| error.into_failure(&doing))
 }
 
@@ -99,7 +99,7 @@ pub fn unpack_stream(
         return Err(failed(staging::taken(&request.destination)));
     }
     ready();
-    unpack_into(&request, source, give_up, &doing).map_err(failed)
+    unpack_into(&request, source, give_up).map_err(failed)
 }
 
 /// Whether an `unpack` call has its archive sent along.
@@ -138,7 +138,6 @@ fn unpack_into(
     request: &Request,
     source: impl io::Read + Send,
     give_up: &(dyn Fn() + Sync),
-    doing: &str,
 ) -> Result<Value, LayerError> {
     let staging = Staging::new(&request.destination)?;
     let root = staging.open()?;
@@ -162,12 +161,7 @@ fn unpack_into(
             )));
         }
     }
-    if let Err(failure) = staging.publish() {
-        return Err(LayerError::Failure(Failure {
-            doing: doing.to_owned(),
-            ..failure
-        }));
-    }
+    staging.publish().map_err(LayerError::Failure)?;
     Ok(measures.answer(files))
 }
 
@@ -240,14 +234,8 @@ impl LayerError {
             Self::Read(error) if error.raw_os_error().is_none() => {
                 Failure::invalid(doing, format!("the archive is damaged: {error}"))
             }
-            Self::Read(error) => Failure {
-                doing: format!("{doing}: reading the archive"),
-                ..Failure::io("", &error)
-            },
-            Self::Write(what, error) => Failure {
-                doing: format!("{doing}: {what}"),
-                ..Failure::io("", &error)
-            },
+            Self::Read(error) => Failure::io(format!("{doing}: reading the archive"), &error),
+            Self::Write(what, error) => Failure::io(format!("{doing}: {what}"), &error),
             Self::Failure(failure) => Failure {
                 doing: doing.to_owned(),
                 ..failure

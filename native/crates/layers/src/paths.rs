@@ -76,6 +76,13 @@ pub fn marker<'a>(parts: &[&'a [u8]]) -> Marker<'a> {
     }
 }
 
+/// The directory and the last name of a path, which is `.` where there is none.
+pub fn split_last(path: &[u8]) -> (&[u8], &[u8]) {
+    let mut parts = path.rsplitn(2, |byte| *byte == b'/');
+    let name = parts.next().filter(|name| !name.is_empty());
+    (parts.next().unwrap_or_default(), name.unwrap_or(b"."))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

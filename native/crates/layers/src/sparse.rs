@@ -96,22 +96,19 @@ pub struct Records {
 impl Records {
     /// Takes the record `GNU.sparse.KEY`; false when its value cannot be.
     pub fn set(&mut self, key: &str, value: &[u8]) -> Result<bool, LayerError> {
-        let number = || std::str::from_utf8(value).ok()?.parse::<u64>().ok();
+        let number = |text| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
         match key {
             "name" => self.name = Some(value.to_vec()),
             "map" => {
                 for word in value.split(|byte| *byte == b',') {
-                    let Some(number) = std::str::from_utf8(word)
-                        .ok()
-                        .and_then(|word| word.parse().ok())
-                    else {
+                    let Some(number) = number(word) else {
                         return Ok(false);
                     };
                     self.map.push(number)?;
                 }
             }
             "major" | "minor" | "size" | "realsize" | "offset" | "numbytes" | "numblocks" => {
-                let Some(number) = number() else {
+                let Some(number) = number(value) else {
                     return Ok(false);
                 };
                 match key {

@@ -1,8 +1,8 @@
 //! A directory that gets its name only when it is whole.
 
 use crate::{Escaped, LayerError, sys};
-use shoal_protocol::{Failure, FailureCode};
-use std::collections::HashSet;
+use shoal_protocol::{Doing, Failure, FailureCode};
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io;
@@ -18,7 +18,7 @@ const MARK: &str = ".unpacking-";
 
 static NEXT: AtomicU64 = AtomicU64::new(0);
 /// Directories that this process is filling now; any other with the mark was left by one that was killed.
-static ACTIVE: Mutex<Option<HashSet<PathBuf>>> = Mutex::new(None);
+static ACTIVE: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// A directory beside its destination. It is removed when it is dropped before it was published.
 pub struct Staging {
@@ -48,8 +48,7 @@ impl Staging {
             .map_err(failed(format!("making {}", parent.display())))?;
         spread_layers(parent);
         let mut active = active();
-        let active = active.get_or_insert_default();
-        remove_left(parent, name, active)
+        remove_left(parent, name, &active)
             .map_err(failed("removing what an earlier unpacking left".into()))?;
         let mut working_name = name.to_owned();
         working_name.push(format!(
@@ -79,10 +78,9 @@ impl Staging {
 
     /// Puts everything on the disk and gives the directory its name.
     pub fn publish(mut self) -> Result<(), Failure> {
-        let parent = sys::open_directory(&self.parent).map_err(|error| Failure::io("", &error))?;
-        let working =
-            sys::open_directory(&self.working).map_err(|error| Failure::io("", &error))?;
-        sys::sync_file_system(working.as_fd()).map_err(|error| Failure::io("", &error))?;
+        let parent = sys::open_directory(&self.parent).doing("")?;
+        let working = sys::open_directory(&self.working).doing("")?;
+        rustix::fs::syncfs(working).doing("")?;
         let from = self
             .working
             .file_name()
@@ -98,7 +96,7 @@ impl Staging {
                 _ => Failure::io("", &error),
             });
         }
-        active().get_or_insert_default().remove(&self.working);
+        active().remove(&self.working);
         self.published = true;
         fs::File::from(parent).sync_all().map_err(|error| {
             // Whether the name is on the disk is unknown: without it, nobody relies on it.
@@ -120,7 +118,7 @@ impl Drop for Staging {
                 self.working.display()
             );
         }
-        active().get_or_insert_default().remove(&self.working);
+        active().remove(&self.working);
     }
 }
 
@@ -131,7 +129,7 @@ fn spread_layers(parent: &Path) {
     drop(sys::open_directory(parent).and_then(|parent| sys::spread_children(parent.as_fd())));
 }
 
-fn active() -> MutexGuard<'static, Option<HashSet<PathBuf>>> {
+fn active() -> MutexGuard<'static, BTreeSet<PathBuf>> {
     ACTIVE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -143,7 +141,7 @@ pub fn taken(destination: &Path) -> LayerError {
     ))
 }
 
-fn remove_left(parent: &Path, name: &OsStr, active: &HashSet<PathBuf>) -> io::Result<()> {
+fn remove_left(parent: &Path, name: &OsStr, active: &BTreeSet<PathBuf>) -> io::Result<()> {
     let mut prefix = name.as_bytes().to_vec();
     prefix.extend_from_slice(MARK.as_bytes());
     for entry in fs::read_dir(parent)? {

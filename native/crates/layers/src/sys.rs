@@ -1,6 +1,7 @@
 //! System calls beneath a directory descriptor. No name here is ever resolved outside the tree it is of.
 
 use crate::limits::XATTR_BYTES_MAX;
+use crate::pax::Time;
 use rustix::fs::{
     self, AtFlags, FileType, Gid, IFlags, Mode, OFlags, RenameFlags, ResolveFlags, Stat, Timespec,
     Timestamps, Uid, XattrFlags,
@@ -89,10 +90,6 @@ pub fn make_directory(parent: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Res
     Ok(fs::mkdirat(parent, name, Mode::from_raw_mode(mode))?)
 }
 
-pub fn make_link(parent: BorrowedFd<'_>, name: &[u8], target: &[u8]) -> io::Result<()> {
-    Ok(fs::symlinkat(target, parent, name)?)
-}
-
 /// Another name for what is at `from`; a link there is not followed.
 pub fn hard_link(
     from_parent: BorrowedFd<'_>,
@@ -149,10 +146,10 @@ pub fn set_mode(parent: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Result<()
     Ok(fs::chmodat(parent, name, mode, AtFlags::empty())?)
 }
 
-fn both_times(seconds: i64, nanoseconds: u32) -> Timestamps {
+fn both_times(time: Time) -> Timestamps {
     let time = Timespec {
-        tv_sec: seconds,
-        tv_nsec: nanoseconds.into(),
+        tv_sec: time.seconds,
+        tv_nsec: time.nanoseconds.into(),
     };
     Timestamps {
         last_access: time,
@@ -161,13 +158,8 @@ fn both_times(seconds: i64, nanoseconds: u32) -> Timestamps {
 }
 
 /// Sets when what is at a name was read and changed, a link not followed.
-pub fn set_time(
-    parent: BorrowedFd<'_>,
-    name: &[u8],
-    seconds: i64,
-    nanoseconds: u32,
-) -> io::Result<()> {
-    let times = both_times(seconds, nanoseconds);
+pub fn set_time(parent: BorrowedFd<'_>, name: &[u8], time: Time) -> io::Result<()> {
+    let times = both_times(time);
     Ok(fs::utimensat(parent, name, &times, NO_FOLLOW)?)
 }
 
@@ -177,14 +169,9 @@ pub fn set_owner_of(file: BorrowedFd<'_>, uid: u32, gid: u32) -> io::Result<()> 
     Ok(fs::fchown(file, uid, gid)?)
 }
 
-/// Sets the mode of an open file.
-pub fn set_mode_of(file: BorrowedFd<'_>, mode: u32) -> io::Result<()> {
-    Ok(fs::fchmod(file, Mode::from_raw_mode(mode))?)
-}
-
 /// Sets when an open file was read and changed.
-pub fn set_time_of(file: BorrowedFd<'_>, seconds: i64, nanoseconds: u32) -> io::Result<()> {
-    Ok(fs::futimens(file, &both_times(seconds, nanoseconds))?)
+pub fn set_time_of(file: BorrowedFd<'_>, time: Time) -> io::Result<()> {
+    Ok(fs::futimens(file, &both_times(time))?)
 }
 
 /// Sets an extended attribute of an open file.
@@ -228,11 +215,6 @@ pub fn clear_thread_umask() -> bool {
 pub fn set_xattr(parent: BorrowedFd<'_>, name: &[u8], key: &[u8], value: &[u8]) -> io::Result<()> {
     let path = path_of(parent, name);
     Ok(fs::lsetxattr(path, key, value, XattrFlags::empty())?)
-}
-
-/// Writes everything of the file system that holds the descriptor to its disk.
-pub fn sync_file_system(fd: BorrowedFd<'_>) -> io::Result<()> {
-    Ok(fs::syncfs(fd)?)
 }
 
 /// Renames within one directory; fails with EEXIST when the new name is taken.

@@ -1,5 +1,6 @@
 //! Reading tar: ustar, PAX, GNU long names and sparse files, entry by entry from a stream that is read once.
 
+use crate::compression::read_some;
 use crate::limits::{EXTENDED_HEADER_BYTES_MAX, PATH_BYTES_MAX};
 pub use crate::pax::Time;
 use crate::pax::{self, Records};
@@ -9,19 +10,26 @@ use std::io::{self, BufRead, Read};
 
 pub const BLOCK_BYTES: usize = 512;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Kind {
+    #[default]
     File,
     HardLink,
     SymbolicLink,
     Directory,
     Fifo,
-    CharacterDevice { major: u32, minor: u32 },
-    BlockDevice { major: u32, minor: u32 },
+    CharacterDevice {
+        major: u32,
+        minor: u32,
+    },
+    BlockDevice {
+        major: u32,
+        minor: u32,
+    },
 }
 
 /// One entry; its content, of `size` bytes, is read from the reader before the next entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Entry {
     pub path: Vec<u8>,
     pub link: Vec<u8>,
@@ -243,17 +251,11 @@ impl<R: BufRead> Tar<R> {
     /// The next header block; None at a zero block, or at the end where that is allowed.
     fn block(&mut self) -> Result<Option<[u8; BLOCK_BYTES]>, LayerError> {
         let mut block = [0; BLOCK_BYTES];
-        let mut got = 0;
-        while got < BLOCK_BYTES {
-            match self.source.read(&mut block[got..]) {
-                Ok(0) if got == 0 && self.open_end => return Ok(None),
-                Ok(0) => return Err(LayerError::Read(io::ErrorKind::UnexpectedEof.into())),
-                Ok(count) => got += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(LayerError::Read(error)),
-            }
+        match read_some(&mut self.source, &mut block).map_err(LayerError::Read)? {
+            BLOCK_BYTES => Ok(block.iter().any(|byte| *byte != 0).then_some(block)),
+            0 if self.open_end => Ok(None),
+            _ => Err(LayerError::Read(io::ErrorKind::UnexpectedEof.into())),
         }
-        Ok(block.iter().any(|byte| *byte != 0).then_some(block))
     }
 
     fn extended(&mut self, size: u64) -> Result<Vec<u8>, LayerError> {
@@ -288,15 +290,9 @@ impl Header<'_> {
     /// Checks the checksum: of all bytes, its own field counted as blanks. Some old writers summed signed bytes.
     fn check(&self) -> Result<(), LayerError> {
         let wanted = octal(&self.0[148..156]);
-        let bytes = || {
-            self.0.iter().enumerate().map(|(at, byte)| {
-                if (148..156).contains(&at) {
-                    b' '
-                } else {
-                    *byte
-                }
-            })
-        };
+        let mut block = *self.0;
+        block[148..156].fill(b' ');
+        let bytes = || block.into_iter();
         let unsigned: u64 = bytes().map(u64::from).sum();
         let signed: i64 = bytes().map(|byte| i64::from(byte.cast_signed())).sum();
         if wanted == Some(unsigned)
@@ -371,17 +367,9 @@ impl Header<'_> {
         let field = &self.0[at..at + length];
         let value = if field[0] & 0x80 != 0 {
             // The bit after the mark is the sign.
-            let negative = field[0] & 0x40 != 0;
-            let mut value: i128 = if negative { -1 } else { 0 };
-            for (index, byte) in field.iter().enumerate() {
-                let byte = if index == 0 {
-                    if negative { byte | 0x80 } else { byte & 0x7f }
-                } else {
-                    *byte
-                };
-                value = (value << 8) | i128::from(byte);
-            }
-            i64::try_from(value).ok()
+            let first = i128::from((field[0] << 1).cast_signed() >> 1);
+            let append = |value, byte: &u8| (value << 8) | i128::from(*byte);
+            i64::try_from(field[1..].iter().fold(first, append)).ok()
         } else {
             octal(field).and_then(|value| i64::try_from(value).ok())
         };
@@ -398,24 +386,14 @@ impl Header<'_> {
 
 /// Octal digits between blanks and NULs; none at all is 0.
 fn octal(field: &[u8]) -> Option<u64> {
-    let start = field
-        .iter()
-        .position(|byte| *byte != b' ')
-        .unwrap_or(field.len());
-    let digits = &field[start..];
-    let end = digits
-        .iter()
-        .position(|byte| matches!(byte, b' ' | 0))
-        .unwrap_or(digits.len());
-    digits[..end].iter().try_fold(0u64, |value, digit| {
+    let rest = field.iter().skip_while(|byte| **byte == b' ');
+    let mut digits = rest.take_while(|byte| !matches!(byte, b' ' | 0));
+    digits.try_fold(0u64, |value, digit| {
         let digit = digit.checked_sub(b'0').filter(|digit| *digit < 8)?;
         value.checked_mul(8)?.checked_add(u64::from(digit))
     })
 }
 
 fn until_nul(bytes: &[u8]) -> &[u8] {
-    &bytes[..bytes
-        .iter()
-        .position(|byte| *byte == 0)
-        .unwrap_or(bytes.len())]
+    bytes.split(|byte| *byte == 0).next().unwrap_or_default()
 }

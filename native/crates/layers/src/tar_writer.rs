@@ -184,25 +184,11 @@ fn record(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
 
 /// Seconds with as many digits after the point as there are.
 fn decimal(time: Time) -> String {
-    let (sign, whole, fraction) = match time {
-        // PAX counts the fraction away from zero, the kernel upwards.
-        Time {
-            seconds,
-            nanoseconds,
-        } if seconds < 0 && nanoseconds > 0 => (
-            "-",
-            (seconds + 1).unsigned_abs(),
-            1_000_000_000 - nanoseconds,
-        ),
-        Time {
-            seconds,
-            nanoseconds,
-        } => (
-            if seconds < 0 { "-" } else { "" },
-            seconds.unsigned_abs(),
-            nanoseconds,
-        ),
-    };
+    const SECOND_NS: i128 = 1_000_000_000;
+    // PAX counts the fraction away from zero, the kernel upwards.
+    let ns = i128::from(time.seconds) * SECOND_NS + i128::from(time.nanoseconds);
+    let sign = if ns < 0 { "-" } else { "" };
+    let (whole, fraction) = (ns.abs() / SECOND_NS, ns.abs() % SECOND_NS);
     let text = format!("{sign}{whole}.{fraction:09}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }

@@ -1,7 +1,7 @@
 //! Has the disk take what is unpacked while more is unpacked, so that little is left to wait for at the end.
 
-use crate::{LayerError, sys};
-use std::os::fd::{AsFd, OwnedFd};
+use crate::LayerError;
+use std::os::fd::OwnedFd;
 use std::panic::resume_unwind;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, Builder};
@@ -38,9 +38,7 @@ pub fn beside<T>(
         let syncing = Builder::new()
             .name("layer-sync".into())
             .spawn_scoped(scope, move || {
-                is_due
-                    .iter()
-                    .try_for_each(|()| sys::sync_file_system(root.as_fd()))
+                is_due.iter().try_for_each(|()| rustix::fs::syncfs(&root))
             })
             .map_err(|error| LayerError::Write("starting a thread".into(), error))?;
         let mut progress = Progress { due, bytes: 0 };
@@ -48,7 +46,7 @@ pub fn beside<T>(
         drop(progress);
         let synced = syncing.join().unwrap_or_else(|panic| resume_unwind(panic));
         let value = done?;
-        synced.map_err(|error| LayerError::Write("writing to the disk".into(), error))?;
+        synced.map_err(|error| LayerError::Write("writing to the disk".into(), error.into()))?;
         Ok(value)
     })
 }
