@@ -38,8 +38,8 @@ export const coreMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "oci/src/store.rs",
-        find: "        check_id(id)?;\n        let path = self.path.join(id);\n        let dir = open_dir(&path)",
-        replace: "        let path = self.path.join(id);\n        let dir = open_dir(&path)",
+        find: "        check_id(id)?;\n        let path = self.path.join(id);\n        let dir = file::open_dir(&path)",
+        replace: "        let path = self.path.join(id);\n        let dir = file::open_dir(&path)",
       },
     ],
     test: oci("an_id_that_is_a_path_is_refused_by_every_command"),

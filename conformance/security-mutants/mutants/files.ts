@@ -83,9 +83,9 @@ const root: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/root.rs",
-        find: 'if crate::rootfs_path::check(|| format!("reading {field}"), path)? == 0 {',
+        find: 'if crate::rootfs_path::components(&format!("reading {field}"), path)?.is_empty() {',
         replace:
-          'if crate::rootfs_path::check(|| format!("reading {field}"), path)? == 0 && false {',
+          'if crate::rootfs_path::components(&format!("reading {field}"), path)?.is_empty() && false {',
       },
     ],
     test: runtime("plan::tests::new_refuses_bad_fields_by_name"),
@@ -97,7 +97,7 @@ const root: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/plan.rs",
-        find: "        cgroup::check_path(&cgroup)?;\n",
+        find: "        cgroup::check_path(&input.cgroup)?;\n",
         replace: "",
       },
     ],
@@ -236,8 +236,8 @@ const masks: readonly SecurityMutant[] = [
       },
       {
         file: "runtime/src/masks.rs",
-        find: "        libc::MOUNT_ATTR_RDONLY\n            | libc::MOUNT_ATTR_NOSUID",
-        replace: "        libc::MOUNT_ATTR_NOSUID",
+        find: "libc::MOUNT_ATTR_RDONLY | INERT",
+        replace: "INERT",
       },
     ],
     because: "it is read-only, and has room for itself alone",
@@ -361,8 +361,8 @@ const proc: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/sysctl.rs",
-        find: "        let resolve = file::NO_XDEV | file::NO_SYMLINKS;\n        calls\n",
-        replace: "        let resolve = file::NO_XDEV;\n        calls\n",
+        find: "    let resolve = file::NO_XDEV | file::NO_SYMLINKS;\n",
+        replace: "    let resolve = file::NO_XDEV;\n",
       },
     ],
     test: places("settings_are_written_to_a_bare_procfs_only"),
@@ -374,8 +374,8 @@ const proc: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/sysctl.rs",
-        find: "        let resolve = file::NO_XDEV | file::NO_SYMLINKS;\n        calls\n",
-        replace: "        let resolve = file::NO_SYMLINKS;\n        calls\n",
+        find: "    let resolve = file::NO_XDEV | file::NO_SYMLINKS;\n",
+        replace: "    let resolve = file::NO_SYMLINKS;\n",
       },
     ],
     test: places("settings_are_written_to_a_bare_procfs_only"),
@@ -387,8 +387,8 @@ const proc: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/sysctl.rs",
-        find: "                if calls.file_system(fd.as_fd())? != PROC_SUPER_MAGIC {",
-        replace: "                if false {",
+        find: "    if calls.file_system(fd.as_fd())? != PROC_SUPER_MAGIC {",
+        replace: "    if false {",
       },
     ],
     test: places("settings_are_written_to_a_bare_procfs_only"),
@@ -399,7 +399,7 @@ const proc: readonly SecurityMutant[] = [
     what: "an LSM label's path is followed through links and mounts",
     removals: [
       {
-        file: "runtime/src/labels.rs",
+        file: "runtime/src/sysctl.rs",
         find: "    let resolve = file::NO_XDEV | file::NO_SYMLINKS;\n",
         replace: "    let resolve = 0;\n",
       },
@@ -412,7 +412,7 @@ const proc: readonly SecurityMutant[] = [
     what: "an LSM label is written to a file that is not procfs's, and the program runs without",
     removals: [
       {
-        file: "runtime/src/labels.rs",
+        file: "runtime/src/sysctl.rs",
         find: "    if calls.file_system(fd.as_fd())? != PROC_SUPER_MAGIC {",
         replace: "    if false {",
       },

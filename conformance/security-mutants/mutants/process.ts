@@ -176,8 +176,8 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "oci/src/cloned_binary.rs",
-        find: "Kernel.mount_setattr(tree.as_fd(), &read_only, false)?;",
-        replace: "let _ = read_only;",
+        find: "Kernel.mount_setattr(tree.as_fd(), &MountAttr::READ_ONLY, false)?;",
+        replace: "",
       },
     ],
     test: oci("the_runtimes_own_file_cannot_be_written_through_a_container"),
@@ -215,7 +215,7 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/init.rs",
-        find: '    process::set_dumpable(false).doing("hiding init from the container")?;\n    rustix::process::setsid()',
+        find: '    process::set_undumpable().doing("hiding init from the container")?;\n    rustix::process::setsid()',
         replace: "    rustix::process::setsid()",
       },
     ],
@@ -228,7 +228,7 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/exec.rs",
-        find: '    process::set_dumpable(false).doing("hiding the process from the container")?;\n    let pid = args.options.pid;',
+        find: '    process::set_undumpable().doing("hiding the process from the container")?;\n    let pid = args.options.pid;',
         replace: "    let pid = args.options.pid;",
       },
     ],
@@ -344,7 +344,7 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/program.rs",
-        find: "        rlimits::apply(&process.rlimits)?;",
+        find: "        rlimits::apply_to(0, &process.rlimits)?;",
         replace: "",
       },
     ],

@@ -116,8 +116,5 @@ impl Cleanup {
 
 /// Removes a tree that may be gone already.
 pub fn remove(path: &std::path::Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
+    shoal_protocol::ignore_missing(fs::remove_dir_all(path))
 }

@@ -1,5 +1,6 @@
 //! Sends each event to every connection that said hello.
 
+use crate::records;
 use serde_json::Value;
 use shoal_protocol::calls::Event;
 use shoal_protocol::{Failure, calls, write_frame};
@@ -75,7 +76,7 @@ impl EventBus {
 
     /// Sends an event to all of them.
     pub fn send(&self, event: &Event) {
-        let body = encode(event);
+        let body = records::encode(event);
         let subscribers: Vec<Arc<FrameWriter>> = self
             .subscribers()
             .iter()
@@ -85,9 +86,4 @@ impl EventBus {
             subscriber.send(&body);
         }
     }
-}
-
-/// The bytes of an event.
-pub fn encode(event: &calls::Event) -> Vec<u8> {
-    serde_json::to_vec(event).expect("events are plain data with string keys")
 }

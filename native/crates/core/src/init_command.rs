@@ -58,8 +58,7 @@ fn supervise(options: &Options) -> std::io::Result<i32> {
     let mut watched = Watched::Running(spawn(options)?);
     let mut stopping = false;
     loop {
-        let mut fds = [process::watch(&arrived, libc::POLLIN)];
-        process::poll(&mut fds, -1)?;
+        process::readable(&arrived, -1)?;
         while let Some(signal) = process::next_signal(arrived.as_fd()) {
             if [libc::SIGCHLD, libc::SIGTTIN, libc::SIGTTOU].contains(&signal) {
                 continue;
@@ -70,10 +69,7 @@ fn supervise(options: &Options) -> std::io::Result<i32> {
                 drop(process::signal(pid, signal));
             }
         }
-        while let Ok((pid, status)) = process::wait(-1, libc::WNOHANG) {
-            if pid == 0 {
-                break;
-            }
+        while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
             if matches!(watched, Watched::Running(running) if running == pid) {
                 watched = Watched::Ended(signals::exit_of(status).0);
             }

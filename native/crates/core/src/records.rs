@@ -133,11 +133,7 @@ pub struct Wanted {
 )]
 pub enum Message {
     /// The creation is committed.
-    Ready {
-        pid: i32,
-        pid_start_time: u64,
-        created_at_ms: u64,
-    },
+    Ready(State),
     /// The program runs.
     Started {
         started_at_ms: u64,

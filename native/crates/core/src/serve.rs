@@ -52,7 +52,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
     affinity::remember_home();
     // Before any thread, though it is another program: the first container should not wait for it.
     let zygote = Zygote::start(open_files)?;
-    rlimits::raise_open_files().doing("raising RLIMIT_NOFILE")?;
+    rlimits::set_open_files(u64::MAX).doing("raising RLIMIT_NOFILE")?;
     let containers = Containers::new(
         store,
         zygote,
@@ -112,7 +112,7 @@ fn listen(path: &Path) -> Result<UnixListener, Failure> {
         .unwrap_or(Path::new("."));
     let bind = || -> std::io::Result<OwnedFd> {
         std::fs::create_dir_all(parent)?;
-        let dir = file::open(&parent.to_string_lossy(), libc::O_PATH | libc::O_DIRECTORY)?;
+        let dir = file::open(parent, libc::O_PATH | libc::O_DIRECTORY)?;
         let near = PathBuf::from(file::proc_path(&dir)).join(name);
         match std::fs::symlink_metadata(&near) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -205,9 +205,10 @@ impl Connection {
                 }
             };
             match head.call {
-                CallName::Hello => {
-                    self.greeted = self.server.hello(writer, head.id, &body) || self.greeted;
-                }
+                CallName::Hello => match self.server.hello(writer, head.id, &body) {
+                    Ok(()) => self.greeted = true,
+                    Err(failure) => writer.answer(head.id, &Err(failure)),
+                },
                 call if call.is_stream() && !self.greeted => return self.stream(&head, &body),
                 _ if !self.greeted => {
                     let failure = Failure::conflict(
@@ -222,40 +223,32 @@ impl Connection {
     }
 
     fn stream(self, head: &RequestHeader, body: &[u8]) {
+        let (containers, stream) = (&self.server.containers, self.reader.get_ref());
         // Bytes that the client sent before the answer would be lost.
-        let ahead = !self.reader.buffer().is_empty();
-        let Ok(stream) = self.reader.get_ref().try_clone() else {
-            return;
+        let begun = if self.reader.buffer().is_empty() {
+            streaming::begin(containers, &self.writer, head, body, stream)
+        } else {
+            Err(Failure::invalid(
+                "reading a request",
+                "bytes came after it before it was answered; wait for the answer",
+            ))
         };
-        streaming::begin(
-            &self.server.containers,
-            &self.writer,
-            head,
-            body,
-            stream,
-            ahead,
-        );
+        if let Err(failure) = begun {
+            self.writer.answer(head.id, &Err(failure));
+        }
     }
 }
 
 impl Server {
-    fn hello(&self, writer: &Arc<FrameWriter>, id: u64, body: &[u8]) -> bool {
-        let hello: Hello = match parse("hello", body) {
-            Ok(hello) => hello,
-            Err(failure) => {
-                writer.answer(id, &Err(failure));
-                return false;
-            }
-        };
+    fn hello(&self, writer: &Arc<FrameWriter>, id: u64, body: &[u8]) -> Result<(), Failure> {
+        let hello: Hello = parse("hello", body)?;
         if hello.version != VERSION {
-            let failure = Failure::invalid(
+            return Err(Failure::invalid(
                 format!("greeting version {}", hello.version),
                 format!(
                     "this shoal-core speaks version {VERSION}; install shoald and shoal-core of one release"
                 ),
-            );
-            writer.answer(id, &Err(failure));
-            return false;
+            ));
         }
         let value = json!({"version": VERSION, "pid": std::process::id(), "binary": crate::BINARY, "cgroup": self.cgroup});
         self.containers
@@ -264,7 +257,7 @@ impl Server {
         for event in self.containers.outstanding() {
             writer.send(&event);
         }
-        true
+        Ok(())
     }
 
     fn queue(self: &Arc<Self>, writer: &Arc<FrameWriter>, head: RequestHeader, body: Vec<u8>) {

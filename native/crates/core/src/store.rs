@@ -1,7 +1,7 @@
 //! The core's directory: the journal of creations, the records of containers, and the remains of deleted ones.
 
 use crate::cleanup;
-use crate::records::{self, ExitRecord, PrewarmRecord, State};
+use crate::records::{self, ExitRecord, PrewarmRecord};
 use shoal_protocol::calls::Create;
 use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::Driver;
@@ -12,11 +12,10 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a creation that somebody still works on is waited for before it is rolled back.
 const LOCK_TIMEOUT_MS: u64 = 35_000;
-const LOCK_RETRY_MS: u64 = 2;
 
 /// EXEC_ROOT/core.
 pub struct Store {
@@ -28,8 +27,6 @@ pub struct Store {
 
 /// How long a core that was killed may still hold its directory: a child that it was just making has the lock until it executes its program.
 const FORMER_CORE_MAX: Duration = Duration::from_secs(1);
-/// How often that is looked at.
-const FORMER_CORE_LOOK: Duration = Duration::from_millis(5);
 
 impl Store {
     /// Takes the directory (made with mode 0700 when missing) for this process alone.
@@ -38,14 +35,8 @@ impl Store {
         let mut builder = fs::DirBuilder::new();
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         builder.recursive(true).create(root).doing(&task)?;
-        let lock =
-            file::open(&root.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY).doing(&task)?;
-        let deadline = Instant::now() + FORMER_CORE_MAX;
-        while !file::try_lock(lock.as_fd()).doing(&task)? {
-            if Instant::now() < deadline {
-                std::thread::sleep(FORMER_CORE_LOOK);
-                continue;
-            }
+        let lock = file::open_dir(root).doing(&task)?;
+        if !file::try_lock(lock.as_fd(), FORMER_CORE_MAX).doing(&task)? {
             return Err(Failure::conflict(
                 task,
                 "another shoal-core serves it; stop that one or choose another --root",
@@ -81,9 +72,8 @@ impl Store {
             self.roll_back(driver, &path)?;
         }
         fs::create_dir(&path).doing(&task)?;
-        let dir =
-            file::open(&path.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY).doing(&task)?;
-        if !file::try_lock(dir.as_fd()).doing(&task)? {
+        let dir = file::open_dir(path).doing(&task)?;
+        if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&task)? {
             return Err(Failure::conflict(&task, "somebody else works on it"));
         }
         file::write_at(dir.as_fd(), records::CREATE_FILE, journal).doing(&task)?;
@@ -93,20 +83,16 @@ impl Store {
     /// Undoes a creation that was not committed: waits until nobody works on it, then removes processes, groups and files.
     pub fn roll_back(&self, driver: &dyn Driver, path: &Path) -> Result<(), Failure> {
         let task = format!("rolling back {}", path.display());
-        let dir = match file::open(&path.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY) {
+        let dir = match file::open_dir(path) {
             // It was committed, or rolled back, meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             other => other.doing(&task)?,
         };
-        let deadline = Instant::now() + Duration::from_millis(LOCK_TIMEOUT_MS);
-        while !file::try_lock(dir.as_fd()).doing(&task)? {
-            if Instant::now() > deadline {
-                return Err(Failure::conflict(
-                    &task,
-                    format!("a monitor has held it for {LOCK_TIMEOUT_MS} ms; kill it"),
-                ));
-            }
-            std::thread::sleep(Duration::from_millis(LOCK_RETRY_MS));
+        if !file::try_lock(dir.as_fd(), Duration::from_millis(LOCK_TIMEOUT_MS)).doing(&task)? {
+            return Err(Failure::conflict(
+                &task,
+                format!("a monitor has held it for {LOCK_TIMEOUT_MS} ms; kill it"),
+            ));
         }
         // The monitor may have committed while we waited: then the directory has another name and is no leftover.
         if !path.exists() {
@@ -173,11 +159,7 @@ impl Store {
 /// The remains of `.deleting-N-ID`: the trash of its root directory, and that directory itself if the core died between the two renames.
 pub fn remains(journal: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::new();
-    let name = journal
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned();
+    let name = journal.file_name().unwrap_or_default().to_string_lossy();
     let number = name
         .strip_prefix(records::DELETING)
         .and_then(|rest| rest.split_once('-'))
@@ -208,19 +190,14 @@ pub fn read<T: serde::de::DeserializeOwned>(dir: &Path, name: &str) -> Option<T>
     serde_json::from_slice(&fs::read(dir.join(name)).ok()?).ok()
 }
 
-/// The two records that tell what became of a container.
+/// The record that tells what became of a container.
 pub fn read_exit(dir: &Path) -> Option<ExitRecord> {
     read(dir, records::EXIT_FILE)
 }
 
-/// The processes that ran it.
-pub fn read_state(dir: &Path) -> Option<State> {
-    read(dir, records::STATE_FILE)
-}
-
 /// Writes an exit record durably on behalf of a monitor that died.
 pub fn write_exit(dir: &Path, record: &ExitRecord) -> io::Result<()> {
-    let dir = file::open(&dir.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY)?;
+    let dir = file::open_dir(dir)?;
     file::write_durable_at(dir.as_fd(), records::EXIT_FILE, &records::encode(record))
 }
 

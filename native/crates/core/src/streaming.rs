@@ -9,30 +9,9 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-/// Answers the only request of a connection and lets the stream follow. `ahead`: the client has sent more already.
-pub fn begin(
-    containers: &Arc<Containers>,
-    writer: &FrameWriter,
-    head: &RequestHeader,
-    body: &[u8],
-    stream: UnixStream,
-    ahead: bool,
-) {
-    let begun = if ahead {
-        Err(Failure::invalid(
-            "reading a request",
-            "bytes came after it before it was answered; wait for the answer",
-        ))
-    } else {
-        hand_over(containers, writer, head, body, &stream)
-    };
-    if let Err(failure) = begun {
-        writer.answer(head.id, &Err(failure));
-    }
-}
-
+/// Lets a stream follow the only request of a connection.
 /// On success the answer has been sent: by the monitor, which has the connection from then on, or before the archive.
-fn hand_over(
+pub fn begin(
     containers: &Arc<Containers>,
     writer: &FrameWriter,
     head: &RequestHeader,

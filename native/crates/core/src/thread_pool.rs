@@ -15,6 +15,7 @@ pub struct ThreadPool {
     waiting_max: usize,
 }
 
+#[derive(Default)]
 struct Shared {
     state: Mutex<State>,
     work: Condvar,
@@ -30,12 +31,8 @@ struct State {
 impl ThreadPool {
     /// A pool without threads yet.
     pub fn new(name: &'static str, threads_max: usize, waiting_max: usize) -> Self {
-        let shared = Arc::new(Shared {
-            state: Mutex::new(State::default()),
-            work: Condvar::new(),
-        });
         Self {
-            shared,
+            shared: Arc::default(),
             name,
             threads_max,
             waiting_max,

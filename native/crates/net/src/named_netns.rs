@@ -4,6 +4,7 @@ use crate::namespace;
 use crate::netfilter::Filter;
 use crate::netlink::socket::NetlinkSocket;
 use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_bind, mount_change, unmount};
+use shoal_protocol::ignore_missing;
 use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -44,7 +45,7 @@ impl NamedNetnsDir {
         let pins = Self { directory };
         for name in pins.entries()? {
             if !is_pin(&pins.path(&name))? {
-                remove_file(&pins.path(&name))?;
+                pins.remove(&name)?;
             }
         }
         Ok(pins)
@@ -112,7 +113,7 @@ impl NamedNetnsDir {
         while is_pin(&path)? {
             unmount(&path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
         }
-        remove_file(&path)
+        ignore_missing(fs::remove_file(&path))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -183,13 +184,6 @@ fn unescape(field: &[u8]) -> Vec<u8> {
         }
     }
     plain
-}
-
-fn remove_file(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 #[cfg(test)]

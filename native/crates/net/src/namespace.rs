@@ -1,6 +1,7 @@
 //! Doing a thing inside another network namespace. A namespace belongs to a thread, so each visit is a short thread of its own and no other thread ever leaves its own.
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use shoal_protocol::ignore_missing;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -41,13 +42,8 @@ pub fn inside_new<T: Send>(visit: impl FnOnce() -> io::Result<T> + Send) -> io::
 
 /// Switches IPv6 off for one interface, or for `all` and `default`, of the calling thread's namespace. A kernel without IPv6 is fine.
 pub fn disable_ipv6(interface: &str) -> io::Result<()> {
-    match std::fs::write(
-        format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6"),
-        "1",
-    ) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
+    let path = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
+    ignore_missing(std::fs::write(path, "1"))
 }
 
 fn on_thread<T: Send>(run: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {

@@ -56,11 +56,7 @@ pub struct Parsed {
 impl Parsed {
     /// The last value of a flag.
     pub fn text(&self, long: &str) -> Option<&str> {
-        self.values
-            .iter()
-            .rev()
-            .find(|(name, _)| *name == long)
-            .map(|(_, value)| value.as_str())
+        self.all(long).last()
     }
 
     /// The last value of a flag, unless that is empty.
@@ -69,7 +65,7 @@ impl Parsed {
     }
 
     /// Every value of a flag, in order.
-    pub fn all(&self, long: &str) -> impl Iterator<Item = &str> {
+    pub fn all<'a>(&'a self, long: &str) -> impl Iterator<Item = &'a str> {
         self.values
             .iter()
             .filter(move |(name, _)| *name == long)
@@ -111,10 +107,7 @@ pub fn parse(table: &[&'static str], args: &[String], in_order: bool) -> Result<
             }
             continue;
         }
-        let body = arg
-            .strip_prefix("--")
-            .or_else(|| arg.strip_prefix('-'))
-            .unwrap_or(arg);
+        let body = arg.strip_prefix("--").unwrap_or(&arg[1..]);
         let (name, inline) = match body.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
@@ -124,10 +117,7 @@ pub fn parse(table: &[&'static str], args: &[String], in_order: bool) -> Result<
                 (Kind::Switch, None) => "true".to_owned(),
                 (Kind::Switch, Some(value)) => truth(flag.long, &value)?,
                 (_, Some(value)) => value,
-                (_, None) => rest
-                    .next()
-                    .cloned()
-                    .ok_or_else(|| format!("flag needs an argument: --{}", flag.long))?,
+                (_, None) => value_of(flag, rest.next())?,
             };
             parsed.values.push((flag.long, value));
         } else if arg.starts_with("--") || !cluster(&flags, body, &mut rest, &mut parsed)? {
@@ -138,12 +128,13 @@ pub fn parse(table: &[&'static str], args: &[String], in_order: bool) -> Result<
 }
 
 fn find<'a>(flags: &'a [Flag], name: &str) -> Option<&'a Flag> {
-    flags.iter().find(|flag| {
-        flag.long == name
-            || flag
-                .short
-                .is_some_and(|short| name.len() == short.len_utf8() && name.starts_with(short))
-    })
+    let is_short = |flag: &Flag| flag.short.is_some_and(|short| name.chars().eq([short]));
+    flags.iter().find(|one| one.long == name || is_short(one))
+}
+
+fn value_of(flag: &Flag, next: Option<&String>) -> Result<String, String> {
+    next.cloned()
+        .ok_or_else(|| format!("flag needs an argument: --{}", flag.long))
 }
 
 /// `-itu0`: short switches, of which the last may be a flag with its value. `false` when it is no such thing.
@@ -164,9 +155,7 @@ fn cluster<'a>(
         }
         let attached = &body[at + letter.len_utf8()..];
         let value = if attached.is_empty() {
-            rest.next()
-                .cloned()
-                .ok_or_else(|| format!("flag needs an argument: --{}", flag.long))?
+            value_of(flag, rest.next())?
         } else {
             attached.strip_prefix('=').unwrap_or(attached).to_owned()
         };

@@ -18,7 +18,7 @@ const MARKER: &str = "_SHOAL_CORE_SEALED";
 
 /// Returns once this process runs from a protected file; the process may have been executed again in between.
 /// The caller has done nothing yet that a second execution would do again.
-pub fn ensure() -> Result<(), Failure> {
+pub fn ensure(context: &Context<'_>) -> Result<(), Failure> {
     let doing = "protecting the runtime's own binary";
     let failed = |error: &io::Error| Failure::io(doing, error);
     let second = std::env::var_os(MARKER).is_some();
@@ -27,6 +27,9 @@ pub fn ensure() -> Result<(), Failure> {
             // SAFETY: this process has one thread.
             unsafe { std::env::remove_var(MARKER) };
         }
+        // The words are runc's.
+        let line = || format!("{} exeseal: using /proc/self/exe clone", context.name);
+        context.log.debug(line);
         return Ok(());
     }
     if second {
@@ -51,13 +54,6 @@ pub fn ensure() -> Result<(), Failure> {
     Err(failed(&execute(copy.as_fd())))
 }
 
-/// Says so in the debug log, in runc's words.
-pub fn tell(context: &Context<'_>) {
-    context
-        .log
-        .debug(|| format!("{} exeseal: using /proc/self/exe clone", context.name));
-}
-
 fn is_protected() -> io::Result<bool> {
     let own = file::open(SELF, libc::O_PATH)?;
     if file::is_read_only(own.as_fd())? {
@@ -73,11 +69,7 @@ fn is_protected() -> io::Result<bool> {
 fn read_only_mount() -> io::Result<OwnedFd> {
     let own = file::open(SELF, libc::O_PATH)?;
     let tree = Kernel.open_tree(own.as_fd(), false)?;
-    let read_only = MountAttr {
-        set: libc::MOUNT_ATTR_RDONLY,
-        ..MountAttr::default()
-    };
-    Kernel.mount_setattr(tree.as_fd(), &read_only, false)?;
+    Kernel.mount_setattr(tree.as_fd(), &MountAttr::READ_ONLY, false)?;
     Ok(tree)
 }
 

@@ -4,8 +4,8 @@ use crate::context::Context;
 use crate::error::CliError;
 use crate::store::{ContainerDir, Identity, Record};
 use serde::Serialize;
-use shoal_protocol::Failure;
 use shoal_protocol::oci::Status;
+use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::{self, Driver, Existing};
 use shoal_runtime::sys::{self, process};
 use shoal_runtime::systemd::Scope;
@@ -90,21 +90,12 @@ impl Container {
     pub fn pin_init(&self) -> Result<(Identity, OwnedFd), CliError> {
         let gone = || CliError::new("container not running");
         let init = self.record.init.ok_or_else(gone)?;
-        let pinned = process::pidfd(init.pid).map_err(|error| {
-            if sys::is(&error, libc::ESRCH) {
-                return gone();
-            }
-            Failure::io(
-                format!("reaching init of container {:?}", self.record.id),
-                &error,
-            )
-            .into()
-        })?;
+        let pinned = match process::pidfd(init.pid) {
+            Err(error) if sys::is(&error, libc::ESRCH) => return Err(gone()),
+            other => other.doing(format!("reaching init of container {:?}", self.record.id))?,
+        };
         // The number may have gone to another process before it was pinned.
-        match self.record.living_init() {
-            Some(init) => Ok((init, pinned)),
-            None => Err(gone()),
-        }
+        Ok((self.living_init()?, pinned))
     }
 
     /// The driver and path of the container's group, when it has one.
@@ -118,6 +109,21 @@ impl Container {
         Some((driver.as_ref(), self.record.cgroup.as_str()))
     }
 
+    /// As `group`, for a command that needs it; the refusal names the `purpose`.
+    pub fn group_to(&self, purpose: &str) -> Result<(&dyn Driver, &str), String> {
+        let id = &self.record.id;
+        let missing = || format!("container {id:?} has no control group to {purpose}");
+        self.group().ok_or_else(missing)
+    }
+
+    /// Thaws the group if it is frozen: a process of v1 that was killed dies only then.
+    pub fn thaw(&self) -> Result<(), Failure> {
+        match self.group() {
+            Some((driver, path)) if driver.is_frozen(path) => driver.thaw(path),
+            _ => Ok(()),
+        }
+    }
+
     /// The scope of the group, when systemd has made it.
     pub fn scope(&self) -> Option<Scope> {
         self.record.scope.then(|| Scope::new(&self.record.cgroup))
@@ -127,10 +133,7 @@ impl Container {
     pub fn report(&self) -> Report {
         let record = &self.record;
         let status = self.status();
-        let pid = match (status, record.init) {
-            (Status::Stopped, _) | (_, None) => 0,
-            (_, Some(init)) => init.pid,
-        };
+        let pid = record.state(status).pid;
         let uid = std::fs::metadata(&self.state_dir.path).map_or(0, |meta| meta.uid());
         Report {
             oci_version: record.oci_version.clone(),
@@ -169,11 +172,10 @@ fn user_name(uid: u32) -> String {
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     users
         .lines()
-        .filter_map(|line| {
+        .find_map(|line| {
             let mut fields = line.split(':');
             let name = fields.next()?;
             (fields.nth(1)? == wanted).then(|| name.to_owned())
         })
-        .next()
         .unwrap_or_else(|| format!("#{uid}"))
 }

@@ -163,7 +163,7 @@ fn default_root() -> PathBuf {
 /// A path from the working directory, without `.` and `..`.
 pub fn absolute(path: &str) -> Result<PathBuf, CliError> {
     let whole = std::path::absolute(path)
-        .map_err(|error| CliError::new(format!("making path {path:?} absolute: {error}")))?;
+        .map_err(|error| format!("making path {path:?} absolute: {error}"))?;
     let mut clean = PathBuf::from("/");
     for part in whole.components() {
         match part {

@@ -8,8 +8,8 @@ use crate::foreground::write_pid_file;
 use crate::resctrl::Assignment;
 use crate::store::{ContainerDir, Identity, Record, START_SOCKET, check_id};
 use shoal_logs::record::Timestamp;
+use shoal_protocol::Doing;
 use shoal_protocol::oci::{Process, Seccomp, Status};
-use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::detect::Layout;
 use shoal_runtime::cgroup::{self, Access, Driver, Existing};
 use shoal_runtime::create::{self, CreatedInit, Options, StartGate};
@@ -27,9 +27,7 @@ pub struct Request {
     pub id: String,
     pub bundle: Option<String>,
     pub config: Option<String>,
-    pub pid_file: Option<PathBuf>,
-    pub console_socket: Option<PathBuf>,
-    pub pidfd_socket: Option<PathBuf>,
+    pub outputs: Outputs,
     pub preserve_fds: u32,
     pub no_pivot: bool,
     pub no_new_keyring: bool,
@@ -42,14 +40,11 @@ pub struct Request {
 impl Request {
     /// Reads the flags; paths are from the working directory of now.
     pub fn read(parsed: &Parsed, waits: bool) -> Result<Self, CliError> {
-        let path = |long: &str| parsed.given(long).map(absolute).transpose();
         Ok(Self {
             id: parsed.operands[0].clone(),
             bundle: parsed.text("bundle").map(str::to_owned),
             config: parsed.text("config").map(str::to_owned),
-            pid_file: path("pid-file")?,
-            console_socket: path("console-socket")?,
-            pidfd_socket: path("pidfd-socket")?,
+            outputs: Outputs::read(parsed)?,
             preserve_fds: parsed.number("preserve-fds")?.unwrap_or(0),
             no_pivot: parsed.on("no-pivot"),
             no_new_keyring: parsed.on("no-new-keyring"),
@@ -75,11 +70,8 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
     let mut bundle = Bundle::read(request.bundle.as_deref(), request.config.as_deref())?;
     let process = &mut bundle.spec.process;
     check_process(process)?;
-    check_terminal(
-        process.terminal,
-        request.detach,
-        request.console_socket.as_deref(),
-    )?;
+    let outputs = &request.outputs;
+    outputs.check_terminal(process.terminal, request.detach)?;
     let preserve_fds = context.pass_descriptors(request.preserve_fds, &mut process.env)?;
     check_id(&request.id)?;
     let linux = &bundle.spec.linux;
@@ -92,15 +84,10 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
     };
     let layout = context.layout()?;
     let scope = context.scope(&group);
-    let driver: Box<dyn Driver> = if context.cgroups_disabled {
-        Box::new(cgroup::Disabled)
-    } else {
-        let existing = if scope.is_some() {
-            Existing::Join
-        } else {
-            Existing::Keep
-        };
-        cgroup::driver_for_callers(&layout, existing)
+    let driver: Box<dyn Driver> = match scope {
+        _ if context.cgroups_disabled => Box::new(cgroup::Disabled),
+        Some(_) => cgroup::driver_for_callers(&layout, Existing::Join),
+        None => cgroup::driver_for_callers(&layout, Existing::Keep),
     };
     let mut plan = Plan::new(Input {
         container_id: request.id.clone(),
@@ -191,11 +178,7 @@ impl Draft<'_> {
             poststop: spec.hooks.poststop.clone(),
         };
         self.state_dir.write(&record)?;
-        let (stdio, console) = stdio(
-            spec.process.terminal,
-            request.detach,
-            request.console_socket.as_deref(),
-        )?;
+        let (stdio, console) = request.outputs.stdio(spec.process.terminal)?;
         let start_gate = if request.waits {
             StartGate::Socket {
                 dir: self.state_dir.dir(),
@@ -204,17 +187,9 @@ impl Draft<'_> {
         } else {
             StartGate::Channel
         };
-        let scope = self
-            .scope
-            .as_ref()
-            .map(|scope| -> Result<_, Failure> {
-                let resources = &spec.linux.resources;
-                Ok((
-                    scope,
-                    systemd::initial(layout, &self.plan.cgroup, resources)?,
-                ))
-            })
-            .transpose()?;
+        let properties = |_| systemd::initial(layout, &self.plan.cgroup, &spec.linux.resources);
+        let scope = self.scope.as_ref();
+        let scope = scope.zip(scope.map(properties).transpose()?);
         let log = context.log;
         log.debug(|| format!("nsexec container setup: cloning init of {}", record.id));
         if let Some(filter) = seccomp {
@@ -253,12 +228,7 @@ impl Draft<'_> {
         });
         record.init = Some(Identity::of(init.pid)?);
         self.state_dir.write(&record)?;
-        if let Some(path) = &request.pidfd_socket {
-            send_pidfd(path, init.pidfd.as_fd())?;
-        }
-        if let Some(path) = &request.pid_file {
-            write_pid_file(path, init.pid)?;
-        }
+        request.outputs.announce(init.pid, init.pidfd.as_fd())?;
         Ok((record, init, console))
     }
 
@@ -293,9 +263,26 @@ pub fn check_process(process: &Process) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Refuses a terminal that nobody would get, and a socket that nothing would come to, in the words that runc's callers know.
-pub fn check_terminal(terminal: bool, detach: bool, socket: Option<&Path>) -> Result<(), CliError> {
-    match (detach && terminal, socket) {
+/// Where the caller wants a new process's terminal, pidfd and pid.
+pub struct Outputs {
+    console_socket: Option<PathBuf>,
+    pidfd_socket: Option<PathBuf>,
+    pid_file: Option<PathBuf>,
+}
+
+impl Outputs {
+    pub fn read(parsed: &Parsed) -> Result<Self, CliError> {
+        let path = |long: &str| parsed.given(long).map(absolute).transpose();
+        Ok(Self {
+            console_socket: path("console-socket")?,
+            pidfd_socket: path("pidfd-socket")?,
+            pid_file: path("pid-file")?,
+        })
+    }
+
+    /// Refuses a terminal that nobody would get, and a socket that nothing would come to, in the words that runc's callers know.
+    pub fn check_terminal(&self, terminal: bool, detach: bool) -> Result<(), CliError> {
+        match (detach && terminal, &self.console_socket) {
         (true, None) => Err("cannot allocate tty if runc will detach without setting console socket; name one by --console-socket".into()),
         (false, Some(path)) => Err(format!(
             "cannot use console socket if runc will not detach or allocate tty; leave out --console-socket {}",
@@ -303,34 +290,33 @@ pub fn check_terminal(terminal: bool, detach: bool, socket: Option<&Path>) -> Re
         ).into()),
         _ => Ok(()),
     }
-}
-
-/// Where the standard streams go, and where a foreground terminal's master will arrive.
-pub fn stdio(
-    terminal: bool,
-    detach: bool,
-    console: Option<&Path>,
-) -> Result<(Stdio, Option<OwnedFd>), CliError> {
-    if !terminal {
-        return Ok((Stdio::Inherit, None));
     }
-    if detach {
-        let path = console.unwrap_or(Path::new(""));
-        let console_socket = connect("--console-socket", path)?;
-        return Ok((Stdio::Terminal { console_socket }, None));
-    }
-    let (ours, theirs) = socket::pair().doing("making a socket for the terminal")?;
-    let stdio = Stdio::Terminal {
-        console_socket: theirs,
-    };
-    Ok((stdio, Some(ours)))
-}
 
-/// Sends a descriptor of the new process to whoever listens at `path`.
-pub fn send_pidfd(path: &Path, pidfd: BorrowedFd<'_>) -> Result<(), CliError> {
-    let socket = connect("--pidfd-socket", path)?;
-    let sent = socket::send_with_fds(socket.as_fd(), b"pidfd", &[pidfd]);
-    Ok(sent.doing(format_args!("sending to --pidfd-socket {}", path.display()))?)
+    /// Where the standard streams go, and where a foreground terminal's master will arrive.
+    pub fn stdio(&self, terminal: bool) -> Result<(Stdio, Option<OwnedFd>), CliError> {
+        if !terminal {
+            return Ok((Stdio::Inherit, None));
+        }
+        if let Some(path) = &self.console_socket {
+            let console_socket = connect("--console-socket", path)?;
+            return Ok((Stdio::Terminal { console_socket }, None));
+        }
+        let (ours, console_socket) = socket::pair().doing("making a socket for the terminal")?;
+        Ok((Stdio::Terminal { console_socket }, Some(ours)))
+    }
+
+    /// Sends a descriptor of the new process and writes its pid, where those are wanted.
+    pub fn announce(&self, pid: i32, pidfd: BorrowedFd<'_>) -> Result<(), CliError> {
+        if let Some(path) = &self.pidfd_socket {
+            let socket = connect("--pidfd-socket", path)?;
+            let sent = socket::send_with_fds(socket.as_fd(), b"pidfd", &[pidfd]);
+            sent.doing(format_args!("sending to --pidfd-socket {}", path.display()))?;
+        }
+        if let Some(path) = &self.pid_file {
+            write_pid_file(path, pid)?;
+        }
+        Ok(())
+    }
 }
 
 fn connect(flag: &str, path: &Path) -> Result<OwnedFd, CliError> {

@@ -24,11 +24,8 @@ impl ForegroundWait {
         let watched: Vec<i32> = (1..=SIGNAL_MAX)
             .filter(|signal| !UNWATCHED.contains(signal))
             .collect();
-        let begin = || -> io::Result<OwnedFd> {
-            process::block_only(&watched)?;
-            process::signal_fd(&watched)
-        };
-        begin()
+        process::block_only(&watched)
+            .and_then(|()| process::signal_fd(&watched))
             .map(|signals| Self { signals })
             .doing("watching signals")
     }
@@ -39,14 +36,14 @@ impl ForegroundWait {
         pid: i32,
         pidfd: BorrowedFd<'_>,
         mut terminal: Option<&mut Terminal>,
-    ) -> Result<i32, Failure> {
+    ) -> Result<u8, Failure> {
         let doing = "waiting for the container's program";
         loop {
             if let Some(code) = reap(pid).doing(doing)? {
                 if let Some(terminal) = terminal {
                     terminal.drain();
                 }
-                return Ok(code);
+                return Ok(code as u8);
             }
             let none = process::poll_entry(-1, 0);
             let [master, stdin] = terminal.as_deref().map_or([none; 2], Terminal::polled);
@@ -72,15 +69,12 @@ impl ForegroundWait {
 
 /// Reaps every child that has ended; the exit code when `pid` is among them.
 fn reap(pid: i32) -> io::Result<Option<i32>> {
-    loop {
-        let (ended, status) = process::wait(-1, libc::WNOHANG)?;
-        if ended == 0 {
-            return Ok(None);
-        }
+    while let (ended @ 1.., status) = process::wait(-1, libc::WNOHANG)? {
         if ended == pid {
             return Ok(Some(signals::exit_of(status).0));
         }
     }
+    Ok(None)
 }
 
 /// Writes a process id so that it is read whole or not at all.
@@ -91,7 +85,7 @@ pub fn write_pid_file(path: &std::path::Path, pid: i32) -> Result<(), Failure> {
         .and_then(|name| name.to_str())
         .ok_or_else(|| Failure::invalid(&writing, "it names no file"))?;
     let dir = path.parent().and_then(|dir| dir.to_str()).unwrap_or("/");
-    let dir = file::open(dir, libc::O_RDONLY | libc::O_DIRECTORY).doing(&writing)?;
+    let dir = file::open_dir(dir).doing(&writing)?;
     let draft = format!(".{name}");
     let fd = file::openat(
         dir.as_fd(),

@@ -1,21 +1,19 @@
 //! Where errors, warnings and debug lines go: standard error, a file in the formats that podman, containerd and docker parse, syslog or the journal.
 
-use serde::Serialize;
+use serde_json::json;
 use shoal_logs::record::Timestamp;
-use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixDatagram;
 
-/// How bad it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
+/// Severity of a line, as the priority of syslog(3).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Level {
-    Debug,
-    Warning,
-    Error,
+    Error = 3,
+    Warning = 4,
+    Debug = 7,
 }
 
 impl Level {
@@ -26,15 +24,6 @@ impl Level {
             Self::Error => "error",
         }
     }
-
-    /// The priority of syslog(3).
-    fn priority(self) -> u8 {
-        match self {
-            Self::Error => 3,
-            Self::Warning => 4,
-            Self::Debug => 7,
-        }
-    }
 }
 
 /// User-level messages of syslog(3).
@@ -42,7 +31,7 @@ const FACILITY_USER: u8 = 1 << 3;
 
 enum Sink {
     Stderr,
-    File(RefCell<File>),
+    File(File),
     Syslog(UnixDatagram, String),
     Journal(UnixDatagram, String),
 }
@@ -110,18 +99,17 @@ impl Log {
             }
             Sink::Stderr => to_stderr(&self.formatted(level, &message)),
             // A log that cannot be written to must not fail the command.
-            Sink::File(file) => drop(
-                file.borrow_mut()
-                    .write_all(self.formatted(level, &message).as_bytes()),
-            ),
+            Sink::File(file) => {
+                drop((&*file).write_all(self.formatted(level, &message).as_bytes()))
+            }
             Sink::Syslog(socket, name) => {
-                let text = format!("<{}>{name}: {message}", FACILITY_USER | level.priority());
+                let text = format!("<{}>{name}: {message}", FACILITY_USER | level as u8);
                 drop(socket.send(text.as_bytes()));
             }
             Sink::Journal(socket, name) => {
                 let text = format!(
                     "PRIORITY={}\nSYSLOG_IDENTIFIER={name}\nMESSAGE={message}\n",
-                    level.priority()
+                    level as u8
                 );
                 drop(socket.send(text.as_bytes()));
             }
@@ -129,26 +117,14 @@ impl Log {
     }
 
     fn formatted(&self, level: Level, message: &str) -> String {
-        #[derive(Serialize)]
-        struct Line<'a> {
-            level: Level,
-            msg: &'a str,
-            time: String,
-        }
         let now = Timestamp {
             nanoseconds: 0,
             ..Timestamp::now()
         };
         let time = now.rfc3339();
         if self.json {
-            let line = Line {
-                level,
-                msg: message,
-                time,
-            };
-            let mut text = serde_json::to_string(&line).expect("a line is plain data");
-            text.push('\n');
-            return text;
+            let line = json!({"level": level.word(), "msg": message, "time": time});
+            return format!("{line}\n");
         }
         let quoted = message.replace('\\', "\\\\").replace('"', "\\\"");
         format!("time=\"{time}\" level={} msg=\"{quoted}\"\n", level.word())
@@ -172,7 +148,7 @@ fn sink(to: &str) -> Result<Sink, String> {
             .create(true)
             .mode(0o644)
             .open(value)
-            .map(|file| Sink::File(RefCell::new(file)))
+            .map(Sink::File)
             .map_err(|error| format!("opening --log {value:?}: {error}")),
         "syslog" => Ok(Sink::Syslog(datagram("/dev/log")?, value.to_owned())),
         "journald" => Ok(Sink::Journal(

@@ -3,8 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use shoal_protocol::Failure;
 use shoal_protocol::oci::IntelRdt;
+use shoal_protocol::{Failure, ignore_missing};
+use shoal_runtime::proc;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,12 +32,8 @@ pub struct Assignment {
 
 /// Where resctrl is mounted, by /proc/self/mountinfo.
 pub fn mount_point(mountinfo: &str) -> Option<PathBuf> {
-    mountinfo.lines().find_map(|line| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let is_resctrl = file_system.split(' ').next() == Some("resctrl");
-        let path = mount.split(' ').nth(4).filter(|_| is_resctrl)?;
-        Some(PathBuf::from(path.replace("\\040", " ")))
-    })
+    let mut mounts = proc::mounts(mountinfo).into_iter();
+    Some(mounts.find(|mount| mount.kind == "resctrl")?.point)
 }
 
 impl Assignment {
@@ -124,10 +121,7 @@ impl Assignment {
     /// Puts a process there, and what it will start.
     pub fn join(&self, pid: i32) -> Result<(), Failure> {
         // A monitoring group takes processes of its class only.
-        for group in [Some(&self.class), self.monitor.as_ref()]
-            .into_iter()
-            .flatten()
-        {
+        for group in std::iter::once(&self.class).chain(&self.monitor) {
             self.write(&group.join("tasks"), &pid.to_string())?;
         }
         Ok(())
@@ -151,12 +145,8 @@ impl Assignment {
             Some(monitor) => monitor,
             None => return Ok(()),
         };
-        match fs::remove_dir(own) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(self.complain(format!("removing {}", own.display()), &error))
-            }
-            _ => Ok(()),
-        }
+        ignore_missing(fs::remove_dir(own))
+            .map_err(|error| self.complain(format!("removing {}", own.display()), &error))
     }
 
     /// Statistics of the container, in the shape of runc's `events --stats`.
@@ -176,21 +166,6 @@ impl Assignment {
         }
         let lines: Vec<&str> = schemata.lines().map(str::trim).collect();
         told.insert("schemata".to_owned(), json!(lines));
-        let info = |names: &[&str], directory: &str| -> Map<String, Value> {
-            let number = |name: &str| {
-                let text =
-                    fs::read_to_string(self.root.join("info").join(directory).join(name)).ok()?;
-                let text = text.trim();
-                Some(match text.parse::<u64>() {
-                    Ok(number) if name != "cbm_mask" => json!(number),
-                    _ => json!(text),
-                })
-            };
-            names
-                .iter()
-                .filter_map(|name| Some(((*name).to_owned(), number(name)?)))
-                .collect()
-        };
         for (key, directory, names) in [
             (
                 "l3_cache_info",
@@ -208,7 +183,7 @@ impl Assignment {
                 ],
             ),
         ] {
-            let values = info(names, directory);
+            let values = values(&self.root.join("info").join(directory), names);
             if !values.is_empty() {
                 told.insert(key.to_owned(), json!(values));
             }
@@ -236,15 +211,10 @@ impl Assignment {
             ("mbm_stats", &["mbm_total_bytes", "mbm_local_bytes"][..]),
             ("cmt_stats", &["llc_occupancy"]),
         ] {
-            let of = |cache: &PathBuf| -> Map<String, Value> {
-                let number = |name: &str| {
-                    let text = fs::read_to_string(cache.join(name)).ok()?;
-                    text.trim().parse::<u64>().ok()
-                };
-                names
-                    .iter()
-                    .filter_map(|name| Some(((*name).to_owned(), json!(number(name)?))))
-                    .collect()
+            let of = |cache: &PathBuf| {
+                let mut counters = values(cache, names);
+                counters.retain(|_, value| value.is_number());
+                counters
             };
             let values: Vec<Map<String, Value>> = caches
                 .iter()
@@ -401,6 +371,19 @@ fn holds(schemata: &str, line: &str) -> bool {
 /// A number without its leading zeros; what is none stays as it is.
 fn number(text: &str, radix: u32) -> String {
     u64::from_str_radix(text, radix).map_or_else(|_| text.to_owned(), |value| value.to_string())
+}
+
+/// The values of these files of a directory, as far as they are there: numbers where they are decimal ones.
+fn values(directory: &Path, names: &[&str]) -> Map<String, Value> {
+    let read = |name: &&str| {
+        let text = fs::read_to_string(directory.join(name)).ok()?;
+        let value = match text.trim().parse::<u64>() {
+            Ok(number) if *name != "cbm_mask" => json!(number),
+            _ => json!(text.trim()),
+        };
+        Some(((*name).to_owned(), value))
+    };
+    names.iter().filter_map(read).collect()
 }
 
 #[cfg(test)]

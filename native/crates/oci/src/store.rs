@@ -6,7 +6,7 @@
 use crate::resctrl::Assignment;
 use serde::{Deserialize, Serialize};
 use shoal_protocol::oci::{self, Hook, Linux, Spec, State, Status};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode, ignore_missing};
 use shoal_runtime::cgroup::detect::Layout;
 use shoal_runtime::sys::file;
 use shoal_runtime::{id, proc, sys};
@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// Longest container id, in bytes: what runc takes, and every file system.
 pub const ID_BYTES_MAX: usize = 1024;
@@ -30,8 +30,6 @@ pub const FILTER_FILE: &str = "seccomp.bpf";
 pub const START_SOCKET: &str = "start.sock";
 /// How long a command waits for another one on the same container.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often it looks; flock has no wait with a time limit.
-const LOCK_POLL: Duration = Duration::from_millis(2);
 /// File systems whose contents do not outlive a boot (statfs(2)).
 const TMPFS_MAGIC: i64 = 0x0102_1994;
 const RAMFS_MAGIC: i64 = 0x8584_58f6;
@@ -173,7 +171,7 @@ impl Root {
         let making = format!("making state directory {}", path.display());
         // Once more for a creator or remover that was killed, or came between two of the steps.
         for _ in 0..3 {
-            match make_dir(&path, 0o711) {
+            match std::fs::DirBuilder::new().mode(0o711).create(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     std::fs::DirBuilder::new()
                         .recursive(true)
@@ -189,11 +187,11 @@ impl Root {
                 }
                 other => other.doing(&making)?,
             }
-            let dir = match open_dir(&path) {
+            let dir = match file::open_dir(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 other => other.doing(&making)?,
             };
-            if !file::try_lock(dir.as_fd()).doing(&making)? {
+            if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&making)? {
                 return Err(taken());
             }
             let state_dir = ContainerDir {
@@ -216,7 +214,7 @@ impl Root {
     pub fn find(&self, id: &str) -> Result<(ContainerDir, Record), Failure> {
         check_id(id)?;
         let path = self.path.join(id);
-        let dir = open_dir(&path).map_err(|error| match error.kind() {
+        let dir = file::open_dir(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => missing(id),
             _ => Failure::io(
                 format!("opening state directory {}", path.display()),
@@ -244,16 +242,10 @@ impl Root {
     /// Ids of everything in the directory, in order; none when it is not there and need not be.
     pub fn ids(&self, required: bool) -> Result<Vec<String>, Failure> {
         let entries = match std::fs::read_dir(&self.path) {
-            Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound && !required => {
                 return Ok(Vec::new());
             }
-            Err(error) => {
-                return Err(Failure::io(
-                    format!("reading --root {}", self.path.display()),
-                    &error,
-                ));
-            }
+            other => other.doing(format_args!("reading --root {}", self.path.display()))?,
         };
         let mut ids: Vec<String> = entries
             .flatten()
@@ -286,17 +278,11 @@ impl ContainerDir {
 
     /// Waits for the lock; fails when another command holds it for long.
     pub fn lock(&self) -> Result<(), Failure> {
-        let deadline = Instant::now() + LOCK_TIMEOUT;
         let doing = format!("locking container {:?}", self.id);
-        loop {
-            if file::try_lock(self.dir()).doing(&doing)? {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                return Err(Failure::conflict(doing, "another command is working on it"));
-            }
-            std::thread::sleep(LOCK_POLL);
+        if file::try_lock(self.dir(), LOCK_TIMEOUT).doing(&doing)? {
+            return Ok(());
         }
+        Err(Failure::conflict(doing, "another command is working on it"))
     }
 
     /// Gives the lock up, for this process and for whoever has inherited the descriptor.
@@ -307,22 +293,12 @@ impl ContainerDir {
 
     /// The record as it is now.
     pub fn record(&self) -> Result<Record, Failure> {
+        let doing = format!("reading {}", self.path.join(STATE_FILE).display());
         let bytes = match file::read_at(self.dir(), STATE_FILE) {
-            Ok(bytes) => bytes,
             Err(error) if sys::is(&error, libc::ENOENT) => return Err(missing(&self.id)),
-            Err(error) => {
-                return Err(Failure::io(
-                    format!("reading {}", self.path.join(STATE_FILE).display()),
-                    &error,
-                ));
-            }
+            other => other.doing(&doing)?,
         };
-        serde_json::from_slice(&bytes).map_err(|error| {
-            Failure::invalid(
-                format!("reading {}", self.path.join(STATE_FILE).display()),
-                error.to_string(),
-            )
-        })
+        serde_json::from_slice(&bytes).map_err(|error| Failure::invalid(doing, error.to_string()))
     }
 
     /// Writes the record so that it is seen whole or not at all.
@@ -385,21 +361,8 @@ impl ContainerDir {
     /// Removes the directory; the record goes first, so that the container is gone whole.
     pub fn remove(&self) -> Result<(), Failure> {
         let removing = format!("removing state directory {}", self.path.display());
-        for name in [STATE_FILE, EXEC_FILE, FILTER_FILE] {
-            match std::fs::remove_file(self.path.join(name)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                other => other.doing(&removing)?,
-            }
-        }
-        match std::fs::remove_dir(&self.path) {
-            Err(error) if sys::is(&error, libc::ENOTEMPTY) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            other => return other.doing(removing),
-        }
-        match std::fs::remove_dir_all(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.doing(removing),
-        }
+        ignore_missing(std::fs::remove_file(self.path.join(STATE_FILE))).doing(&removing)?;
+        ignore_missing(std::fs::remove_dir_all(&self.path)).doing(removing)
     }
 
     fn is_removed(&self) -> bool {
@@ -437,17 +400,6 @@ fn spec_for_exec(spec: &Spec) -> Spec {
         },
         ..Spec::default()
     }
-}
-
-fn make_dir(path: &Path, mode: u32) -> io::Result<()> {
-    std::fs::DirBuilder::new().mode(mode).create(path)
-}
-
-fn open_dir(path: &Path) -> io::Result<OwnedFd> {
-    let path = path
-        .to_str()
-        .ok_or_else(|| io::Error::from_raw_os_error(libc::EILSEQ))?;
-    file::open(path, libc::O_RDONLY | libc::O_DIRECTORY)
 }
 
 #[cfg(test)]

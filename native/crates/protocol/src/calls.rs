@@ -367,31 +367,21 @@ pub fn parse<T: serde::de::DeserializeOwned>(call: &str, body: &[u8]) -> Result<
 /// The bytes of an answer to request `id`.
 pub fn reply(id: u64, answer: &Result<serde_json::Value, Failure>) -> Vec<u8> {
     #[derive(Serialize)]
-    struct Done<'a> {
+    struct Reply<'a> {
         id: u64,
         ok: bool,
-        value: &'a serde_json::Value,
-    }
-    #[derive(Serialize)]
-    struct Failed<'a> {
-        id: u64,
-        ok: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<&'a serde_json::Value>,
         #[serde(flatten)]
-        failure: &'a Failure,
+        failure: Option<&'a Failure>,
     }
-    let bytes = match answer {
-        Ok(value) => serde_json::to_vec(&Done {
-            id,
-            ok: true,
-            value,
-        }),
-        Err(failure) => serde_json::to_vec(&Failed {
-            id,
-            ok: false,
-            failure,
-        }),
+    let reply = Reply {
+        id,
+        ok: answer.is_ok(),
+        value: answer.as_ref().ok(),
+        failure: answer.as_ref().err(),
     };
-    bytes.expect("answers are plain data with string keys")
+    serde_json::to_vec(&reply).expect("answers are plain data with string keys")
 }
 
 #[cfg(test)]

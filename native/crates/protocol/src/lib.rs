@@ -79,6 +79,12 @@ impl Failure {
         }
     }
 
+    /// The same failure in other words.
+    pub fn with_message(self, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { message, ..self }
+    }
+
     /// A failed system call or file operation; ENOSPC and EDQUOT become `full`.
     pub fn io(doing: impl Into<String>, error: &io::Error) -> Self {
         const ENOSPC: i32 = 28;
@@ -91,7 +97,7 @@ impl Failure {
         Self {
             code,
             errno,
-            message: error.to_string(),
+            message: describe(error),
             doing: doing.into(),
         }
     }
@@ -105,19 +111,31 @@ impl std::fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+/// The words of an error without Rust's `(os error 2)`, which neither runc nor dockerd shows. shoald tells some failures apart by these words.
+pub fn describe(error: &io::Error) -> String {
+    let text = error.to_string();
+    match text.rsplit_once(" (os error ") {
+        Some((words, _)) if error.raw_os_error().is_some() => words.to_owned(),
+        _ => text,
+    }
+}
+
+/// The outcome of an operation for which a missing file means that there is nothing to do.
+pub fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
 /// Reads one whole frame; `None` when the peer closed between frames.
 pub fn read_frame(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let mut header = [0u8; 4];
-    let mut got = 0;
-    while got < header.len() {
-        match from.read(&mut header[got..]) {
-            Ok(0) if got == 0 => return Ok(None),
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(count) => got += count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
+    match from.read_exact(&mut header[..1]) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        other => other?,
     }
+    from.read_exact(&mut header[1..])?;
     let length = u32::from_be_bytes(header) as usize;
     if length > FRAME_BYTES_MAX {
         return Err(io::Error::new(

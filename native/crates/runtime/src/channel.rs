@@ -152,15 +152,7 @@ pub(crate) fn join_groups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, Fa
 /// Has the parent make the tree of a bind. Ends this process when there is no parent any more.
 pub(crate) fn ask_source(channel: BorrowedFd<'_>, index: usize) -> Result<OwnedFd, Failure> {
     send(channel, &InitMessage::Source { index });
-    let mut buffer = [0u8; 8];
-    match socket::receive_with_fds(channel, &mut buffer) {
-        Ok((length, mut trees))
-            if ParentMessage::Source.is(&buffer[..length]) && !trees.is_empty() =>
-        {
-            Ok(trees.swap_remove(0))
-        }
-        _ => process::exit_now(1),
-    }
+    Ok(socket::receive_fd(channel).unwrap_or_else(|| process::exit_now(1)))
 }
 
 /// Says that the process is in its groups, or by what it is to put itself there, with the view of them if there is one already.
@@ -179,7 +171,7 @@ pub(crate) fn tell_attached(
 
 /// Stands for this process, which is about to clone the one that goes on. Ends it where that cannot be had.
 pub(crate) fn pin_between(channel: BorrowedFd<'_>) -> OwnedFd {
-    process::own_pidfd().unwrap_or_else(|error| {
+    process::pidfd(std::process::id().cast_signed()).unwrap_or_else(|error| {
         exit_with_error(channel, Failure::io("pinning the process between", &error))
     })
 }
@@ -187,9 +179,8 @@ pub(crate) fn pin_between(channel: BorrowedFd<'_>) -> OwnedFd {
 /// Waits until the process that made this one, and tells of it, has ended. What this one says of itself must come after that:
 /// who hears first that it has failed would not know whom to wait for.
 pub(crate) fn await_told(parent: BorrowedFd<'_>) {
-    let mut fds = [process::watch(&parent, libc::POLLIN)];
     // A parent that does not end is ended by whoever waits for its report.
-    drop(process::poll(&mut fds, TELL_TIMEOUT_MS));
+    drop(process::readable(&parent, TELL_TIMEOUT_MS));
 }
 
 /// Says why there will be no program, and ends this process.
@@ -201,19 +192,10 @@ pub(crate) fn exit_with_error(channel: BorrowedFd<'_>, failed: impl Into<StartEr
 
 /// The next report; None at the end of the channel. Fails when none comes within `timeout_ms` (-1: never).
 pub fn next_report(channel: BorrowedFd<'_>, timeout_ms: i32) -> io::Result<Option<InitMessage>> {
-    if timeout_ms >= 0 {
-        let mut fds = [process::watch(&channel, libc::POLLIN)];
-        if process::poll(&mut fds, timeout_ms)? == 0 {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
+    if timeout_ms >= 0 && !process::readable(&channel, timeout_ms)? {
+        return Err(io::ErrorKind::TimedOut.into());
     }
-    // Mostly it is the end of the channel: the room for a long report would have to be faulted in.
-    let length = socket::next_length(channel).unwrap_or(REPORT_BYTES_MAX);
-    let mut buffer = vec![0u8; length.clamp(1, REPORT_BYTES_MAX)];
-    match socket::receive(channel, &mut buffer)? {
-        0 => Ok(None),
-        length => Ok(serde_json::from_slice(&buffer[..length]).ok()),
-    }
+    Ok(serde_json::from_slice(&socket::receive_whole(channel)?).ok())
 }
 
 /// Hears of the process that `first` has made, and waits for the end of `first`. None when that ends without a word.
@@ -243,20 +225,16 @@ pub fn await_exec(
 ) -> Result<(), StartError> {
     let task = "starting the program";
     loop {
-        match next_report(channel, -1) {
-            Ok(None) => return Ok(()),
-            Ok(Some(InitMessage::Failed { failure, exit_code })) => {
+        match next_report(channel, -1).doing(task)? {
+            None => return Ok(()),
+            Some(InitMessage::Failed { failure, exit_code }) => {
                 return Err(StartError { failure, exit_code });
             }
-            Ok(Some(InitMessage::Listening { number })) => {
-                hand_on(channel, listener, number)?;
+            Some(InitMessage::Listening { number }) => hand_on(channel, listener, number)?,
+            Some(other) => {
+                let why = format!("init said {other:?} out of turn");
+                return Err(Failure::system(task, why).into());
             }
-            Ok(Some(other)) => {
-                return Err(
-                    Failure::system(task, format!("init said {other:?} out of turn")).into(),
-                );
-            }
-            Err(error) => return Err(Failure::io(task, &error).into()),
         }
     }
 }

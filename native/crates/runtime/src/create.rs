@@ -225,14 +225,13 @@ fn make(plan: &Plan, options: &Options<'_>, made: &mut Made) -> Result<CreatedIn
         seccomp: options.seccomp,
         no_pivot: options.no_pivot,
         new_keyring: !options.no_new_keyring,
-        at_once: matches!(options.start_gate, StartGate::Immediately { .. }),
+        exec: match options.start_gate {
+            StartGate::Immediately { exec } => Some(exec),
+            _ => None,
+        },
         labels: &labels,
     };
-    let exec = match options.start_gate {
-        StartGate::Immediately { exec } => Some(exec),
-        _ => None,
-    };
-    let pid = clone_init(args, exec, &channel, &mut made.children)?;
+    let pid = clone_init(args, &channel, &mut made.children)?;
     let pidfd = process::pidfd(pid).doing("pinning init")?;
     if let Err(failure) = settle(plan, options, &context, pid, &channel, &mut made.group) {
         // Init that has ended meanwhile cannot be attached: its own word tells why.
@@ -276,12 +275,7 @@ fn open_joins(plan: &Plan) -> Result<Vec<NamespaceFd>, Failure> {
 }
 
 /// Clones init, by a process in between where the namespaces need one; gives its pid.
-fn clone_init(
-    args: InitArgs<'_>,
-    exec: Option<BorrowedFd<'_>>,
-    channel: &OwnedFd,
-    born: &mut Vec<i32>,
-) -> Result<i32, Failure> {
+fn clone_init(args: InitArgs<'_>, channel: &OwnedFd, born: &mut Vec<i32>) -> Result<i32, Failure> {
     let kinds = &args.plan.namespaces;
     let between = kinds.need_two_steps();
     let side = process::clone(&process::Clone {
@@ -296,8 +290,8 @@ fn clone_init(
             affinity::move_child_off_cpu(pid);
             pid
         }
-        process::Side::Child if between => init::run_between(&args, exec),
-        process::Side::Child => init::run(&args, exec),
+        process::Side::Child if between => init::run_between(&args),
+        process::Side::Child => init::run(&args),
     };
     drop(args);
     if !between {
@@ -375,11 +369,7 @@ pub fn set_oom_score(pid: i32, score: i32) -> Result<(), Failure> {
 
 /// The failure that init has reported already, if any.
 fn early_failure(channel: &OwnedFd) -> Option<Failure> {
-    let mut fds = [process::watch(&channel, libc::POLLIN)];
-    if process::poll(&mut fds, 0).ok()? == 0 {
-        return None;
-    }
-    match channel::next_report(channel.as_fd(), -1) {
+    match channel::next_report(channel.as_fd(), 0) {
         Ok(Some(InitMessage::Failed { failure, .. })) => Some(failure),
         _ => None,
     }

@@ -1,6 +1,7 @@
 //! A mount namespace that holds an empty directory and nothing else. Whoever copies it instead of the host's copies no mounts, and has none to
 //! leave behind: detaching the host's from a new namespace waits for an RCU grace period of the kernel.
 
+use crate::sys::mount::INERT;
 use crate::sys::{FsContext, Kernel, MountAttr, Syscall, file, process, socket};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -52,11 +53,7 @@ fn make() -> io::Result<OwnedFd> {
     calls.change_dir(tree.as_fd())?;
     calls.pivot_root()?;
     calls.unmount(c".", libc::MNT_DETACH)?;
-    let readonly = MountAttr {
-        set: libc::MOUNT_ATTR_RDONLY,
-        ..MountAttr::default()
-    };
-    calls.mount_setattr(tree.as_fd(), &readonly, false)?;
+    calls.mount_setattr(tree.as_fd(), &MountAttr::READ_ONLY, false)?;
     Ok(own)
 }
 
@@ -67,5 +64,5 @@ fn empty() -> io::Result<OwnedFd> {
     draft.set("mode", "755")?;
     draft.set("size", "0")?;
     draft.set("nr_inodes", "3")?;
-    draft.mount(libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC)
+    draft.mount(INERT)
 }

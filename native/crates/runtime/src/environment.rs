@@ -10,13 +10,7 @@ pub(crate) fn complete(env: &[String], uid: u32) -> Vec<String> {
     let mut kept: Vec<String> = env
         .iter()
         .rev()
-        .filter(|entry| {
-            seen.insert(
-                entry
-                    .split_once('=')
-                    .map_or(entry.as_str(), |(name, _)| name),
-            )
-        })
+        .filter(|entry| seen.insert(entry.split('=').next()))
         .filter(|entry| entry.as_str() != "HOME=")
         .cloned()
         .collect();

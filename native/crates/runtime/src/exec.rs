@@ -8,8 +8,8 @@ use crate::labels::Labels;
 use crate::lookup::StartError;
 use crate::namespaces::Namespaces;
 use crate::plan;
-use crate::program::{self, Program};
-use crate::streams::{self, Stdio, Streams};
+use crate::program::{self, NoReturn, Program};
+use crate::streams::{self, Stdio};
 use crate::sys::{affinity, file, process, socket};
 use crate::{console, create, devices, rlimits, scheduling, userns};
 use shoal_protocol::oci;
@@ -78,23 +78,21 @@ pub fn exec(options: &ExecOptions<'_>) -> Result<ExecProcess, StartError> {
         pidfd: process.pidfd.as_fd(),
         agent: Agent { seccomp, state },
     });
-    match channel::await_exec(process.channel.as_fd(), listener.as_ref()) {
-        Ok(()) => Ok(process),
-        Err(failed) => {
-            drop(process::wait(process.pid, 0));
-            Err(failed)
-        }
-    }
+    channel::await_exec(process.channel.as_fd(), listener.as_ref())
+        .inspect_err(|_| drop(process::wait(process.pid, 0)))?;
+    Ok(process)
 }
 
 /// Starts the process; whether its program runs is told by its channel. The caller has one thread.
 pub fn begin(options: &ExecOptions<'_>) -> Result<ExecProcess, Failure> {
     let mut born = Vec::new();
-    let begun = enter(options, &mut born);
-    if begun.is_err() {
-        born.into_iter().for_each(process::end_child);
-    }
-    begun
+    enter(options, &mut born).inspect_err(|_| born.into_iter().for_each(process::end_child))
+}
+
+/// The root of the container that has this process.
+pub fn root_of(pid: i32) -> Result<OwnedFd, Failure> {
+    let path = format!("/proc/{pid}/root");
+    file::open(path, libc::O_PATH | libc::O_DIRECTORY).doing("opening the container's root")
 }
 
 /// Arguments of the new process, which it has as a copy of its parent.
@@ -128,21 +126,9 @@ fn enter(options: &ExecOptions<'_>, born: &mut Vec<i32>) -> Result<ExecProcess, 
     scheduling::validate(options.process, None)?;
     let (channel, theirs) = socket::pair().doing("making the process's channel")?;
     let kinds = kinds(options)?;
-    let root = if kinds & libc::CLONE_NEWNS == 0 {
-        let path = format!("/proc/{}/root", options.pid);
-        Some(
-            file::open(&path, libc::O_PATH | libc::O_DIRECTORY)
-                .doing("opening the container's root")?,
-        )
-    } else {
-        None
-    };
-    let null = match options.stdio {
-        Stdio::Fds(Streams { stdin: None, .. }) => {
-            Some(devices::null(libc::O_RDONLY).doing("opening /dev/null for stdin")?)
-        }
-        _ => None,
-    };
+    let root = (kinds & libc::CLONE_NEWNS == 0).then(|| root_of(options.pid));
+    let root = root.transpose()?;
+    let null = options.stdio.null()?;
     // Only v2 clones into a group.
     let cgroup = match options.below {
         [] => options.driver.join_target(options.cgroup, options.pid),
@@ -248,7 +234,7 @@ fn run(args: &ExecArgs<'_>) -> ! {
             process::exit_now(0)
         }
         Ok(process::Side::Child) => {
-            let failed = become_program(args);
+            let Err(failed) = become_program(args);
             if let Some(first) = &first {
                 channel::await_told(first.as_fd());
             }
@@ -259,7 +245,7 @@ fn run(args: &ExecArgs<'_>) -> ! {
 }
 
 /// Enters the namespaces; the child goes on as the program, and the parent, where there is one, has only to end.
-fn go_in(args: &ExecArgs<'_>) -> Result<process::Side<i32>, Failure> {
+fn go_in(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
     let affinity = args.options.process.exec_cpu_affinity.as_ref();
     // Without one it has the CPUs of its groups, and not those that its parent happens to be bound to.
     affinity::reset();
@@ -268,7 +254,7 @@ fn go_in(args: &ExecArgs<'_>) -> Result<process::Side<i32>, Failure> {
     }
     process::die_with_parent(libc::SIGKILL).doing("binding the process to its parent")?;
     // From here the container may see this process, and its memory and descriptors are the host's (CVE-2016-9962).
-    process::set_dumpable(false).doing("hiding the process from the container")?;
+    process::set_undumpable().doing("hiding the process from the container")?;
     let pid = args.options.pid;
     process::join_namespace(args.options.pidfd, args.kinds)
         .doing(format_args!("entering the namespaces of process {pid}"))?;
@@ -292,11 +278,8 @@ fn go_in(args: &ExecArgs<'_>) -> Result<process::Side<i32>, Failure> {
     .doing("cloning the process into the container")
 }
 
-fn become_program(args: &ExecArgs<'_>) -> StartError {
-    let null = match surround(args) {
-        Ok(null) => null,
-        Err(failure) => return failure.into(),
-    };
+fn become_program(args: &ExecArgs<'_>) -> NoReturn {
+    let null = surround(args)?;
     let options = args.options;
     let program = Program {
         process: options.process,
@@ -313,7 +296,7 @@ fn become_program(args: &ExecArgs<'_>) -> StartError {
         memory_policy: options.spec.linux.memory_policy.as_ref(),
         keep_groups: options.keep_groups,
     };
-    program::become_program(&program, None)
+    program::execute(&program, &program::prepare(&program)?, None)
 }
 
 /// Steps between the namespaces and the program; gives a stdin for programs that have none, if the container can.
@@ -323,7 +306,7 @@ fn surround(args: &ExecArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     if args.limited_outside() {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
         userns::become_root(&options.process.user)?;
-        process::set_dumpable(false).doing("hiding the process from the container")?;
+        process::set_undumpable().doing("hiding the process from the container")?;
     }
     rustix::process::setsid().doing("making a session")?;
     if let Stdio::Terminal { console_socket } = options.stdio {

@@ -1,11 +1,10 @@
 //! Hooks of a configuration (config.md "POSIX-platform Hooks"): programs run one after the other with the container's state on stdin.
 
-use crate::sys::{file, process as sys};
+use crate::sys::{check_no_nul, file, process as sys};
 use shoal_protocol::{Doing, Failure, oci};
 use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Read, Seek};
-use std::os::fd::OwnedFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, Stdio};
 
@@ -25,29 +24,22 @@ pub fn validate(hooks: &oci::Hooks) -> Result<(), Failure> {
         ("poststop", &hooks.poststop),
     ] {
         for (index, hook) in list.iter().enumerate() {
-            let doing = || format!("reading hooks.{name}[{index}]");
-            if !hook.path.starts_with('/') {
-                return Err(Failure::invalid(
-                    doing(),
-                    format!("path {:?} is not absolute; begin it with /", hook.path),
-                ));
-            }
-            if let Some(timeout) = hook.timeout.filter(|timeout| *timeout <= 0) {
-                return Err(Failure::invalid(
-                    doing(),
-                    format!("timeout {timeout} is not greater than zero"),
-                ));
-            }
-            let texts = hook.args.iter().chain(&hook.env).chain([&hook.path]);
-            if let Some(text) = texts.into_iter().find(|text| text.contains('\0')) {
-                return Err(Failure::invalid(
-                    doing(),
-                    format!("{text:?} holds a NUL byte"),
-                ));
-            }
+            let refuse = |why| Failure::invalid(format!("reading hooks.{name}[{index}]"), why);
+            check(hook).map_err(refuse)?;
         }
     }
     Ok(())
+}
+
+fn check(hook: &oci::Hook) -> Result<(), String> {
+    let path = &hook.path;
+    if !path.starts_with('/') {
+        return Err(format!("path {path:?} is not absolute; begin it with /"));
+    }
+    if let Some(timeout @ ..=0) = hook.timeout {
+        return Err(format!("timeout {timeout} is not greater than zero"));
+    }
+    check_no_nul(hook.args.iter().chain(&hook.env).chain([path]))
 }
 
 /// Runs `hooks` (all of kind `name`) in order, with `state` as JSON on stdin, until one fails; the failure says which and why.
@@ -146,8 +138,8 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
     let pid = i32::try_from(child.id()).expect("pids fit i32");
     let mut late = false;
     if let Some(seconds) = hook.timeout {
-        let pidfd = sys::pidfd(pid)?;
-        late = !ended_within(&pidfd, seconds)?;
+        let timeout_ms = i32::try_from(seconds.saturating_mul(1000)).unwrap_or(i32::MAX);
+        late = !sys::readable(&sys::pidfd(pid)?, timeout_ms)?;
         if late {
             child.kill()?;
         }
@@ -187,12 +179,6 @@ fn killed_by(signal: i32) -> String {
         }
     };
     format!("killed by signal {signal} ({words})")
-}
-
-fn ended_within(pidfd: &OwnedFd, seconds: i64) -> io::Result<bool> {
-    let mut fds = [sys::watch(&pidfd, libc::POLLIN)];
-    let timeout_ms = i32::try_from(seconds.saturating_mul(1000)).unwrap_or(i32::MAX);
-    Ok(sys::poll(&mut fds, timeout_ms)? > 0)
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use crate::lookup::{self, StartError};
 use crate::mounts::MountContext;
 use crate::namespaces::{self, NEWTIME};
 use crate::plan::Plan;
-use crate::program::{self, Program};
-use crate::streams::{self, Stdio, Streams};
+use crate::program::{self, NoReturn, Program};
+use crate::streams::{self, Stdio};
 use crate::sys::{Kernel, affinity, file, process, socket};
 use crate::{console, devices, empty_mount_ns, environment, hooks, userns};
 use shoal_protocol::oci::{State, Status};
@@ -56,20 +56,20 @@ pub(crate) struct InitArgs<'a> {
     pub seccomp: Option<&'a Filter>,
     pub no_pivot: bool,
     pub new_keyring: bool,
-    /// The start follows at once.
-    pub at_once: bool,
+    /// The pipe of `StartGate::Immediately`: the start follows at once.
+    pub exec: Option<BorrowedFd<'a>>,
     pub labels: &'a Labels,
 }
 
 /// Runs as the process between parent and init: enters what holds only for children, clones init as its sibling, and ends.
-pub(crate) fn run_between(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> ! {
+pub(crate) fn run_between(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
     let first = channel::pin_between(channel);
     match enter_and_clone(args) {
         Ok(process::Side::Child) => {
             channel::await_told(first.as_fd());
             drop(first);
-            run(args, exec)
+            run(args)
         }
         Ok(process::Side::Parent(pid)) => {
             channel::send(channel, &InitMessage::Born { pid });
@@ -79,8 +79,8 @@ pub(crate) fn run_between(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> 
     }
 }
 
-fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side<i32>, Failure> {
-    process::set_dumpable(false).doing("hiding init from the container")?;
+fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
+    process::set_undumpable().doing("hiding init from the container")?;
     let kinds = &args.plan.namespaces;
     join(args, |kind| {
         !matches!(kind, libc::CLONE_NEWNS | libc::CLONE_NEWCGROUP)
@@ -108,18 +108,10 @@ fn join(args: &InitArgs<'_>, wanted: impl Fn(i32) -> bool) -> Result<(), Failure
             opened.path
         ))
     };
-    let is_user = |opened: &&NamespaceFd| opened.kind == libc::CLONE_NEWUSER;
-    let user = args
-        .joins
-        .iter()
-        .find(is_user)
-        .filter(|_| wanted(libc::CLONE_NEWUSER));
+    let joins = args.joins.iter().filter(|opened| wanted(opened.kind));
+    let user = joins.clone().find(|one| one.kind == libc::CLONE_NEWUSER);
     let mut later = Vec::new();
-    for opened in args
-        .joins
-        .iter()
-        .filter(|opened| wanted(opened.kind) && !is_user(opened))
-    {
+    for opened in joins.filter(|one| one.kind != libc::CLONE_NEWUSER) {
         match enter(opened) {
             Err(failure) if user.is_some() && failure.errno == Some(libc::EPERM) => {
                 later.push(opened);
@@ -131,41 +123,20 @@ fn join(args: &InitArgs<'_>, wanted: impl Fn(i32) -> bool) -> Result<(), Failure
     later.into_iter().try_for_each(enter)
 }
 
-/// Runs as the new process; never returns. Who waits at `exec` for the program is told when there will be none.
-pub(crate) fn run(args: &InitArgs<'_>, exec: Option<BorrowedFd<'_>>) -> ! {
+/// Runs as the new process; never returns. The reader of `exec` is told when there will be none.
+pub(crate) fn run(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
     close_others(args);
-    let null = match setup(args) {
-        Ok(null) => null,
-        Err(failure) => channel::exit_with_error(channel, failure),
-    };
-    if args.listener.is_some()
-        && let Err(failed) = look_up(args.plan)
-    {
-        channel::exit_with_error(channel, failed);
-    }
-    if args.listener.is_some()
-        && let Err(error) = process::die_with_parent(0)
-    {
-        // Its parent ends before the start.
-        channel::exit_with_error(
-            channel,
-            Failure::io("unbinding init from its parent", &error),
-        );
-    }
+    let null = setup(args).unwrap_or_else(|failure| channel::exit_with_error(channel, failure));
     if args.listener.is_some() {
-        // As with runc, SIGTERM ends a created container.
-        process::end_on_signals();
+        outlive_parent(args.plan)
+            .unwrap_or_else(|failed| channel::exit_with_error(channel, failed));
     }
     channel::send(channel, &InitMessage::Ready);
-    let starter = if args.at_once {
-        None
-    } else {
-        await_start(args)
-    };
+    let starter = args.exec.is_none().then(|| await_start(args)).flatten();
     let starter = starter.as_ref().map_or(channel, AsFd::as_fd);
-    let failed = start(args, null.as_ref(), starter);
-    if let Some(exec) = exec {
+    let Err(failed) = start(args, null.as_ref(), starter);
+    if let Some(exec) = args.exec {
         // Nobody may wait for it any more.
         drop(file::write(exec, NO_PROGRAM));
     }
@@ -223,7 +194,7 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
         userns::become_root(&spec.process.user)?;
     }
     process::die_with_parent(libc::SIGKILL).doing("binding init to its parent")?;
-    process::set_dumpable(false).doing("hiding init from the container")?;
+    process::set_undumpable().doing("hiding init from the container")?;
     rustix::process::setsid().doing("making a session")?;
     process::set_umask(0);
     let between = plan.namespaces.need_two_steps();
@@ -232,10 +203,7 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
         libc::CLONE_NEWNS => true,
         _ => !between,
     })?;
-    let wanted = matches!(args.stdio, Stdio::Fds(Streams { stdin: None, .. }));
-    let stdin = wanted
-        .then(|| devices::null(libc::O_RDONLY).doing("opening /dev/null for stdin"))
-        .transpose()?;
+    let stdin = args.stdio.null()?;
     files(args)?;
     // The container's own /dev/null, where it has a real one, so that the program finds stdin by a path that it has.
     Ok(stdin.map(|stdin| devices::null(libc::O_RDONLY).unwrap_or(stdin)))
@@ -329,12 +297,9 @@ fn run_creation_hooks(args: &InitArgs<'_>, root: BorrowedFd<'_>) -> Result<(), F
         channel::send(args.channel.as_fd(), &InitMessage::Mounted);
         channel::expect(args.channel.as_fd(), ParentMessage::Hooked);
     }
-    let Some(state) = args.state else {
+    let Some(state) = args.state.filter(|_| !wanted.create_container.is_empty()) else {
         return Ok(());
     };
-    if wanted.create_container.is_empty() {
-        return Ok(());
-    }
     // Where runc has them begin, so that a hook can say `./lib` for the container's /lib.
     rustix::process::fchdir(root).doing("entering the container's root")?;
     let state = inside(state, Status::Creating);
@@ -350,18 +315,20 @@ fn inside(state: &State, status: Status) -> State {
     }
 }
 
-/// Whether the program is there at all, so that a creation that could never be started fails.
-fn look_up(plan: &Plan) -> Result<(), StartError> {
-    let process = &plan.spec.process;
-    match process.args.first() {
-        // A configuration without a process can be created; only its start fails.
-        None => Ok(()),
-        Some(name) => lookup::find(name, &process.env).map(drop),
+/// Prepares a start by socket, before which the parent ends. The program is looked up, so that a creation that could never be started fails.
+fn outlive_parent(plan: &Plan) -> Result<(), StartError> {
+    // A configuration without a process can be created; only its start fails.
+    if let Some(name) = plan.spec.process.args.first() {
+        lookup::find(name, &plan.spec.process.env)?;
     }
+    process::die_with_parent(0).doing("unbinding init from its parent")?;
+    // As with runc, SIGTERM ends a created container.
+    process::end_on_signals();
+    Ok(())
 }
 
 /// Becomes the program; returns only with the reason why not.
-fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -> StartError {
+fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -> NoReturn {
     let plan = args.plan;
     let spec = &plan.spec;
     // Where a hook names no environment it has the program's, as with runc, on which hooks have come to rely.
@@ -369,15 +336,9 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
     for hook in wanted.iter_mut().filter(|hook| hook.env.is_empty()) {
         hook.env = environment::complete(&spec.process.env, spec.process.user.uid);
     }
-    let hooks = match args.state.filter(|_| !wanted.is_empty()) {
-        None => None,
-        Some(state) => {
-            match Prepared::new("startContainer", &wanted, &inside(state, Status::Created)) {
-                Ok(hooks) => Some(hooks),
-                Err(failure) => return failure.into(),
-            }
-        }
-    };
+    let state = args.state.filter(|_| !wanted.is_empty());
+    let prepare = |state| Prepared::new("startContainer", &wanted, &inside(state, Status::Created));
+    let hooks = state.map(prepare).transpose()?;
     let program = Program {
         process: &spec.process,
         caps: plan.caps,
@@ -393,11 +354,8 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
         memory_policy: spec.linux.memory_policy.as_ref(),
         keep_groups: plan.keep_groups,
     };
-    let ready = match program::prepare(&program) {
-        Ok(ready) => ready,
-        Err(failed) => return failed,
-    };
-    if args.at_once {
+    let ready = program::prepare(&program)?;
+    if args.exec.is_some() {
         // Until here it was done while the parent commits. Who waits longer for its start keeps the host's privilege, and fails at the start only.
         channel::expect(channel, ParentMessage::Start);
     }

@@ -1,8 +1,7 @@
 //! Labels of the kernel's security modules: the AppArmor profile and SELinux label of a process, written where nothing of an image can redirect them (CVE-2025-52881).
 
 use crate::sys::Syscall;
-use crate::sys::file;
-use crate::sysctl::{self, PROC_SUPER_MAGIC};
+use crate::sysctl::{self};
 use shoal_protocol::{Doing, Failure, oci};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -145,12 +144,7 @@ fn check(field: &str, label: &str, module: &str, enabled: bool) -> Result<(), Fa
 /// Writes one of this process's attributes in one write, as the kernel takes them. `self` is a link, so it is not used.
 fn write(calls: &dyn Syscall, proc_root: BorrowedFd<'_>, name: &str, text: &str) -> io::Result<()> {
     let path = format!("{}/attr/{name}", std::process::id());
-    let resolve = file::NO_XDEV | file::NO_SYMLINKS;
-    let fd = calls.openat2(proc_root, &path, libc::O_WRONLY, resolve)?;
-    if calls.file_system(fd.as_fd())? != PROC_SUPER_MAGIC {
-        return Err(io::Error::from_raw_os_error(libc::EXDEV));
-    }
-    calls.write(fd.as_fd(), text.as_bytes())
+    sysctl::write(calls, proc_root, &path, text)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Finding the program that `args[0]` names, with Docker's words and exit codes when it cannot be run.
 
-use shoal_protocol::{Failure, FailureCode};
+use rustix::io::Errno;
+use shoal_protocol::{Failure, FailureCode, describe};
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -31,10 +32,8 @@ impl From<Failure> for StartError {
 /// The path to execute, looked up in the current root by the PATH of `env`.
 pub fn find(name: &str, env: &[String]) -> Result<String, StartError> {
     if name.contains('/') {
-        return match runnable(name) {
-            Ok(()) => Ok(name.to_owned()),
-            Err(error) => Err(unstartable(name, &error)),
-        };
+        runnable(name).map_err(|error| unstartable(name, &error))?;
+        return Ok(name.to_owned());
     }
     let path = env
         .iter()
@@ -50,10 +49,7 @@ pub fn find(name: &str, env: &[String]) -> Result<String, StartError> {
         }
     }
     if denied && !name.is_empty() {
-        return Err(unstartable(
-            name,
-            &io::Error::from_raw_os_error(libc::EACCES),
-        ));
+        return Err(unstartable(name, &Errno::ACCESS.into()));
     }
     Err(StartError {
         failure: failure(name, "executable file not found in $PATH", libc::ENOENT),
@@ -65,19 +61,12 @@ pub fn find(name: &str, env: &[String]) -> Result<String, StartError> {
 pub fn unstartable(name: &str, error: &io::Error) -> StartError {
     let errno = error.raw_os_error().unwrap_or(libc::EIO);
     let (text, exit_code) = match errno {
-        libc::ENOENT | libc::ENOTDIR => ("no such file or directory", EXIT_NOT_FOUND),
-        libc::EACCES | libc::EPERM => ("permission denied", EXIT_NOT_RUNNABLE),
-        libc::ENOEXEC => ("exec format error", EXIT_NOT_RUNNABLE),
-        libc::EISDIR => ("is a directory", EXIT_NOT_RUNNABLE),
-        _ => {
-            return StartError {
-                failure: failure(name, &error.to_string(), errno),
-                exit_code: EXIT_NOT_RUNNABLE,
-            };
-        }
+        libc::ENOENT | libc::ENOTDIR => ("no such file or directory".into(), EXIT_NOT_FOUND),
+        libc::EPERM => ("permission denied".into(), EXIT_NOT_RUNNABLE),
+        _ => (describe(error).to_lowercase(), EXIT_NOT_RUNNABLE),
     };
     StartError {
-        failure: failure(name, text, errno),
+        failure: failure(name, &text, errno),
         exit_code,
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::devices;
 use crate::rootfs_path::Dir;
+use crate::sys::mount::INERT;
 use crate::sys::{FsContext, MountAttr, Syscall};
 use shoal_protocol::{Doing, Failure};
 use std::io;
@@ -62,12 +63,7 @@ fn empty_directory(calls: &dyn Syscall) -> io::Result<OwnedFd> {
     draft.set("source", "tmpfs")?;
     draft.set("size", "0")?;
     draft.set("nr_inodes", "1")?;
-    draft.mount(
-        libc::MOUNT_ATTR_RDONLY
-            | libc::MOUNT_ATTR_NOSUID
-            | libc::MOUNT_ATTR_NODEV
-            | libc::MOUNT_ATTR_NOEXEC,
-    )
+    draft.mount(libc::MOUNT_ATTR_RDONLY | INERT)
 }
 
 /// Makes each path, with all below it, read-only. What is not there is left so.
@@ -80,12 +76,7 @@ pub fn make_readonly(root: Dir<'_>, paths: &[Vec<String>]) -> Result<(), Failure
     })
 }
 
-const READ_ONLY: MountAttr<'static> = MountAttr {
-    set: libc::MOUNT_ATTR_RDONLY,
-    clear: 0,
-    propagation: 0,
-    owners: None,
-};
+const READ_ONLY: MountAttr<'static> = MountAttr::READ_ONLY;
 
 fn each(
     root: Dir<'_>,

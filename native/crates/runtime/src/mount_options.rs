@@ -93,7 +93,7 @@ const TABLE: [(&str, Meaning); 67] = [
     ("exec", M::Clear(libc::MOUNT_ATTR_NOEXEC)),
     ("idmap", M::Idmap(false)),
     ("iversion", M::Flag(libc::MS_I_VERSION)),
-    ("lazytime", M::Flag(MS_LAZYTIME)),
+    ("lazytime", M::Flag(libc::MS_LAZYTIME)),
     ("loud", M::Unflag(libc::MS_SILENT)),
     ("mand", M::Flag(libc::MS_MANDLOCK)),
     ("noacl", M::Unflag(libc::MS_POSIXACL)),
@@ -102,7 +102,7 @@ const TABLE: [(&str, Meaning); 67] = [
     ("nodiratime", M::Set(libc::MOUNT_ATTR_NODIRATIME)),
     ("noexec", M::Set(libc::MOUNT_ATTR_NOEXEC)),
     ("noiversion", M::Unflag(libc::MS_I_VERSION)),
-    ("nolazytime", M::Unflag(MS_LAZYTIME)),
+    ("nolazytime", M::Unflag(libc::MS_LAZYTIME)),
     ("nomand", M::Unflag(libc::MS_MANDLOCK)),
     // The kernel updates access times relatively unless told otherwise: there is nothing else to go back to.
     ("norelatime", M::Nothing),
@@ -153,9 +153,6 @@ const TABLE: [(&str, Meaning); 67] = [
 /// Written by fstab(5)'s tools and by Docker's; none of them is for the kernel.
 const FOR_TOOLS: [&str; 5] = ["auto", "noauto", "nofail", "_netdev", "nouser"];
 
-/// `MS_LAZYTIME` of <linux/mount.h>, which libc leaves out.
-const MS_LAZYTIME: libc::c_ulong = 1 << 25;
-
 /// The names of all options that are understood, for `features`.
 pub fn names() -> Vec<&'static str> {
     TABLE.iter().map(|(name, _)| *name).collect()
@@ -204,29 +201,21 @@ pub fn parse(destination: &str, options: &[String]) -> Result<Options, Failure> 
 }
 
 fn apply(read: &mut Options, meaning: Meaning) {
+    let mut own = |on, off| change(&mut read.set, &mut read.clear, on, off);
+    let mut all = |on, off| change(&mut read.set_recursive, &mut read.clear_recursive, on, off);
     match meaning {
         M::Nothing => {}
-        M::Set(bits) => change(&mut read.set, &mut read.clear, bits, 0),
-        M::Clear(bits) => change(&mut read.set, &mut read.clear, 0, bits),
-        M::Atime(value) => change(
-            &mut read.set,
-            &mut read.clear,
-            value,
-            libc::MOUNT_ATTR__ATIME,
-        ),
+        M::Set(bits) => own(bits, 0),
+        M::Clear(bits) => own(0, bits),
+        M::Atime(value) => own(value, libc::MOUNT_ATTR__ATIME),
         M::Unatime => {
             if read.set & libc::MOUNT_ATTR__ATIME == libc::MOUNT_ATTR_NOATIME {
                 read.set &= !libc::MOUNT_ATTR__ATIME;
             }
         }
-        M::SetAll(bits) => change(&mut read.set_recursive, &mut read.clear_recursive, bits, 0),
-        M::ClearAll(bits) => change(&mut read.set_recursive, &mut read.clear_recursive, 0, bits),
-        M::AtimeAll(value) => change(
-            &mut read.set_recursive,
-            &mut read.clear_recursive,
-            value,
-            libc::MOUNT_ATTR__ATIME,
-        ),
+        M::SetAll(bits) => all(bits, 0),
+        M::ClearAll(bits) => all(0, bits),
+        M::AtimeAll(value) => all(value, libc::MOUNT_ATTR__ATIME),
         M::Flag(flag) => read.flags |= flag,
         M::Unflag(flag) => read.flags &= !flag,
         M::Propagation(kind, recursive) => read.propagation.push((kind, recursive)),

@@ -8,14 +8,14 @@ use crate::sys::{file, process};
 use shoal_net::link::{self, Link};
 use shoal_net::netlink::attributes::Attributes;
 use shoal_net::netlink::constants as nl;
-use shoal_net::netlink::message::{Message, address_fixed, link_fixed};
+use shoal_net::netlink::message::{Message, address_fixed};
 use shoal_net::netlink::socket::{NetlinkError, NetlinkSocket};
 use shoal_protocol::oci::NetDevice;
 use shoal_protocol::{Doing, Failure, FailureCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 
 /// Longest name of an interface, without its NUL (IFNAMSIZ of <linux/if.h>).

@@ -52,7 +52,7 @@ fn io(error: io::Error) -> Failure {
 
 /// The tree that `make` gives in the mount namespace of `pid`.
 fn taken(pid: &str, make: impl FnOnce() -> Result<OwnedFd, Failure>) -> Result<OwnedFd, Failure> {
-    let place = file::open(&format!("/proc/{pid}/ns/mnt"), libc::O_RDONLY).map_err(io)?;
+    let place = file::open(format!("/proc/{pid}/ns/mnt"), libc::O_RDONLY).map_err(io)?;
     let (ours, theirs) = socket::pair().map_err(io)?;
     let pid = match process::clone(&process::Clone::default()).map_err(io)? {
         process::Side::Parent(pid) => pid,
@@ -79,8 +79,7 @@ fn taken(pid: &str, make: impl FnOnce() -> Result<OwnedFd, Failure>) -> Result<O
 }
 
 fn receive(socket: BorrowedFd<'_>) -> Result<OwnedFd, Failure> {
-    let mut fds = [process::watch(&socket, libc::POLLIN)];
-    if process::poll(&mut fds, CREATE_TIMEOUT_MS).map_err(io)? == 0 {
+    if !process::readable(&socket, CREATE_TIMEOUT_MS).map_err(io)? {
         return Err(io(io::ErrorKind::TimedOut.into()));
     }
     let mut buffer = vec![0u8; FAILURE_BYTES_MAX];

@@ -2,6 +2,7 @@
 
 use crate::caps::{self, Masks};
 use crate::namespaces::{self, Namespaces};
+use crate::sys::check_no_nul;
 use crate::{cgroup, filesystem, hooks, net_devices, rlimits, scheduling, user, userns};
 
 pub use crate::root::RootSource;
@@ -49,13 +50,8 @@ pub struct Plan {
 impl Plan {
     /// Checks and reads a configuration. Every refusal names field and value.
     pub fn new(input: Input) -> Result<Self, Failure> {
-        let Input {
-            container_id,
-            spec,
-            root,
-            cgroup,
-        } = input;
-        cgroup::check_path(&cgroup)?;
+        let spec = input.spec;
+        cgroup::check_path(&input.cgroup)?;
         check_process(&spec.process)?;
         check_names(&spec)?;
         scheduling::validate(&spec.process, spec.linux.personality.as_ref())?;
@@ -70,14 +66,14 @@ impl Plan {
         let namespaces = Namespaces::read(&spec.linux.namespaces)?;
         check_namespaces(&spec, &namespaces)?;
         let owned = namespaces.flags().cast_unsigned().into();
-        let files = filesystem::Plan::new(&spec, root, owned)?;
+        let files = filesystem::Plan::new(&spec, input.root, owned)?;
         let caps = caps::masks(&spec.process.capabilities);
         Ok(Self {
-            container_id,
+            container_id: input.container_id,
             caps,
             namespaces,
             files,
-            cgroup,
+            cgroup: input.cgroup,
             keep_groups: false,
             spec,
         })
@@ -100,14 +96,8 @@ impl Plan {
 /// Checks a process that is started in a container, its first or a later one. None at all (no args) is refused only where one is needed.
 pub fn check_process(process: &oci::Process) -> Result<(), Failure> {
     let doing = "reading process";
-    for text in process.args.iter().chain(&process.env) {
-        if text.contains('\0') {
-            return Err(Failure::invalid(
-                doing,
-                format!("{text:?} holds a NUL byte"),
-            ));
-        }
-    }
+    let texts = process.args.iter().chain(&process.env);
+    check_no_nul(texts).map_err(|why| Failure::invalid(doing, why))?;
     let cwd = &process.cwd;
     if !cwd.is_empty() && (!cwd.starts_with('/') || cwd.contains('\0')) {
         return Err(Failure::invalid(

@@ -47,14 +47,8 @@ pub(crate) struct Ready<'a> {
     env: Vec<CString>,
 }
 
-/// Becomes the program; returns only with the reason why not. `hooks` run last, with the program's own user, privilege and filter: they
-/// are of the container's files.
-pub(crate) fn become_program(program: &Program<'_>, hooks: Option<Prepared<'_>>) -> StartError {
-    match prepare(program) {
-        Ok(ready) => execute(program, &ready, hooks),
-        Err(failed) => failed,
-    }
-}
+/// The result of steps that end in exec: they return only with the reason why there is no program.
+pub(crate) type NoReturn = Result<std::convert::Infallible, StartError>;
 
 /// Becomes the program's user, in its directory and with its streams, and looks the program up.
 pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<Ready<'a>, StartError> {
@@ -69,45 +63,27 @@ pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<Ready<'a>, StartError
     assume(program)?;
     let path = lookup::find(name, &process.env)?;
     let env = environment::complete(&process.env, process.user.uid);
-    let strings = |texts: &mut dyn Iterator<Item = &String>| {
-        texts
-            .map(sys::c_string)
-            .collect::<io::Result<Vec<CString>>>()
-    };
-    match (
-        sys::c_string(&path),
-        strings(&mut process.args.iter()),
-        strings(&mut env.iter()),
-    ) {
-        (Ok(path), Ok(args), Ok(env)) => Ok(Ready {
-            name,
-            path,
-            args,
-            env,
-        }),
-        _ => Err(lookup::unstartable(
-            name,
-            &io::Error::from_raw_os_error(libc::EINVAL),
-        )),
-    }
+    let text = |text| sys::c_string(text).map_err(|error| lookup::unstartable(name, &error));
+    Ok(Ready {
+        name,
+        path: text(&path)?,
+        args: process.args.iter().map(text).collect::<Result<_, _>>()?,
+        env: env.iter().map(text).collect::<Result<_, _>>()?,
+    })
 }
 
-/// Gives up what the program is not to have, and becomes it; returns only with the reason why not.
+/// Gives up what the program is not to have, and becomes it. `hooks` run last, with the program's own user, privilege and filter: they
+/// are of the container's files.
 pub(crate) fn execute(
     program: &Program<'_>,
     ready: &Ready<'_>,
     hooks: Option<Prepared<'_>>,
-) -> StartError {
-    let done = release(program)
-        .and_then(|()| confine(program))
-        .and_then(|()| hooks.map_or(Ok(()), Prepared::run));
-    if let Err(failure) = done {
-        return failure.into();
-    }
-    lookup::refused(
-        ready.name,
-        &process::exec(&ready.path, &ready.args, &ready.env),
-    )
+) -> NoReturn {
+    release(program)?;
+    confine(program)?;
+    hooks.map_or(Ok(()), Prepared::run)?;
+    let error = process::exec(&ready.path, &ready.args, &ready.env);
+    Err(lookup::refused(ready.name, &error))
 }
 
 /// Becomes the user, with all that needs privilege done before.
@@ -124,7 +100,7 @@ fn assume(program: &Program<'_>) -> Result<(), Failure> {
         drop(process::join_session_keyring(name));
     }
     if !program.limits_are_set {
-        rlimits::apply(&process.rlimits)?;
+        rlimits::apply_to(0, &process.rlimits)?;
     }
     streams::put(program.stdio, program.null)?;
     let terminal = matches!(program.stdio, Stdio::Terminal { .. });

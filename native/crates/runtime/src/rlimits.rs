@@ -40,12 +40,7 @@ pub fn validate(limits: &[Rlimit]) -> Result<(), Failure> {
     })
 }
 
-/// Sets the limits on this process. Without CAP_SYS_RESOURCE a limit above ours becomes ours.
-pub fn apply(limits: &[Rlimit]) -> Result<(), Failure> {
-    apply_to(0, limits)
-}
-
-/// Sets the limits on a process (0: this one), as `apply`: for one in a user namespace, which may not raise its own.
+/// Sets the limits on a process (0: this one). Without CAP_SYS_RESOURCE a limit above ours becomes ours.
 pub fn apply_to(pid: i32, limits: &[Rlimit]) -> Result<(), Failure> {
     limits.iter().try_for_each(|limit| {
         let kind = kind(limit)?;
@@ -56,18 +51,12 @@ pub fn apply_to(pid: i32, limits: &[Rlimit]) -> Result<(), Failure> {
     })
 }
 
-/// Soft limit of open files, before `raise_open_files`.
+/// Soft limit of open files.
 pub fn open_files() -> io::Result<u64> {
     get(0, libc::RLIMIT_NOFILE).map(|limit| limit.rlim_cur)
 }
 
-/// As many open files as the hard limit allows.
-pub fn raise_open_files() -> io::Result<()> {
-    let hard = get(0, libc::RLIMIT_NOFILE)?.rlim_max;
-    set_clamped(0, libc::RLIMIT_NOFILE, hard, hard)
-}
-
-/// Sets the soft limit of open files, leaving the hard one.
+/// Sets the soft limit of open files, to the hard one at most.
 pub fn set_open_files(soft: u64) -> io::Result<()> {
     let hard = get(0, libc::RLIMIT_NOFILE)?.rlim_max;
     set_clamped(0, libc::RLIMIT_NOFILE, soft.min(hard), hard)

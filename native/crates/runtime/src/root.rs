@@ -1,7 +1,7 @@
 //! The container's root: an overlay over its layers, or a directory, mounted inside the container's own mount namespace.
 
 use crate::sys::{FsContext, MountAttr, Syscall, is};
-use shoal_protocol::{Doing, Failure, calls::Rootfs};
+use shoal_protocol::{Doing, Failure, calls::Rootfs, ignore_missing};
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -32,7 +32,7 @@ pub enum RootSource {
 /// Refuses a root that is the host's own, or whose paths are none.
 pub fn validate(root: &RootSource) -> Result<(), Failure> {
     let check = |field: &str, path: &str| {
-        if crate::rootfs_path::check(|| format!("reading {field}"), path)? == 0 {
+        if crate::rootfs_path::components(&format!("reading {field}"), path)?.is_empty() {
             return Err(Failure::invalid(
                 format!("reading {field}"),
                 format!("path {path:?} is the root of the host"),
@@ -118,19 +118,10 @@ pub fn mount(
     }
 }
 
-/// A mount of the root that is attached nowhere, for another mount namespace. Only of layers, on Linux 6.5 and later.
-pub fn detached(
-    calls: &dyn Syscall,
-    source: &RootSource,
-    attributes: u64,
-) -> Result<OwnedFd, Failure> {
-    let doing = "making a detached root";
-    let RootSource::Overlay(rootfs) = source else {
-        return Err(Failure::invalid(doing, "it is not made of layers"));
-    };
+/// A mount of the root that is attached nowhere, for another mount namespace. Only on Linux 6.5 and later.
+pub fn detached(calls: &dyn Syscall, rootfs: &Rootfs, attributes: u64) -> io::Result<OwnedFd> {
     let empty = format!("{}/{EMPTY}", rootfs.directory);
-    overlay(calls, &lower(rootfs, &empty), rootfs, attributes)
-        .map_err(|(error, _)| Failure::io(doing, &error))
+    overlay(calls, &lower(rootfs, &empty), rootfs, attributes).map_err(|(error, _)| error)
 }
 
 /// Puts a root that was made detached where one that is mounted here would be.
@@ -156,12 +147,8 @@ pub fn remove_dirs(rootfs: &Rootfs) -> Result<(), Failure> {
     };
     for name in gone {
         let path = Path::new(&rootfs.directory).join(name);
-        match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Failure::io(format!("removing {}", path.display()), &error));
-            }
-            _ => {}
-        }
+        let removed = ignore_missing(fs::remove_dir_all(&path));
+        removed.doing(format_args!("removing {}", path.display()))?;
     }
     Ok(())
 }
@@ -177,20 +164,15 @@ fn lower<'a>(rootfs: &'a Rootfs, empty: &'a str) -> Vec<&'a str> {
 
 /// Makes the mount that holds the root private: else the root would appear on the host too, and pivot_root(2) refuses it.
 pub fn separate_parent(calls: &dyn Syscall, source: &RootSource) -> Result<(), Failure> {
-    let mut path = mount_point(source);
-    loop {
-        let text = path.to_str().unwrap_or("/");
-        match calls.mount("", text, "", libc::MS_PRIVATE, "") {
-            // Not a mount point: the one above is the one that is meant.
-            Err(error) if is(&error, libc::EINVAL) => match path.parent() {
-                Some(above) => path = above,
-                None => return Err(Failure::io("separating the root from the host's", &error)),
-            },
-            other => {
-                return other.doing("separating the root from the host's");
-            }
+    let mut separated = Ok(());
+    for path in mount_point(source).ancestors() {
+        separated = calls.mount("", path.to_str().unwrap_or("/"), "", libc::MS_PRIVATE, "");
+        // EINVAL means that it is no mount point: the one above is meant.
+        if !matches!(&separated, Err(error) if is(error, libc::EINVAL)) {
+            break;
         }
     }
+    separated.doing("separating the root from the host's")
 }
 
 /// Where the root is mounted.
@@ -362,18 +344,10 @@ fn overlay_by_data(
     } else {
         VOLATILE.to_owned()
     };
-    let mounted = calls.mount(
-        "overlay",
-        dir,
-        "overlay",
-        flags,
-        &format!("{data},{option}"),
-    );
-    match mounted {
+    let mount = |data: &str| calls.mount("overlay", dir, "overlay", flags, data);
+    match mount(&format!("{data},{option}")) {
         // Before Linux 5.10.
-        Err(error) if is(&error, libc::EINVAL) => {
-            calls.mount("overlay", dir, "overlay", flags, &data)?;
-        }
+        Err(error) if is(&error, libc::EINVAL) => mount(&data)?,
         other => other?,
     }
     let root = calls.open(dir, libc::O_PATH | libc::O_DIRECTORY)?;

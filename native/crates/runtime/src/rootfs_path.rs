@@ -18,15 +18,7 @@ pub enum Kind {
 
 /// The components of an absolute path; `..` and NUL are refused rather than interpreted.
 pub fn components(doing: &str, path: &str) -> Result<Vec<String>, Failure> {
-    let count = check(|| doing.to_owned(), path)?;
-    let mut parts = Vec::with_capacity(count);
-    parts.extend(named(path).map(str::to_owned));
-    Ok(parts)
-}
-
-/// Checks a path as `components` does; gives how many it has. What is being done is only asked for a refusal.
-pub fn check(doing: impl Fn() -> String, path: &str) -> Result<usize, Failure> {
-    let refuse = |why: &str| Err(Failure::invalid(doing(), format!("path {path:?} {why}")));
+    let refuse = |why: &str| Err(Failure::invalid(doing, format!("path {path:?} {why}")));
     if !path.starts_with('/') {
         return refuse("is not absolute; begin it with /");
     }
@@ -36,7 +28,7 @@ pub fn check(doing: impl Fn() -> String, path: &str) -> Result<usize, Failure> {
     if named(path).any(|part| part == "..") {
         return refuse("holds `..`; write the path it means");
     }
-    Ok(named(path).count())
+    Ok(named(path).map(str::to_owned).collect())
 }
 
 /// The components that say where a path leads.

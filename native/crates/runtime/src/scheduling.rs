@@ -52,11 +52,10 @@ fn named<T: Copy>(table: &[(&str, T)], field: &str, word: &str) -> Result<T, Fai
 fn scheduler(wanted: &oci::Scheduler) -> Result<libc::sched_attr, Failure> {
     let field = "process.scheduler";
     let policy = named(&POLICIES, field, &wanted.policy)?;
-    let flags = wanted
-        .flags
-        .iter()
-        .map(|flag| named(&SCHEDULER_FLAGS, field, flag))
-        .try_fold(0, |all, flag| flag.map(|flag| all | flag))?;
+    let mut flags = 0;
+    for flag in &wanted.flags {
+        flags |= named(&SCHEDULER_FLAGS, field, flag)?;
+    }
     let refuse = |message: String| Err(Failure::invalid(format!("reading {field}"), message));
     let priority = match u32::try_from(wanted.priority) {
         Ok(priority) => priority,
@@ -148,14 +147,11 @@ fn memory_policy(wanted: &oci::MemoryPolicy) -> Result<(i32, Vec<usize>), Failur
         "linux.memoryPolicy.mode: invalid memory policy mode",
         &wanted.mode,
     )?;
-    let flags = wanted
-        .flags
-        .iter()
-        .map(|flag| {
-            let field = "linux.memoryPolicy.flags: invalid memory policy flag";
-            named(&MEMORY_FLAGS, field, flag)
-        })
-        .try_fold(0, |all, flag| flag.map(|flag| all | flag))?;
+    let mut flags = 0;
+    for flag in &wanted.flags {
+        let field = "linux.memoryPolicy.flags: invalid memory policy flag";
+        flags |= named(&MEMORY_FLAGS, field, flag)?;
+    }
     let field = "linux.memoryPolicy.nodes: invalid memory policy node";
     let nodes = number_list(field, &wanted.nodes)?;
     if MEMORY_MODES_NODELESS.contains(&mode) && !nodes.is_empty() {
@@ -208,11 +204,7 @@ pub fn cpu_mask(field: &str, list: &str) -> Result<String, Failure> {
         .rev()
         .map(|word| format!("{word:016x}"))
         .collect();
-    let digits = digits.trim_start_matches('0');
-    Ok(format!(
-        "0x{}",
-        if digits.is_empty() { "0" } else { digits }
-    ))
+    Ok(format!("0x{:0>1}", digits.trim_start_matches('0')))
 }
 
 /// Reads a list as cpuset(7) has it: `0-2,5`.
@@ -230,19 +222,10 @@ fn number_list(field: &str, list: &str) -> Result<Vec<usize>, Failure> {
         .filter(|part| !part.is_empty())
     {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let number = |text: &str| {
-            text.trim()
-                .parse::<usize>()
-                .ok()
-                .filter(|cpu| *cpu < CPUS_MAX)
-        };
-        let (Some(first), Some(last)) = (number(first), number(last)) else {
-            return Err(refuse());
-        };
-        if first > last {
-            return Err(refuse());
+        match (first.trim().parse::<usize>(), last.trim().parse()) {
+            (Ok(first), Ok(last)) if first <= last && last < CPUS_MAX => cpus.extend(first..=last),
+            _ => return Err(refuse()),
         }
-        cpus.extend(first..=last);
     }
     Ok(cpus)
 }

@@ -1,5 +1,6 @@
 //! The three standard streams of a program, and which other descriptors it gets.
 
+use crate::devices;
 use crate::sys::{file, process};
 use rustix::fs::{Gid, Uid, fchown};
 use rustix::io::Errno;
@@ -32,6 +33,13 @@ pub struct Streams {
 }
 
 impl Stdio {
+    /// /dev/null, for streams without a stdin.
+    pub(crate) fn null(&self) -> Result<Option<OwnedFd>, Failure> {
+        let wanted = matches!(self, Self::Fds(Streams { stdin: None, .. }));
+        let null = wanted.then(|| devices::null(libc::O_RDONLY));
+        null.transpose().doing("opening /dev/null for stdin")
+    }
+
     /// Every descriptor that the new process needs of these.
     pub(crate) fn fds(&self) -> Vec<RawFd> {
         match self {

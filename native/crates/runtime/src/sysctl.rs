@@ -1,8 +1,10 @@
 //! Kernel settings of the container's own namespaces, written through a private procfs that nothing in the image can shadow.
 
+use crate::sys::mount::INERT;
 use crate::sys::{FsContext, Syscall, file};
 use shoal_protocol::{Doing, Failure};
 use std::collections::BTreeMap;
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 /// statfs(2)'s type of procfs.
@@ -85,9 +87,7 @@ fn path(key: &str) -> String {
 /// A procfs of the current pid namespace that is mounted nowhere.
 pub fn private_proc(calls: &dyn Syscall) -> Result<OwnedFd, Failure> {
     FsContext::new(calls, "proc")
-        .and_then(|draft| {
-            draft.mount(libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC)
-        })
+        .and_then(|draft| draft.mount(INERT))
         .doing("mounting a private procfs")
 }
 
@@ -98,22 +98,24 @@ pub fn apply(
     settings: &BTreeMap<String, String>,
 ) -> Result<(), Failure> {
     settings.iter().try_for_each(|(key, value)| {
-        let resolve = file::NO_XDEV | file::NO_SYMLINKS;
-        calls
-            .openat2(
-                proc_root,
-                &format!("sys/{}", path(key)),
-                libc::O_WRONLY,
-                resolve,
-            )
-            .and_then(|fd| {
-                if calls.file_system(fd.as_fd())? != PROC_SUPER_MAGIC {
-                    return Err(std::io::Error::from_raw_os_error(libc::EXDEV));
-                }
-                calls.write(fd.as_fd(), value.as_bytes())
-            })
+        write(calls, proc_root, &format!("sys/{}", path(key)), value)
             .doing(format_args!("setting sysctl {key} to {value:?}"))
     })
+}
+
+/// Writes a file of a private procfs, by a path that leads through no link and no mount.
+pub(crate) fn write(
+    calls: &dyn Syscall,
+    proc_root: BorrowedFd<'_>,
+    path: &str,
+    text: &str,
+) -> io::Result<()> {
+    let resolve = file::NO_XDEV | file::NO_SYMLINKS;
+    let fd = calls.openat2(proc_root, path, libc::O_WRONLY, resolve)?;
+    if calls.file_system(fd.as_fd())? != PROC_SUPER_MAGIC {
+        return Err(io::Error::from_raw_os_error(libc::EXDEV));
+    }
+    calls.write(fd.as_fd(), text.as_bytes())
 }
 
 #[cfg(test)]

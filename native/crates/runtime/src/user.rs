@@ -182,12 +182,7 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 fn account(line: &[u8]) -> Option<Account<'_>> {
     let mut fields = line.split(|byte| *byte == b':');
     let name = fields.next().filter(|name| !name.is_empty())?;
-    let (_, uid, gid, _) = (
-        fields.next()?,
-        fields.next()?,
-        fields.next()?,
-        fields.next()?,
-    );
+    let (uid, gid, _comment) = (fields.nth(1)?, fields.next()?, fields.next()?);
     Some(Account {
         name,
         uid: number(uid)?,

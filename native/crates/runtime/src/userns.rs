@@ -1,13 +1,14 @@
 //! User namespaces: mappings written by the parent, becoming root inside, namespaces that only carry a mapping; and clock offsets.
 
 use crate::namespaces::Namespaces;
+use crate::streams;
 use crate::sys::{file, process, socket};
 use shoal_protocol::oci::{IdMapping, TimeOffset, User};
 use shoal_protocol::{Doing, Failure, FailureCode};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::process::Command;
 
 /// Most ranges of one mapping that the kernel takes (user_namespaces(7), Linux 4.15).
@@ -33,17 +34,11 @@ pub fn validate(field: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
                 mapping.container_id, mapping.host_id, mapping.size
             ));
         }
-        let overlap = |a: u32, a_size: u32, b: u32, b_size: u32| {
-            u64::from(a) < u64::from(b) + u64::from(b_size)
-                && u64::from(b) < u64::from(a) + u64::from(a_size)
-        };
         for (other, before) in mappings[..index].iter().enumerate() {
-            if overlap(
-                mapping.container_id,
-                mapping.size,
-                before.container_id,
-                before.size,
-            ) || overlap(mapping.host_id, mapping.size, before.host_id, before.size)
+            let overlap =
+                |ours, theirs| ours < theirs + before.size && theirs < ours + mapping.size;
+            if overlap(mapping.container_id, before.container_id)
+                || overlap(mapping.host_id, before.host_id)
             {
                 return refuse(format!("ranges {other} and {index} overlap"));
             }
@@ -81,12 +76,7 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
     };
     let helped = Command::new(helper)
         .arg(pid.to_string())
-        .args(
-            mappings
-                .iter()
-                .flat_map(|mapping| [mapping.container_id, mapping.host_id, mapping.size])
-                .map(|number| number.to_string()),
-        )
+        .args(lines(mappings).split_whitespace())
         .output();
     let words = match helped {
         Ok(output) if output.status.success() => return Ok(()),
@@ -163,31 +153,17 @@ pub fn namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd, Fail
         process::Side::Parent(pid) => pid,
         process::Side::Child => {
             // Only copies of our own ends: the parent's end of file is to end this process.
-            process::close_between(3, theirs_below(&theirs));
-            process::close_between(theirs_above(&theirs), u32::MAX);
+            streams::close_all_but(&mut [theirs.as_raw_fd()]);
             drop(socket::receive(theirs.as_fd(), &mut [0u8; 1]));
             process::exit_now(0)
         }
     };
     drop(theirs);
     let opened = write_maps(pid, uids, gids)
-        .and_then(|()| file::open(&format!("/proc/{pid}/ns/user"), libc::O_RDONLY).doing(doing));
+        .and_then(|()| file::open(format!("/proc/{pid}/ns/user"), libc::O_RDONLY).doing(doing));
     drop(ours);
     drop(process::wait(pid, 0));
     opened
-}
-
-fn number_of(fd: &OwnedFd) -> u32 {
-    use std::os::fd::AsRawFd;
-    fd.as_raw_fd().cast_unsigned()
-}
-
-fn theirs_below(fd: &OwnedFd) -> u32 {
-    number_of(fd).saturating_sub(1)
-}
-
-fn theirs_above(fd: &OwnedFd) -> u32 {
-    number_of(fd) + 1
 }
 
 /// Sets the clocks of the time namespace that this process has unshared and not entered (time_namespaces(7)).

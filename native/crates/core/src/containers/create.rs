@@ -1,13 +1,12 @@
 //! The core's side of `create` and `run`: the reserved id, the journal, and as many attempts as dying helpers cost.
 
-use super::{ANSWER_TIMEOUT_MS, Containers, Entry, Phase, receive, receive_now};
+use super::{ANSWER_TIMEOUT_MS, Containers, Entry, Phase, receive};
 use crate::monitor::CreateHandoff;
-use crate::records::{Handoff, Message};
+use crate::records::{Handoff, Message, State};
 use crate::validate::{self, ValidatedCreate, health_command};
 use crate::watcher::Token;
 use shoal_protocol::calls::{Create, Health, HealthStatus, Rootfs, Status};
 use shoal_protocol::{Doing, Failure, FailureCode};
-use shoal_runtime::plan::RootSource;
 use shoal_runtime::root;
 use shoal_runtime::sys::{Kernel, affinity, file, process, socket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -18,9 +17,7 @@ const CREATE_ATTEMPTS_MAX: u32 = 3;
 
 /// A container that its monitor has reported as created.
 struct Created {
-    pid: i32,
-    pid_start_time: u64,
-    created_at_ms: u64,
+    state: State,
     /// Connection to the monitor.
     control: OwnedFd,
     /// Read end of a pipe that closes when the program runs. Only for `run`.
@@ -47,7 +44,7 @@ impl Containers {
         let id = &checked.create.container_id;
         let (token, created) = self.create_and_register(&checked, false)?;
         self.listen_to(id, token, created.control)?;
-        Ok(created.pid)
+        Ok(created.state.pid)
     }
 
     /// Creates and starts a container; gives its pid and when it was started. When it cannot be started nothing of it is left, though
@@ -67,7 +64,7 @@ impl Containers {
         self.net().container_started(id);
         let listening = self.listen_to(id, token, created.control);
         match started.and_then(|at| listening.map(|()| at)) {
-            Ok(started_at_ms) => Ok((created.pid, started_at_ms)),
+            Ok(started_at_ms) => Ok((created.state.pid, started_at_ms)),
             Err(failure) => {
                 // The reason is what matters; a container that resists is listed, and can be deleted again.
                 drop(self.delete(id, true));
@@ -112,7 +109,12 @@ impl Containers {
         }
     }
 
-    fn listen_to(&self, id: &str, token: Token, control: OwnedFd) -> Result<(), Failure> {
+    pub(super) fn listen_to(
+        &self,
+        id: &str,
+        token: Token,
+        control: OwnedFd,
+    ) -> Result<(), Failure> {
         self.watcher
             .add(token, control)
             .doing(format_args!("watching container {id}"))
@@ -145,8 +147,8 @@ impl Containers {
         let token = self.watcher.token();
         let entry = table.get_mut(id).expect("reserved above");
         (entry.phase, entry.token) = (Phase::Here, token);
-        (entry.pid, entry.pid_start_time) = (created.pid, created.pid_start_time);
-        entry.created_at_ms = created.created_at_ms;
+        (entry.pid, entry.pid_start_time) = (created.state.pid, created.state.pid_start_time);
+        entry.created_at_ms = created.state.created_at_ms;
         Ok((token, created))
     }
 
@@ -175,22 +177,12 @@ impl Containers {
         }
         let health = create.health.as_ref().map(health_command).transpose()?;
         let entry = Entry {
-            phase: Phase::Creating,
-            token: 0,
-            status: Status::Created,
-            pid: 0,
-            pid_start_time: 0,
-            created_at_ms: 0,
-            started_at_ms: None,
-            exit: None,
             health: health.flatten().map(|_| Health {
                 status: HealthStatus::Starting,
                 failing_streak: 0,
                 results: Vec::new(),
             }),
-            cgroup,
-            directory,
-            disposable: root::disposable(&create.rootfs),
+            ..Entry::new(&create.rootfs, cgroup)
         };
         table.insert(id.to_owned(), entry);
         Ok(())
@@ -309,36 +301,18 @@ fn give_root(
     wanted: bool,
     nodev: bool,
 ) -> std::io::Result<()> {
-    let make = || {
-        root::prepare(rootfs).and_then(|()| {
-            let nodev = if nodev { libc::MOUNT_ATTR_NODEV } else { 0 };
-            let source = RootSource::Overlay(rootfs.clone());
-            root::detached(&Kernel, &source, nodev)
-        })
-    };
-    let root = wanted.then(make).and_then(Result::ok);
-    let fds: Vec<_> = root.iter().map(AsFd::as_fd).collect();
+    let nodev = if nodev { libc::MOUNT_ATTR_NODEV } else { 0 };
+    let prepared = wanted && root::prepare(rootfs).is_ok();
+    let root = prepared.then(|| root::detached(&Kernel, rootfs, nodev));
+    let fds: Vec<_> = root.iter().flatten().map(AsFd::as_fd).collect();
     Handoff::Root.send(control, &fds)
 }
 
 /// Waits for the monitor's word on the creation.
 fn await_created(control: OwnedFd, exec: Option<OwnedFd>) -> Result<Created, CreateError> {
-    let mut fds = [process::watch(&control, libc::POLLIN)];
-    if !matches!(
-        process::poll(&mut fds, ANSWER_TIMEOUT_MS.cast_signed()),
-        Ok(1..)
-    ) {
-        return Err(CreateError::MonitorKilled);
-    }
-    match receive_now(&control) {
-        Ok(Message::Ready {
-            pid,
-            pid_start_time,
-            created_at_ms,
-        }) => Ok(Created {
-            pid,
-            pid_start_time,
-            created_at_ms,
+    match receive(&control) {
+        Ok(Message::Ready(state)) => Ok(Created {
+            state,
             control,
             exec,
         }),

@@ -6,23 +6,24 @@ mod recovery;
 mod running;
 
 use crate::cleanup::{self, Cleanup};
-use crate::event_bus::{self, EventBus};
+use crate::event_bus::EventBus;
 use crate::records::{self, Command, Message};
 use crate::store::Store;
 use crate::thread_pool::ThreadPool;
 use crate::watcher::{Token, Watcher};
 use crate::zygote::Zygote;
 use shoal_net::NetHandler;
-use shoal_protocol::calls::{Container, Event, Exit, Health, Status};
+use shoal_protocol::calls::{Container, Event, Exit, Health, Rootfs, Status};
 use shoal_protocol::{Doing, Failure, FailureCode};
 use shoal_runtime::cgroup::Driver;
-use shoal_runtime::signals;
 use shoal_runtime::sys::{file, socket};
+use shoal_runtime::{root, signals};
 use std::collections::HashMap;
-use std::os::fd::{AsFd, OwnedFd};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Longest that a monitor may take to answer; building a root is the longest thing it does.
 const ANSWER_TIMEOUT_MS: u32 = 40_000;
@@ -55,6 +56,26 @@ struct Entry {
     directory: PathBuf,
     /// As much of `directory` as goes with the container.
     disposable: PathBuf,
+}
+
+impl Entry {
+    /// A container that is being created.
+    fn new(rootfs: &Rootfs, cgroup: String) -> Self {
+        Self {
+            phase: Phase::Creating,
+            token: 0,
+            status: Status::Created,
+            pid: 0,
+            pid_start_time: 0,
+            created_at_ms: 0,
+            started_at_ms: None,
+            exit: None,
+            health: None,
+            cgroup,
+            directory: PathBuf::from(&rootfs.directory),
+            disposable: root::disposable(rootfs),
+        }
+    }
 }
 
 /// All containers, and what is needed to make and end them.
@@ -147,7 +168,7 @@ impl Containers {
             ));
         }
         self.net().container_started(id);
-        match self.command(id, &Command::Start) {
+        match self.command(id, &Command::Start, &[]) {
             Ok(Message::Started { started_at_ms }) => {
                 // Its end may have been heard of first.
                 if let Some(entry) = self
@@ -178,19 +199,13 @@ impl Containers {
     /// Sends a signal by name or number.
     pub fn kill(&self, id: &str, signal: &str, all: bool) -> Result<(), Failure> {
         let doing = format!("signalling container {id} with {signal:?}");
-        let number = signals::number(signal)
+        let signal = signals::number(signal)
             .ok_or_else(|| Failure::invalid(&doing, format!("Invalid signal: {signal}")))?;
         let not_running = || Failure::conflict(&doing, format!("container {id} is not running"));
         if self.with(id, |entry| entry.status)? == Status::Stopped {
             return Err(not_running());
         }
-        match self.command(
-            id,
-            &Command::Kill {
-                signal: number,
-                all,
-            },
-        ) {
+        match self.command(id, &Command::Kill { signal, all }, &[]) {
             Ok(Message::Done) => Ok(()),
             Ok(Message::Failed { failure }) if failure.errno == Some(libc::ESRCH) => {
                 Err(not_running())
@@ -246,13 +261,7 @@ impl Containers {
             return Ok(());
         }
         // A monitor that is gone has left a record, or will be taken over: either way the exit comes.
-        drop(self.command(
-            id,
-            &Command::Kill {
-                signal: libc::SIGKILL,
-                all: true,
-            },
-        ));
+        drop(self.kill(id, "KILL", true));
         if self.wait_exit(id, KILL_TIMEOUT_MS) {
             return Ok(());
         }
@@ -303,7 +312,7 @@ impl Containers {
         table
             .iter()
             .filter_map(|(id, entry)| {
-                Some(event_bus::encode(&Event::Exit {
+                Some(records::encode(&Event::Exit {
                     container_id: id.clone(),
                     exit: entry.exit.clone()?,
                 }))
@@ -318,35 +327,25 @@ impl Containers {
 
     /// Waits until the exit is in the table; false when it does not come.
     fn wait_exit(&self, id: &str, timeout_ms: u64) -> bool {
-        let deadline = Instant::now() + Duration::from_millis(timeout_ms);
-        let mut table = self.lock();
-        while table.get(id).is_some_and(|entry| entry.exit.is_none()) {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return false;
-            }
-            table = self
-                .changed
-                .wait_timeout(table, left)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
-        }
-        true
+        let timeout = Duration::from_millis(timeout_ms);
+        let runs = |table: &mut HashMap<String, Entry>| {
+            table.get(id).is_some_and(|entry| entry.exit.is_none())
+        };
+        let waited = self.changed.wait_timeout_while(self.lock(), timeout, runs);
+        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 
     /// Asks the container's monitor over a connection of its own.
-    fn command(&self, id: &str, command: &Command) -> std::io::Result<Message> {
-        let monitor = self.reach(id)?;
-        socket::send(monitor.as_fd(), &records::encode(command))?;
-        receive(&monitor)
+    fn command(&self, id: &str, command: &Command, fds: &[BorrowedFd<'_>]) -> io::Result<Message> {
+        receive(&self.send(id, command, fds)?)
     }
 
-    fn reach(&self, id: &str) -> std::io::Result<OwnedFd> {
-        let dir = file::open(
-            &self.store.container(id).to_string_lossy(),
-            libc::O_PATH | libc::O_DIRECTORY,
-        )?;
-        socket::connect(dir.as_fd(), records::MONITOR_SOCKET)
+    /// Sends a command; gives the connection on which the monitor answers.
+    fn send(&self, id: &str, command: &Command, fds: &[BorrowedFd<'_>]) -> io::Result<OwnedFd> {
+        let dir = file::open_dir(self.store.container(id))?;
+        let monitor = socket::connect(dir.as_fd(), records::MONITOR_SOCKET)?;
+        socket::send_with_fds(monitor.as_fd(), &records::encode(command), fds)?;
+        Ok(monitor)
     }
 }
 
@@ -380,19 +379,8 @@ fn tell(id: &str, entry: &Entry) -> Container {
 }
 
 /// One message of a monitor; UnexpectedEof when it is gone.
-fn receive(monitor: &OwnedFd) -> std::io::Result<Message> {
+fn receive(monitor: &OwnedFd) -> io::Result<Message> {
     socket::set_timeouts(monitor.as_fd(), ANSWER_TIMEOUT_MS)?;
-    receive_now(monitor)
-}
-
-/// The same where there is something to hear.
-fn receive_now(monitor: &OwnedFd) -> std::io::Result<Message> {
-    let length = socket::next_length(monitor.as_fd())?;
-    let mut buffer = vec![0u8; length.max(1)];
-    let length = socket::receive(monitor.as_fd(), &mut buffer)?;
-    if length == 0 {
-        return Err(std::io::ErrorKind::UnexpectedEof.into());
-    }
-    serde_json::from_slice(&buffer[..length])
-        .map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidData, error))
+    let bytes = socket::receive_whole(monitor.as_fd())?;
+    Ok(serde_json::from_slice(&bytes)?)
 }

@@ -1,14 +1,12 @@
 //! Recovery at the core's start: rolls creations back, finishes deletions, adopts containers.
 
 use super::{Containers, Entry, Phase, complain, receive};
-use crate::records::{self, Command, Message};
+use crate::records::{self, Command, Message, State};
 use crate::store;
+use shoal_protocol::Failure;
 use shoal_protocol::calls::{Create, Status};
-use shoal_protocol::{Doing, Failure};
-use shoal_runtime::sys::{file, socket};
-use shoal_runtime::{proc, root};
-use std::os::fd::{AsFd, OwnedFd};
-use std::path::PathBuf;
+use shoal_runtime::proc;
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 impl Containers {
@@ -44,7 +42,7 @@ impl Containers {
         let dir = self.store.container(id);
         let (Some(create), Some(state)) = (
             store::read::<Create>(&dir, records::CREATE_FILE),
-            store::read_state(&dir),
+            store::read::<State>(&dir, records::STATE_FILE),
         ) else {
             return Err(Failure::system(
                 format!("adopting {}", dir.display()),
@@ -54,28 +52,15 @@ impl Containers {
         let exit = store::read_exit(&dir);
         let same_boot = proc::boot_id().is_ok_and(|boot| boot == state.boot_id);
         let token = self.watcher.token();
-        let entry = Entry {
-            phase: Phase::Here,
-            token,
-            status: if exit.is_some() {
-                Status::Stopped
-            } else {
-                Status::Created
-            },
-            pid: if exit.is_some() || !same_boot {
-                0
-            } else {
-                state.pid
-            },
-            pid_start_time: state.pid_start_time,
-            created_at_ms: state.created_at_ms,
-            started_at_ms: exit.as_ref().and_then(|record| record.started_at_ms),
-            exit: exit.map(|record| record.exit),
-            health: None,
-            cgroup: create.spec.linux.cgroups_path,
-            disposable: root::disposable(&create.rootfs),
-            directory: PathBuf::from(create.rootfs.directory),
-        };
+        let mut entry = Entry::new(&create.rootfs, create.spec.linux.cgroups_path);
+        (entry.phase, entry.token) = (Phase::Here, token);
+        (entry.pid_start_time, entry.created_at_ms) = (state.pid_start_time, state.created_at_ms);
+        if let Some(record) = exit {
+            entry.status = Status::Stopped;
+            (entry.started_at_ms, entry.exit) = (record.started_at_ms, Some(record.exit));
+        } else if same_boot {
+            entry.pid = state.pid;
+        }
         let stopped = entry.exit.is_some();
         self.lock().insert(id.to_owned(), entry);
         if stopped {
@@ -87,9 +72,7 @@ impl Containers {
                 if let Some(entry) = self.lock().get_mut(id) {
                     (entry.status, entry.started_at_ms) = (status, started_at_ms);
                 }
-                self.watcher
-                    .add(token, monitor)
-                    .doing(format_args!("watching container {id}"))
+                self.listen_to(id, token, monitor)
             }
             // Ended meanwhile, or the monitor is dead.
             None => {
@@ -103,13 +86,7 @@ impl Containers {
     }
 
     fn subscribe(&self, id: &str) -> Option<(OwnedFd, Status, Option<u64>)> {
-        let dir = file::open(
-            &self.store.container(id).to_string_lossy(),
-            libc::O_PATH | libc::O_DIRECTORY,
-        )
-        .ok()?;
-        let monitor = socket::connect(dir.as_fd(), records::MONITOR_SOCKET).ok()?;
-        socket::send(monitor.as_fd(), &records::encode(&Command::Subscribe)).ok()?;
+        let monitor = self.send(id, &Command::Subscribe, &[]).ok()?;
         match receive(&monitor).ok()? {
             Message::Status {
                 status,

@@ -1,6 +1,6 @@
 //! Operations on running containers: attach, exec, terminal sizes, pause, limits and statistics.
 
-use super::{Containers, receive};
+use super::Containers;
 use crate::logs::compress;
 use crate::records::{self, Attached, Command, Message, Wanted};
 use crate::store;
@@ -8,7 +8,7 @@ use shoal_protocol::calls::{Attach, Create, Exec, ExecState, Resize, Status, Upd
 use shoal_protocol::stats::Stats;
 use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup;
-use shoal_runtime::sys::{file, socket};
+use shoal_runtime::sys::file;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
@@ -161,12 +161,7 @@ impl Containers {
         if self.with(id, |entry| entry.status)? == Status::Stopped {
             return Err(not_running(doing.to_owned(), id));
         }
-        let say = || -> std::io::Result<Message> {
-            let monitor = self.reach(id)?;
-            socket::send_with_fds(monitor.as_fd(), &records::encode(command), fds)?;
-            receive(&monitor)
-        };
-        match say() {
+        match self.command(id, command, fds) {
             Ok(Message::Failed { failure }) => Err(failure),
             Ok(message) => Ok(message),
             // The monitor is gone, and with it the container.

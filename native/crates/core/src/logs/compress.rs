@@ -12,8 +12,7 @@ use std::path::Path;
 
 /// Holds the numbers of a log's files still while it lives; None where that cannot be had.
 pub fn lock(log: &Path) -> Option<OwnedFd> {
-    let directory = log.parent()?.to_str()?;
-    let directory = file::open(directory, libc::O_RDONLY | libc::O_DIRECTORY).ok()?;
+    let directory = file::open_dir(log.parent()?).ok()?;
     file::lock(directory.as_fd()).ok()?;
     Some(directory)
 }

@@ -203,8 +203,7 @@ impl NonblockingWriter {
         {
             let left = deadline.saturating_duration_since(Instant::now());
             let mut fds = [process::poll_entry(fd, events)];
-            let ms = i32::try_from(left.as_millis()).unwrap_or(i32::MAX);
-            if !matches!(process::poll(&mut fds, ms), Ok(1..)) {
+            if !matches!(process::poll_for(&mut fds, left), Ok(1..)) {
                 break;
             }
             self.turn();

@@ -1,10 +1,10 @@
 //! The monitor's side of `create`: from the create record to an init that waits for its start, up to the commit.
 
 use super::commands::answer;
-use super::execs::{self, Execs};
+use super::execs::Execs;
 use super::health::Health;
-use super::streams::{Sink, Streams};
-use super::{Connection, Container, Monitor, Starter, poll_for};
+use super::streams::{HostStdio, Sink, Streams};
+use super::{Connection, Container, Monitor, Starter};
 use crate::logs::sink::LogSink;
 use crate::records::{self, Handoff, Message, State};
 use crate::seccomp;
@@ -85,7 +85,7 @@ pub(super) fn create(
         None => None,
     };
     let seccomp = seccomp::filter(&create, &plan)?;
-    let made = execs::make_streams(plan.spec.process.terminal, create.stdin != Stdin::Closed);
+    let made = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
     let (stdio, ours) = made.doing("making the standard streams")?;
 
     let committing = format!("committing container {}", plan.container_id);
@@ -123,8 +123,8 @@ pub(super) fn create(
 
     let (sink, (listener, ready)) = prepared.take().expect("`meanwhile` has run");
     let mut streams = Streams::new(create.stdin == Stdin::Once, sink);
-    ours.take()
-        .and_then(|ends| streams.open(ends))
+    streams
+        .open(ours)
         .doing("taking the standard streams over")
         .and_then(|()| commit(dir.as_fd(), &plan.container_id).doing(&committing))
         .inspect_err(|_| process::end_child(init.pid))?;
@@ -136,7 +136,7 @@ pub(super) fn create(
     if starter.is_some() {
         // The processors are left to core and program. The main loop polls both descriptors again.
         let mut fds = [&children, &listener].map(|fd| process::watch(fd, libc::POLLIN));
-        drop(poll_for(&mut fds, GIVE_WAY));
+        drop(process::poll_for(&mut fds, GIVE_WAY));
     }
     Ok(Box::new(Monitor {
         oom: driver.oom_watch(&plan.cgroup),
@@ -215,12 +215,7 @@ fn write_records(dir: BorrowedFd<'_>, id: &str, pid: i32) -> io::Result<(OwnedFd
         created_at_ms: process::now_ms(),
     };
     file::write_at(dir, records::STATE_FILE, &records::encode(&state))?;
-    let ready = Message::Ready {
-        pid,
-        pid_start_time: state.pid_start_time,
-        created_at_ms: state.created_at_ms,
-    };
-    Ok((listener, ready))
+    Ok((listener, Message::Ready(state)))
 }
 
 /// The point of no return: once the directory has its name, the container exists.

@@ -3,7 +3,7 @@
 use super::Monitor;
 use super::commands::{answer, greeting};
 use super::exit::DRAIN_MAX;
-use super::streams::{PollResults, Sink, StreamFds, Streams};
+use super::streams::{HostStdio, PollResults, Sink, Streams};
 use crate::records::{Attached, Message};
 use shoal_protocol::calls::{Exec, ExecExit, ExecState, Status};
 use shoal_protocol::oci::{self, Process};
@@ -11,10 +11,8 @@ use shoal_protocol::{Doing, Failure, FailureCode};
 use shoal_runtime::channel::{self, InitMessage};
 use shoal_runtime::exec::{self, ExecOptions};
 use shoal_runtime::signals;
-use shoal_runtime::streams::{Stdio, Streams as ProgramStreams};
-use shoal_runtime::sys::{file, process, socket};
+use shoal_runtime::sys::process;
 use std::collections::VecDeque;
-use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
@@ -61,13 +59,6 @@ struct Beginning {
     ours: HostStdio,
 }
 
-/// Our ends of the streams of a process that is about to be started.
-pub(super) enum HostStdio {
-    Fds(StreamFds),
-    /// Where the master of its terminal comes.
-    Console(OwnedFd),
-}
-
 /// All execs of a container.
 #[derive(Default)]
 pub(super) struct Execs {
@@ -85,32 +76,12 @@ impl Running {
     }
 }
 
-impl HostStdio {
-    /// The ends; of a terminal once the program runs, as it has sent the master before.
-    pub(super) fn take(self) -> io::Result<StreamFds> {
-        match self {
-            Self::Fds(ends) => Ok(ends),
-            Self::Console(socket) => {
-                let mut word = [0u8; 64];
-                let (_, fds) = socket::receive_with_fds(socket.as_fd(), &mut word)?;
-                let master = fds.into_iter().next();
-                Ok(StreamFds::Terminal(
-                    master.ok_or(io::ErrorKind::UnexpectedEof)?,
-                ))
-            }
-        }
-    }
-}
-
 impl Execs {
     /// Adds what has to be polled.
     pub(super) fn watch(&self, fds: &mut Vec<libc::pollfd>) {
         for exec in &self.running {
             match &exec.beginning {
-                Some(beginning) => fds.push(process::poll_entry(
-                    beginning.channel.as_raw_fd(),
-                    libc::POLLIN,
-                )),
+                Some(beginning) => fds.push(process::watch(&beginning.channel, libc::POLLIN)),
                 None => exec.streams.watch(fds),
             }
         }
@@ -204,20 +175,14 @@ impl Monitor {
         let container = &self.container.id;
         let task = format!("starting exec {:?} in container {container}", exec.exec_id);
         let refuse = |code, message: String| Err(Failure::new(code, &task, message));
-        match self.status {
-            Status::Running => {}
-            Status::Paused => {
-                return refuse(
-                    FailureCode::Conflict,
-                    format!("Container {container} is paused, unpause the container before exec"),
-                );
-            }
-            Status::Created | Status::Stopped => {
-                return refuse(
-                    FailureCode::Conflict,
-                    format!("Container {container} is not running"),
-                );
-            }
+        let obstacle = match self.status {
+            Status::Running => None,
+            Status::Paused => Some("is paused, unpause the container before exec"),
+            Status::Created | Status::Stopped => Some("is not running"),
+        };
+        if let Some(obstacle) = obstacle {
+            let message = format!("Container {container} {obstacle}");
+            return refuse(FailureCode::Conflict, message);
         }
         if exec.exec_id.is_empty() || exec.exec_id.len() > ID_BYTES_MAX {
             return refuse(
@@ -264,7 +229,7 @@ impl Monitor {
         sink: Sink,
     ) -> Result<(), Failure> {
         let task = "starting a process in a container";
-        let (stdio, ours) = make_streams(process.terminal, stdin).doing(task)?;
+        let (stdio, ours) = HostStdio::new(process.terminal, stdin).doing(task)?;
         let joined = exec::begin(&ExecOptions {
             pid: self.pid,
             pidfd: self.pidfd.as_fd(),
@@ -318,11 +283,7 @@ impl Monitor {
         let report = channel::next_report(beginning.channel.as_fd(), -1);
         if let Ok(Some(InitMessage::Failed { failure, .. })) = report {
             exec.failure = Some(failure);
-        } else if let Err(error) = beginning
-            .ours
-            .take()
-            .and_then(|ends| exec.streams.open(ends))
-        {
+        } else if let Err(error) = exec.streams.open(beginning.ours) {
             exec.failure = Some(Failure::io("taking an exec's streams over", &error));
             // Nobody could talk to it.
             drop(process::signal_pidfd(exec.pidfd.as_fd(), libc::SIGKILL));
@@ -363,8 +324,7 @@ impl Monitor {
             Purpose::Probe => {
                 exec.streams.drain(Duration::ZERO, &mut self.buffer);
                 let output = exec.streams.captured();
-                let exec = self.execs.running.remove(index);
-                drop(exec);
+                self.execs.running.remove(index);
                 let result = match failure {
                     Some(failure) => Err(failure),
                     None => Ok((signals::exit_of(status).0, output)),
@@ -405,35 +365,4 @@ impl Monitor {
             .running
             .retain(|exec| !exec.streams.is_unattended());
     }
-}
-
-/// The streams of a process and our ends of them.
-pub(super) fn make_streams(terminal: bool, stdin: bool) -> io::Result<(Stdio, HostStdio)> {
-    if terminal {
-        let (ours, console_socket) = socket::pair()?;
-        return Ok((Stdio::Terminal { console_socket }, HostStdio::Console(ours)));
-    }
-    let (theirs, ours) = pipes(stdin)?;
-    Ok((Stdio::Fds(theirs), HostStdio::Fds(ours)))
-}
-
-/// Pipes for a program, and our ends of them.
-fn pipes(stdin: bool) -> io::Result<(ProgramStreams, StreamFds)> {
-    let (stdin_read, stdin_write) = match stdin.then(file::pipe).transpose()? {
-        Some((read, write)) => (Some(read), Some(write)),
-        None => (None, None),
-    };
-    let (stdout, stdout_write) = file::pipe()?;
-    let (stderr, stderr_write) = file::pipe()?;
-    let theirs = ProgramStreams {
-        stdin: stdin_read,
-        stdout: stdout_write,
-        stderr: stderr_write,
-    };
-    let ours = StreamFds::Pipes {
-        stdin: stdin_write,
-        stdout,
-        stderr,
-    };
-    Ok((theirs, ours))
 }

@@ -1,8 +1,8 @@
 //! The end of a container: its last output, its exit record on disk, and only then the telling.
 
+use super::Monitor;
 use super::commands::answer;
 use super::streams::PollResults;
-use super::{Monitor, poll_for};
 use crate::records::{self, ExitRecord, Message};
 use shoal_protocol::Failure;
 use shoal_protocol::calls::Exit;
@@ -89,7 +89,7 @@ impl Monitor {
             self.streams.watch(&mut fds);
             self.execs.watch(&mut fds);
             let left = deadline.saturating_duration_since(Instant::now());
-            if fds.is_empty() || !matches!(poll_for(&mut fds, left), Ok(1..)) {
+            if fds.is_empty() || !matches!(process::poll_for(&mut fds, left), Ok(1..)) {
                 return;
             }
             let ready = PollResults(fds);

@@ -24,7 +24,6 @@ use shoal_runtime::channel::{self, InitMessage};
 use shoal_runtime::sys::{affinity, memory, process, socket};
 use shoal_seccomp::Program as Filter;
 use std::borrow::Cow;
-use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
@@ -115,49 +114,28 @@ struct Monitor {
     at_rest: bool,
 }
 
-/// poll(2) for at most this long, rounded up.
-fn poll_for(fds: &mut [libc::pollfd], longest: Duration) -> io::Result<usize> {
-    let ms = longest.as_micros().div_ceil(1000);
-    process::poll(fds, i32::try_from(ms).unwrap_or(i32::MAX))
-}
-
 impl Monitor {
     /// Until the container has ended and that is on disk and told.
     fn serve(&mut self) -> ! {
-        loop {
-            if let Err(error) = self.turn() {
-                // poll itself failed: without it nothing can be watched. The core sees the connection close and takes over.
-                drop(error);
-                process::exit_now(1);
-            }
-        }
+        while self.turn().is_ok() {}
+        // poll itself failed: without it nothing can be watched. The core sees the connection close and takes over.
+        process::exit_now(1)
     }
 
     fn turn(&mut self) -> io::Result<()> {
-        let mut fds = vec![process::poll_entry(self.children.as_raw_fd(), libc::POLLIN)];
-        fds.extend(
-            [
-                self.channel.as_ref(),
-                self.oom.as_ref().map(|oom| &oom.event),
-            ]
-            .into_iter()
-            .flatten()
-            .map(|fd| process::poll_entry(fd.as_raw_fd(), libc::POLLIN)),
-        );
-        if self.connections.len() < CONNECTIONS_MAX {
-            fds.push(process::poll_entry(self.listener.as_raw_fd(), libc::POLLIN));
-        }
-        fds.extend(
-            self.connections
-                .iter()
-                .map(|connection| process::poll_entry(connection.socket.as_raw_fd(), libc::POLLIN)),
-        );
+        let mut fds: Vec<_> = std::iter::once(&self.children)
+            .chain(&self.channel)
+            .chain(self.oom.iter().map(|oom| &oom.event))
+            .chain((self.connections.len() < CONNECTIONS_MAX).then_some(&self.listener))
+            .chain(self.connections.iter().map(|one| &one.socket))
+            .map(|fd| process::watch(fd, libc::POLLIN))
+            .collect();
         self.streams.watch(&mut fds);
         self.execs.watch(&mut fds);
         let left = |at: Instant| at.saturating_duration_since(Instant::now());
         let rest = (!self.at_rest).then_some(REST_AFTER);
         let happened = match self.deadline().map(left).into_iter().chain(rest).min() {
-            Some(longest) => poll_for(&mut fds, longest)?,
+            Some(longest) => process::poll_for(&mut fds, longest)?,
             None => process::poll(&mut fds, -1)?,
         };
         if happened > 0 {
@@ -253,11 +231,7 @@ impl Monitor {
 
     fn out_of_memory(&mut self) {
         let Some(oom) = &self.oom else { return };
-        let mut drained = [0u8; 1024];
-        let Ok(fd) = oom.event.try_clone() else {
-            return;
-        };
-        let read = File::from(fd).read(&mut drained);
+        let read = rustix::io::read(&oom.event, &mut [0u8; 1024]);
         // v1 also fires when the group is removed, v2 on every change of the counters.
         if read.is_ok() && self.driver.oom_kills(&self.container.cgroup) > 0 {
             self.tell(&Message::Oom);
@@ -267,16 +241,10 @@ impl Monitor {
 
     /// Takes every ended child; ends the monitor once init is among them.
     fn reap(&mut self) {
-        let mut drained = [0u8; 1024];
-        if let Ok(fd) = self.children.try_clone() {
-            // Only empties the descriptor; waitpid knows more than it.
-            drop(File::from(fd).read(&mut drained));
-        }
+        // Only empties the descriptor; waitpid knows more than it.
+        process::next_signal(self.children.as_fd());
         let mut ended = None;
-        while let Ok((pid, status)) = process::wait(-1, libc::WNOHANG) {
-            if pid == 0 {
-                break;
-            }
+        while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
             if pid == self.pid {
                 ended = Some(status);
             } else {

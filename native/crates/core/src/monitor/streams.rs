@@ -6,8 +6,9 @@ use crate::logs::record::{Stream, Timestamp};
 use crate::logs::sink::LogSink;
 use crate::records::Wanted;
 use shoal_protocol::calls::ConsoleSize;
-use shoal_runtime::sys::file;
+use shoal_runtime::streams::{Stdio, Streams as Pipes};
 use shoal_runtime::sys::process::{self, poll_entry};
+use shoal_runtime::sys::{file, socket};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -29,19 +30,41 @@ pub(super) enum Sink {
 }
 
 /// Our ends of a program's streams.
-pub(super) enum StreamFds {
-    Pipes {
-        stdin: Option<OwnedFd>,
-        stdout: OwnedFd,
-        stderr: OwnedFd,
-    },
-    Terminal(OwnedFd),
+pub(super) enum HostStdio {
+    Pipes(Pipes),
+    /// The socket at which the master of its terminal is, once the program runs.
+    Console(OwnedFd),
+}
+
+impl HostStdio {
+    /// The streams of a process and our ends of them.
+    pub(super) fn new(terminal: bool, stdin: bool) -> io::Result<(Stdio, Self)> {
+        if terminal {
+            let (ours, console_socket) = socket::pair()?;
+            return Ok((Stdio::Terminal { console_socket }, Self::Console(ours)));
+        }
+        let input = stdin.then(file::pipe).transpose()?.unzip();
+        let (output, errors) = (file::pipe()?, file::pipe()?);
+        let ends = |stdin, stdout, stderr| Pipes {
+            stdin,
+            stdout,
+            stderr,
+        };
+        let theirs = Stdio::Fds(ends(input.0, output.1, errors.1));
+        Ok((theirs, Self::Pipes(ends(input.1, output.0, errors.0))))
+    }
 }
 
 struct Output {
     stream: Stream,
     from: File,
     framer: Framer,
+}
+
+impl Output {
+    fn watch(&self) -> libc::pollfd {
+        process::watch(&self.from, libc::POLLIN)
+    }
 }
 
 struct Input {
@@ -89,7 +112,7 @@ impl Streams {
     }
 
     /// Takes the program's other ends over.
-    pub(super) fn open(&mut self, ends: StreamFds) -> io::Result<()> {
+    pub(super) fn open(&mut self, ends: HostStdio) -> io::Result<()> {
         let output = |stream, from: OwnedFd| -> io::Result<Output> {
             file::set_nonblocking(from.as_fd())?;
             Ok(Output {
@@ -107,21 +130,19 @@ impl Streams {
             })
         };
         match ends {
-            StreamFds::Terminal(master) => {
+            HostStdio::Console(console) => {
+                let master = socket::receive_fd(console.as_fd());
+                let master = master.ok_or(io::ErrorKind::UnexpectedEof)?;
                 self.terminal = Some(master.try_clone()?);
                 self.outputs = vec![output(Stream::Stdout, master.try_clone()?)?];
                 self.input = Some(input(master)?);
             }
-            StreamFds::Pipes {
-                stdin,
-                stdout,
-                stderr,
-            } => {
+            HostStdio::Pipes(pipes) => {
                 self.outputs = vec![
-                    output(Stream::Stdout, stdout)?,
-                    output(Stream::Stderr, stderr)?,
+                    output(Stream::Stdout, pipes.stdout)?,
+                    output(Stream::Stderr, pipes.stderr)?,
                 ];
-                self.input = stdin.map(input).transpose()?;
+                self.input = pipes.stdin.map(input).transpose()?;
             }
         }
         Ok(())
@@ -186,11 +207,7 @@ impl Streams {
     pub(super) fn watch(&self, fds: &mut Vec<libc::pollfd>) {
         // An output that waits for a client is not watched at all: poll would tell its end over and over.
         if !self.is_held_up() {
-            fds.extend(
-                self.outputs
-                    .iter()
-                    .map(|output| poll_entry(output.from.as_raw_fd(), libc::POLLIN)),
-            );
+            fds.extend(self.outputs.iter().map(Output::watch));
         }
         fds.extend(self.log_wanted().map(|(fd, events)| poll_entry(fd, events)));
         if let Some(input) = &self.input
@@ -339,15 +356,8 @@ impl Streams {
     }
 
     fn put(&mut self, index: usize, bytes: &[u8]) {
-        let Self {
-            outputs,
-            sink,
-            clients,
-            terminal,
-            ..
-        } = self;
-        let output = &mut outputs[index];
-        match sink {
+        let output = &mut self.outputs[index];
+        match &mut self.sink {
             Sink::Nowhere => {}
             Sink::Log(log) => output.framer.push(bytes, &mut |pieces| {
                 log.write(output.stream, pieces, Timestamp::now());
@@ -359,8 +369,8 @@ impl Streams {
             }
         }
         let now = Instant::now();
-        for client in clients {
-            client.give(output.stream, bytes, terminal.is_some(), now);
+        for client in &mut self.clients {
+            client.give(output.stream, bytes, self.terminal.is_some(), now);
         }
     }
 
@@ -378,13 +388,9 @@ impl Streams {
     pub(super) fn drain(&mut self, timeout: Duration, buffer: &mut [u8]) {
         let deadline = Instant::now() + timeout;
         while !self.outputs.is_empty() {
-            let mut fds: Vec<libc::pollfd> = self
-                .outputs
-                .iter()
-                .map(|output| poll_entry(output.from.as_raw_fd(), libc::POLLIN))
-                .collect();
+            let mut fds: Vec<libc::pollfd> = self.outputs.iter().map(Output::watch).collect();
             let left = deadline.saturating_duration_since(Instant::now());
-            if !matches!(super::poll_for(&mut fds, left), Ok(1..)) {
+            if !matches!(process::poll_for(&mut fds, left), Ok(1..)) {
                 break;
             }
             self.read_ready(&PollResults(fds), buffer, true);

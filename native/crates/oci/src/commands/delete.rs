@@ -74,25 +74,17 @@ fn end(container: &Container) -> Result<(), CliError> {
         Err(error) if sys::is(&error, libc::ESRCH) => return Ok(()),
         other => other.doing(&killing)?,
     }
-    // A frozen process dies only once it is thawed (v1).
-    if let Some((driver, path)) = container.group()
-        && driver.is_frozen(path)
-    {
-        driver.thaw(path)?;
-    }
-    let mut fds = [process::watch(&pinned, libc::POLLIN)];
-    let mut ended = process::poll(&mut fds, FROZEN_AFTER_MS).doing(&killing)?;
-    if ended == 0 {
+    container.thaw()?;
+    if !process::readable(&pinned, FROZEN_AFTER_MS).doing(&killing)? {
         // Frozen in a group that is not the container's: in its own it goes on, and ends. It may have ended meanwhile.
         if let (Some((driver, path)), Some(init)) = (container.group(), &container.record.init) {
             drop(driver.attach(path, init.pid));
         }
-        ended = process::poll(&mut fds, KILL_TIMEOUT_MS).doing(&killing)?;
+        if !process::readable(&pinned, KILL_TIMEOUT_MS).doing(&killing)? {
+            return Err("container init still running".into());
+        }
     }
-    match ended {
-        0 => Err("container init still running".into()),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Removes group and state of a container that has ended, and runs its poststop hooks.

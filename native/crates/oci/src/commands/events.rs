@@ -28,9 +28,9 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         Some(text) => duration(text)
             .filter(|interval| !interval.is_zero())
             .ok_or_else(|| {
-                CliError::new(format!(
+                format!(
                     "invalid value {text:?} for --interval: it is a duration above 0 such as 5s"
-                ))
+                )
             })?,
     };
     let container = Container::find(context, &parsed.operands[0])?;
@@ -38,9 +38,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let Ok(init) = container.living_init() else {
         return Err(format!("container with id {id} is not running").into());
     };
-    let Some((driver, path)) = container.group() else {
-        return Err(format!("container {id:?} has no control group to measure").into());
-    };
+    let (driver, path) = container.group_to("measure")?;
     if parsed.on("stats") {
         return statistics(driver, path, &container);
     }
@@ -52,9 +50,8 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         // Without a group's events the program's end is watched for twice.
         let events = memory.as_ref().map_or(&pinned, |watch| &watch.event);
         let mut fds = [&pinned, events].map(|fd| process::watch(fd, libc::POLLIN));
-        let left = next.saturating_duration_since(Instant::now()).as_millis();
-        process::poll(&mut fds, i32::try_from(left).unwrap_or(i32::MAX))
-            .doing(format_args!("watching container {id:?}"))?;
+        let left = next.saturating_duration_since(Instant::now());
+        process::poll_for(&mut fds, left).doing(format_args!("watching container {id:?}"))?;
         if memory.is_some() && fds[1].revents != 0 {
             // Takes the events that are there, so that the descriptor is quiet until the next one.
             rustix::io::read(events, &mut [0u8; 4096]).ok();

@@ -1,20 +1,19 @@
 //! `exec`: an exec process in a container.
 
-use super::run::exit_byte;
 use crate::args::Parsed;
 use crate::bundle;
 use crate::cloned_binary;
 use crate::container::Container;
-use crate::context::{Context, absolute};
-use crate::create::{check_process, check_terminal, send_pidfd, stdio};
+use crate::context::Context;
+use crate::create::{Outputs, check_process};
 use crate::error::CliError;
-use crate::foreground::{ForegroundWait, write_pid_file};
+use crate::foreground::ForegroundWait;
 use crate::terminal::Terminal;
+use shoal_protocol::Failure;
 use shoal_protocol::oci::{self, Process, Spec, Status};
-use shoal_protocol::{Doing, Failure};
 use shoal_runtime::cgroup::{Disabled, SubCgroup};
 use shoal_runtime::exec::{self, ExecOptions};
-use shoal_runtime::sys::{file, process};
+use shoal_runtime::sys::process;
 use shoal_runtime::{caps, plan, scheduling, user};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -23,8 +22,7 @@ use std::path::Path;
 const EXIT_FAILED: u8 = 255;
 
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
-    cloned_binary::ensure()?;
-    cloned_binary::tell(context);
+    cloned_binary::ensure(context)?;
     exec(context, parsed).map_err(|stop| CliError {
         message: format!("exec failed: {}", stop.message),
         exit_code: EXIT_FAILED,
@@ -33,10 +31,9 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
 }
 
 fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+    let log = context.log;
     let detach = parsed.on("detach");
-    let path = |long: &str| parsed.given(long).map(absolute).transpose();
-    let console_socket = path("console-socket")?;
-    let (pidfd_socket, pid_file) = (path("pidfd-socket")?, path("pid-file")?);
+    let outputs = Outputs::read(parsed)?;
     let container = Container::find(context, &parsed.operands[0])?;
     let (init, pidfd) = container
         .pin_init()
@@ -47,13 +44,13 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let (spec, seccomp) = container.state_dir.for_exec(container.record.filtered)?;
     let mut wanted = match parsed.given("process") {
         Some(file) => oci::parse::<Process>("--process", &bundle::read_given(Path::new(file))?)?,
-        None => from_flags(parsed, &spec, || root_of(init.pid))?,
+        None => from_flags(parsed, &spec, || exec::root_of(init.pid))?,
     };
     for warning in caps::warnings(&wanted.capabilities) {
-        context.log.warning(&warning);
+        log.warning(&warning);
     }
     check_process(&wanted)?;
-    check_terminal(wanted.terminal, detach, console_socket.as_deref())?;
+    outputs.check_terminal(wanted.terminal, detach)?;
     let asked = parsed.number("preserve-fds")?.unwrap_or(0);
     let preserve_fds = context.pass_descriptors(asked, &mut wanted.env)?;
     let below = parsed
@@ -61,21 +58,13 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         .map(SubCgroup::parse)
         .collect::<Result<Vec<_>, _>>()?;
     let (driver, cgroup) = container.group().unwrap_or((&Disabled, ""));
-    context
-        .log
-        .debug(|| format!("nsexec container setup: entering {}", container.record.id));
+    log.debug(|| format!("nsexec container setup: entering {}", container.record.id));
     if let Some(affinity) = &wanted.exec_cpu_affinity {
         let mask = scheduling::cpu_mask("initial", &affinity.initial)?;
-        context
-            .log
-            .debug(|| format!("nsexec container setup: affinity: {mask}"));
+        log.debug(|| format!("nsexec container setup: affinity: {mask}"));
     }
-    let (stdio, console) = stdio(wanted.terminal, detach, console_socket.as_deref())?;
-    let watch = if detach {
-        None
-    } else {
-        Some(ForegroundWait::begin()?)
-    };
+    let (stdio, console) = outputs.stdio(wanted.terminal)?;
+    let watch = (!detach).then(ForegroundWait::begin).transpose()?;
     if let Some(resctrl) = &container.record.resctrl {
         // Children of this process start in its own group.
         resctrl.join(i32::try_from(std::process::id()).unwrap_or(0))?;
@@ -97,13 +86,13 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         keep_groups: plan::keeps_groups(&spec),
     })
     .map_err(super::start::unstartable)?;
-    context.log.debug(|| {
+    log.debug(|| {
         format!(
             "child process in init(): process {} is in the container",
             joined.pid
         )
     });
-    context.log.debug(|| {
+    log.debug(|| {
         format!(
             "setns_init: about to exec {:?} as process {}",
             wanted.args, joined.pid
@@ -112,31 +101,19 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     // Our copy of the socket's other end would keep a reader from seeing its end.
     drop(stdio);
     let finish = || -> Result<u8, CliError> {
-        if let Some(path) = &pidfd_socket {
-            send_pidfd(path, joined.pidfd.as_fd())?;
-        }
-        if let Some(path) = &pid_file {
-            write_pid_file(path, joined.pid)?;
-        }
+        outputs.announce(joined.pid, joined.pidfd.as_fd())?;
         let Some(watch) = &watch else {
             return Ok(0);
         };
         let mut terminal = console
             .map(|console| Terminal::receive(console.as_fd()))
             .transpose()?;
-        let code = watch.wait(joined.pid, joined.pidfd.as_fd(), terminal.as_mut())?;
-        Ok(exit_byte(code))
+        Ok(watch.wait(joined.pid, joined.pidfd.as_fd(), terminal.as_mut())?)
     };
     finish().inspect_err(|_| {
         // It may have ended by itself; nobody is left to use it.
         drop(process::signal_pidfd(joined.pidfd.as_fd(), libc::SIGKILL));
     })
-}
-
-/// The container's root, where its users are looked up.
-fn root_of(pid: i32) -> Result<OwnedFd, Failure> {
-    let path = format!("/proc/{pid}/root");
-    file::open(&path, libc::O_PATH | libc::O_DIRECTORY).doing("opening the container's root")
 }
 
 /// The container's own process with what the flags change of it. `root` is asked for where a user is given by name.

@@ -57,7 +57,7 @@ fn one(container: &Container, signal: i32, all: bool) -> Result<(), CliError> {
             container.record.id
         ))?,
     }
-    if kill { thaw(container) } else { Ok(()) }
+    if kill { Ok(container.thaw()?) } else { Ok(()) }
 }
 
 fn has_processes(container: &Container) -> bool {
@@ -69,16 +69,6 @@ fn has_processes(container: &Container) -> bool {
 fn everyone(container: &Container, signal: i32) -> Result<(), CliError> {
     if let Some((driver, path)) = container.group() {
         driver.kill_all(path, signal)?;
-    }
-    Ok(())
-}
-
-/// A frozen process of v1 dies only once it is thawed.
-fn thaw(container: &Container) -> Result<(), CliError> {
-    if let Some((driver, path)) = container.group()
-        && driver.is_frozen(path)
-    {
-        driver.thaw(path)?;
     }
     Ok(())
 }

@@ -62,14 +62,11 @@ fn table(rows: &[[String; 6]]) -> String {
     }
     let mut text = String::new();
     for row in rows {
-        for (index, (width, cell)) in widths.iter().zip(row).enumerate() {
-            if index + 1 == row.len() {
-                text.push_str(cell);
-            } else {
-                text.push_str(&format!("{cell:<width$}"));
-            }
+        let [padded @ .., last] = row;
+        for (width, cell) in widths.iter().zip(padded) {
+            text.push_str(&format!("{cell:<width$}"));
         }
-        text.push('\n');
+        text.push_str(&format!("{last}\n"));
     }
     text
 }

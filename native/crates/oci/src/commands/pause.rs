@@ -17,7 +17,7 @@ pub fn pause(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
             );
         }
     }
-    let (driver, path) = group(&container)?;
+    let (driver, path) = container.group_to("freeze")?;
     driver.freeze(path)?;
     Ok(0)
 }
@@ -28,16 +28,7 @@ pub fn resume(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     if container.living_init().is_err() || !container.is_frozen() {
         return Err("container not paused".into());
     }
-    let (driver, path) = group(&container)?;
+    let (driver, path) = container.group_to("freeze")?;
     driver.thaw(path)?;
     Ok(0)
-}
-
-fn group(container: &Container) -> Result<(&dyn shoal_runtime::cgroup::Driver, &str), CliError> {
-    container.group().ok_or_else(|| {
-        CliError::new(format!(
-            "container {:?} has no control group to freeze",
-            container.record.id
-        ))
-    })
 }

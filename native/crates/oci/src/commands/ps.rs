@@ -11,13 +11,7 @@ use std::process::Command;
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let json = is_json(parsed)?;
     let container = Container::find(context, &parsed.operands[0])?;
-    let Some((driver, path)) = container.group() else {
-        return Err(format!(
-            "container {:?} has no control group to list the processes of",
-            container.record.id
-        )
-        .into());
-    };
+    let (driver, path) = container.group_to("list the processes of")?;
     let pids = driver.pids(path);
     if json {
         return print(&format!("{}\n", json!(pids)));
@@ -29,7 +23,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let output = Command::new("ps")
         .args(options)
         .output()
-        .map_err(|error| CliError::new(format!("running ps: {error}")))?;
+        .map_err(|error| format!("running ps: {error}"))?;
     if !output.status.success() {
         let complaint = String::from_utf8_lossy(&output.stderr);
         return Err(format!("ps {}: {}", options.join(" "), complaint.trim()).into());

@@ -6,7 +6,7 @@ use crate::args::Parsed;
 use crate::cloned_binary;
 use crate::container::Container;
 use crate::context::Context;
-use crate::create::{self, Made, Request};
+use crate::create::{self, Request};
 use crate::error::CliError;
 use crate::foreground::ForegroundWait;
 use crate::terminal::Terminal;
@@ -19,8 +19,7 @@ use std::os::fd::AsFd;
 
 /// `create`: up to the waiting init.
 pub fn create(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
-    cloned_binary::ensure()?;
-    cloned_binary::tell(context);
+    cloned_binary::ensure(context)?;
     let request = Request::read(parsed, true)?;
     create::make(context, &request).map_err(|stop| failed(context, "create", stop))?;
     Ok(0)
@@ -28,8 +27,7 @@ pub fn create(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
 
 /// `run`: creates, starts, and unless detached waits and removes.
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
-    cloned_binary::ensure()?;
-    cloned_binary::tell(context);
+    cloned_binary::ensure(context)?;
     run_sealed(context, parsed).map_err(|stop| failed(context, "run", stop))
 }
 
@@ -43,14 +41,9 @@ fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         }
         Some(ForegroundWait::begin()?)
     };
-    let Made {
-        state_dir,
-        record,
-        init,
-        console,
-        notifying,
-    } = create::make(context, &request)?;
-    let container = Container::new(state_dir, record);
+    let made = create::make(context, &request)?;
+    let (init, console, notifying) = (made.init, made.console, made.notifying);
+    let container = Container::new(made.state_dir, made.record);
     let (pid, kept) = (init.pid, parsed.on("keep"));
     let go = || -> Result<u8, CliError> {
         let pidfd = init.pidfd.try_clone().doing("keeping init's descriptor")?;
@@ -73,13 +66,9 @@ fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
             .log
             .debug(|| "init: closing the pipe to signal completion: the program runs".to_owned());
         container.state_dir.unlock();
-        poststart(&container.record)?;
+        poststart(&container)?;
         match &watch {
-            Some(watch) => Ok(exit_byte(watch.wait(
-                pid,
-                pidfd.as_fd(),
-                terminal.as_mut(),
-            )?)),
+            Some(watch) => Ok(watch.wait(pid, pidfd.as_fd(), terminal.as_mut())?),
             None => Ok(0),
         }
     };
@@ -101,11 +90,6 @@ fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         remove(context, &container)?;
     }
     gone
-}
-
-/// An exit code as a process can have it.
-pub fn exit_byte(code: i32) -> u8 {
-    u8::try_from(code & 0xff).unwrap_or(u8::MAX)
 }
 
 fn failed(context: &Context<'_>, command: &str, stop: CliError) -> CliError {

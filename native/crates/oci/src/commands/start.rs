@@ -4,7 +4,7 @@ use crate::args::Parsed;
 use crate::container::{Container, status_word};
 use crate::context::Context;
 use crate::error::CliError;
-use crate::store::{Record, START_SOCKET};
+use crate::store::START_SOCKET;
 use shoal_protocol::Doing;
 use shoal_protocol::oci::Status;
 use shoal_runtime::channel::{Agent, Listener};
@@ -29,7 +29,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         }
     }
     release(&container)?;
-    poststart(&container.record)?;
+    poststart(&container)?;
     Ok(0)
 }
 
@@ -69,18 +69,12 @@ pub fn unstartable(failed: StartError) -> CliError {
 }
 
 /// Runs the poststart hooks; one that fails ends the container (runtime.md "Lifecycle", step 9).
-pub fn poststart(record: &Record) -> Result<(), CliError> {
-    let Err(failure) = hooks::run(
-        "poststart",
-        &record.poststart,
-        &record.state(Status::Running),
-    ) else {
+pub fn poststart(container: &Container) -> Result<(), CliError> {
+    let state = container.record.state(Status::Running);
+    let Err(failure) = hooks::run("poststart", &container.record.poststart, &state) else {
         return Ok(());
     };
-    if let Some(init) = record.init
-        && let Ok(pinned) = process::pidfd(init.pid)
-        && init.is_alive()
-    {
+    if let Ok((_, pinned)) = container.pin_init() {
         // It may have ended by itself.
         drop(process::signal_pidfd(pinned.as_fd(), libc::SIGKILL));
     }

@@ -45,13 +45,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     if !schemas.is_empty() && resctrl.is_none() {
         return Err("--l3-cache-schema, --mem-bw-schema: updating a non-existent Intel RDT configuration is not supported; create the container with linux.intelRdt".into());
     }
-    let Some((driver, path)) = container.group() else {
-        return Err(format!(
-            "container {:?} has no control group to limit",
-            container.record.id
-        )
-        .into());
-    };
+    let (driver, path) = container.group_to("limit")?;
     if let Some(scope) = container.scope() {
         // First, as it rounds some of them.
         scope.set(&systemd::limits(
@@ -73,9 +67,7 @@ fn read(path: &str) -> Result<Resources, CliError> {
         std::io::stdin()
             .take(bundle::CONFIG_BYTES_MAX)
             .read_to_end(&mut bytes)
-            .map_err(|error| {
-                CliError::new(format!("reading --resources from standard input: {error}"))
-            })?;
+            .map_err(|error| format!("reading --resources from standard input: {error}"))?;
         bytes
     } else {
         bundle::read(Path::new(path))?
@@ -85,16 +77,12 @@ fn read(path: &str) -> Result<Resources, CliError> {
 
 fn from_flags(parsed: &Parsed) -> Result<Resources, CliError> {
     let text = |flag: &str| parsed.given(flag).map(str::to_owned);
-    let bytes = |flag: &str| -> Result<Option<i64>, CliError> {
-        text(flag)
-            .map(|value| {
-                bytes_of(&value).ok_or_else(|| {
-                    CliError::new(format!(
-                        "invalid value for --{flag}: {value:?} is no number of bytes such as 512m"
-                    ))
-                })
-            })
-            .transpose()
+    let bytes = |flag: &str| {
+        let wrong = |value| {
+            format!("invalid value for --{flag}: {value:?} is no number of bytes such as 512m")
+        };
+        let read = |value| bytes_of(value).ok_or_else(|| wrong(value));
+        parsed.given(flag).map(read).transpose()
     };
     let mut cpu = Cpu {
         shares: parsed.number("cpu-share")?,
@@ -142,19 +130,9 @@ fn bytes_of(text: &str) -> Option<i64> {
         .unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let unit = unit.strip_prefix(' ').unwrap_or(unit).to_ascii_lowercase();
-    let power = match unit
-        .strip_suffix('b')
-        .unwrap_or(&unit)
-        .trim_end_matches('i')
-    {
-        "" => 0,
-        "k" => 1,
-        "m" => 2,
-        "g" => 3,
-        "t" => 4,
-        "p" => 5,
-        _ => return None,
-    };
+    let unit = unit.strip_suffix('b').unwrap_or(&unit);
+    let mut powers = (0..).zip(["", "k", "m", "g", "t", "p"]);
+    let (power, _) = powers.find(|(_, name)| *name == unit.trim_end_matches('i'))?;
     let factor = 1024i64.pow(power);
     if let Ok(whole) = number.parse::<i64>() {
         return whole.checked_mul(factor);

@@ -10,6 +10,7 @@ mod resources;
 mod seccomp;
 mod state;
 
+pub use field::is_default;
 pub use hooks::{Hook, Hooks};
 pub use linux::*;
 pub use mounts::{IdMapping, Mount, Root};

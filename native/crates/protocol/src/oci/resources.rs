@@ -145,3 +145,15 @@ part! {
         pub hca_objects: Option<u32>,
     }
 }
+
+impl BlockIo {
+    /// The limits of bytes read, bytes written, reads and writes.
+    pub fn throttles(&self) -> [&[ThrottleDevice]; 4] {
+        [
+            &self.throttle_read_bps_device,
+            &self.throttle_write_bps_device,
+            &self.throttle_read_iops_device,
+            &self.throttle_write_iops_device,
+        ]
+    }
+}

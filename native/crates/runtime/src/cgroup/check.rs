@@ -13,15 +13,9 @@ const ENTRIES_MAX: usize = 4096;
 
 /// Refuses values that no layout could keep, naming the field.
 pub fn check(resources: &Resources) -> Result<(), Failure> {
-    if let Some(asked) = &resources.memory {
-        memory(asked)?;
-    }
-    if let Some(asked) = &resources.cpu {
-        cpu(asked)?;
-    }
-    if let Some(asked) = &resources.block_io {
-        block_io(asked)?;
-    }
+    resources.memory.iter().try_for_each(memory)?;
+    resources.cpu.iter().try_for_each(cpu)?;
+    resources.block_io.iter().try_for_each(block_io)?;
     for (index, page) in resources.hugepage_limits.iter().enumerate() {
         if !is_page_size(&page.page_size) {
             return refuse(
@@ -61,9 +55,6 @@ pub fn check(resources: &Resources) -> Result<(), Failure> {
                 format!("{name:?} = {value:?} is how the runtime drives the group, not a limit"),
             );
         }
-    }
-    if resources.devices.is_empty() {
-        return Ok(());
     }
     super::devices::rules(&resources.devices).map(drop)
 }
@@ -138,11 +129,8 @@ fn block_io(io: &BlockIo) -> Result<(), Failure> {
             );
         }
     }
-    let entries = io.weight_device.len()
-        + io.throttle_read_bps_device.len()
-        + io.throttle_write_bps_device.len()
-        + io.throttle_read_iops_device.len()
-        + io.throttle_write_iops_device.len();
+    let throttled: usize = io.throttles().iter().map(|list| list.len()).sum();
+    let entries = io.weight_device.len() + throttled;
     if entries > ENTRIES_MAX {
         return refuse(
             "blockIO",

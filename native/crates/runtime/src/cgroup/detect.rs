@@ -1,5 +1,6 @@
 //! Reads from mountinfo which control group layout the machine has.
 
+use crate::proc;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -66,28 +67,19 @@ const CONTROLLERS: [&str; 14] = [
 pub fn layout(mountinfo: &str) -> Layout {
     let mut hierarchies: Vec<Hierarchy> = Vec::new();
     let mut named: Vec<Hierarchy> = Vec::new();
-    let mut unified = None;
-    for line in mountinfo.lines() {
-        let Some((left, right)) = line.split_once(" - ") else {
-            continue;
-        };
-        let Some(mount) = left.split(' ').nth(4).map(unescape) else {
-            continue;
-        };
-        let mut fields = right.split(' ');
-        let (kind, options) = (fields.next(), fields.nth(1).unwrap_or(""));
-        match kind {
-            Some("cgroup2") => prefer(&mut unified, mount),
-            Some("cgroup") => {
-                let controllers = among(options, |option| CONTROLLERS.contains(&option));
-                if controllers.is_empty() {
-                    let names = among(options, |option| option.starts_with("name="));
-                    note(&mut named, mount, names);
-                } else {
-                    note(&mut hierarchies, mount, controllers);
-                }
+    let mut unified: Option<PathBuf> = None;
+    for mount in proc::mounts(mountinfo) {
+        let is_better = |known: &PathBuf| usual(&mount.point) && !usual(known);
+        if mount.kind == "cgroup2" && unified.as_ref().is_none_or(is_better) {
+            unified = Some(mount.point);
+        } else if mount.kind == "cgroup" {
+            let controllers = among(&mount.options, |option| CONTROLLERS.contains(&option));
+            if controllers.is_empty() {
+                let names = among(&mount.options, |option| option.starts_with("name="));
+                note(&mut named, mount.point, names);
+            } else {
+                note(&mut hierarchies, mount.point, controllers);
             }
-            _ => {}
         }
     }
     let mode = match (hierarchies.is_empty(), &unified) {
@@ -134,28 +126,8 @@ pub fn own_unified(text: &str) -> Option<&str> {
     text.lines().find_map(|line| line.strip_prefix("0::"))
 }
 
-fn prefer(held: &mut Option<PathBuf>, mount: PathBuf) {
-    if held
-        .as_ref()
-        .is_none_or(|known| usual(&mount) && !usual(known))
-    {
-        *held = Some(mount);
-    }
-}
-
 fn usual(mount: &std::path::Path) -> bool {
     mount.starts_with("/sys/fs/cgroup")
-}
-
-/// mountinfo writes space, tab, newline and backslash in octal.
-pub(crate) fn unescape(field: &str) -> PathBuf {
-    PathBuf::from(
-        field
-            .replace("\\040", " ")
-            .replace("\\011", "\t")
-            .replace("\\012", "\n")
-            .replace("\\134", "\\"),
-    )
 }
 
 #[cfg(test)]

@@ -55,14 +55,10 @@ pub struct Rule {
     pub rights: u8,
 }
 
-const fn character(major: Option<u32>, minor: Option<u32>, rights: u8) -> Rule {
+const fn allow(kind: Kind, major: Option<u32>, minor: Option<u32>, rights: u8) -> Rule {
     Rule {
         allow: true,
-        devices: Some(Devices {
-            kind: Kind::Char,
-            major,
-            minor,
-        }),
+        devices: Some(Devices { kind, major, minor }),
         rights,
     }
 }
@@ -70,25 +66,17 @@ const fn character(major: Option<u32>, minor: Option<u32>, rights: u8) -> Rule {
 /// Rights of every container, whatever the configuration says before (as runc's and crun's default): make any node, and use
 /// null, zero, full, random, urandom, tty, console, ptmx and its terminals.
 const DEFAULTS: [Rule; 11] = [
-    character(None, None, MAKE),
-    Rule {
-        allow: true,
-        devices: Some(Devices {
-            kind: Kind::Block,
-            major: None,
-            minor: None,
-        }),
-        rights: MAKE,
-    },
-    character(Some(1), Some(3), EVERY_RIGHT),
-    character(Some(1), Some(5), EVERY_RIGHT),
-    character(Some(1), Some(7), EVERY_RIGHT),
-    character(Some(1), Some(8), EVERY_RIGHT),
-    character(Some(1), Some(9), EVERY_RIGHT),
-    character(Some(5), Some(0), EVERY_RIGHT),
-    character(Some(5), Some(1), EVERY_RIGHT),
-    character(Some(5), Some(2), EVERY_RIGHT),
-    character(Some(136), None, EVERY_RIGHT),
+    allow(Kind::Char, None, None, MAKE),
+    allow(Kind::Block, None, None, MAKE),
+    allow(Kind::Char, Some(1), Some(3), EVERY_RIGHT),
+    allow(Kind::Char, Some(1), Some(5), EVERY_RIGHT),
+    allow(Kind::Char, Some(1), Some(7), EVERY_RIGHT),
+    allow(Kind::Char, Some(1), Some(8), EVERY_RIGHT),
+    allow(Kind::Char, Some(1), Some(9), EVERY_RIGHT),
+    allow(Kind::Char, Some(5), Some(0), EVERY_RIGHT),
+    allow(Kind::Char, Some(5), Some(1), EVERY_RIGHT),
+    allow(Kind::Char, Some(5), Some(2), EVERY_RIGHT),
+    allow(Kind::Char, Some(136), None, EVERY_RIGHT),
 ];
 
 /// The rules of a container, from the first to the last: nothing is allowed, then the configuration's, then the default ones.
@@ -124,10 +112,7 @@ fn read(index: usize, rule: &DeviceRule, rules: &mut Vec<Rule>) -> Result<(), Fa
         "b" => &[Kind::Block],
         other => return refuse("type", format!("{other:?} is none of a, c, u and b")),
     };
-    let number = |value: Option<i64>| match value {
-        Some(value) if value >= 0 => u32::try_from(value).ok(),
-        _ => None,
-    };
+    let number = |value: Option<i64>| u32::try_from(value?).ok();
     for (field, value) in [("major", rule.major), ("minor", rule.minor)] {
         if value.is_some_and(|value| !(-1..=NUMBER_MAX).contains(&value)) {
             return refuse(
@@ -187,10 +172,8 @@ impl List {
         let mut list = Self::default();
         for rule in rules {
             let Some(devices) = rule.devices else {
-                list = Self {
-                    allow: rule.allow,
-                    exceptions: Vec::new(),
-                };
+                list.allow = rule.allow;
+                list.exceptions.clear();
                 continue;
             };
             if rule.allow == list.allow {
@@ -271,12 +254,6 @@ pub struct Change {
 /// The writes that make `wanted` of `held`, without a moment in which something is denied that both allow, where that can be.
 pub fn change(held: Option<&List>, wanted: &List) -> Change {
     let everything = || vec!["a".to_owned()];
-    let lines = |exceptions: &[(Devices, u8)]| {
-        exceptions
-            .iter()
-            .map(|(devices, rights)| line(devices, *rights))
-            .collect()
-    };
     match (held, wanted.allow) {
         (Some(held), false) if !held.allow => Change {
             deny_first: false,
@@ -286,12 +263,12 @@ pub fn change(held: Option<&List>, wanted: &List) -> Change {
         (_, false) => Change {
             deny_first: true,
             deny: everything(),
-            allow: lines(&wanted.exceptions),
+            allow: less(&wanted.exceptions, &[]),
         },
         (_, true) => Change {
             deny_first: false,
             allow: everything(),
-            deny: lines(&wanted.exceptions),
+            deny: less(&wanted.exceptions, &[]),
         },
     }
 }

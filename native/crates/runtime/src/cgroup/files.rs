@@ -40,6 +40,10 @@ pub trait Files: Send + Sync {
     fn read(&self, path: &Path) -> io::Result<String> {
         fs::read_to_string(path)
     }
+    /// The text of a group's control file; empty when it cannot be read.
+    fn text(&self, dir: &Path, name: &str) -> String {
+        self.read(&dir.join(name)).unwrap_or_default()
+    }
 }
 
 /// The real thing.

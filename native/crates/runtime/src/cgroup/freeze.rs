@@ -1,7 +1,7 @@
 //! Stopping and continuing every process of a group at once.
 
 use super::files::Files;
-use crate::sys::{file, process};
+use crate::sys::process;
 use shoal_protocol::{Doing, Failure};
 use std::io::{Read, Seek};
 use std::path::Path;
@@ -69,13 +69,11 @@ pub fn is_frozen_v1(files: &dyn Files, dir: &Path) -> bool {
 /// Freezes by `cgroup.freeze` and waits for the event that says so.
 pub fn freeze_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     let freezing = format!("freezing cgroup {}", dir.display());
-    let events = file::open(&dir.join("cgroup.events").to_string_lossy(), libc::O_RDONLY)
-        .doing(&freezing)?;
+    let mut events = std::fs::File::open(dir.join("cgroup.events")).doing(&freezing)?;
     files
         .write(&dir.join("cgroup.freeze"), "1")
         .doing(&freezing)?;
     let deadline = Instant::now() + Duration::from_millis(FREEZE_TIMEOUT_MS);
-    let mut events = std::fs::File::from(events);
     loop {
         let mut text = String::new();
         events.rewind().doing(&freezing)?;
@@ -89,11 +87,7 @@ pub fn freeze_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
             return Err(unstoppable(freezing));
         }
         let mut fds = [process::watch(&events, libc::POLLPRI)];
-        process::poll(
-            &mut fds,
-            i32::try_from(left.as_millis().max(1)).unwrap_or(i32::MAX),
-        )
-        .doing(&freezing)?;
+        process::poll_for(&mut fds, left).doing(&freezing)?;
     }
 }
 
@@ -106,9 +100,7 @@ pub fn thaw_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
 
 /// Whether the group itself is frozen or on its way.
 pub fn is_frozen_v2(files: &dyn Files, dir: &Path) -> bool {
-    files
-        .read(&dir.join("cgroup.freeze"))
-        .is_ok_and(|text| text.trim() == "1")
+    files.text(dir, "cgroup.freeze").trim() == "1"
 }
 
 fn unstoppable(doing: String) -> Failure {

@@ -2,7 +2,7 @@
 
 use super::files::Files;
 use crate::sys::is;
-use shoal_protocol::Failure;
+use shoal_protocol::{Failure, ignore_missing};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -105,16 +105,9 @@ fn make_parents(
 
 /// The groups between a mount and a group, from the top, without either.
 pub fn parents(mount: &Path, path: &str) -> Vec<PathBuf> {
-    let mut dir = mount.to_path_buf();
-    let mut parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
-    parts.pop();
-    parts
-        .into_iter()
-        .map(|part| {
-            dir.push(part);
-            dir.clone()
-        })
-        .collect()
+    let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
+    let above = |depth| mount.join(parts[..depth].join("/"));
+    (1..parts.len()).map(above).collect()
 }
 
 fn making(dir: &Path) -> String {
@@ -133,7 +126,7 @@ fn occupied(dir: &Path, count: usize) -> Failure {
 
 /// Refuses a group that somebody uses.
 fn expect_free(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
-    let held = |name: &str| files.read(&dir.join(name)).unwrap_or_default();
+    let held = |name: &str| files.text(dir, name);
     if matches!(held("freezer.state").trim(), "FROZEN" | "FREEZING")
         || held("cgroup.freeze").trim() == "1"
     {
@@ -213,20 +206,15 @@ fn subgroups(dir: &Path) -> Vec<PathBuf> {
 
 /// Removes a group and those made inside it; one that is gone already is fine, one with processes is EBUSY.
 pub fn remove_tree(files: &dyn Files, dir: &Path) -> io::Result<()> {
-    let gone = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
-    match files.remove_dir(dir) {
-        Err(error) if gone(&error) => Ok(()),
+    ignore_missing(match files.remove_dir(dir) {
         Err(error) if is(&error, libc::EBUSY) => {
             for below in subgroups(dir) {
                 remove_tree(files, &below)?;
             }
-            match files.remove_dir(dir) {
-                Err(error) if gone(&error) => Ok(()),
-                other => other,
-            }
+            files.remove_dir(dir)
         }
         other => other,
-    }
+    })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::files::Kernel;
 use super::group::{pids, remove_tree};
 use crate::sys::{is, process};
-use shoal_protocol::Failure;
+use shoal_protocol::{Doing, Failure};
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -62,10 +62,7 @@ pub fn destroy(dirs: &[PathBuf], kill: &dyn Fn()) -> Result<(), Failure> {
             return Ok(());
         };
         if !is(&error, libc::EBUSY) || Instant::now() > deadline {
-            return Err(Failure::io(
-                format!("removing cgroup {}", dir.display()),
-                &error,
-            ));
+            return Err(error).doing(format_args!("removing cgroup {}", dir.display()));
         }
         let left = pids(dirs);
         if !left.is_empty() {
@@ -85,9 +82,8 @@ fn wait_gone(pids: &[i32], deadline: Instant) {
             continue;
         };
         let left = deadline.saturating_duration_since(Instant::now());
-        let mut fds = [process::watch(&pinned, libc::POLLIN)];
         let wait_ms = i32::try_from(left.as_millis().min(GONE_LOOK_MS)).unwrap_or(0);
-        if process::poll(&mut fds, wait_ms).is_err() {
+        if process::readable(&pinned, wait_ms).is_err() {
             return;
         }
     }

@@ -1,5 +1,6 @@
 //! Files and values of control group v1 controllers for the limits of a configuration.
 
+use super::convert::or_max;
 use super::settings::{Write, asked};
 use shoal_protocol::oci::{BlockIo, Cpu, Memory, Resources};
 
@@ -108,17 +109,10 @@ fn cpuset(cpu: &Cpu) -> Vec<Write> {
 /// Most tasks, alike on both layouts. Less than 0 is no limit; 0 is one task, as with runc since 1.4: the kernel would let none start.
 pub fn pids(resources: &Resources) -> Vec<Write> {
     let limit = resources.pids.as_ref().and_then(|pids| pids.limit);
-    limit
-        .map(|limit| {
-            let value = if limit >= 0 {
-                limit.max(1).to_string()
-            } else {
-                "max".to_owned()
-            };
-            Write::new("pids.limit", "pids.max", value).skip_if(limit < 0)
-        })
-        .into_iter()
-        .collect()
+    Vec::from_iter(limit.map(|limit| {
+        let value = or_max(if limit == 0 { 1 } else { limit });
+        Write::new("pids.limit", "pids.max", value).skip_if(limit < 0)
+    }))
 }
 
 fn blkio(io: &BlockIo) -> Vec<Write> {
@@ -139,28 +133,13 @@ fn blkio(io: &BlockIo) -> Vec<Write> {
                 .map(|weight| Write::new(field, "blkio.leaf_weight_device", line(weight))),
         );
     }
-    for (field, file, devices) in [
-        (
-            "throttleReadBpsDevice",
-            "read_bps_device",
-            &io.throttle_read_bps_device,
-        ),
-        (
-            "throttleWriteBpsDevice",
-            "write_bps_device",
-            &io.throttle_write_bps_device,
-        ),
-        (
-            "throttleReadIOPSDevice",
-            "read_iops_device",
-            &io.throttle_read_iops_device,
-        ),
-        (
-            "throttleWriteIOPSDevice",
-            "write_iops_device",
-            &io.throttle_write_iops_device,
-        ),
-    ] {
+    let names = [
+        ("throttleReadBpsDevice", "read_bps_device"),
+        ("throttleWriteBpsDevice", "write_bps_device"),
+        ("throttleReadIOPSDevice", "read_iops_device"),
+        ("throttleWriteIOPSDevice", "write_iops_device"),
+    ];
+    for ((field, file), devices) in names.into_iter().zip(io.throttles()) {
         writes.extend(devices.iter().map(|device| {
             let line = format!("{}:{} {}", device.major, device.minor, device.rate);
             Write::new(
@@ -189,27 +168,17 @@ pub fn hugetlb(resources: &Resources, limit: &str) -> Vec<Write> {
 
 /// Handles and objects of RDMA devices, alike on both layouts.
 pub fn rdma(resources: &Resources) -> Vec<Write> {
-    resources
-        .rdma
-        .iter()
-        .filter_map(|(device, limit)| {
-            let part =
-                |name: &str, value: Option<u32>| value.map(|value| format!(" {name}={value}"));
-            let handles = part("hca_handle", limit.hca_handles);
-            let objects = part("hca_object", limit.hca_objects);
-            (handles.is_some() || objects.is_some()).then(|| {
-                Write::new(
-                    format!("rdma.{device}"),
-                    "rdma.max",
-                    format!(
-                        "{device}{}{}",
-                        handles.unwrap_or_default(),
-                        objects.unwrap_or_default()
-                    ),
-                )
-            })
-        })
-        .collect()
+    let part =
+        |name, value: Option<u32>| value.map_or_else(String::new, |to| format!(" {name}={to}"));
+    let mut writes = Vec::new();
+    for (device, limit) in &resources.rdma {
+        let parts = part("hca_handle", limit.hca_handles) + &part("hca_object", limit.hca_objects);
+        if !parts.is_empty() {
+            let line = format!("{device}{parts}");
+            writes.push(Write::new(format!("rdma.{device}"), "rdma.max", line));
+        }
+    }
+    writes
 }
 
 #[cfg(test)]

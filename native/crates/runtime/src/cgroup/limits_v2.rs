@@ -52,37 +52,19 @@ pub fn writes(controller: &str, resources: &Resources, held: &Held) -> Result<Ve
 
 /// The first thing that is asked for and that v2 has no controller for.
 pub fn unknown(resources: &Resources) -> Option<&'static str> {
-    let cpu = resources.cpu.as_ref();
-    let network = resources.network.as_ref();
-    let asked = [
-        (
-            "cpu.realtimeRuntime",
-            cpu.is_some_and(|cpu| cpu.realtime_runtime.is_some_and(|us| us != 0)),
-        ),
-        (
-            "cpu.realtimePeriod",
-            cpu.is_some_and(|cpu| cpu.realtime_period.is_some_and(|us| us != 0)),
-        ),
-        (
-            "network.classID",
-            network.is_some_and(|network| network.class_id.is_some_and(|class| class != 0)),
-        ),
-        (
-            "network.priorities",
-            network.is_some_and(|network| !network.priorities.is_empty()),
-        ),
-        (
-            "memory.disableOOMKiller",
-            resources
-                .memory
-                .as_ref()
-                .is_some_and(|memory| memory.disable_oom_killer == Some(true)),
-        ),
-    ];
-    asked
-        .into_iter()
-        .find(|(_, asked)| *asked)
-        .map(|(field, _)| field)
+    let cpu = resources.cpu.clone().unwrap_or_default();
+    let network = resources.network.clone().unwrap_or_default();
+    let memory = resources.memory.clone().unwrap_or_default();
+    let unkillable = memory.disable_oom_killer == Some(true);
+    [
+        ("cpu.realtimeRuntime", asked(cpu.realtime_runtime).is_some()),
+        ("cpu.realtimePeriod", asked(cpu.realtime_period).is_some()),
+        ("network.classID", asked(network.class_id).is_some()),
+        ("network.priorities", !network.priorities.is_empty()),
+        ("memory.disableOOMKiller", unkillable),
+    ]
+    .into_iter()
+    .find_map(|(field, is_asked)| is_asked.then_some(field))
 }
 
 fn memory(memory: &Memory, held: &Held) -> Result<Vec<Write>, Failure> {
@@ -154,12 +136,8 @@ fn io(io: &BlockIo) -> Vec<Write> {
     }
     // All rates of one device go in one line.
     let mut lines: BTreeMap<(i64, i64), String> = BTreeMap::new();
-    for (key, devices) in [
-        ("rbps", &io.throttle_read_bps_device),
-        ("wbps", &io.throttle_write_bps_device),
-        ("riops", &io.throttle_read_iops_device),
-        ("wiops", &io.throttle_write_iops_device),
-    ] {
+    let keys = ["rbps", "wbps", "riops", "wiops"];
+    for (key, devices) in keys.into_iter().zip(io.throttles()) {
         for device in devices {
             let rate = asked(Some(device.rate)).map_or("max".to_owned(), |rate| rate.to_string());
             let line = lines.entry((device.major, device.minor)).or_default();

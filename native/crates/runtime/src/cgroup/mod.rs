@@ -190,39 +190,30 @@ pub fn driver_for_callers(layout: &Layout, existing: Existing) -> Box<dyn Driver
 }
 
 fn of(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Driver> {
-    match (&layout.mode, &layout.unified) {
-        (Mode::V2, Some(mount)) => Box::new(v2::V2 {
-            mount: mount.clone(),
-            files: &Kernel,
-            role: v2::V2Role::Everything {
-                devices: ebpf::available(),
-            },
-            existing,
-        }),
-        (_, unified) => {
-            let devices = layout
-                .hierarchies
-                .iter()
-                .any(|hierarchy| hierarchy.has("devices"));
-            Box::new(v1::V1 {
-                hierarchies: layout.hierarchies.clone(),
-                files: &Kernel,
-                unified: unified.as_ref().map(|mount| v2::V2 {
-                    mount: mount.clone(),
-                    files: &Kernel,
-                    role: v2::V2Role::BesideV1 {
-                        devices: !devices && ebpf::available(),
-                    },
-                    existing: match existing {
-                        Existing::Join => Existing::Join,
-                        _ => Existing::Replace,
-                    },
-                }),
-                named,
-                existing,
-            })
-        }
+    let v2 = |mount: &PathBuf, role, existing| v2::V2 {
+        mount: mount.clone(),
+        files: &Kernel,
+        role,
+        existing,
+    };
+    let by_ebpf = || !layout.hierarchies.iter().any(|one| one.has("devices")) && ebpf::available();
+    if let (Mode::V2, Some(mount)) = (layout.mode, &layout.unified) {
+        let role = v2::V2Role::Everything { devices: by_ebpf() };
+        return Box::new(v2(mount, role, existing));
     }
+    let of_beside = match existing {
+        Existing::Join => Existing::Join,
+        _ => Existing::Replace,
+    };
+    let role = || v2::V2Role::BesideV1 { devices: by_ebpf() };
+    let beside = |mount| v2(mount, role(), of_beside);
+    Box::new(v1::V1 {
+        hierarchies: layout.hierarchies.clone(),
+        files: &Kernel,
+        unified: layout.unified.as_ref().map(beside),
+        named,
+        existing,
+    })
 }
 
 /// Refuses a path that could leave the hierarchy, naming it.
@@ -300,7 +291,7 @@ fn not_entered(doing: &str, error: &std::io::Error) -> Failure {
 }
 
 fn open_dir(dir: &std::path::Path) -> Result<OwnedFd, Failure> {
-    file::open(&dir.to_string_lossy(), libc::O_PATH | libc::O_DIRECTORY)
+    file::open(dir, libc::O_PATH | libc::O_DIRECTORY)
         .doing(format_args!("opening cgroup {}", dir.display()))
 }
 

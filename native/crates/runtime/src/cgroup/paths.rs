@@ -44,10 +44,7 @@ fn resolve_as(
         };
         format!("{}/{below}", beside(own))
     };
-    let parts = check(&path)?;
-    Ok(parts
-        .iter()
-        .fold(String::new(), |path, part| path + "/" + part))
+    Ok(format!("/{}", check(&path)?.join("/")))
 }
 
 /// Refuses a path that is not absolute, could leave the hierarchy, or cannot be made.

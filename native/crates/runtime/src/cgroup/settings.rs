@@ -3,64 +3,44 @@
 use super::files::Files;
 use crate::sys;
 use shoal_protocol::{Failure, FailureCode};
-use std::borrow::Cow;
 use std::io;
 use std::path::Path;
-
-/// Meaning of a file that the kernel does not have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum IfMissing {
-    /// The limit cannot be kept: an error.
-    Refuse,
-    /// Nothing is lost: the value asks for no limit, or for something that this kernel always does.
-    Skip,
-}
 
 /// One value of the configuration in the kernel's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
     /// Where in the configuration it comes from, below `linux.resources`.
-    pub field: Cow<'static, str>,
-    pub file: Cow<'static, str>,
+    pub field: String,
+    pub file: String,
     /// The same thing on other kernels: its file and value, tried when `file` is not there.
-    pub other: Option<(Cow<'static, str>, String)>,
+    pub other: Option<(String, String)>,
     pub value: String,
-    pub if_missing: IfMissing,
+    /// A kernel without the file is an error. Not so where the value asks for no limit, or for something that such a kernel always does.
+    pub required: bool,
 }
 
 impl Write {
     /// A limit that must be kept.
-    pub fn new(
-        field: impl Into<Cow<'static, str>>,
-        file: impl Into<Cow<'static, str>>,
-        value: impl ToString,
-    ) -> Self {
+    pub fn new(field: impl Into<String>, file: impl Into<String>, value: impl ToString) -> Self {
         Self {
             field: field.into(),
             file: file.into(),
             other: None,
             value: value.to_string(),
-            if_missing: IfMissing::Refuse,
+            required: true,
         }
     }
 
     /// With another file and value for kernels that lack the first.
-    pub fn or(mut self, file: impl Into<Cow<'static, str>>, value: impl ToString) -> Self {
+    pub fn or(mut self, file: impl Into<String>, value: impl ToString) -> Self {
         self.other = Some((file.into(), value.to_string()));
         self
     }
 
     /// Without the file nothing is lost, when `so`.
     pub fn skip_if(mut self, so: bool) -> Self {
-        if so {
-            self.if_missing = IfMissing::Skip;
-        }
+        self.required &= !so;
         self
-    }
-
-    /// Whether the machine must be able to keep it.
-    pub fn is_required(&self) -> bool {
-        self.if_missing == IfMissing::Refuse
     }
 }
 
@@ -88,14 +68,14 @@ pub fn apply(files: &dyn Files, dir: &Path, writes: &[Write]) -> Result<(), Fail
 
 fn make(files: &dyn Files, dir: &Path, write: &Write) -> io::Result<()> {
     let absent = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
-    let mut made = files.write(&dir.join(write.file.as_ref()), &write.value);
+    let mut made = files.write(&dir.join(&write.file), &write.value);
     if let (Err(error), Some((file, value))) = (&made, &write.other)
         && absent(error)
     {
-        made = files.write(&dir.join(file.as_ref()), value);
+        made = files.write(&dir.join(file), value);
     }
     match made {
-        Err(error) if absent(&error) && write.if_missing == IfMissing::Skip => Ok(()),
+        Err(error) if absent(&error) && !write.required => Ok(()),
         other => other,
     }
 }
@@ -105,14 +85,12 @@ fn failed(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error) -> Fa
         "setting linux.resources.{}: writing {:?} to {}",
         write.field,
         write.value,
-        dir.join(write.file.as_ref()).display()
+        dir.join(&write.file).display()
     );
-    if error.kind() == io::ErrorKind::NotFound {
-        let mut failure = Failure::io(doing, error);
-        failure.message = "this kernel has no such file, so that the limit cannot be kept".into();
-        return failure;
-    }
     let mut failure = Failure::io(doing, error);
+    if error.kind() == io::ErrorKind::NotFound {
+        failure.message = "this kernel has no such file, so that the limit cannot be kept".into();
+    }
     if matches!(
         error.raw_os_error(),
         Some(libc::EINVAL | libc::ERANGE | libc::ENODEV)

@@ -1,6 +1,7 @@
 //! Resource usage of a container, in the shape of the `data` of runc's `events --stats` (its types/events.go), which containerd reads.
 
 use serde::Serialize;
+use shoal_protocol::oci::is_default;
 use std::collections::BTreeMap;
 
 /// Everything that the kernel counts for one container. Times are nanoseconds, sizes are bytes.
@@ -30,7 +31,7 @@ pub struct Cpu {
 /// Nanoseconds; the lists have one entry a processor (v1 only).
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct CpuUsage {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub total: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub percpu: Vec<u64>,
@@ -46,11 +47,11 @@ pub struct CpuUsage {
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Throttling {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub periods: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub throttled_periods: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub throttled_time: u64,
 }
 
@@ -76,7 +77,7 @@ pub struct CpuSet {
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Memory {
     /// Page cache.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub cache: u64,
     pub usage: Amount,
     pub swap: Amount,
@@ -95,10 +96,10 @@ pub struct Memory {
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Amount {
     pub limit: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub usage: u64,
     /// The most that was ever used.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub max: u64,
     /// How often the limit was met.
     pub failcnt: u64,
@@ -107,26 +108,26 @@ pub struct Amount {
 /// How often each boundary of memory was met.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct MemoryEvents {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub low: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub high: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub max: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub oom: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub oom_kill: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub oom_group_kill: u64,
 }
 
 /// Tasks; limit 0 is none.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Pids {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub current: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub limit: u64,
 }
 
@@ -145,22 +146,22 @@ pub struct BlkIo {
 /// One counter of one device: `op` is Read, Write, Sync, Async, Discard or Total.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct BlkIoEntry {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub major: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub minor: u64,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub op: String,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub value: u64,
 }
 
 /// Huge pages of one size, in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct HugeTlb {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub usage: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub max: u64,
     pub failcnt: u64,
 }
@@ -179,14 +180,6 @@ pub struct Waited {
     pub avg60: f64,
     pub avg300: f64,
     pub total: u64,
-}
-
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "serde asks for a reference"
-)]
-fn is_zero(value: &u64) -> bool {
-    *value == 0
 }
 
 /// `key N` lines.

@@ -38,26 +38,22 @@ pub fn read(files: &dyn Files, dir: &dyn Fn(&str) -> Option<PathBuf>) -> Stats {
     stats
 }
 
-fn text(files: &dyn Files, dir: &Path, name: &str) -> String {
-    files.read(&dir.join(name)).unwrap_or_default()
-}
-
 fn usage(files: &dyn Files, dir: &Path) -> CpuUsage {
-    let whole = |name: &str| number(&text(files, dir, name));
+    let whole = |name: &str| number(&files.text(dir, name));
     let mut usage = CpuUsage {
         total: whole("cpuacct.usage"),
-        percpu: numbers(&text(files, dir, "cpuacct.usage_percpu")),
+        percpu: numbers(&files.text(dir, "cpuacct.usage_percpu")),
         kernel: whole("cpuacct.usage_sys"),
         user: whole("cpuacct.usage_user"),
         ..CpuUsage::default()
     };
     if usage.kernel == 0 && usage.user == 0 {
         // Kernels before 4.8 count the two apart only in ticks.
-        let ticks = table(&text(files, dir, "cpuacct.stat"));
+        let ticks = table(&files.text(dir, "cpuacct.stat"));
         let of = |key: &str| ticks.get(key).map_or(0, |count| count * TICK_NS);
         (usage.user, usage.kernel) = (of("user"), of("system"));
     }
-    for line in text(files, dir, "cpuacct.usage_all").lines().skip(1) {
+    for line in files.text(dir, "cpuacct.usage_all").lines().skip(1) {
         if let [_, user, kernel] = numbers(line)[..] {
             usage.percpu_user.push(user);
             usage.percpu_kernel.push(kernel);
@@ -67,7 +63,7 @@ fn usage(files: &dyn Files, dir: &Path) -> CpuUsage {
 }
 
 fn throttling(files: &dyn Files, dir: &Path) -> Throttling {
-    let read = table(&text(files, dir, "cpu.stat"));
+    let read = table(&files.text(dir, "cpu.stat"));
     let of = |key: &str| read.get(key).copied().unwrap_or(0);
     Throttling {
         periods: of("nr_periods"),
@@ -77,11 +73,11 @@ fn throttling(files: &dyn Files, dir: &Path) -> Throttling {
 }
 
 fn cpuset(files: &dyn Files, dir: &Path) -> CpuSet {
-    let of = |name: &str| number(&text(files, dir, &format!("cpuset.{name}")));
+    let of = |name: &str| number(&files.text(dir, &format!("cpuset.{name}")));
     CpuSet {
-        cpus: list(&text(files, dir, "cpuset.cpus")),
+        cpus: list(&files.text(dir, "cpuset.cpus")),
         cpu_exclusive: of("cpu_exclusive"),
-        mems: list(&text(files, dir, "cpuset.mems")),
+        mems: list(&files.text(dir, "cpuset.mems")),
         mem_hardwall: of("mem_hardwall"),
         mem_exclusive: of("mem_exclusive"),
         memory_migrate: of("memory_migrate"),
@@ -89,7 +85,8 @@ fn cpuset(files: &dyn Files, dir: &Path) -> CpuSet {
         memory_spread_slab: of("memory_spread_slab"),
         memory_pressure: of("memory_pressure"),
         sched_load_balance: of("sched_load_balance"),
-        sched_relax_domain_level: text(files, dir, "cpuset.sched_relax_domain_level")
+        sched_relax_domain_level: files
+            .text(dir, "cpuset.sched_relax_domain_level")
             .trim()
             .parse()
             .unwrap_or(0),
@@ -98,7 +95,7 @@ fn cpuset(files: &dyn Files, dir: &Path) -> CpuSet {
 
 fn memory(files: &dyn Files, dir: &Path) -> Memory {
     let amount = |kind: &str| {
-        let of = |name: &str| number(&text(files, dir, &format!("memory.{kind}{name}")));
+        let of = |name: &str| number(&files.text(dir, &format!("memory.{kind}{name}")));
         Amount {
             limit: of("limit_in_bytes"),
             usage: of("usage_in_bytes"),
@@ -106,7 +103,7 @@ fn memory(files: &dyn Files, dir: &Path) -> Memory {
             failcnt: of("failcnt"),
         }
     };
-    let raw = table(&text(files, dir, "memory.stat"));
+    let raw = table(&files.text(dir, "memory.stat"));
     let mut memory = Memory {
         cache: raw.get("cache").copied().unwrap_or(0),
         usage: amount(""),
@@ -116,15 +113,15 @@ fn memory(files: &dyn Files, dir: &Path) -> Memory {
         raw,
         ..Memory::default()
     };
-    memory.event_count.oom_kill = super::keyed(&text(files, dir, "memory.oom_control"), "oom_kill");
+    memory.event_count.oom_kill = super::keyed(&files.text(dir, "memory.oom_control"), "oom_kill");
     memory
 }
 
 /// Tasks, alike on both layouts.
 pub fn pids(files: &dyn Files, dir: &Path) -> Pids {
-    let limit = number(&text(files, dir, "pids.max"));
+    let limit = number(&files.text(dir, "pids.max"));
     Pids {
-        current: number(&text(files, dir, "pids.current")),
+        current: number(&files.text(dir, "pids.current")),
         limit: if limit == u64::MAX { 0 } else { limit },
     }
 }
@@ -138,7 +135,7 @@ fn blkio(files: &dyn Files, dir: &Path) -> BlkIo {
             format!("blkio.throttle.{what}"),
         ]
         .iter()
-        .map(|name| blkio_entries(&text(files, dir, name)))
+        .map(|name| blkio_entries(&files.text(dir, name)))
         .find(|entries| !entries.is_empty())
         .unwrap_or_default()
     };
@@ -175,13 +172,13 @@ pub fn hugetlb(
     sizes()
         .into_iter()
         .filter_map(|size| {
-            let of = |name: &str| number(&text(files, dir, &format!("hugetlb.{size}.{name}")));
+            let of = |name: &str| number(&files.text(dir, &format!("hugetlb.{size}.{name}")));
             files
                 .read(&dir.join(format!("hugetlb.{size}.{usage}")))
                 .ok()?;
             let failcnt = match usage {
                 "current" => {
-                    super::keyed(&text(files, dir, &format!("hugetlb.{size}.events")), "max")
+                    super::keyed(&files.text(dir, &format!("hugetlb.{size}.events")), "max")
                 }
                 _ => of("failcnt"),
             };

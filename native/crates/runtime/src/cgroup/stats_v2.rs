@@ -12,7 +12,7 @@ const US_NS: u64 = 1000;
 
 /// Reads the group; what it has no controller for stays zero.
 pub fn read(files: &dyn Files, dir: &Path) -> Stats {
-    let text = |name: &str| files.read(&dir.join(name)).unwrap_or_default();
+    let text = |name: &str| files.text(dir, name);
     let psi = |name: &str| {
         Some(text(name))
             .filter(|text| !text.is_empty())

@@ -6,7 +6,7 @@ use super::detect::Hierarchy;
 use super::devices::{self, List};
 use super::files::Files;
 use super::group::{self, Existing, Made, join};
-use super::settings::{self, Write};
+use super::settings::{self};
 use super::{
     Access, Driver, OomWatch, Stats, SubCgroup, check, denied, enter, freeze, is_privileged, keyed,
     limits_v1, self_attach, stats_v1, v2,
@@ -71,7 +71,7 @@ impl V1 {
         limits_v1::CONTROLLERS.into_iter().find(|controller| {
             limits_v1::writes(controller, resources)
                 .iter()
-                .any(Write::is_required)
+                .any(|write| write.required)
         })
     }
 
@@ -97,7 +97,7 @@ impl V1 {
         };
         for controller in limits_v1::CONTROLLERS {
             let writes = limits_v1::writes(controller, resources);
-            let Some(write) = writes.iter().find(|write| write.is_required()) else {
+            let Some(write) = writes.iter().find(|write| write.required) else {
                 continue;
             };
             if self.hierarchy(controller).is_some() {
@@ -242,14 +242,11 @@ impl Driver for V1 {
             return Ok(None);
         };
         let mut made = Made::default();
-        match group::make(self.files, &unified.mount, path, &mut made) {
-            Ok(dir) => super::open_dir(&dir).map(Some),
-            Err(failure) => {
-                made.undo(self.files);
-                // It is only a name.
-                let denied = super::is_denied(&failure);
-                if denied { Ok(None) } else { Err(failure) }
-            }
+        let dir = group::make(self.files, &unified.mount, path, &mut made);
+        match dir.inspect_err(|_| made.undo(self.files)) {
+            // It is only a name.
+            Err(failure) if super::is_denied(&failure) => Ok(None),
+            other => super::open_dir(&other?).map(Some),
         }
     }
 
@@ -272,11 +269,7 @@ impl Driver for V1 {
             .map(|hierarchy| join(&hierarchy.mount, path));
         match self_attach::open(self.files, dirs) {
             Ok(fds) if !fds.is_empty() => {
-                if let Some(unified) = self
-                    .unified
-                    .as_ref()
-                    .filter(|_| self.beside(path).is_some())
-                {
+                if let (Some(unified), Some(_)) = (&self.unified, self.beside(path)) {
                     // It was cloned into the group there where that could be done.
                     unified.attach(path, pid)?;
                 }
@@ -317,14 +310,14 @@ impl Driver for V1 {
                 ));
             }
         }
+        let for_all = below.iter().find(|below| below.controllers.is_empty());
         let mut places: Vec<(PathBuf, bool)> = Vec::new();
         for hierarchy in self.hierarchies.iter() {
             let own = join(&hierarchy.mount, path);
             let exact = below
                 .iter()
                 .find(|below| below.controllers.iter().any(|name| hierarchy.has(name)));
-            let named = exact.or_else(|| below.iter().find(|below| below.controllers.is_empty()));
-            let Some(named) = named else {
+            let Some(named) = exact.or(for_all) else {
                 places.push((own, false));
                 continue;
             };
@@ -333,15 +326,13 @@ impl Driver for V1 {
         }
         if let Some(unified) = &self.unified {
             let own = join(&unified.mount, path);
-            places.push(
-                match below.iter().find(|below| below.controllers.is_empty()) {
-                    Some(named) => {
-                        let here = self.enlist_beside(unified, path)?;
-                        (own.join(named.path.trim_matches('/')), here)
-                    }
-                    None => (own, false),
-                },
-            );
+            places.push(match for_all {
+                Some(named) => {
+                    let here = self.enlist_beside(unified, path)?;
+                    (own.join(named.path.trim_matches('/')), here)
+                }
+                None => (own, false),
+            });
         }
         for (dir, needed) in places {
             match enter(self.files, &dir, pid) {
@@ -371,10 +362,7 @@ impl Driver for V1 {
             && let Some(dir) = self.directory("devices", path)
         {
             let wanted = List::new(&devices::rules(&resources.devices)?)?;
-            let held = self
-                .files
-                .read(&dir.join("devices.list"))
-                .unwrap_or_default();
+            let held = self.files.text(&dir, "devices.list");
             self.allow_devices(&dir, List::parse(&held).as_ref(), &wanted)?;
         }
         match &self.unified {
@@ -435,11 +423,7 @@ impl Driver for V1 {
 
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {
         let dir = self.directory("memory", path)?;
-        let control = file::open(
-            &dir.join("memory.oom_control").to_string_lossy(),
-            libc::O_RDONLY,
-        )
-        .ok()?;
+        let control = file::open(dir.join("memory.oom_control"), libc::O_RDONLY).ok()?;
         let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK).ok()?;
         let line = format!("{} {}", event.as_raw_fd(), control.as_raw_fd());
         self.files
@@ -480,15 +464,9 @@ impl V1 {
         let enlisted = self
             .make(hierarchy, path, &Resources::default(), &mut made)
             .and_then(|()| self.gather(&dir, path));
-        match enlisted {
-            Ok(()) => Ok(true),
-            Err(failure) => {
-                made.undo(self.files);
-                if required || !super::is_denied(&failure) {
-                    return Err(failure);
-                }
-                Ok(false)
-            }
+        match enlisted.inspect_err(|_| made.undo(self.files)) {
+            Err(failure) if !required && super::is_denied(&failure) => Ok(false),
+            other => other.map(|()| true),
         }
     }
 

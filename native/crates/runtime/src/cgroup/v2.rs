@@ -10,7 +10,7 @@ use super::{
 };
 use crate::sys::{file, is};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
-use shoal_protocol::{Doing, Failure, FailureCode, oci::Resources};
+use shoal_protocol::{Doing, Failure, oci::Resources};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -56,27 +56,14 @@ impl V2 {
             .any(|name| name == controller)
     }
 
-    pub(super) fn limits_devices(&self) -> bool {
-        let (V2Role::Everything { devices } | V2Role::BesideV1 { devices }) = self.role;
-        devices
-    }
-
     /// Controllers of which a limit is asked that must be kept, each with its field.
-    fn asked(resources: &Resources) -> Result<Vec<(String, String)>, Failure> {
+    fn asked(resources: &Resources) -> Vec<(String, String)> {
         let mut asked = Vec::new();
         for controller in limits_v2::CONTROLLERS {
-            let writes = limits_v2::writes(controller, resources, &Held::default()).or_else(
-                // A setting that depends on a present value is judged when that is known.
-                |failure| {
-                    if failure.code == FailureCode::Invalid {
-                        Ok(Vec::new())
-                    } else {
-                        Err(failure)
-                    }
-                },
-            )?;
-            if let Some(write) = writes.iter().find(|write| write.is_required()) {
-                asked.push((controller.to_owned(), write.field.clone().into_owned()));
+            // A setting that depends on a present value is judged when that is known.
+            let writes = limits_v2::writes(controller, resources, &Held::default());
+            if let Some(write) = writes.into_iter().flatten().find(|write| write.required) {
+                asked.push((controller.to_owned(), write.field));
             }
         }
         for name in resources.unified.keys() {
@@ -85,7 +72,7 @@ impl V2 {
                 asked.push((controller.to_owned(), format!("unified.{name}")));
             }
         }
-        Ok(asked)
+        asked
     }
 
     /// Makes the group with its limits; `made` says what is to be taken back when it fails.
@@ -96,7 +83,7 @@ impl V2 {
         made: &mut Made,
     ) -> Result<(), Failure> {
         let dir = group::make(self.files, &self.mount, path, made)?;
-        self.enable(path, &dir, &Self::asked(resources)?)?;
+        self.enable(path, &dir, &Self::asked(resources))?;
         self.limit(&dir, resources, &Held::default())?;
         if self.limits_devices() {
             let rules = devices::rules(&resources.devices)?;
@@ -108,7 +95,7 @@ impl V2 {
     }
 
     fn install(&self, dir: &Path, rules: &[devices::Rule]) -> Result<(), Failure> {
-        let group = file::open(&dir.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY);
+        let group = file::open_dir(dir);
         match group.and_then(|group| ebpf::install(group.as_fd(), rules)) {
             // In a user namespace nodes cannot be made at all, so that nothing is opened by this.
             Err(error) if is(&error, libc::EPERM) && !is_privileged() => Ok(()),
@@ -150,29 +137,16 @@ impl V2 {
             return Ok(());
         };
         let doing = format!("setting linux.resources.{field}");
-        Err(match why {
-            Some((parent, error)) => {
-                let mut failure = Failure::io(doing, &error);
-                failure.message = format!(
-                    "controller {controller:?} not available in {}: enabling it in {}: {error}{}",
-                    dir.display(),
-                    parent.display(),
-                    if is(&error, libc::EBUSY) {
-                        " (it holds processes itself; name a group beside them in cgroupsPath)"
-                    } else {
-                        ""
-                    }
-                );
-                failure
-            }
-            None => Failure::system(
-                doing,
-                format!(
-                    "controller {controller:?} not available in {}",
-                    dir.display()
-                ),
-            ),
-        })
+        let dir = dir.display();
+        let absent = format!("controller {controller:?} not available in {dir}");
+        let Some((parent, error)) = why else {
+            return Err(Failure::system(doing, absent));
+        };
+        let mut message = format!("{absent}: enabling it in {}: {error}", parent.display());
+        if is(&error, libc::EBUSY) {
+            message += " (it holds processes itself; name a group beside them in cgroupsPath)";
+        }
+        Err(Failure::io(doing, &error).with_message(message))
     }
 
     /// Lets the groups below have controllers: all in one write, or else each that can be had.
@@ -187,9 +161,7 @@ impl V2 {
             Err(error) if all.len() > 1 && !is(&error, libc::EACCES) => {
                 let mut last = Ok(());
                 for one in &all {
-                    if let Err(error) = self.files.write(&control, one) {
-                        last = Err(error);
-                    }
+                    last = self.files.write(&control, one).and(last);
                 }
                 last
             }
@@ -214,11 +186,7 @@ impl V2 {
 
     /// A group below a threaded one takes processes only once it is threaded too, and then no controller of whole processes.
     fn leave_invalid(&self, dir: &Path, asked: &[(String, String)]) -> Result<(), Failure> {
-        let kind = self
-            .files
-            .read(&dir.join("cgroup.type"))
-            .unwrap_or_default();
-        if kind.trim() != "domain invalid" {
+        if self.files.text(dir, "cgroup.type").trim() != "domain invalid" {
             return Ok(());
         }
         const DOMAIN: [&str; 4] = ["memory", "io", "hugetlb", "rdma"];
@@ -262,13 +230,7 @@ impl V2 {
         else {
             return Ok(());
         };
-        let used = |name: &str| -> i64 {
-            self.files
-                .read(&dir.join(name))
-                .ok()
-                .and_then(|text| text.trim().parse().ok())
-                .unwrap_or(0)
-        };
+        let used = |name: &str| self.files.text(dir, name).trim().parse().unwrap_or(0i64);
         let current = used("memory.current");
         let both = current + used("memory.swap.current");
         let refuse = |what: &str, limit: i64, used: i64| {
@@ -300,7 +262,7 @@ impl Driver for V2 {
         let mut made = Made::nothing(self.existing);
         self.build(path, resources, &mut made).or_else(|failure| {
             made.undo(self.files);
-            let asked = Self::asked(resources)?;
+            let asked = Self::asked(resources);
             denied(
                 access,
                 asked.first().map(|(name, _)| name.as_str()),
@@ -367,8 +329,8 @@ impl Driver for V2 {
         refuse_unknown(resources)?;
         let dir = self.dir(path);
         self.check_usage(&dir, resources)?;
-        let held = |name: &str| self.files.read(&dir.join(name)).unwrap_or_default();
-        self.enable(path, &dir, &Self::asked(resources)?)?;
+        let held = |name: &str| self.files.text(&dir, name);
+        self.enable(path, &dir, &Self::asked(resources))?;
         self.limit(
             &dir,
             resources,
@@ -410,10 +372,7 @@ impl Driver for V2 {
             {
                 Ok(false)
             }
-            Err(error) => Err(Failure::io(
-                format!("killing cgroup {}", dir.display()),
-                &error,
-            )),
+            Err(error) => Err(error).doing(format_args!("killing cgroup {}", dir.display())),
         }
     }
 
@@ -422,9 +381,8 @@ impl Driver for V2 {
     }
 
     fn oom_kills(&self, path: &str) -> u64 {
-        self.files
-            .read(&self.dir(path).join("memory.events"))
-            .map_or(0, |text| keyed(&text, "oom_kill"))
+        let events = self.files.text(&self.dir(path), "memory.events");
+        keyed(&events, "oom_kill")
     }
 
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {
@@ -435,7 +393,8 @@ impl Driver for V2 {
     }
 
     fn limits_devices(&self) -> bool {
-        V2::limits_devices(self)
+        let (V2Role::Everything { devices } | V2Role::BesideV1 { devices }) = self.role;
+        devices
     }
 }
 

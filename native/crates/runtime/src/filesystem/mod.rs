@@ -250,10 +250,7 @@ impl<'a> Filesystem<'a> {
     }
 
     fn protect(&mut self) -> Result<(), Failure> {
-        let readonly = MountAttr {
-            set: libc::MOUNT_ATTR_RDONLY,
-            ..MountAttr::default()
-        };
+        let readonly = MountAttr::READ_ONLY;
         for tree in std::mem::take(&mut self.late_readonly) {
             let made = self.calls.mount_setattr(tree.as_fd(), &readonly, false);
             made.doing("making a tmpfs read-only")?;
@@ -275,9 +272,9 @@ impl<'a> Filesystem<'a> {
         }
         match self.dir().make(parts, Kind::Directory) {
             // On a read-only file system chdir will tell what is missing.
-            Err(error) if !crate::sys::is(&error, libc::EROFS) => Err(Failure::io(
-                format!("making working directory \"/{}\"", parts.join("/")),
-                &error,
+            Err(error) if !crate::sys::is(&error, libc::EROFS) => Err(error).doing(format_args!(
+                "making working directory \"/{}\"",
+                parts.join("/")
             )),
             _ => Ok(()),
         }

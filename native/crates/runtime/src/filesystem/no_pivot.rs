@@ -2,32 +2,24 @@
 //! the same, as with one of them there the kernel lets a user namespace mount such a file system of its own, without our masks
 //! (mount_too_revealing of fs/namespace.c). Also those that another mount hides.
 
-use crate::cgroup::detect::unescape;
+use crate::proc::{self, Mount};
 use crate::sys::{Syscall, file, is};
 use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Most mounts that are taken away, one a step; a namespace holds 100,000 (fs.mount-max), and few of them are of these kinds.
 const STEPS_MAX: usize = 10_000;
-
-/// One line of mountinfo.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Mount {
-    id: u64,
-    point: PathBuf,
-    kind: String,
-}
 
 /// Takes every procfs and sysfs away that is not in the container's root, `place` of the host. With `peers` the host would see it: its
 /// mounts are made to listen only, before.
 pub(super) fn unmount(calls: &dyn Syscall, place: &Path, peers: bool) -> io::Result<()> {
     // /proc itself is among what goes. A thread may have a namespace of its own.
     let table = file::open("/proc/thread-self/mountinfo", libc::O_RDONLY)?;
-    let read = || file::read_again(table.as_fd()).map(|text| parse(&text));
+    let read = || file::read_again(table.as_fd()).map(|text| proc::mounts(&text));
     if peers {
         for mount in read()?
             .iter()
@@ -78,7 +70,7 @@ pub(super) fn unmount(calls: &dyn Syscall, place: &Path, peers: bool) -> io::Res
 fn found_at<'a>(mounts: &'a [Mount], point: &Path) -> io::Result<&'a Mount> {
     let mut path = point;
     loop {
-        match file::open(&path.to_string_lossy(), libc::O_PATH | libc::O_NOFOLLOW) {
+        match file::open(path, libc::O_PATH | libc::O_NOFOLLOW) {
             Ok(at) => {
                 let id = file::mount_id(at.as_fd())?;
                 let found = mounts.iter().find(|mount| mount.id == id);
@@ -87,21 +79,6 @@ fn found_at<'a>(mounts: &'a [Mount], point: &Path) -> io::Result<&'a Mount> {
             Err(error) => path = path.parent().ok_or(error)?,
         }
     }
-}
-
-fn parse(table: &str) -> Vec<Mount> {
-    table
-        .lines()
-        .filter_map(|line| {
-            let (left, right) = line.split_once(" - ")?;
-            let mut fields = left.split(' ');
-            Some(Mount {
-                id: fields.next()?.parse().ok()?,
-                point: unescape(fields.nth(3)?),
-                kind: right.split(' ').next()?.to_owned(),
-            })
-        })
-        .collect()
 }
 
 #[cfg(test)]

@@ -217,23 +217,17 @@ impl Plan {
 
 /// Reads paths that are masked or read-only. One that is named twice is covered once.
 fn hidden(doing: &str, paths: &[String]) -> Result<Vec<Vec<String>>, Failure> {
-    let read = |path: &String| {
+    let (mut read, mut seen) = (Vec::new(), BTreeSet::new());
+    for path in paths {
         let parts = rootfs_path::components(doing, path)?;
         if parts.is_empty() {
             return Err(Failure::invalid(doing, format!("{path:?} is the root")));
         }
-        Ok(parts)
-    };
-    let read = paths
-        .iter()
-        .map(read)
-        .collect::<Result<Vec<_>, Failure>>()?;
-    let mut seen = BTreeSet::new();
-    let first: Vec<bool> = read.iter().map(|parts| seen.insert(parts)).collect();
-    let named = read.into_iter().zip(first);
-    Ok(named
-        .filter_map(|(parts, first)| first.then_some(parts))
-        .collect())
+        if seen.insert(parts.clone()) {
+            read.push(parts);
+        }
+    }
+    Ok(read)
 }
 
 /// Mounts opened on the host, for a process that leaves the host's mount namespace (`empty_mount_ns`).

@@ -5,6 +5,7 @@ use crate::mount_options::Options;
 use crate::rootfs_path::Kind;
 use crate::sys::{self, MountAttr, Syscall};
 use crate::sysctl::PROC_SUPER_MAGIC;
+use rustix::io::Errno;
 use shoal_protocol::{Failure, FailureCode};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -17,6 +18,7 @@ impl Mounter<'_> {
         prepared: Option<OwnedFd>,
     ) -> Result<(), Failure> {
         let doing = || doing(planned);
+        let failed = |error| complain(doing(), &error);
         let options = &planned.options;
         let from_outside = prepared.is_some();
         let tree = match prepared {
@@ -28,13 +30,10 @@ impl Mounter<'_> {
                 }
                 self.calls
                     .open_tree(source.as_fd(), options.recursive)
-                    .map_err(|error| complain(doing(), &error))?
+                    .map_err(failed)?
             }
         };
-        let source = self
-            .calls
-            .stat(tree.as_fd())
-            .map_err(|error| complain(doing(), &error))?;
+        let source = self.calls.stat(tree.as_fd()).map_err(failed)?;
         if planned.destination == ["proc"] {
             let kind = self.calls.file_system(tree.as_fd());
             if kind.map_err(|error| complain(doing(), &error))? != PROC_SUPER_MAGIC {
@@ -53,10 +52,7 @@ impl Mounter<'_> {
         let act = || -> io::Result<()> {
             if from_outside && options.propagation.is_empty() {
                 // Made in the host's mount namespace, it would still tell the host of mounts in the container.
-                let private = MountAttr {
-                    propagation: libc::MS_PRIVATE,
-                    ..MountAttr::default()
-                };
+                let private = MountAttr::propagation(libc::MS_PRIVATE);
                 self.calls.mount_setattr(tree.as_fd(), &private, true)?;
             }
             self.change_bind(tree.as_fd(), options)?;
@@ -114,10 +110,7 @@ impl Mounter<'_> {
                 return Ok(false);
             }
             let link = self.calls.readlinkat(source, "")?;
-            let (name, above) = planned
-                .destination
-                .split_last()
-                .ok_or_else(|| io::Error::from_raw_os_error(libc::EINVAL))?;
+            let (name, above) = planned.destination.split_last().ok_or(Errno::INVAL)?;
             let parent = self.root.make(above, Kind::Directory)?;
             match self.calls.symlinkat(&link, parent.as_fd(), name) {
                 Err(error) if sys::is(&error, libc::EEXIST) => {
@@ -203,7 +196,7 @@ pub(super) fn open_source(calls: &dyn Syscall, planned: &PlannedMount) -> Result
         Ok(fd)
     });
     opened.map_err(|error| {
-        let doing = format!("binding {source:?} to {:?}", planned.mount.destination);
+        let doing = doing(planned);
         if error.kind() == io::ErrorKind::NotFound {
             Failure::invalid(doing, format!("bind source path does not exist: {source}"))
         } else {

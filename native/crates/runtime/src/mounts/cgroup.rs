@@ -3,13 +3,13 @@
 use super::{MountContext, Mounter, PlannedMount, complain};
 use crate::proc;
 use crate::rootfs_path::Kind;
+use crate::sys::mount::INERT;
 use crate::sys::{FsContext, MountAttr, Syscall, is};
+use rustix::io::Errno;
 use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
-
-const ATTRIBUTES: u64 = libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC;
 
 impl Mounter<'_> {
     /// Mounts the view, as the layout of the machine has it, whatever version the entry names: the one that is `given` (`bound`), or one of its
@@ -103,7 +103,7 @@ fn places(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<OwnedFd
     let draft = FsContext::new(calls, "tmpfs")?;
     draft.set("source", "tmpfs")?;
     draft.set("mode", "755")?;
-    let tmpfs = draft.mount(ATTRIBUTES)?;
+    let tmpfs = draft.mount(INERT)?;
     for (name, controllers) in views {
         calls.mkdirat(tmpfs.as_fd(), name, 0o755)?;
         for alias in controllers.split(',') {
@@ -134,7 +134,7 @@ impl View<'_> {
     /// Sets what a copy of the host's mount does not have by itself, for all that is mounted there at once, beside `further` changes.
     fn protect(&self, tree: BorrowedFd<'_>, further: MountAttr<'_>) -> io::Result<()> {
         let change = MountAttr {
-            set: ATTRIBUTES | self.readonly,
+            set: INERT | self.readonly,
             ..further
         };
         self.calls.mount_setattr(tree, &change, true)
@@ -155,9 +155,7 @@ impl View<'_> {
                 tree => return tree,
             }
         }
-        let path = group
-            .and_then(Path::to_str)
-            .ok_or_else(|| io::Error::from_raw_os_error(libc::ENOENT))?;
+        let path = group.and_then(Path::to_str).ok_or(Errno::NOENT)?;
         match self.calls.open_tree_path(path, true) {
             // A container that may have no group is in its caller's, and sees that one, as with runc.
             Err(error) if is(&error, libc::ENOENT) && !self.namespaced => {
@@ -181,7 +179,7 @@ impl View<'_> {
         if controllers.contains('=') {
             draft.flag("none")?;
         }
-        draft.mount(ATTRIBUTES | self.readonly)
+        draft.mount(INERT | self.readonly)
     }
 
     /// The container's group in the hierarchy that is mounted as `name`: mounts of hierarchies lie side by side,
@@ -208,9 +206,7 @@ fn inherited(wanted: &str, group: &str, groups: &str, controllers: &str) -> Opti
     let own = groups.lines().find_map(|line| {
         let (_, line) = line.split_once(':')?;
         let (names, path) = line.split_once(':')?;
-        let same = names == controllers
-            || (!names.is_empty() && names.split(',').eq(controllers.split(',')));
-        same.then_some(path)
+        (names == controllers).then_some(path)
     })?;
     Some(format!("{mount}{}", own.trim_end_matches('/')))
 }

@@ -19,17 +19,15 @@ const ATTRIBUTES: [(u64, libc::c_ulong); 6] = [
     (libc::MOUNT_ATTR_NODEV, libc::MS_NODEV),
     (libc::MOUNT_ATTR_NOEXEC, libc::MS_NOEXEC),
     (libc::MOUNT_ATTR_NODIRATIME, libc::MS_NODIRATIME),
-    (libc::MOUNT_ATTR_NOSYMFOLLOW, MS_NOSYMFOLLOW),
+    (libc::MOUNT_ATTR_NOSYMFOLLOW, libc::MS_NOSYMFOLLOW),
 ];
-/// Of <linux/mount.h>; libc leaves it out.
-const MS_NOSYMFOLLOW: libc::c_ulong = 256;
 
 /// Flags of the file system that every type takes by name.
 const NAMED_FLAGS: [(libc::c_ulong, &str); 4] = [
     (libc::MS_SYNCHRONOUS, "sync"),
     (libc::MS_DIRSYNC, "dirsync"),
     (libc::MS_MANDLOCK, "mand"),
-    (1 << 25, "lazytime"),
+    (libc::MS_LAZYTIME, "lazytime"),
 ];
 
 /// The flags of mount(2) that mean the same.

@@ -3,10 +3,8 @@
 //! Each triple is first id in the source, first id as seen through the mount, and how many. With `@` before it the second is an id of the
 //! container's user namespace.
 
+use crate::userns::MAPPINGS_MAX;
 use shoal_protocol::oci::IdMapping;
-
-/// Most triples of one list, as the kernel's limit of lines in uid_map.
-const MAPPINGS_MAX: usize = 340;
 
 /// User and group mappings of one mount.
 type Maps = (Vec<IdMapping>, Vec<IdMapping>);

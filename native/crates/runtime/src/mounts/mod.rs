@@ -225,16 +225,11 @@ impl<'a> Mounter<'a> {
     }
 
     fn propagate(&self, tree: BorrowedFd<'_>, options: &Options) -> io::Result<()> {
-        options
-            .propagation
-            .iter()
-            .try_for_each(|(kind, recursive)| {
-                let change = MountAttr {
-                    propagation: *kind,
-                    ..MountAttr::default()
-                };
-                self.calls.mount_setattr(tree, &change, *recursive)
-            })
+        for &(kind, recursive) in &options.propagation {
+            let change = MountAttr::propagation(kind);
+            self.calls.mount_setattr(tree, &change, recursive)?;
+        }
+        Ok(())
     }
 
     /// Changes what is mounted at the destination already.

@@ -2,7 +2,7 @@
 
 use super::{PROC_ALLOWED, id_maps};
 use crate::mount_options::{self, Options};
-use crate::sys::file;
+use crate::sys::{check_no_nul, file};
 use crate::{rootfs_path, userns};
 use shoal_protocol::oci::{IdMapping, Mount, Spec};
 use shoal_protocol::{Doing, Failure};
@@ -70,10 +70,8 @@ fn planned(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<PlannedMou
     let destination = destination(&mount.destination, root)?;
     let mut options = mount_options::parse(&mount.destination, &mount.options)?;
     options.bind |= mount.kind == "bind";
-    for text in [&mount.source, &mount.kind] {
-        if text.contains('\0') {
-            return refuse(format!("{text:?} holds a NUL byte"));
-        }
+    if let Err(why) = check_no_nul([&mount.source, &mount.kind]) {
+        return refuse(why);
     }
     if options.bind && !options.remount && !mount.source.starts_with('/') {
         return refuse(format!(
@@ -185,24 +183,16 @@ fn check_proc(mount: &Mount, options: &Options, destination: &[String]) -> Resul
         return Ok(());
     }
     let path = destination.join("/");
-    let good = if destination.len() == 1 {
-        options.bind || mount.kind == "proc"
-    } else {
-        PROC_ALLOWED.contains(&path.as_str())
+    let (good, why) = match destination.len() {
+        1 => (options.bind || mount.kind == "proc", "not of type proc"),
+        _ => (PROC_ALLOWED.contains(&path.as_str()), "inside /proc"),
     };
     if good {
         return Ok(());
     }
     Err(Failure::invalid(
         format!("reading the mount on {:?}", mount.destination),
-        format!(
-            "\"/{path}\" cannot be mounted because it is {}",
-            if destination.len() == 1 {
-                "not of type proc"
-            } else {
-                "inside /proc"
-            }
-        ),
+        format!("\"/{path}\" cannot be mounted because it is {why}"),
     ))
 }
 

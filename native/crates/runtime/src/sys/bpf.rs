@@ -2,6 +2,7 @@
 
 use super::check;
 use super::file::new_fd;
+use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
@@ -66,14 +67,6 @@ struct Query {
     padding: u32,
 }
 
-#[repr(C)]
-#[derive(Default)]
-struct ById {
-    id: u32,
-    next: u32,
-    flags: u32,
-}
-
 fn call<T>(command: i32, attributes: &mut T) -> io::Result<libc::c_long> {
     // SAFETY: the attributes are a plain struct of the command's layout, given with their own size; pointers inside them
     // are to buffers that every caller below keeps alive over the call.
@@ -114,13 +107,9 @@ fn load(program: &[Instruction]) -> io::Result<OwnedFd> {
     new_fd(call(PROG_LOAD, &mut attributes)?)
 }
 
-fn raise_memory_lock() -> io::Result<()> {
-    let unlimited = libc::rlimit {
-        rlim_cur: libc::RLIM_INFINITY,
-        rlim_max: libc::RLIM_INFINITY,
-    };
-    // SAFETY: the struct is ours.
-    check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &raw const unlimited) }).map(drop)
+fn raise_memory_lock() -> rustix::io::Result<()> {
+    let (current, maximum) = (None, None);
+    setrlimit(Resource::Memlock, Rlimit { current, maximum })
 }
 
 /// Attaches a device program to a group, beside others or in the place of `replaced`.
@@ -168,14 +157,7 @@ pub fn device_programs(group: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
     };
     call(PROG_QUERY, &mut query)?;
     let count = usize::try_from(query.count).unwrap_or(0).min(ATTACHED_MAX);
-    ids[..count]
-        .iter()
-        .map(|id| {
-            let mut by_id = ById {
-                id: *id,
-                ..ById::default()
-            };
-            new_fd(call(PROG_GET_FD_BY_ID, &mut by_id)?)
-        })
-        .collect()
+    // The id is the first attribute of the command; the kernel takes the others as 0.
+    let open = |id: &mut u32| new_fd(call(PROG_GET_FD_BY_ID, id)?);
+    ids[..count].iter_mut().map(open).collect()
 }

@@ -9,6 +9,8 @@ use rustix::pipe::{PipeFlags, pipe_with};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// Resolution rules of openat2.
 pub const IN_ROOT: u64 = libc::RESOLVE_IN_ROOT | libc::RESOLVE_NO_MAGICLINKS;
@@ -34,8 +36,14 @@ pub fn openat(dir: BorrowedFd<'_>, path: &str, flags: i32, mode: u32) -> io::Res
 }
 
 /// open(2) from the working directory, always close-on-exec.
-pub fn open(path: &str, flags: i32) -> io::Result<OwnedFd> {
-    openat(CWD, path, flags, 0)
+pub fn open(path: impl AsRef<Path>, flags: i32) -> io::Result<OwnedFd> {
+    let flags = close_on_exec(flags);
+    Ok(fs::openat(CWD, path.as_ref(), flags, Mode::empty())?)
+}
+
+/// Opens a directory for reading, and for its lock.
+pub fn open_dir(path: impl AsRef<Path>) -> io::Result<OwnedFd> {
+    open(path, libc::O_RDONLY | libc::O_DIRECTORY)
 }
 
 /// How often a path is resolved anew when the kernel could not say where `..` led.
@@ -56,10 +64,8 @@ fn ask_again<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let mut tries = 1;
     loop {
         match open() {
-            Err(error)
-                if error.raw_os_error() == Some(libc::EAGAIN) && tries < RESOLVE_TRIES_MAX =>
-            {
-                tries += 1;
+            Err(error) if super::is(&error, libc::EAGAIN) && tries < RESOLVE_TRIES_MAX => {
+                tries += 1
             }
             opened => return opened,
         }
@@ -161,11 +167,17 @@ pub fn memory_file(name: &std::ffi::CStr, bytes: &[u8]) -> io::Result<OwnedFd> {
     Ok(file.into())
 }
 
-/// Takes the exclusive lock of an open file; `Ok(false)` when somebody else holds it.
-pub fn try_lock(fd: BorrowedFd<'_>) -> io::Result<bool> {
-    match fs::flock(fd, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::WOULDBLOCK) => Ok(false),
-        other => Ok(other.map(|()| true)?),
+/// Takes the exclusive lock of an open file; `Ok(false)` when somebody else holds it for longer than `patience`.
+pub fn try_lock(fd: BorrowedFd<'_>, patience: Duration) -> io::Result<bool> {
+    /// Pause between two attempts; flock has no wait with a time limit.
+    const RETRY: Duration = Duration::from_millis(2);
+    let deadline = Instant::now() + patience;
+    loop {
+        match fs::flock(fd, FlockOperation::NonBlockingLockExclusive) {
+            Err(Errno::WOULDBLOCK) if Instant::now() < deadline => std::thread::sleep(RETRY),
+            Err(Errno::WOULDBLOCK) => return Ok(false),
+            other => return Ok(other.map(|()| true)?),
+        }
     }
 }
 

@@ -35,6 +35,12 @@ pub fn c_string(text: impl AsRef<[u8]>) -> io::Result<CString> {
     CString::new(text.as_ref()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))
 }
 
+/// Refuses texts that could not be C strings, naming the first.
+pub(crate) fn check_no_nul<'a>(texts: impl IntoIterator<Item = &'a String>) -> Result<(), String> {
+    let found = texts.into_iter().find(|text| text.contains('\0'));
+    found.map_or(Ok(()), |text| Err(format!("{text:?} holds a NUL byte")))
+}
+
 /// Whether an error has this errno.
 pub fn is(error: &io::Error, errno: i32) -> bool {
     error.raw_os_error() == Some(errno)

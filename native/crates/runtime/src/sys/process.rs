@@ -1,7 +1,7 @@
 //! Processes: cloning into namespaces, waiting, signals, identity and exec.
 
 use super::file::new_fd;
-use super::{c_string, check};
+use super::{c_string, check, is};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use rustix::process::{DumpableBehavior, Gid, Pid, Signal, Uid, WaitOptions};
@@ -11,6 +11,7 @@ use rustix::thread;
 use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::time::Duration;
 
 pub use super::signals::{
     block_only, default_signal, end_on_signals, ignore_signal, next_signal, reset_signals,
@@ -18,8 +19,9 @@ pub use super::signals::{
 };
 
 /// Which side of a fork or clone this is.
-pub enum Side<T> {
-    Parent(T),
+pub enum Side {
+    /// With the child's pid.
+    Parent(i32),
     Child,
 }
 
@@ -27,11 +29,15 @@ pub enum Side<T> {
 const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 
 /// fork(2). The caller must have one thread only: the child may then allocate like any process.
-pub fn fork() -> io::Result<Side<i32>> {
+pub fn fork() -> io::Result<Side> {
     // SAFETY: by contract the process has one thread, so no lock can be held by a thread that the child lacks.
-    match check(unsafe { libc::fork() })? {
-        0 => Ok(Side::Child),
-        pid => Ok(Side::Parent(i32::try_from(pid).expect("pids fit i32"))),
+    check(unsafe { libc::fork() }).map(side)
+}
+
+fn side(forked: libc::c_long) -> Side {
+    match forked {
+        0 => Side::Child,
+        pid => Side::Parent(i32::try_from(pid).expect("pids fit i32")),
     }
 }
 
@@ -56,14 +62,9 @@ const NOT_INTO: [i32; 5] = [
 ];
 
 /// clone3(2) with fork semantics. One thread only, as `fork`. The pid is in the caller's pid namespace.
-pub fn clone(how: &Clone<'_>) -> io::Result<Side<i32>> {
+pub fn clone(how: &Clone<'_>) -> io::Result<Side> {
     match clone_into(how) {
-        Err(error)
-            if how.cgroup.is_some()
-                && error
-                    .raw_os_error()
-                    .is_some_and(|errno| NOT_INTO.contains(&errno)) =>
-        {
+        Err(error) if how.cgroup.is_some() && NOT_INTO.iter().any(|errno| is(&error, *errno)) => {
             clone_into(&Clone {
                 cgroup: None,
                 ..*how
@@ -73,7 +74,7 @@ pub fn clone(how: &Clone<'_>) -> io::Result<Side<i32>> {
     }
 }
 
-fn clone_into(how: &Clone<'_>) -> io::Result<Side<i32>> {
+fn clone_into(how: &Clone<'_>) -> io::Result<Side> {
     // SAFETY: clone_args is plain data for which all zeroes is the documented default.
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
     args.flags = how.namespaces.cast_unsigned().into();
@@ -88,16 +89,7 @@ fn clone_into(how: &Clone<'_>) -> io::Result<Side<i32>> {
         args.cgroup = cgroup.as_raw_fd().cast_unsigned().into();
     }
     // SAFETY: no CLONE_VM and no new stack: the child goes on with a copy, as after fork; one thread by contract.
-    match check(unsafe {
-        libc::syscall(
-            libc::SYS_clone3,
-            &raw const args,
-            size_of::<libc::clone_args>(),
-        )
-    })? {
-        0 => Ok(Side::Child),
-        pid => Ok(Side::Parent(i32::try_from(pid).expect("pids fit i32"))),
-    }
+    check(unsafe { libc::syscall(libc::SYS_clone3, &raw const args, size_of_val(&args)) }).map(side)
 }
 
 /// From now on the process runs when nobody else wants to, sched(7) SCHED_IDLE. Where that is refused it stays as it is.
@@ -137,12 +129,6 @@ pub fn pidfd(pid: i32) -> io::Result<OwnedFd> {
     new_fd(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })
 }
 
-/// `pidfd` of the calling process itself.
-pub fn own_pidfd() -> io::Result<OwnedFd> {
-    // SAFETY: getpid takes nothing and cannot fail.
-    pidfd(unsafe { libc::getpid() })
-}
-
 /// Signals the very process that a descriptor stands for.
 pub fn signal_pidfd(pidfd: BorrowedFd<'_>, signal: i32) -> io::Result<()> {
     // SAFETY: the siginfo pointer may be null.
@@ -176,13 +162,9 @@ pub fn die_with_parent(signal: i32) -> io::Result<()> {
     Ok(rustix::process::set_parent_process_death_signal(signal)?)
 }
 
-/// Whether others of the same user may look into this process.
-pub fn set_dumpable(dumpable: bool) -> io::Result<()> {
-    let behavior = if dumpable {
-        DumpableBehavior::Dumpable
-    } else {
-        DumpableBehavior::NotDumpable
-    };
+/// Keeps others of the same user from looking into this process.
+pub fn set_undumpable() -> io::Result<()> {
+    let behavior = DumpableBehavior::NotDumpable;
     Ok(rustix::process::set_dumpable_behavior(behavior)?)
 }
 
@@ -274,20 +256,11 @@ pub fn keep_over_exec(number: i32) -> io::Result<()> {
     check(unsafe { libc::fcntl(number, libc::F_SETFD, 0) }).map(drop)
 }
 
-fn set_res_gid(gid: u32) -> io::Result<()> {
-    let gid = Gid::from_raw(gid);
-    Ok(thread::set_thread_res_gid(gid, gid, gid)?)
-}
-
-fn set_res_uid(uid: u32) -> io::Result<()> {
-    let uid = Uid::from_raw(uid);
-    Ok(thread::set_thread_res_uid(uid, uid, uid)?)
-}
-
 /// setresgid(2) and setresuid(2), for this (only) thread; other groups and capabilities stay as the kernel leaves them.
 pub fn set_ids(uid: u32, gid: u32) -> io::Result<()> {
-    set_res_gid(gid)?;
-    set_res_uid(uid)
+    let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
+    thread::set_thread_res_gid(gid, gid, gid)?;
+    Ok(thread::set_thread_res_uid(uid, uid, uid)?)
 }
 
 /// setgroups(2) (not with None), setresgid(2), setresuid(2), for this (only) thread. Permitted capabilities are held over the change.
@@ -300,9 +273,8 @@ pub fn set_identity(uid: u32, gid: u32, groups: Option<&[u32]>) -> io::Result<()
             other => other?,
         }
     }
-    set_res_gid(gid)?;
     thread::set_keep_capabilities(true)?;
-    set_res_uid(uid)?;
+    set_ids(uid, gid)?;
     Ok(thread::set_keep_capabilities(false)?)
 }
 
@@ -423,6 +395,17 @@ pub fn poll(fds: &mut [libc::pollfd], timeout_ms: i32) -> io::Result<usize> {
             Err(error) => return Err(error),
         }
     }
+}
+
+/// As `poll`, for at most this long, rounded up.
+pub fn poll_for(fds: &mut [libc::pollfd], longest: Duration) -> io::Result<usize> {
+    let ms = longest.as_micros().div_ceil(1000);
+    poll(fds, i32::try_from(ms).unwrap_or(i32::MAX))
+}
+
+/// Whether a descriptor becomes readable in time, as a pidfd does when its process ends.
+pub fn readable(fd: &impl AsFd, timeout_ms: i32) -> io::Result<bool> {
+    Ok(poll(&mut [watch(fd, libc::POLLIN)], timeout_ms)? > 0)
 }
 
 /// The other end of a fresh pseudoterminal (its lock taken off), by ioctl and not by name (ioctl_tty(2), TIOCGPTPEER).

@@ -38,9 +38,11 @@ pub fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<usize> {
     take(socket, buffer, RecvFlags::empty())
 }
 
-/// Waits for a message and tells its length without taking it; 0 when the peer has closed.
-pub fn next_length(socket: BorrowedFd<'_>) -> io::Result<usize> {
-    take(socket, &mut [], RecvFlags::PEEK | RecvFlags::TRUNC)
+/// Receives one message in a buffer of its own length, as room for the longest would have to be faulted in; empty when the peer has closed.
+pub fn receive_whole(socket: BorrowedFd<'_>) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; take(socket, &mut [], RecvFlags::PEEK | RecvFlags::TRUNC)?];
+    receive(socket, &mut bytes)?;
+    Ok(bytes)
 }
 
 fn take(socket: BorrowedFd<'_>, buffer: &mut [u8], flags: RecvFlags) -> io::Result<usize> {

@@ -87,7 +87,7 @@ impl Scope {
         let mut bus = self.connect()?;
         let mut ask = || {
             let arguments = Arguments::default().text(&self.unit).text("replace");
-            self.job(
+            job(
                 &mut bus,
                 "StartTransientUnit",
                 arguments.properties(&all).no_units(),
@@ -100,18 +100,14 @@ impl Scope {
             self.reset()?;
             started = ask();
         }
-        let result = started.map_err(|error| failure(&doing, error));
-        match result.as_deref() {
-            Ok("done") => Ok(()),
-            _ => {
-                // The first failure is the one to tell.
-                drop(self.reset());
-                Err(result.map_or_else(
-                    |failure| failure,
-                    |result| Failure::system(doing, format!("its job ended as {result:?}")),
-                ))
-            }
-        }
+        let failed = match started {
+            Ok(result) if result == "done" => return Ok(()),
+            Ok(result) => Failure::system(doing, format!("its job ended as {result:?}")),
+            Err(error) => failure(&doing, error),
+        };
+        // The first failure is the one to tell.
+        drop(self.reset());
+        Err(failed)
     }
 
     /// Changes properties until the scope ends.
@@ -135,7 +131,7 @@ impl Scope {
     /// Ends the scope; one that is gone is fine.
     pub fn stop(&self) -> Result<(), Failure> {
         let arguments = Arguments::default().text(&self.unit).text("replace");
-        match self.job(&mut self.connect()?, "StopUnit", arguments) {
+        match job(&mut self.connect()?, "StopUnit", arguments) {
             Err(CallError::Refused { name, .. }) if name.ends_with(".NoSuchUnit") => Ok(()),
             Err(error) => Err(failure(&format!("ending scope {}", self.unit), error)),
             Ok(_) => self.reset(),
@@ -174,23 +170,18 @@ impl Scope {
             )
         })
     }
+}
 
-    /// Calls a method that gives a job, and waits for the job's result.
-    fn job(
-        &self,
-        bus: &mut Connection,
-        member: &str,
-        arguments: Arguments,
-    ) -> Result<String, CallError> {
-        let job = bus.call(&MANAGER, member, arguments)?.texts;
-        loop {
-            // Job, unit and result.
-            let removed = bus.signal("JobRemoved")?.texts;
-            if let [path, _, result] = &removed[..]
-                && job.first() == Some(path)
-            {
-                return Ok(result.clone());
-            }
+/// Calls a method that gives a job, and waits for the job's result.
+fn job(bus: &mut Connection, member: &str, arguments: Arguments) -> Result<String, CallError> {
+    let job = bus.call(&MANAGER, member, arguments)?.texts;
+    loop {
+        // Job, unit and result.
+        let removed = bus.signal("JobRemoved")?.texts;
+        if let [path, _, result] = &removed[..]
+            && job.first() == Some(path)
+        {
+            return Ok(result.clone());
         }
     }
 }

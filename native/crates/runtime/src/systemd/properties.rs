@@ -54,8 +54,8 @@ pub fn limits(
             _ => Vec::new(),
         };
         for write in writes {
-            files.push((write.file.into_owned(), write.value));
-            files.extend(write.other.map(|(file, value)| (file.into_owned(), value)));
+            files.push((write.file, write.value));
+            files.extend(write.other);
         }
     }
     if layout.mode == Mode::V2 {

@@ -120,7 +120,7 @@ fn start_tells_why_there_is_no_scope() {
         ),
         (
             away,
-            "systemd cgroup flag passed, but systemd support for managing cgroups is not available: No such file or directory (os error 2)",
+            "systemd cgroup flag passed, but systemd support for managing cgroups is not available: No such file or directory",
         ),
     ] {
         assert_eq!(scope.start(42, &[]).expect_err(want).to_string(), want);

@@ -70,12 +70,9 @@ impl V1 {
             };
             let line = &rest[index];
             if !(above && is(&error, libc::EPERM) && devices::is_default(line)) {
-                return Err(Failure::io(
-                    format!(
-                        "setting linux.resources.devices: writing {line:?} to {}",
-                        dir.join(name).display()
-                    ),
-                    &error,
+                return Err(error).doing(format_args!(
+                    "setting linux.resources.devices: writing {line:?} to {}",
+                    dir.join(name).display()
                 ));
             }
             rest = &rest[index + 1..];
