@@ -1,5 +1,6 @@
 //! `shoal-core init`: the first process of a pid namespace. Of a container it reaps and hands every signal on; of a machine it also keeps the namespace alive.
 
+use shoal_protocol::describe;
 use shoal_runtime::signals;
 use shoal_runtime::sys::process;
 use std::os::fd::AsFd;
@@ -37,7 +38,11 @@ pub fn run(options: &Options) -> i32 {
     match supervise(options) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("shoal-core init: running {:?}: {error}", options.command);
+            eprintln!(
+                "shoal-core init: running {:?}: {}",
+                options.command,
+                describe(&error)
+            );
             match error.kind() {
                 std::io::ErrorKind::NotFound => 127,
                 _ => 126,

@@ -33,7 +33,7 @@ const POOL_MAX: usize = 256;
 const CGROUP_PARENT: &str = "/shoal";
 
 #[derive(Debug, PartialEq, Eq)]
-enum Job {
+enum Mode {
     Serve(serve::Options),
     Init(init_command::Options),
     Zygote(Option<u64>),
@@ -53,15 +53,15 @@ fn main() -> ExitCode {
         .map(|arg| arg.to_string_lossy().into_owned())
         .collect();
     match parse(&args) {
-        Ok(Job::Zygote(open_files)) => zygote::run(open_files),
-        Ok(Job::Serve(options)) => match serve::run(&options) {
+        Ok(Mode::Zygote(open_files)) => zygote::run(open_files),
+        Ok(Mode::Serve(options)) => match serve::run(&options) {
             Ok(()) => ExitCode::SUCCESS,
             Err(failure) => {
                 eprintln!("shoal-core: {failure}");
                 ExitCode::FAILURE
             }
         },
-        Ok(Job::Init(options)) => {
+        Ok(Mode::Init(options)) => {
             ExitCode::from(u8::try_from(init_command::run(&options)).unwrap_or(255))
         }
         Err(complaint) => {
@@ -71,12 +71,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn parse(args: &[String]) -> Result<Job, String> {
+fn parse(args: &[String]) -> Result<Mode, String> {
     let (command, rest) = args.split_first().ok_or("no command")?;
     match command.as_str() {
-        "serve" => parse_serve(rest).map(Job::Serve),
-        "init" => parse_init(rest).map(Job::Init),
-        "zygote" => Ok(Job::Zygote(rest.first().and_then(|text| text.parse().ok()))),
+        "serve" => parse_serve(rest).map(Mode::Serve),
+        "init" => parse_init(rest).map(Mode::Init),
+        "zygote" => Ok(Mode::Zygote(
+            rest.first().and_then(|text| text.parse().ok()),
+        )),
         other => Err(format!("unknown command {other:?}")),
     }
 }

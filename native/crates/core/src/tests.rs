@@ -10,7 +10,7 @@ fn parse_reads_every_command() {
         parse(&words(
             "serve --root /r --socket=/s --cgroup-parent /p/ --pool 3"
         )),
-        Ok(Job::Serve(serve::Options {
+        Ok(Mode::Serve(serve::Options {
             root: "/r".into(),
             socket: "/s".into(),
             cgroup_parent: "/p".into()
@@ -18,7 +18,7 @@ fn parse_reads_every_command() {
     );
     assert_eq!(
         parse(&words("init --keep --restart -- sh -c x")),
-        Ok(Job::Init(init_command::Options {
+        Ok(Mode::Init(init_command::Options {
             keep: true,
             restart: true,
             command: words("sh -c x")

@@ -96,7 +96,7 @@ fn many_lives_leave_no_mount_group_namespace_descriptor_or_process() {
     eprintln!("{lives} lives: {:?}", began.elapsed());
     core.expect_clean();
     until("what there was before", || counts(&core) == before);
-    // A lane starts one more when two calls happen to meet; none is started for a life.
+    // A thread pool starts one more when two calls happen to meet; none is started for a life.
     assert!(
         threads() < threads_before + 8,
         "{threads_before} threads became {}",

@@ -236,7 +236,8 @@ fn a_creation_that_fails_gives_its_devices_back() {
         for veth in [&mut first, &mut second] {
             let link = veth.find().expect("it is the host's again");
             assert!(link.up && link.mtu == MTU, "{link:?}");
-            let addresses = link::addresses(&mut veth.socket, link.index).expect("addresses");
+            let addresses = link::addresses::<std::net::Ipv4Addr>(&mut veth.socket, link.index)
+                .expect("addresses");
             let texts: Vec<String> = addresses
                 .iter()
                 .map(|cidr| cidr.address.to_string())

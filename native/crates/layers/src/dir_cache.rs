@@ -16,7 +16,7 @@ pub const IMPLIED_MODE: u32 = 0o755;
 const OPEN_PARENTS_MAX: usize = 16;
 
 /// The tree's root and the parents of the last entries.
-pub struct Parents {
+pub struct DirCache {
     root: OwnedFd,
     /// The latest first, by their paths: forgotten when a name that they were resolved by may have changed.
     open: VecDeque<(Vec<u8>, Rc<OwnedFd>)>,
@@ -24,7 +24,7 @@ pub struct Parents {
     root_path_bytes: Option<usize>,
 }
 
-impl Parents {
+impl DirCache {
     pub fn new(root: OwnedFd) -> Self {
         Self {
             root,

@@ -4,7 +4,7 @@
 //! So neither `..`, nor a link of the archive, nor a hard link, nor an entry that replaces another can touch anything outside.
 
 use crate::attributes::{OPAQUE, has_access_list, set_xattrs};
-use crate::dir_cache::{IMPLIED_MODE, Parents, writing};
+use crate::dir_cache::{DirCache, IMPLIED_MODE, writing};
 use crate::limits::ENTRIES_MAX;
 use crate::paths::{self, Marker};
 use crate::sparse::Part;
@@ -132,7 +132,7 @@ type Content<'a> = &'a mut dyn FnMut(&mut File) -> Result<(), LayerError>;
 
 /// The tree that is being made.
 pub struct Tree {
-    parents: Parents,
+    parents: DirCache,
     /// Directories get their times last, as every entry in them changes it.
     times: Vec<(Vec<u8>, Time)>,
     created: Created,
@@ -161,7 +161,7 @@ impl Tree {
         let plain = sys::clear_thread_umask()
             && found.is_some_and(|found| found.st_uid == uid && found.st_gid == gid);
         Ok(Self {
-            parents: Parents::new(root),
+            parents: DirCache::new(root),
             times: Vec::new(),
             created: Created { uid, gid, plain },
             joins: false,
@@ -173,7 +173,7 @@ impl Tree {
         sys::clear_thread_umask();
         let (uid, gid) = sys::effective_ids();
         Self {
-            parents: Parents::new(root),
+            parents: DirCache::new(root),
             times: Vec::new(),
             created: Created {
                 uid,

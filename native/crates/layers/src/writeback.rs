@@ -54,6 +54,8 @@ pub fn beside<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys;
+    use std::os::fd::AsFd;
 
     #[test]
     fn the_disk_is_asked_once_for_so_many_bytes_and_never_waited_for() {

@@ -7,57 +7,16 @@ use shoal_protocol::FailureCode;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-#[test]
-fn hostile_archives_are_refused_and_leave_nothing() {
-    if !is_root("hostile_archives_are_refused_and_leave_nothing") {
-        return;
-    }
-    let world = World::new();
-    let outside = world.directory.join("outside");
-    let outside = outside.to_str().unwrap();
-    let good = || Builder::default().file("before", b"x");
-    let deep = |count: usize| "d/".repeat(count) + "f";
-    let deep_by_links = {
-        let mut tar = Builder::default();
-        // Each link leads 40 directories further down than the one before.
-        for level in 0..20 {
-            let from = if level == 0 {
-                String::new()
-            } else {
-                format!("l{}/", level - 1)
-            };
-            tar = tar
-                .file(&format!("{from}{}", deep(40)), b"")
-                .link(&format!("l{level}"), &format!("{from}{}", "d/".repeat(40)));
-        }
-        tar.end()
-    };
-    let mut wrong_sum = good().file("x", b"y").end();
-    wrong_sum[512 * 2 + 10] ^= 1;
-    let sized = |field: &[u8]| {
-        let mut bytes = Builder::default().file("sized", b"").end();
-        bytes[124..124 + field.len()].copy_from_slice(field);
-        let block: [u8; 512] = bytes[..512].try_into().unwrap();
-        bytes[..512].copy_from_slice(&checked(block));
-        bytes
-    };
-    let sparse = |parts: &[(u64, u64)], real: u64, stored: usize| {
-        let mut bytes = Builder::default()
-            .header(b"s", b'S', b"", 0o644, stored)
-            .content(&vec![b'x'; stored])
-            .end();
-        for (at, (offset, length)) in parts.iter().enumerate() {
-            let map = format!("{offset:011o} {length:011o} ");
-            bytes[386 + 24 * at..386 + 24 * (at + 1)].copy_from_slice(map.as_bytes());
-        }
-        // Base 256, as what is beyond eleven digits is written.
-        bytes[483] = 0x80;
-        bytes[487..495].copy_from_slice(&real.to_be_bytes());
-        let block: [u8; 512] = bytes[..512].try_into().unwrap();
-        bytes[..512].copy_from_slice(&checked(block));
-        bytes
-    };
-    let cases: Vec<(&str, Vec<u8>, &str)> = vec![
+/// Name, archive, and words of its refusal.
+type Case = (&'static str, Vec<u8>, &'static str);
+
+fn good() -> Builder {
+    Builder::default().file("before", b"x")
+}
+
+/// Names and links that lead out of the root, or nowhere.
+fn escapes(outside: &str) -> Vec<Case> {
+    vec![
         (
             "climbing name",
             good().file("../outside", b"owned").end(),
@@ -145,6 +104,28 @@ fn hostile_archives_are_refused_and_leave_nothing() {
             good().link("a", "b").link("b", "a").file("a/f", b"").end(),
             "no directory",
         ),
+    ]
+}
+
+/// Paths and headers beyond the limits.
+fn excesses() -> Vec<Case> {
+    let deep = |count: usize| "d/".repeat(count) + "f";
+    let deep_by_links = {
+        let mut tar = Builder::default();
+        // Each link leads 40 directories further down than the one before.
+        for level in 0..20 {
+            let from = if level == 0 {
+                String::new()
+            } else {
+                format!("l{}/", level - 1)
+            };
+            tar = tar
+                .file(&format!("{from}{}", deep(40)), b"")
+                .link(&format!("l{level}"), &format!("{from}{}", "d/".repeat(40)));
+        }
+        tar.end()
+    };
+    vec![
         (
             "NUL in a PAX path",
             good().pax(&[("path", b"a\0b")]).file("x", b"").end(),
@@ -180,6 +161,28 @@ fn hostile_archives_are_refused_and_leave_nothing() {
             good().header(b"p", b'x', b"", 0, 2 << 20).end(),
             "over the limit",
         ),
+    ]
+}
+
+/// Extended headers and maps of sparse files that cannot be.
+fn wrong_maps() -> Vec<Case> {
+    let sparse = |parts: &[(u64, u64)], real: u64, stored: usize| {
+        let mut bytes = Builder::default()
+            .header(b"s", b'S', b"", 0o644, stored)
+            .content(&vec![b'x'; stored])
+            .end();
+        for (at, (offset, length)) in parts.iter().enumerate() {
+            let map = format!("{offset:011o} {length:011o} ");
+            bytes[386 + 24 * at..386 + 24 * (at + 1)].copy_from_slice(map.as_bytes());
+        }
+        // Base 256, as what is beyond eleven digits is written.
+        bytes[483] = 0x80;
+        bytes[487..495].copy_from_slice(&real.to_be_bytes());
+        let block: [u8; 512] = bytes[..512].try_into().unwrap();
+        bytes[..512].copy_from_slice(&checked(block));
+        bytes
+    };
+    vec![
         (
             "malformed PAX header",
             good()
@@ -220,6 +223,21 @@ fn hostile_archives_are_refused_and_leave_nothing() {
                 .end(),
             "its map is malformed",
         ),
+    ]
+}
+
+/// Entries of forbidden kinds, and damaged archives.
+fn wrong_entries() -> Vec<Case> {
+    let mut wrong_sum = good().file("x", b"y").end();
+    wrong_sum[512 * 2 + 10] ^= 1;
+    let sized = |field: &[u8]| {
+        let mut bytes = Builder::default().file("sized", b"").end();
+        bytes[124..124 + field.len()].copy_from_slice(field);
+        let block: [u8; 512] = bytes[..512].try_into().unwrap();
+        bytes[..512].copy_from_slice(&checked(block));
+        bytes
+    };
+    vec![
         (
             "block device",
             good().header(b"sda", b'4', b"", 0o666, 0).end(),
@@ -266,7 +284,18 @@ fn hostile_archives_are_refused_and_leave_nothing() {
             "truncated",
         ),
         ("cut between entries", good().bytes, "truncated"),
-    ];
+    ]
+}
+
+#[test]
+fn hostile_archives_are_refused_and_leave_nothing() {
+    if !is_root("hostile_archives_are_refused_and_leave_nothing") {
+        return;
+    }
+    let world = World::new();
+    let outside = world.directory.join("outside");
+    let outside = outside.to_str().unwrap();
+    let cases = [escapes(outside), excesses(), wrong_maps(), wrong_entries()].concat();
     for (name, archive, words) in cases {
         match world.unpack_as("bad", &archive, None) {
             Ok(_) if words.is_empty() => fs::remove_dir_all(world.layer("bad")).unwrap(),

@@ -5,16 +5,15 @@
 use crate::error::SandboxError;
 use crate::link::{self, BRIDGE, Link, require};
 use crate::named_netns::NamedNetns;
-use crate::namespace;
+use crate::namespace::{self, ContainerNamespace};
 use crate::netfilter::transaction::Element;
 use crate::netlink::constants as nl;
 use crate::netlink::message::Message;
 use crate::netlink::socket::NetlinkSocket;
-use crate::networks::ContainerNamespace;
+use crate::operations::Macvlan;
 use crate::sandbox::{self, Endpoint};
 use crate::services::{self, CONTAINERS};
 use crate::uplink::Host;
-use serde::Deserialize;
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 
@@ -26,28 +25,6 @@ const OWN_PARENT_END: &str = "parent1";
 /// VLAN devices that we made have this text on them, and then the sandboxes that use them.
 const MARK: &str = "shoal";
 const VLAN_ID_MAX: u16 = 4094;
-
-/// Ways between the macvlan interfaces of one parent, by their numbers in linux/if_link.h.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Mode {
-    /// None.
-    Private = 1,
-    /// A switch outside, which has to send frames back.
-    Vepa = 2,
-    Bridge = 4,
-    /// One interface only, which has the parent to itself.
-    Passthru = 8,
-}
-
-/// Parent and mode of the macvlan interfaces of one network.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Macvlan {
-    /// An interface of this machine. None: the network reaches nobody else.
-    pub parent: Option<String>,
-    pub mode: Mode,
-}
 
 /// Gives a container its interface. Gives the addresses of containers that were found to be gone.
 pub fn add_endpoint(

@@ -42,13 +42,13 @@ impl NamedNetnsDir {
         }
         // Private: a pin that other mount namespaces received as a copy would keep a removed sandbox alive.
         mount_change(&directory, MountPropagationFlags::PRIVATE)?;
-        let pins = Self { directory };
-        for name in pins.entries()? {
-            if !is_pin(&pins.path(&name))? {
-                pins.remove(&name)?;
+        let netns_dir = Self { directory };
+        for name in netns_dir.entries()? {
+            if !is_pin(&netns_dir.path(&name))? {
+                netns_dir.remove(&name)?;
             }
         }
-        Ok(pins)
+        Ok(netns_dir)
     }
 
     /// Names of all pinned sandboxes, sorted.

@@ -5,11 +5,14 @@ use shoal_protocol::ignore_missing;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 /// A visit makes a few system calls; it needs no more stack.
 const STACK_BYTES: usize = 128 * 1024;
+
+/// The network namespace file of a container that is there.
+pub type ContainerNamespace<'a> = &'a dyn Fn(&str) -> Option<PathBuf>;
 
 /// Opens a namespace by its file (`/proc/PID/ns/net`, or a pin).
 pub fn open(path: &Path) -> io::Result<OwnedFd> {

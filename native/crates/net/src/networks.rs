@@ -3,10 +3,10 @@
 use crate::encryption::{Encryption, EncryptionSnapshot, Wanted};
 use crate::error::SandboxError;
 use crate::ipv6;
-use crate::link::Vxlan;
+use crate::link::{self, BRIDGE, Vxlan};
 use crate::macvlan;
 use crate::named_netns::{self, NamedNetns};
-use crate::namespace;
+use crate::namespace::{self, ContainerNamespace};
 use crate::operations::{EndpointAdd, EndpointIpv6, Operation, VxlanAdd};
 use crate::peer_run;
 use crate::port::Port;
@@ -26,16 +26,13 @@ use shoal_protocol::Failure;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Most operations in one call.
 pub const OPERATIONS_MAX: usize = 100_000;
 const VNI_MAX: u32 = (1 << 24) - 1;
 /// Least MTU that IPv4 allows, and the most a link takes.
 const MTU_RANGE: std::ops::RangeInclusive<u32> = 68..=65535;
-
-/// The network namespace file of a container that is there.
-pub type ContainerNamespace<'a> = &'a dyn Fn(&str) -> Option<PathBuf>;
 
 /// All networks of the node.
 pub struct Networks {
@@ -230,7 +227,12 @@ impl Networks {
             }
             Operation::EndpointRemove { port, .. } => {
                 let port = types::interface_name(port)?;
-                let gone = sandbox::remove_endpoint(sandbox, port, container)?;
+                if !sandbox::remove_port(sandbox, port)?
+                    && link::find(&mut sandbox.socket, BRIDGE)?.is_none()
+                {
+                    macvlan::remove_endpoints(sandbox, container, |known| known == port)?;
+                }
+                let gone = services::remove_container(&mut sandbox.filter, port)?;
                 stale.addresses(name, gone);
                 Ok(())
             }

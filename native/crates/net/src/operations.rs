@@ -1,6 +1,5 @@
 //! Network operations as they come in frames (NetworkOp of src/wire/native.ts).
 
-use crate::macvlan::Macvlan;
 use crate::types::Address;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -198,6 +197,28 @@ pub struct EndpointIpv6 {
     /// With its prefix length.
     pub address: String,
     pub gateway: Option<String>,
+}
+
+/// Ways between the macvlan interfaces of one parent, by their numbers in linux/if_link.h.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MacvlanMode {
+    /// None.
+    Private = 1,
+    /// A switch outside, which has to send frames back.
+    Vepa = 2,
+    Bridge = 4,
+    /// One interface only, which has the parent to itself.
+    Passthru = 8,
+}
+
+/// Parent and mode of the macvlan interfaces of one network.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Macvlan {
+    /// An interface of this machine. None: the network reaches nobody else.
+    pub parent: Option<String>,
+    pub mode: MacvlanMode,
 }
 
 /// A secret that keys are derived from.

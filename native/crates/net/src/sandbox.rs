@@ -5,13 +5,11 @@
 
 use crate::error::SandboxError;
 use crate::link::{self, BRIDGE, Link, VXLAN, Vxlan, require};
-use crate::macvlan;
 use crate::named_netns::NamedNetns;
 use crate::namespace;
 use crate::netlink::constants as nl;
 use crate::netlink::message::{Message, link_fixed, neighbour_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
-use crate::networks::ContainerNamespace;
 use crate::route;
 use crate::services;
 use crate::settings;
@@ -193,26 +191,19 @@ pub fn address_interface(
     Ok(())
 }
 
-/// Removes a port of the bridge, and with it the interface in the container; nothing to do when it is gone. Gives the addresses it had.
-pub fn remove_endpoint(
-    sandbox: &mut NamedNetns,
-    port: &str,
-    container: ContainerNamespace<'_>,
-) -> Result<Vec<Ipv4Addr>, SandboxError> {
-    match link::find(&mut sandbox.socket, port)? {
-        Some(found) if found.kind == "veth" => link::remove(&mut sandbox.socket, found.index)?,
-        Some(found) => {
-            return Err(SandboxError::Conflict(format!(
-                "{port} is a {} and no port of a container",
-                found.kind
-            )));
-        }
-        None if link::find(&mut sandbox.socket, BRIDGE)?.is_none() => {
-            macvlan::remove_endpoints(sandbox, container, |known| known == port)?;
-        }
-        None => {}
+/// Removes a port of the bridge, and with it the interface in the container; false when there is none.
+pub fn remove_port(sandbox: &mut NamedNetns, port: &str) -> Result<bool, SandboxError> {
+    let Some(found) = link::find(&mut sandbox.socket, port)? else {
+        return Ok(false);
+    };
+    if found.kind != "veth" {
+        return Err(SandboxError::Conflict(format!(
+            "{port} is a {} and no port of a container",
+            found.kind
+        )));
     }
-    Ok(services::remove_container(&mut sandbox.filter, port)?)
+    link::remove(&mut sandbox.socket, found.index)?;
+    Ok(true)
 }
 
 /// Removes all links of the sandbox now rather than some time after the namespace is let go, so that the VNI is free on return. The kernel waits

@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// All sandboxes that are pinned in one directory.
 pub struct Sandboxes {
-    pins: NamedNetnsDir,
+    netns_dir: NamedNetnsDir,
     open: HashMap<String, NamedNetns>,
 }
 
@@ -16,14 +16,14 @@ impl Sandboxes {
     /// Adopts what is pinned in the directory.
     pub fn new(directory: &Path) -> io::Result<Self> {
         Ok(Self {
-            pins: NamedNetnsDir::prepare(directory)?,
+            netns_dir: NamedNetnsDir::prepare(directory)?,
             open: HashMap::new(),
         })
     }
 
     /// Names of all, sorted.
     pub fn names(&self) -> io::Result<Vec<String>> {
-        self.pins.names()
+        self.netns_dir.names()
     }
 
     /// The sandbox, opened again when another namespace is pinned by its name. None when there is no pin.
@@ -31,7 +31,7 @@ impl Sandboxes {
         if !named_netns::is_name(name) {
             return Ok(None);
         }
-        let inode = self.pins.inode(name)?;
+        let inode = self.netns_dir.inode(name)?;
         if self
             .open
             .get(name)
@@ -40,7 +40,7 @@ impl Sandboxes {
             self.open.remove(name);
         }
         if !self.open.contains_key(name)
-            && let Some(opened) = self.pins.open(name)?
+            && let Some(opened) = self.netns_dir.open(name)?
         {
             self.open.insert(name.to_owned(), opened);
         }
@@ -55,7 +55,7 @@ impl Sandboxes {
 
     pub fn add(&mut self, name: &str) -> io::Result<()> {
         if self.get(name)?.is_none() {
-            self.pins.create(name)?;
+            self.netns_dir.create(name)?;
         }
         Ok(())
     }
@@ -63,6 +63,6 @@ impl Sandboxes {
     /// Lets the namespace go. What pins nothing may still lie there as a file, which goes too.
     pub fn remove(&mut self, name: &str) -> io::Result<()> {
         self.open.remove(name);
-        self.pins.remove(name)
+        self.netns_dir.remove(name)
     }
 }

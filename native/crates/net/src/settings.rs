@@ -1,5 +1,6 @@
 //! Settings of the calling thread's network namespace, under /proc/sys/net.
 
+use shoal_protocol::describe;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -21,7 +22,11 @@ pub fn set(name: &str, value: &str) -> io::Result<bool> {
     fs::write(&path, value).map(|()| true).map_err(|error| {
         io::Error::new(
             error.kind(),
-            format!("setting {} to {value}: {error}", path.display()),
+            format!(
+                "setting {} to {value}: {}",
+                path.display(),
+                describe(&error)
+            ),
         )
     })
 }

@@ -5,7 +5,7 @@ use crate::ipv6;
 use crate::link::{self, BRIDGE, Link, VXLAN};
 use crate::macvlan;
 use crate::named_netns::NamedNetns;
-use crate::networks::ContainerNamespace;
+use crate::namespace::ContainerNamespace;
 use crate::peers;
 use crate::services::{self, ServiceSnapshot};
 use crate::uplink::{self, Host, UplinkSnapshot, Way};

@@ -151,11 +151,15 @@ fn containers_reach_each_other_over_vxlan() {
         0
     );
     assert!(!inside(&c3, || Ok(run("ip", &["-o", "link"]))).contains("eth0"));
-    // The VNI is free at once, under another name too.
+    expect_free_vni(&one);
+}
+
+/// The VNI is free at once, under another name too.
+fn expect_free_vni(handler: &shoal_net::NetHandler) {
     for round in 0..5 {
         let sandbox = format!("again-{round}");
         apply_all(
-            &one,
+            handler,
             json!([
                 {"op": "sandbox-add", "sandbox": sandbox},
                 {"op": "bridge-add", "sandbox": sandbox, "address": "10.0.9.1/24", "mtu": 1450},

@@ -2,6 +2,7 @@
 
 use crate::context::absolute;
 use crate::error::CliError;
+use shoal_protocol::describe;
 use shoal_protocol::oci::Spec;
 use shoal_runtime::filesystem;
 use std::io::Read;
@@ -61,7 +62,7 @@ fn read_as(path: &Path, good: impl Fn(std::fs::FileType) -> bool) -> Result<Vec<
             "JSON specification file {} not found",
             path.display()
         )),
-        _ => CliError::new(format!("reading {}: {error}", path.display())),
+        _ => CliError::new(format!("reading {}: {}", path.display(), describe(&error))),
     };
     let file = std::fs::File::open(path).map_err(failed)?;
     let meta = file.metadata().map_err(failed)?;

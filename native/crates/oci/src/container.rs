@@ -24,7 +24,7 @@ pub struct Container {
 /// Output of `state` and `list`: the specification's state and the fields that runc adds to it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Report {
+pub struct StateReport {
     pub oci_version: String,
     pub id: String,
     /// 0 when it has stopped.
@@ -130,12 +130,12 @@ impl Container {
     }
 
     /// The state as it is printed.
-    pub fn report(&self) -> Report {
+    pub fn report(&self) -> StateReport {
         let record = &self.record;
         let status = self.status();
         let pid = record.state(status).pid;
         let uid = std::fs::metadata(&self.state_dir.path).map_or(0, |meta| meta.uid());
-        Report {
+        StateReport {
             oci_version: record.oci_version.clone(),
             id: record.id.clone(),
             pid,

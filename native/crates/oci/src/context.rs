@@ -7,7 +7,7 @@ use crate::resctrl::{self, Assignment};
 use crate::store::Root;
 use rustix::process::geteuid;
 use shoal_protocol::oci::IntelRdt;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Doing, Failure, describe};
 use shoal_runtime::cgroup::detect::{self, Layout};
 use shoal_runtime::proc;
 use shoal_runtime::streams::FIRST_FD;
@@ -163,7 +163,7 @@ fn default_root() -> PathBuf {
 /// A path from the working directory, without `.` and `..`.
 pub fn absolute(path: &str) -> Result<PathBuf, CliError> {
     let whole = std::path::absolute(path)
-        .map_err(|error| format!("making path {path:?} absolute: {error}"))?;
+        .map_err(|error| format!("making path {path:?} absolute: {}", describe(&error)))?;
     let mut clean = PathBuf::from("/");
     for part in whole.components() {
         match part {

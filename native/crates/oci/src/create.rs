@@ -55,7 +55,7 @@ impl Request {
 }
 
 /// A container that has been made; its lock is held.
-pub struct Made {
+pub struct NewContainer {
     pub state_dir: ContainerDir,
     pub record: Record,
     pub init: CreatedInit,
@@ -66,7 +66,7 @@ pub struct Made {
 }
 
 /// Makes the container. When it fails nothing is left behind.
-pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> {
+pub fn make(context: &Context<'_>, request: &Request) -> Result<NewContainer, CliError> {
     let mut bundle = Bundle::read(request.bundle.as_deref(), request.config.as_deref())?;
     let process = &mut bundle.spec.process;
     check_process(process)?;
@@ -104,7 +104,7 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
     rustix::process::chdir(&bundle.path).doing(format_args!("entering bundle {}", bundle.path))?;
 
     let state_dir = context.root.reserve(&request.id)?;
-    let mut draft = Draft {
+    let mut draft = Creation {
         request,
         plan: &plan,
         state_dir,
@@ -115,7 +115,7 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
         init: None,
     };
     match draft.build(context, &layout, &bundle, preserve_fds, seccomp.as_ref()) {
-        Ok((record, init, console)) => Ok(Made {
+        Ok((record, init, console)) => Ok(NewContainer {
             state_dir: draft.state_dir,
             record,
             init,
@@ -133,7 +133,7 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<Made, CliError> 
 }
 
 /// A container that is being made.
-struct Draft<'a> {
+struct Creation<'a> {
     request: &'a Request,
     plan: &'a Plan,
     state_dir: ContainerDir,
@@ -144,7 +144,7 @@ struct Draft<'a> {
     init: Option<i32>,
 }
 
-impl Draft<'_> {
+impl Creation<'_> {
     fn build(
         &mut self,
         context: &Context<'_>,

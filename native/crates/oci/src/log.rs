@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use shoal_logs::record::Timestamp;
+use shoal_protocol::describe;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -137,7 +138,8 @@ fn sink(to: &str) -> Result<Sink, String> {
         _ => ("file", to),
     };
     let datagram = |path: &str| -> Result<UnixDatagram, String> {
-        let socket = UnixDatagram::unbound().map_err(|error| format!("--log {to:?}: {error}"))?;
+        let socket = UnixDatagram::unbound()
+            .map_err(|error| format!("--log {to:?}: {}", describe(&error)))?;
         // Nobody listening means that nobody wants to know.
         drop(socket.connect(path));
         Ok(socket)
@@ -149,7 +151,7 @@ fn sink(to: &str) -> Result<Sink, String> {
             .mode(0o644)
             .open(value)
             .map(Sink::File)
-            .map_err(|error| format!("opening --log {value:?}: {error}")),
+            .map_err(|error| format!("opening --log {value:?}: {}", describe(&error))),
         "syslog" => Ok(Sink::Syslog(datagram("/dev/log")?, value.to_owned())),
         "journald" => Ok(Sink::Journal(
             datagram("/run/systemd/journal/socket")?,

@@ -79,12 +79,6 @@ impl Failure {
         }
     }
 
-    /// The same failure in other words.
-    pub fn with_message(self, message: impl Into<String>) -> Self {
-        let message = message.into();
-        Self { message, ..self }
-    }
-
     /// A failed system call or file operation; ENOSPC and EDQUOT become `full`.
     pub fn io(doing: impl Into<String>, error: &io::Error) -> Self {
         const ENOSPC: i32 = 28;

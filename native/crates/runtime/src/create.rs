@@ -117,7 +117,7 @@ fn say_start(channel: OwnedFd, listener: Option<&Listener<'_>>) -> Result<(), St
 
 /// Resources made so far, which are removed when the creation fails.
 #[derive(Default)]
-struct Made {
+struct Rollback {
     children: Vec<i32>,
     group: bool,
     /// A group that is only a name has been made (`Driver::create_empty`).
@@ -130,7 +130,7 @@ struct Made {
 /// Creates the container, whose init then waits for the start. On failure nothing of it is left. The caller has one thread, and only children of its
 /// own to wait for.
 pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure> {
-    let mut made = Made::default();
+    let mut made = Rollback::default();
     let init = make(plan, options, &mut made);
     if init.is_err() {
         made.children.into_iter().for_each(process::end_child);
@@ -155,7 +155,7 @@ pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure
     init
 }
 
-fn make(plan: &Plan, options: &Options<'_>, made: &mut Made) -> Result<CreatedInit, Failure> {
+fn make(plan: &Plan, options: &Options<'_>, made: &mut Rollback) -> Result<CreatedInit, Failure> {
     let driver = options.driver;
     let resources = &plan.spec.linux.resources;
     let context = MountContext {
@@ -413,7 +413,7 @@ fn await_ready(
                 ParentMessage::Hooked.send(channel.as_fd()).doing(task)?;
             }
             Ok(Some(InitMessage::Source { index })) => {
-                let tree = other_mount_ns::idmapped(&plan.files, index, pid)?;
+                let tree = other_mount_ns::idmapped(&plan.files.mounts, index, pid)?;
                 ParentMessage::Source
                     .send_with(channel.as_fd(), &[tree.as_fd()])
                     .doing(task)?;

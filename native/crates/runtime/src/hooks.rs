@@ -1,7 +1,7 @@
 //! Hooks of a configuration (config.md "POSIX-platform Hooks"): programs run one after the other with the container's state on stdin.
 
 use crate::sys::{check_no_nul, file, process as sys};
-use shoal_protocol::{Doing, Failure, oci};
+use shoal_protocol::{Doing, Failure, describe, oci};
 use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -89,7 +89,7 @@ impl<'a> Prepared<'a> {
         for (index, (hook, files)) in self.hooks.into_iter().enumerate() {
             let doing = format!("error running {} hook #{index}", self.name);
             run_one(hook, files)
-                .unwrap_or_else(|error| Err(error.to_string()))
+                .unwrap_or_else(|error| Err(describe(&error)))
                 .map_err(|reason| {
                     // The words are runc's, which callers look for.
                     let message = format!("{}: {reason}", hook.path);

@@ -19,7 +19,7 @@ pub const KINDS: [(&str, i32); 8] = [
 
 /// A namespace that is there already.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Join {
+pub struct NamespacePath {
     pub kind: i32,
     pub path: String,
 }
@@ -29,7 +29,7 @@ pub struct Join {
 pub struct Namespaces {
     /// `CLONE_NEW*` flags of the new ones.
     pub new: i32,
-    pub joins: Vec<Join>,
+    pub joins: Vec<NamespacePath>,
 }
 
 impl Namespaces {
@@ -50,7 +50,7 @@ impl Namespaces {
             match namespace.path.as_deref().filter(|path| !path.is_empty()) {
                 None => read.new |= kind,
                 Some(path) if path.starts_with('/') && !path.contains('\0') => {
-                    read.joins.push(Join {
+                    read.joins.push(NamespacePath {
                         kind,
                         path: path.to_owned(),
                     });

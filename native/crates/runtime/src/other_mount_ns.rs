@@ -2,7 +2,6 @@
 //! earlier mounts of it brought what has mapped owners, and that of a running process, whose files are called `/proc/PID/root/PATH`.
 
 use crate::channel::{CREATE_TIMEOUT_MS, ParentMessage};
-use crate::filesystem::Plan;
 use crate::mounts::{self, PlannedMount};
 use crate::sys::{Kernel, Syscall, file, process, socket};
 use shoal_protocol::Failure;
@@ -14,9 +13,8 @@ const FAILURE_BYTES_MAX: usize = 16 * 1024;
 const DOING: &str = "opening a bind's source in another mount namespace";
 
 /// The detached tree of the mount `index`, as the mount namespace of `init` has its source. The caller has one thread.
-pub(crate) fn idmapped(plan: &Plan, index: usize, init: i32) -> Result<OwnedFd, Failure> {
-    let planned = plan
-        .mounts
+pub(crate) fn idmapped(all: &[PlannedMount], index: usize, init: i32) -> Result<OwnedFd, Failure> {
+    let planned = all
         .get(index)
         .ok_or_else(|| Failure::system(DOING, "there is no such mount"))?;
     let owners = planned

@@ -39,7 +39,7 @@ pub struct Plan {
     pub container_id: String,
     pub spec: Spec,
     /// The root, mounts, devices and what is hidden of them.
-    pub files: filesystem::Plan,
+    pub files: filesystem::FilesystemPlan,
     pub cgroup: String,
     pub caps: Masks,
     pub namespaces: Namespaces,
@@ -66,7 +66,7 @@ impl Plan {
         let namespaces = Namespaces::read(&spec.linux.namespaces)?;
         check_namespaces(&spec, &namespaces)?;
         let owned = namespaces.flags().cast_unsigned().into();
-        let files = filesystem::Plan::new(&spec, input.root, owned)?;
+        let files = filesystem::FilesystemPlan::new(&spec, input.root, owned)?;
         let caps = caps::masks(&spec.process.capabilities);
         Ok(Self {
             container_id: input.container_id,

@@ -40,7 +40,7 @@ pub(crate) struct Program<'a> {
 }
 
 /// A program that is only to be executed: all that privilege is needed for has been done.
-pub(crate) struct Ready<'a> {
+pub(crate) struct PreparedProgram<'a> {
     name: &'a str,
     path: CString,
     args: Vec<CString>,
@@ -51,7 +51,7 @@ pub(crate) struct Ready<'a> {
 pub(crate) type NoReturn = Result<std::convert::Infallible, StartError>;
 
 /// Becomes the program's user, in its directory and with its streams, and looks the program up.
-pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<Ready<'a>, StartError> {
+pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<PreparedProgram<'a>, StartError> {
     let process = program.process;
     let Some(name) = process.args.first() else {
         return Err(Failure::invalid(
@@ -64,7 +64,7 @@ pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<Ready<'a>, StartError
     let path = lookup::find(name, &process.env)?;
     let env = environment::complete(&process.env, process.user.uid);
     let text = |text| sys::c_string(text).map_err(|error| lookup::unstartable(name, &error));
-    Ok(Ready {
+    Ok(PreparedProgram {
         name,
         path: text(&path)?,
         args: process.args.iter().map(text).collect::<Result<_, _>>()?,
@@ -76,7 +76,7 @@ pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<Ready<'a>, StartError
 /// are of the container's files.
 pub(crate) fn execute(
     program: &Program<'_>,
-    ready: &Ready<'_>,
+    ready: &PreparedProgram<'_>,
     hooks: Option<Prepared<'_>>,
 ) -> NoReturn {
     release(program)?;

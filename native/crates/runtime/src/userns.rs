@@ -4,7 +4,7 @@ use crate::namespaces::Namespaces;
 use crate::streams;
 use crate::sys::{file, process, socket};
 use shoal_protocol::oci::{IdMapping, TimeOffset, User};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Doing, Failure, FailureCode, describe};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -71,7 +71,7 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
     let doing = format!("writing linux.{kind}Mappings");
     let write = |name: &str, text: &str| fs::write(format!("/proc/{pid}/{name}"), text);
     let refused = match write(&format!("{kind}_map"), &lines(mappings)) {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => error,
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => describe(&error),
         other => return other.doing(&doing),
     };
     let helped = Command::new(helper)
@@ -86,7 +86,7 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             "it is not installed, and without it a caller who is not root maps nothing but its own id, with size 1".to_owned()
         }
-        Err(error) => error.to_string(),
+        Err(error) => describe(&error),
     };
     if kind == "gid" && mappings.len() == 1 && mappings[0].size == 1 {
         // Without privilege a group can be mapped only by who gives up dropping groups (user_namespaces(7)).
@@ -103,7 +103,8 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
 /// Why a process could not be cloned into its namespaces (user_namespaces(7), clone(2)).
 pub(crate) fn cloning_failed(kinds: &Namespaces, error: &io::Error) -> Failure {
     let mut failure = Failure::io("cloning init", error);
-    match (kinds.has(libc::CLONE_NEWUSER), error.raw_os_error()) {
+    let error = describe(error);
+    match (kinds.has(libc::CLONE_NEWUSER), failure.errno) {
         (false, Some(libc::EPERM)) if !rustix::process::geteuid().is_root() => {
             "reading linux.namespaces".clone_into(&mut failure.doing);
             failure.message = format!(

@@ -5,7 +5,7 @@ mod place;
 use place::{OWNED, Place, mount_points, mount_tmpfs, mounted, requires_root, run, with_proc};
 use serde_json::{Value, json};
 use shoal_protocol::{Failure, oci::Spec};
-use shoal_runtime::filesystem::{Filesystem, Plan};
+use shoal_runtime::filesystem::{Filesystem, FilesystemPlan};
 use shoal_runtime::mounts::MountContext;
 use shoal_runtime::root::RootSource;
 use shoal_runtime::sys::{Kernel, process};
@@ -550,7 +550,7 @@ fn without_a_pivot_the_root_is_moved_over_the_hosts() {
         let built = scope.spawn(|| {
             process::unshare(OWNED).expect("namespaces of the thread's own");
             let source = RootSource::Directory(place.dir.join("root"));
-            let plan = Plan::new(&spec, source, OWNED.cast_unsigned().into())?;
+            let plan = FilesystemPlan::new(&spec, source, OWNED.cast_unsigned().into())?;
             let sources = plan.sources(&Kernel)?;
             let mut files = Filesystem::begin(&Kernel, &plan, &context, sources, None)?;
             files.mount_all(&mut || Ok(()), &mut || Ok(None), false)?;

@@ -179,7 +179,7 @@ fn settings_are_written_to_a_bare_procfs_only() {
             let covered = settings.join("covered");
             run("mount", &["--bind", &own, covered.to_str().expect("text")]);
             let flags = libc::O_PATH | libc::O_DIRECTORY;
-            let volume: OwnedFd = file::open(&place.path("volume"), flags).expect("volume");
+            let volume: OwnedFd = file::open(place.path("volume"), flags).expect("volume");
             let proc_root = sysctl::private_proc(&Kernel).expect("procfs");
             [
                 // `self` is a link of procfs itself.

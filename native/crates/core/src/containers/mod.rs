@@ -275,7 +275,7 @@ impl Containers {
 
     /// One container.
     pub fn state(&self, id: &str) -> Result<Container, Failure> {
-        self.with(id, |entry| tell(id, entry))
+        self.with(id, |entry| state_of(id, entry))
     }
 
     /// Every container that is there.
@@ -284,7 +284,7 @@ impl Containers {
         let mut all: Vec<Container> = table
             .iter()
             .filter(|(_, entry)| entry.phase != Phase::Creating)
-            .map(|(id, entry)| tell(id, entry))
+            .map(|(id, entry)| state_of(id, entry))
             .collect();
         all.sort_by(|a, b| a.container_id.cmp(&b.container_id));
         all
@@ -366,7 +366,7 @@ fn visible<'a>(table: &'a mut HashMap<String, Entry>, id: &str) -> Result<&'a mu
     }
 }
 
-fn tell(id: &str, entry: &Entry) -> Container {
+fn state_of(id: &str, entry: &Entry) -> Container {
     Container {
         container_id: id.to_owned(),
         status: entry.status,

@@ -174,7 +174,7 @@ impl Monitor {
 
     fn change(&mut self, status: Status) {
         self.status = status;
-        self.tell(&Message::Changed { status });
+        self.broadcast(&Message::Changed { status });
     }
 
     fn attach(&mut self, attached: Attached, client: Option<OwnedFd>) -> Result<(), Failure> {

@@ -11,7 +11,7 @@ use crate::seccomp;
 use crate::validate;
 use shoal_protocol::calls::{Create, Status, Stdin};
 use shoal_protocol::{Doing, Failure};
-use shoal_runtime::cgroup::{self, Access, Driver, detect::Layout};
+use shoal_runtime::cgroup::{self, Access, detect::Layout};
 use shoal_runtime::channel::ParentMessage;
 use shoal_runtime::create::{self, Options, StartGate};
 use shoal_runtime::sys::{file, process, socket};

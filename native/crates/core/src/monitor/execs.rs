@@ -349,7 +349,7 @@ impl Monitor {
                     started_at_ms,
                     exit: Some(exit.clone()),
                 });
-                self.tell(&Message::ExecExit { exec_id, exit });
+                self.broadcast(&Message::ExecExit { exec_id, exit });
                 // Its output may have ended before it did.
                 self.execs.settle();
             }

@@ -35,7 +35,7 @@ impl Monitor {
         self.finish_execs();
         let lost_log_records = self.streams.finish_log();
         if self.streams.has_rotated() {
-            self.tell(&Message::Rotated);
+            self.broadcast(&Message::Rotated);
         }
         let (exit_code, signal) = signals::exit_of(status);
         let record = ExitRecord {
@@ -61,9 +61,9 @@ impl Monitor {
             Failure::io(format!("writing the exit record of container {id}"), &error)
         });
         if record.exit.oom_killed && self.oom.is_some() {
-            self.tell(&Message::Oom);
+            self.broadcast(&Message::Oom);
         }
-        self.tell(&Message::Exit { record, unwritten });
+        self.broadcast(&Message::Exit { record, unwritten });
         if let Some(starter) = self.starter.take() {
             let failure = self.start_failure.take().unwrap_or_else(|| {
                 Failure::system(

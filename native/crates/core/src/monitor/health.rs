@@ -239,7 +239,7 @@ impl Monitor {
             .map_or(Duration::ZERO, |began| (now - began).saturating_sub(ran));
         health.record(result, began_ago);
         let message = health.message(health.results.back());
-        self.tell(&message);
+        self.broadcast(&message);
     }
 }
 

@@ -24,7 +24,7 @@ use shoal_runtime::channel::{self, InitMessage};
 use shoal_runtime::sys::{affinity, memory, process, socket};
 use shoal_seccomp::Program as Filter;
 use std::borrow::Cow;
-use std::io::{self, Read};
+use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
@@ -150,7 +150,7 @@ impl Monitor {
 
         self.streams.turn(&ready, &mut self.buffer, true);
         if self.streams.has_rotated() {
-            self.tell(&Message::Rotated);
+            self.broadcast(&Message::Rotated);
         }
         self.turn_execs(&ready);
         if let Some(channel) = &self.channel
@@ -234,7 +234,7 @@ impl Monitor {
         let read = rustix::io::read(&oom.event, &mut [0u8; 1024]);
         // v1 also fires when the group is removed, v2 on every change of the counters.
         if read.is_ok() && self.driver.oom_kills(&self.container.cgroup) > 0 {
-            self.tell(&Message::Oom);
+            self.broadcast(&Message::Oom);
             self.oom = None;
         }
     }
@@ -260,7 +260,7 @@ impl Monitor {
         }
     }
 
-    fn tell(&mut self, message: &Message) {
+    fn broadcast(&mut self, message: &Message) {
         let bytes = records::encode(message);
         for connection in &mut self.connections {
             if connection.subscribed && !connection.closed {

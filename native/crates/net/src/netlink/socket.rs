@@ -8,6 +8,7 @@ use rustix::net::sockopt::{self, Timeout};
 use rustix::net::{
     self, AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, netlink,
 };
+use shoal_protocol::describe;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
@@ -36,7 +37,7 @@ impl From<io::Error> for NetlinkError {
     fn from(error: io::Error) -> Self {
         Self {
             errno: error.raw_os_error().unwrap_or(libc::EIO),
-            text: Some(error.to_string()),
+            text: Some(describe(&error)),
         }
     }
 }
@@ -57,7 +58,7 @@ pub fn ignore<T: Default>(errno: i32, outcome: Result<T, NetlinkError>) -> Resul
 
 impl std::fmt::Display for NetlinkError {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let error = io::Error::from_raw_os_error(self.errno);
+        let error = describe(&io::Error::from_raw_os_error(self.errno));
         match &self.text {
             Some(text) => write!(formatter, "{text} ({error})"),
             None => write!(formatter, "{error}"),

@@ -14,13 +14,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use server::{Command, Server};
 use shoal_protocol::{Doing, Failure};
-use state_file::Saved;
+use state_file::StateFile;
 use std::collections::HashMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use zones::{ClientMessage, Directory, ZoneMessage};
+use zones::{ClientMessage, ZoneMessage, Zones};
 
 /// Body of a `resolver` call.
 #[derive(Deserialize)]
@@ -34,8 +34,8 @@ struct Update {
 
 /// Tables, the sockets that are open, and the thread that answers.
 pub struct Resolver {
-    directory: Arc<Mutex<Directory>>,
-    saved: Saved,
+    directory: Arc<Mutex<Zones>>,
+    state_file: StateFile,
     server: Server,
     /// Container to the inode of the namespace that its sockets are in. Also the lock under which tables are saved.
     listening: Mutex<HashMap<String, u64>>,
@@ -46,9 +46,9 @@ impl Resolver {
     /// Reads the saved tables, starts the answering thread, and listens for the clients whose containers are there.
     pub fn new(state_dir: &Path, container_netns: Arc<ContainerNetns>) -> Result<Self, Failure> {
         let shown = state_dir.display();
-        let saved = Saved::new(state_dir)
+        let state_file = StateFile::new(state_dir)
             .doing(format_args!("preparing the resolver's directory {shown}"))?;
-        let directory = saved
+        let directory = state_file
             .load()
             .doing(format_args!("reading the resolver's tables in {shown}"))?;
         let ids: Vec<String> = directory
@@ -59,7 +59,7 @@ impl Resolver {
         let server = Server::start(Arc::clone(&directory)).doing("starting the resolver")?;
         let resolver = Self {
             directory,
-            saved,
+            state_file,
             server,
             listening: Mutex::new(HashMap::new()),
             container_netns,
@@ -163,21 +163,21 @@ impl Resolver {
         let namespace = namespace.into();
         let (udp, tcp) = sockets::listen(&namespace).doing(&doing)?;
         self.server
-            .tell(Command::Open(id.to_owned(), namespace, udp, tcp));
+            .send(Command::Open(id.to_owned(), namespace, udp, tcp));
         listening.insert(id.to_owned(), inode);
         Ok(())
     }
 
     fn close(&self, listening: &mut HashMap<String, u64>, id: &str) {
         if listening.remove(id).is_some() {
-            self.server.tell(Command::Close(id.to_owned()));
+            self.server.send(Command::Close(id.to_owned()));
         }
     }
 
     /// The caller holds `listening`, so that an older table never overwrites a newer one.
     fn save(&self) -> Result<(), Failure> {
-        let bytes = Saved::encode(&lock(&self.directory));
-        self.saved
+        let bytes = StateFile::encode(&lock(&self.directory));
+        self.state_file
             .write(&bytes)
             .doing("saving the resolver's tables")
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// Readiness of a socket. A failed one is ready to be read, so that the next call on it tells why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ready {
+pub struct Readiness {
     pub token: u64,
     pub read: bool,
 }
@@ -41,7 +41,7 @@ impl Poll {
     }
 
     /// Waits until a socket is ready or the time is over; None waits for ever.
-    pub fn wait(&self, time: Option<Duration>) -> io::Result<Vec<Ready>> {
+    pub fn wait(&self, time: Option<Duration>) -> io::Result<Vec<Readiness>> {
         let time = time.and_then(|time| Timespec::try_from(time).ok());
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS_MAX);
         match epoll::wait(&self.epoll, spare_capacity(&mut events), time.as_ref()) {
@@ -51,7 +51,7 @@ impl Poll {
         let failed = EventFlags::ERR | EventFlags::HUP;
         let ready = |event: &Event| {
             let (flags, data) = (event.flags, event.data);
-            Ready {
+            Readiness {
                 token: data.u64(),
                 read: flags.intersects(EventFlags::IN | failed),
             }

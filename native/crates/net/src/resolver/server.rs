@@ -2,10 +2,10 @@
 
 use super::lock;
 use super::packet::{MESSAGE_BYTES_MAX, Parsed, parse};
-use super::poll::{Poll, Ready, Waker};
+use super::poll::{Poll, Readiness, Waker};
 use super::sockets;
 use super::upstream::{Asked, Pending, Progress, ReplyTo, framed, unframed};
-use super::zones::{Answer, Directory, Upstreams};
+use super::zones::{Answer, Upstreams, Zones};
 use rustix::event::epoll::EventFlags;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Read, Write};
@@ -47,7 +47,7 @@ pub struct Server {
 
 impl Server {
     /// Starts the thread in the calling thread's network namespace.
-    pub fn start(directory: Arc<Mutex<Directory>>) -> io::Result<Self> {
+    pub fn start(directory: Arc<Mutex<Zones>>) -> io::Result<Self> {
         let (commands, received) = mpsc::channel();
         let waker = Arc::new(Waker::new()?);
         let poll = Poll::new()?;
@@ -75,7 +75,7 @@ impl Server {
     }
 
     /// Hands a command over; it is carried out soon.
-    pub fn tell(&self, command: Command) {
+    pub fn send(&self, command: Command) {
         self.commands
             .send(command)
             .expect("the thread ends only after this is dropped");
@@ -85,7 +85,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.tell(Command::Stop);
+        self.send(Command::Stop);
         if let Some(thread) = self.thread.take() {
             thread.join().expect("the resolver's thread does not panic");
         }
@@ -141,7 +141,7 @@ enum Reply {
 /// The thread's own state.
 struct Turn {
     poll: Poll,
-    directory: Arc<Mutex<Directory>>,
+    directory: Arc<Mutex<Zones>>,
     /// Of each container that asks.
     namespaces: HashMap<String, Arc<OwnedFd>>,
     sources: HashMap<u64, Source>,
@@ -245,7 +245,7 @@ impl Turn {
     }
 
     /// Handles one ready socket. It is taken out meanwhile, so that answering may change the others.
-    fn handle(&mut self, event: Ready) {
+    fn handle(&mut self, event: Readiness) {
         // A token of this round may be of a source that an earlier one has closed.
         let Some(source) = self.take(event.token) else {
             return;
@@ -408,7 +408,7 @@ impl Turn {
     }
 
     /// Reads what a connection asks, answers, and writes; false when it is over.
-    fn converse(&mut self, event: Ready, connection: &mut Connection) -> bool {
+    fn converse(&mut self, event: Readiness, connection: &mut Connection) -> bool {
         // A client that is done and owed nothing more to write is waited for by nothing but its failure.
         if connection.finished && connection.output.is_empty() {
             return false;

@@ -1,6 +1,6 @@
 //! The resolver's tables on disk, so that a restarted core answers before anybody tells it anything.
 
-use super::zones::{ClientMessage, Directory, ZoneMessage};
+use super::zones::{ClientMessage, ZoneMessage, Zones};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
@@ -11,7 +11,7 @@ const FILE: &str = "resolver.json";
 const VERSION: u32 = 1;
 
 /// Where the tables are kept.
-pub struct Saved {
+pub struct StateFile {
     directory: PathBuf,
 }
 
@@ -22,7 +22,7 @@ struct Tables<Zone, Client> {
     clients: Vec<Client>,
 }
 
-impl Saved {
+impl StateFile {
     pub fn new(directory: &Path) -> io::Result<Self> {
         fs::DirBuilder::new()
             .recursive(true)
@@ -34,12 +34,12 @@ impl Saved {
     }
 
     /// The saved tables. A file that cannot be understood is set aside and told on stderr: what it held is sent again by the agent.
-    pub fn load(&self) -> io::Result<Directory> {
+    pub fn load(&self) -> io::Result<Zones> {
         let path = self.directory.join(FILE);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Directory::default());
+                return Ok(Zones::default());
             }
             Err(error) => return Err(error),
         };
@@ -53,13 +53,13 @@ impl Saved {
                     path.display(),
                     aside.display()
                 );
-                Ok(Directory::default())
+                Ok(Zones::default())
             }
         }
     }
 
     /// The tables as bytes.
-    pub fn encode(directory: &Directory) -> Vec<u8> {
+    pub fn encode(directory: &Zones) -> Vec<u8> {
         let written = Tables {
             version: VERSION,
             zones: directory.zones().collect(),
@@ -76,13 +76,13 @@ impl Saved {
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<Directory, String> {
+fn decode(bytes: &[u8]) -> Result<Zones, String> {
     let read: Tables<ZoneMessage, ClientMessage> =
         serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     if read.version != VERSION {
         return Err(format!("version {} instead of {VERSION}", read.version));
     }
-    let mut directory = Directory::default();
+    let mut directory = Zones::default();
     for zone in read.zones {
         directory.put_zone(zone)?;
     }

@@ -50,7 +50,7 @@ pub struct ClientMessage {
 
 /// All zones and clients.
 #[derive(Default)]
-pub struct Directory {
+pub struct Zones {
     zones: BTreeMap<String, Zone>,
     clients: BTreeMap<String, Client>,
 }
@@ -89,7 +89,7 @@ pub enum Answer {
     Forward(Upstreams),
 }
 
-impl Directory {
+impl Zones {
     /// Puts a zone, unless a newer revision is there. A name that cannot be one is left out and told: it keeps no other from working.
     pub fn put_zone(&mut self, message: ZoneMessage) -> Result<Vec<String>, String> {
         if self
@@ -357,8 +357,8 @@ mod tests {
         }
     }
 
-    fn house() -> Directory {
-        let mut directory = Directory::default();
+    fn house() -> Zones {
+        let mut directory = Zones::default();
         directory
             .put_zone(zone(
                 "n1",
@@ -391,7 +391,7 @@ mod tests {
         directory
     }
 
-    fn ask(directory: &Directory, who: &str, name: &str, kind: u16) -> String {
+    fn ask(directory: &Zones, who: &str, name: &str, kind: u16) -> String {
         match directory.answer(who, &query(name, kind), &mut || 0) {
             Answer::Forward(upstreams) => format!(
                 "forward {}",
@@ -525,7 +525,7 @@ mod tests {
 
     #[test]
     fn every_address_comes_first_sometimes() {
-        let mut directory = Directory::default();
+        let mut directory = Zones::default();
         directory
             .put_zone(zone(
                 "n",

@@ -2,7 +2,7 @@
 
 use super::{is_json, print};
 use crate::args::Parsed;
-use crate::container::{Container, Report, status_word};
+use crate::container::{Container, StateReport, status_word};
 use crate::context::Context;
 use crate::error::CliError;
 
@@ -38,7 +38,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     print(&table(&rows))
 }
 
-fn reports(context: &Context<'_>) -> Result<Vec<Report>, CliError> {
+fn reports(context: &Context<'_>) -> Result<Vec<StateReport>, CliError> {
     let mut reports = Vec::new();
     for id in context.root.ids(context.root_given)? {
         match Container::find(context, &id) {

@@ -19,6 +19,7 @@ use crate::context::Context;
 use crate::error::CliError;
 use regex_lite::Regex;
 use serde::Serialize;
+use shoal_protocol::describe;
 
 /// Runs the command of this name (one of the table's); gives the exit code.
 pub fn run(context: &Context<'_>, name: &str, parsed: &Parsed) -> Result<u8, CliError> {
@@ -87,5 +88,5 @@ fn print(text: &str) -> Result<u8, CliError> {
     std::io::stdout()
         .write_all(text.as_bytes())
         .map(|()| 0)
-        .map_err(|error| CliError::new(format!("writing to standard output: {error}")))
+        .map_err(|error| CliError::new(format!("writing to standard output: {}", describe(&error))))
 }

@@ -6,6 +6,7 @@ use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
 use serde_json::json;
+use shoal_protocol::describe;
 use std::process::Command;
 
 pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
@@ -23,7 +24,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     let output = Command::new("ps")
         .args(options)
         .output()
-        .map_err(|error| format!("running ps: {error}"))?;
+        .map_err(|error| format!("running ps: {}", describe(&error)))?;
     if !output.status.success() {
         let complaint = String::from_utf8_lossy(&output.stderr);
         return Err(format!("ps {}: {}", options.join(" "), complaint.trim()).into());

@@ -6,6 +6,7 @@ use crate::error::CliError;
 use rustix::process::{getegid, geteuid};
 use serde::Serialize;
 use serde_json::{Value, json};
+use shoal_protocol::describe;
 use shoal_protocol::oci::VERSION;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -31,7 +32,7 @@ pub fn run(parsed: &Parsed) -> Result<u8, CliError> {
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
             Err(format!("File {} exists. Remove it first", path.display()).into())
         }
-        Err(error) => Err(format!("writing {}: {error}", path.display()).into()),
+        Err(error) => Err(format!("writing {}: {}", path.display(), describe(&error)).into()),
         Ok(()) => Ok(0),
     }
 }

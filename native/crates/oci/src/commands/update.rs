@@ -5,6 +5,7 @@ use crate::bundle;
 use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
+use shoal_protocol::describe;
 use shoal_protocol::oci::{self, BlockIo, Cpu, Memory, Pids, Resources, Status};
 use shoal_runtime::systemd;
 use std::io::Read;
@@ -67,7 +68,12 @@ fn read(path: &str) -> Result<Resources, CliError> {
         std::io::stdin()
             .take(bundle::CONFIG_BYTES_MAX)
             .read_to_end(&mut bytes)
-            .map_err(|error| format!("reading --resources from standard input: {error}"))?;
+            .map_err(|error| {
+                format!(
+                    "reading --resources from standard input: {}",
+                    describe(&error)
+                )
+            })?;
         bytes
     } else {
         bundle::read(Path::new(path))?

@@ -245,27 +245,27 @@ impl List {
 
 /// Lines for `devices.deny` and `devices.allow`; the first also says which of them comes first.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Change {
+pub struct ListChange {
     pub deny_first: bool,
     pub deny: Vec<String>,
     pub allow: Vec<String>,
 }
 
 /// The writes that make `wanted` of `held`, without a moment in which something is denied that both allow, where that can be.
-pub fn change(held: Option<&List>, wanted: &List) -> Change {
+pub fn change(held: Option<&List>, wanted: &List) -> ListChange {
     let everything = || vec!["a".to_owned()];
     match (held, wanted.allow) {
-        (Some(held), false) if !held.allow => Change {
+        (Some(held), false) if !held.allow => ListChange {
             deny_first: false,
             allow: less(&wanted.exceptions, &held.exceptions),
             deny: less(&held.exceptions, &wanted.exceptions),
         },
-        (_, false) => Change {
+        (_, false) => ListChange {
             deny_first: true,
             deny: everything(),
             allow: less(&wanted.exceptions, &[]),
         },
-        (_, true) => Change {
+        (_, true) => ListChange {
             deny_first: false,
             allow: everything(),
             deny: less(&wanted.exceptions, &[]),

@@ -47,9 +47,9 @@ pub trait Files: Send + Sync {
 }
 
 /// The real thing.
-pub struct Kernel;
+pub struct CgroupFs;
 
-impl Files for Kernel {}
+impl Files for CgroupFs {}
 
 fn open(path: &Path) -> io::Result<fs::File> {
     fs::OpenOptions::new().write(true).open(path)

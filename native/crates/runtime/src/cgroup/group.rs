@@ -23,12 +23,12 @@ pub enum Existing {
 
 /// The directories that were made for a container, to be taken back when the rest cannot be done.
 #[derive(Default)]
-pub struct Made {
+pub struct CreatedDirs {
     dirs: Vec<PathBuf>,
     existing: Existing,
 }
 
-impl Made {
+impl CreatedDirs {
     /// Nothing yet.
     pub fn nothing(existing: Existing) -> Self {
         Self {
@@ -57,7 +57,7 @@ pub fn make(
     files: &dyn Files,
     mount: &Path,
     path: &str,
-    made: &mut Made,
+    made: &mut CreatedDirs,
 ) -> Result<PathBuf, Failure> {
     let dir = join(mount, path);
     let mut attempt = 1;
@@ -91,7 +91,7 @@ fn make_parents(
     files: &dyn Files,
     mount: &Path,
     path: &str,
-    made: &mut Made,
+    made: &mut CreatedDirs,
 ) -> Result<(), Failure> {
     for dir in parents(mount, path) {
         match files.make_dir(&dir) {

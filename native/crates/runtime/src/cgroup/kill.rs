@@ -1,6 +1,6 @@
 //! Signals for everything in a group, and the end of the group.
 
-use super::files::Kernel;
+use super::files::CgroupFs;
 use super::group::{pids, remove_tree};
 use crate::sys::{is, process};
 use shoal_protocol::{Doing, Failure};
@@ -54,7 +54,7 @@ pub fn destroy(dirs: &[PathBuf], kill: &dyn Fn()) -> Result<(), Failure> {
     loop {
         let mut last = None;
         for dir in dirs {
-            if let Err(error) = remove_tree(&Kernel, dir) {
+            if let Err(error) = remove_tree(&CgroupFs, dir) {
                 last = Some((dir, error));
             }
         }

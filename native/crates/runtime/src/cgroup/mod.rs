@@ -29,7 +29,7 @@ pub use stats::Stats;
 
 use crate::sys::{file, is};
 use detect::{Layout, Mode};
-use files::{Files, Kernel};
+use files::{CgroupFs, Files};
 use shoal_protocol::{Doing, Failure, oci::Resources};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -192,7 +192,7 @@ pub fn driver_for_callers(layout: &Layout, existing: Existing) -> Box<dyn Driver
 fn of(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Driver> {
     let v2 = |mount: &PathBuf, role, existing| v2::V2 {
         mount: mount.clone(),
-        files: &Kernel,
+        files: &CgroupFs,
         role,
         existing,
     };
@@ -209,7 +209,7 @@ fn of(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Driver> {
     let beside = |mount| v2(mount, role(), of_beside);
     Box::new(v1::V1 {
         hierarchies: layout.hierarchies.clone(),
-        files: &Kernel,
+        files: &CgroupFs,
         unified: layout.unified.as_ref().map(beside),
         named,
         existing,
@@ -284,8 +284,7 @@ fn enter(files: &dyn Files, dir: &std::path::Path, pid: i32) -> Result<(), Failu
 fn not_entered(doing: &str, error: &std::io::Error) -> Failure {
     let mut failure = Failure::io(doing, error);
     if is(error, libc::EINVAL) {
-        failure.message =
-            format!("{error} (a realtime process in a group without realtime runtime?)");
+        failure.message += " (a realtime process in a group without realtime runtime?)";
     }
     failure
 }

@@ -101,7 +101,7 @@ fn failed(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error) -> Fa
         && write.file.starts_with("memory.")
         && let Ok(used) = files.read(&dir.join("memory.usage_in_bytes"))
     {
-        failure.message = format!("{error} (current usage: {} bytes)", used.trim());
+        failure.message += &format!(" (current usage: {} bytes)", used.trim());
     }
     failure
 }

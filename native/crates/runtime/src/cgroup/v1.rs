@@ -5,7 +5,7 @@ mod prepare;
 use super::detect::Hierarchy;
 use super::devices::{self, List};
 use super::files::Files;
-use super::group::{self, Existing, Made, join};
+use super::group::{self, CreatedDirs, Existing, join};
 use super::settings::{self};
 use super::{
     Access, Driver, OomWatch, Stats, SubCgroup, check, denied, enter, freeze, is_privileged, keyed,
@@ -133,7 +133,7 @@ impl V1 {
         resources: &Resources,
         part: &Resources,
         rules: &List,
-        made: &mut Made,
+        made: &mut CreatedDirs,
     ) -> Result<(), Failure> {
         if self.named {
             self.prepare_cpuset(path)?;
@@ -169,7 +169,7 @@ impl V1 {
         hierarchy: &Hierarchy,
         path: &str,
         resources: &Resources,
-        made: &mut Made,
+        made: &mut CreatedDirs,
     ) -> Result<(), Failure> {
         let dir = group::make(self.files, &hierarchy.mount, path, made)?;
         if hierarchy.has("cpuset") {
@@ -216,7 +216,7 @@ impl Driver for V1 {
         check::check(resources)?;
         let part = self.divide(resources)?;
         let rules = List::new(&devices::rules(&resources.devices)?)?;
-        let mut made = Made::nothing(self.existing);
+        let mut made = CreatedDirs::nothing(self.existing);
         self.build(path, resources, &part, &rules, &mut made)
             .or_else(|failure| {
                 made.undo(self.files);
@@ -241,7 +241,7 @@ impl Driver for V1 {
         let Some(unified) = self.unified.as_ref().filter(|_| self.named) else {
             return Ok(None);
         };
-        let mut made = Made::default();
+        let mut made = CreatedDirs::default();
         let dir = group::make(self.files, &unified.mount, path, &mut made);
         match dir.inspect_err(|_| made.undo(self.files)) {
             // It is only a name.
@@ -460,7 +460,7 @@ impl V1 {
         if self.files.exists(&dir.join("cgroup.procs")) {
             return Ok(true);
         }
-        let mut made = Made::default();
+        let mut made = CreatedDirs::default();
         let enlisted = self
             .make(hierarchy, path, &Resources::default(), &mut made)
             .and_then(|()| self.gather(&dir, path));
@@ -475,7 +475,7 @@ impl V1 {
         if self.beside(path).is_some() {
             return Ok(true);
         }
-        let mut made = Made::default();
+        let mut made = CreatedDirs::default();
         let enlisted = unified
             .build(path, &Resources::default(), &mut made)
             .and_then(|()| self.gather(&join(&unified.mount, path), path));

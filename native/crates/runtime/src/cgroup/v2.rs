@@ -1,7 +1,7 @@
 //! Control groups v2: one directory, entered by clone3, limits in the unified files, device rules as a BPF program.
 
 use super::files::Files;
-use super::group::{self, Existing, Made, join};
+use super::group::{self, CreatedDirs, Existing, join};
 use super::limits_v2::{self, Held};
 use super::settings::{self, Write};
 use super::{
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::sys::{file, is};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
-use shoal_protocol::{Doing, Failure, oci::Resources};
+use shoal_protocol::{Doing, Failure, describe, oci::Resources};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ impl V2 {
         &self,
         path: &str,
         resources: &Resources,
-        made: &mut Made,
+        made: &mut CreatedDirs,
     ) -> Result<(), Failure> {
         let dir = group::make(self.files, &self.mount, path, made)?;
         self.enable(path, &dir, &Self::asked(resources))?;
@@ -142,11 +142,15 @@ impl V2 {
         let Some((parent, error)) = why else {
             return Err(Failure::system(doing, absent));
         };
-        let mut message = format!("{absent}: enabling it in {}: {error}", parent.display());
+        let (parent, words) = (parent.display(), describe(&error));
+        let mut message = format!("{absent}: enabling it in {parent}: {words}");
         if is(&error, libc::EBUSY) {
             message += " (it holds processes itself; name a group beside them in cgroupsPath)";
         }
-        Err(Failure::io(doing, &error).with_message(message))
+        Err(Failure {
+            message,
+            ..Failure::io(doing, &error)
+        })
     }
 
     /// Lets the groups below have controllers: all in one write, or else each that can be had.
@@ -259,7 +263,7 @@ impl Driver for V2 {
     ) -> Result<(), Failure> {
         check::check(resources)?;
         refuse_unknown(resources)?;
-        let mut made = Made::nothing(self.existing);
+        let mut made = CreatedDirs::nothing(self.existing);
         self.build(path, resources, &mut made).or_else(|failure| {
             made.undo(self.files);
             let asked = Self::asked(resources);

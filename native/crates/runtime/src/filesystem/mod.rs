@@ -4,7 +4,7 @@ mod no_pivot;
 mod plan;
 
 pub(crate) use self::plan::HostMountFds;
-pub use self::plan::{MountSources, Plan, resolve_sources};
+pub use self::plan::{FilesystemPlan, MountSources, resolve_sources};
 
 use self::plan::is_view;
 use crate::labels::Modules;
@@ -19,20 +19,20 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 /// The files of a container while they are built, in its own mount namespace.
 pub struct Filesystem<'a> {
     calls: &'a dyn Syscall,
-    plan: &'a Plan,
+    plan: &'a FilesystemPlan,
     context: &'a MountContext,
     root: OwnedFd,
     sources: MountSources,
     late_readonly: Vec<OwnedFd>,
     parent: Option<AskParent<'a>>,
-    groups: Groups,
+    groups: CgroupState,
     /// For a process that has left the host's mounts.
-    away: Option<HostMountFds>,
+    host_fds: Option<HostMountFds>,
 }
 
 /// How far the process is with its control groups.
 #[derive(Debug, Default)]
-struct Groups {
+struct CgroupState {
     entered: bool,
     /// The view of them that its parent has made.
     view: Option<OwnedFd>,
@@ -43,7 +43,7 @@ struct Groups {
 /// Puts the process into its groups, and gives the view of them that its parent has made, if any.
 pub type EnterGroups<'a> = &'a mut dyn FnMut() -> Result<Option<OwnedFd>, Failure>;
 
-impl Groups {
+impl CgroupState {
     fn enter(&mut self, enter: EnterGroups<'_>) -> Result<(), Failure> {
         if !self.entered {
             self.view = enter()?;
@@ -61,7 +61,7 @@ impl<'a> Filesystem<'a> {
     /// Cuts the mount namespace off from the host's and mounts the root: the one that is `given`, attached nowhere yet, or one of its own making.
     pub fn begin(
         calls: &'a dyn Syscall,
-        plan: &'a Plan,
+        plan: &'a FilesystemPlan,
         context: &'a MountContext,
         sources: MountSources,
         given: Option<OwnedFd>,
@@ -97,15 +97,15 @@ impl<'a> Filesystem<'a> {
             sources,
             late_readonly: Vec::new(),
             parent: None,
-            groups: Groups::default(),
-            away: None,
+            groups: CgroupState::default(),
+            host_fds: None,
         })
     }
 
     /// As `begin`, for a process that has left the host's mounts: its root is an empty directory, over which the `given` one is put.
     pub(crate) fn begin_detached(
         calls: &'a dyn Syscall,
-        plan: &'a Plan,
+        plan: &'a FilesystemPlan,
         context: &'a MountContext,
         mut host_fds: HostMountFds,
         given: OwnedFd,
@@ -123,12 +123,12 @@ impl<'a> Filesystem<'a> {
             sources: std::mem::take(&mut host_fds.sources),
             late_readonly: Vec::new(),
             parent: None,
-            groups: Groups::default(),
-            away: Some(host_fds),
+            groups: CgroupState::default(),
+            host_fds: Some(host_fds),
         })
     }
 
-    /// Parent of the trees that `Plan::sources` could not make yet. It is asked after `enter_cgroup` only, when it listens.
+    /// Parent of the trees that `FilesystemPlan::sources` could not make yet. It is asked after `enter_cgroup` only, when it listens.
     pub fn ask(&mut self, parent: AskParent<'a>) {
         self.parent = Some(parent);
     }
@@ -198,7 +198,7 @@ impl<'a> Filesystem<'a> {
 
     fn fill_devices(&self) -> Result<(), Failure> {
         let nodes = devices::with_defaults(self.plan.devices.as_deref().unwrap_or_default());
-        let kcore = match &self.away {
+        let kcore = match &self.host_fds {
             Some(host_fds) => host_fds.kcore,
             None => devices::has_kcore(self.calls),
         };
@@ -238,7 +238,10 @@ impl<'a> Filesystem<'a> {
             sysctl::apply(self.calls, proc_root.as_fd(), &self.plan.sysctl)?;
         }
         masks::make_readonly(self.dir(), &self.plan.readonly_paths)?;
-        let null = self.away.as_mut().and_then(|host_fds| host_fds.null.take());
+        let null = self
+            .host_fds
+            .as_mut()
+            .and_then(|host_fds| host_fds.null.take());
         masks::mask(self.dir(), &self.plan.masked, null)?;
         if let Some(index) = self.groups.last.take() {
             self.groups.enter(enter_groups)?;
@@ -288,7 +291,7 @@ impl<'a> Filesystem<'a> {
             .doing("entering the root")?;
         if no_pivot {
             self.move_over()?;
-        } else if self.away.is_some() || !self.plan.owns(libc::CLONE_NEWNS) {
+        } else if self.host_fds.is_some() || !self.plan.owns(libc::CLONE_NEWNS) {
             let changed = self
                 .calls
                 .chroot()
@@ -330,7 +333,7 @@ impl<'a> Filesystem<'a> {
     }
 }
 
-fn mounter<'a>(root: Dir<'a>, plan: &'a Plan, context: &'a MountContext) -> Mounter<'a> {
+fn mounter<'a>(root: Dir<'a>, plan: &'a FilesystemPlan, context: &'a MountContext) -> Mounter<'a> {
     let mut mounter = Mounter::new(root, context, plan.owned);
     // On a machine without SELinux a label is nobody's: runc and crun leave it out too.
     if !plan.mount_label.is_empty() && Modules::of_host(root.calls).selinux {

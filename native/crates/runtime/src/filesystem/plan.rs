@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// Everything about the files of a container, checked before anything is made.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct FilesystemPlan {
     pub source: RootSource,
     pub mounts: Vec<PlannedMount>,
     /// Devices in /dev besides the default ones; None where the configuration binds a /dev of the host.
@@ -41,7 +41,7 @@ impl MountSources {
     }
 }
 
-impl Plan {
+impl FilesystemPlan {
     /// Checks mounts, devices, paths and kernel settings. `owned` are the container's own namespaces (`CLONE_NEW*`).
     pub fn new(spec: &Spec, source: RootSource, owned: u64) -> Result<Self, Failure> {
         root::validate(&source)?;

@@ -1,6 +1,6 @@
 //! System calls for typical and for hostile configurations, one by one, without privilege.
 
-mod away;
+mod detached;
 
 use super::*;
 use crate::root::RootSource;
@@ -15,9 +15,9 @@ const ALL: i32 = libc::CLONE_NEWNS
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWCGROUP;
 
-fn plan(spec: Value, owned: i32) -> Result<Plan, Failure> {
+fn plan(spec: Value, owned: i32) -> Result<FilesystemPlan, Failure> {
     let spec: Spec = serde_json::from_value(spec).expect("a configuration");
-    Plan::new(
+    FilesystemPlan::new(
         &spec,
         RootSource::Directory("/r".into()),
         owned.cast_unsigned().into(),

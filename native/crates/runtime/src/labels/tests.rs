@@ -1,4 +1,5 @@
 use super::*;
+use crate::sys::file;
 use crate::sys::{Kernel, process};
 
 const NONE: Modules = Modules {

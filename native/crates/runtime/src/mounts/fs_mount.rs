@@ -62,7 +62,7 @@ pub(super) fn data(options: &Options) -> String {
 
 impl Mounter<'_> {
     /// Mounts a file system of the entry's type.
-    pub(super) fn typed(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
+    pub(super) fn fs_mount(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
         let kind = planned.mount.kind.as_str();
         let doing = || format!("mounting {kind} on {:?}", planned.mount.destination);
         let target = self.target(planned, Kind::Directory)?;

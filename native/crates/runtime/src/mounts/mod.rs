@@ -119,7 +119,7 @@ impl<'a> Mounter<'a> {
         }
         match planned.mount.kind.as_str() {
             "cgroup" | "cgroup2" => self.cgroup(planned, source),
-            _ => self.typed(planned),
+            _ => self.fs_mount(planned),
         }
     }
 

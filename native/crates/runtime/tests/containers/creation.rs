@@ -194,8 +194,7 @@ fn parked_at_socket() {
     let place = Place::new();
     let state = place.dir.join("state");
     fs::create_dir(&state).expect("state");
-    let dir =
-        file::open(&state.to_string_lossy(), libc::O_RDONLY | libc::O_DIRECTORY).expect("dir");
+    let dir = file::open(&state, libc::O_RDONLY | libc::O_DIRECTORY).expect("dir");
     let (stdout, write) = file::pipe().expect("pipe");
     let stdio = Stdio::Fds(Streams {
         stdin: None,
@@ -225,11 +224,7 @@ fn parked_at_socket() {
 
 fn lookup_at_socket() {
     let place = Place::new();
-    let dir = file::open(
-        &place.dir.to_string_lossy(),
-        libc::O_RDONLY | libc::O_DIRECTORY,
-    )
-    .expect("dir");
+    let dir = file::open(&place.dir, libc::O_RDONLY | libc::O_DIRECTORY).expect("dir");
     let plan = place.plan("lost", &place.spec(&["nope"])).expect("plan");
     let park = StartGate::Socket {
         dir: dir.as_fd(),

@@ -2,7 +2,7 @@
 
 use shoal_protocol::oci::Resources;
 use shoal_runtime::cgroup::detect::{self, Layout, Mode};
-use shoal_runtime::cgroup::files::Kernel;
+use shoal_runtime::cgroup::files::CgroupFs;
 use shoal_runtime::cgroup::{Driver, Existing, driver, v2};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
@@ -144,7 +144,7 @@ pub fn unified(name: &str, devices: bool) -> Option<Group> {
     };
     let driver = v2::V2 {
         mount,
-        files: &Kernel,
+        files: &CgroupFs,
         role: v2::V2Role::Everything { devices },
         existing: Existing::Replace,
     };

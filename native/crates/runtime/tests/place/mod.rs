@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 use shoal_protocol::{Failure, oci::Spec};
-use shoal_runtime::filesystem::{Filesystem, Plan};
+use shoal_runtime::filesystem::{Filesystem, FilesystemPlan};
 use shoal_runtime::mounts::MountContext;
 use shoal_runtime::root::RootSource;
 use shoal_runtime::sys::{Kernel, process};
@@ -71,7 +71,7 @@ impl Place {
     ) -> Result<T, Failure> {
         let spec: Spec = serde_json::from_value(spec).expect("a configuration");
         let source = RootSource::Directory(self.dir.join("root"));
-        let plan = Plan::new(&spec, source, owned.cast_unsigned().into())?;
+        let plan = FilesystemPlan::new(&spec, source, owned.cast_unsigned().into())?;
         let host = mount_points("/proc/self/mountinfo");
         let looked = std::thread::scope(|scope| {
             let built = scope.spawn(|| {

@@ -95,7 +95,7 @@ fn change_denies_nothing_in_between_that_both_lists_allow() {
     let wanted = List::parse("c 1:3 rwm\nc 1:5 r\nc 7:* rw\nb *:* m\n").expect("a list");
     assert_eq!(
         change(Some(&held), &wanted),
-        Change {
+        ListChange {
             deny_first: false,
             deny: vec!["c 1:5 wm".into()],
             allow: vec!["c 7:* rw".into()],

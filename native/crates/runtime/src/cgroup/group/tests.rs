@@ -4,7 +4,7 @@ use super::*;
 #[test]
 fn make_makes_parents_only_when_they_are_missing() {
     let recording = Recording::default();
-    let mut made = Made::default();
+    let mut made = CreatedDirs::default();
     for path in ["/p/q/a", "/p/q/b"] {
         make(&recording, Path::new("/c/m"), path, &mut made).expect(path);
     }
@@ -35,7 +35,7 @@ fn make_replaces_a_leftover_and_refuses_what_is_somebodys() {
     let mount = Path::new("/c/m");
     let leftover = Recording::default();
     for _ in 0..2 {
-        make(&leftover, mount, "/a", &mut Made::default()).expect("made");
+        make(&leftover, mount, "/a", &mut CreatedDirs::default()).expect("made");
     }
     assert_eq!(
         leftover.lines(),
@@ -60,7 +60,7 @@ fn make_replaces_a_leftover_and_refuses_what_is_somebodys() {
             ..Recording::default()
         };
         taken.dirs.lock().expect("dirs").insert("/c/m/a".into());
-        let refused = make(&taken, mount, "/a", &mut Made::default()).expect_err(want);
+        let refused = make(&taken, mount, "/a", &mut CreatedDirs::default()).expect_err(want);
         assert!(refused.to_string().contains(want), "{refused}");
         assert!(
             taken.lines().is_empty(),
@@ -73,8 +73,13 @@ fn make_replaces_a_leftover_and_refuses_what_is_somebodys() {
 fn make_says_permission_denied_as_runc_does() {
     let recording = Recording::default();
     recording.refuse_once("a", libc::EACCES);
-    let refused =
-        make(&recording, Path::new("/c/m"), "/a", &mut Made::default()).expect_err("no permission");
+    let refused = make(
+        &recording,
+        Path::new("/c/m"),
+        "/a",
+        &mut CreatedDirs::default(),
+    )
+    .expect_err("no permission");
     assert_eq!(refused.errno, Some(libc::EACCES));
     assert_eq!(
         refused.to_string(),

@@ -6,7 +6,7 @@ fn lines(json: &str) -> Vec<String> {
         .iter()
         .flat_map(|controller| writes(controller, &resources))
         .map(|write| {
-            let skip = if write.is_required() { "" } else { "?" };
+            let skip = if write.required { "" } else { "?" };
             format!("{}{skip}={}", write.file, write.value)
         })
         .collect()

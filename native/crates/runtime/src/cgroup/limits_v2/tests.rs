@@ -6,7 +6,7 @@ fn lines(json: &str, held: &Held) -> Vec<String> {
         .iter()
         .flat_map(|controller| writes(controller, &resources, held).expect(json))
         .map(|write| {
-            let skip = if write.is_required() { "" } else { "?" };
+            let skip = if write.required { "" } else { "?" };
             let other = write
                 .other
                 .map_or(String::new(), |(file, value)| format!("|{file}={value}"));

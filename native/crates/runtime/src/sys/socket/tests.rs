@@ -8,9 +8,10 @@ fn receive_gives_the_last_words_of_a_peer_that_closed_without_listening() {
     send(theirs.as_fd(), b"last words").expect("sent");
     drop(theirs);
     let mut buffer = [0u8; 32];
-    assert_eq!(next_length(ours.as_fd()).expect("peeked"), 10);
-    let length = receive(ours.as_fd(), &mut buffer).expect("received");
-    assert_eq!(&buffer[..length], b"last words");
-    assert_eq!(next_length(ours.as_fd()).expect("closed"), 0);
+    assert_eq!(
+        receive_whole(ours.as_fd()).expect("received"),
+        b"last words"
+    );
+    assert_eq!(receive_whole(ours.as_fd()).expect("closed"), b"");
     assert_eq!(receive(ours.as_fd(), &mut buffer).expect("closed"), 0);
 }
