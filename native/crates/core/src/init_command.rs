@@ -1,5 +1,6 @@
 //! `shoal-core init`: the first process of a pid namespace. Of a container it reaps and hands every signal on; of a machine it also keeps the namespace alive.
 
+use shoal_protocol::describe;
 use shoal_runtime::signals;
 use shoal_runtime::sys::process;
 use std::os::fd::AsFd;
@@ -37,7 +38,11 @@ pub fn run(options: &Options) -> i32 {
     match supervise(options) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("shoal-core init: running {:?}: {error}", options.command);
+            eprintln!(
+                "shoal-core init: running {:?}: {}",
+                options.command,
+                describe(&error)
+            );
             match error.kind() {
                 std::io::ErrorKind::NotFound => 127,
                 _ => 126,
@@ -58,8 +63,7 @@ fn supervise(options: &Options) -> std::io::Result<i32> {
     let mut watched = Watched::Running(spawn(options)?);
     let mut stopping = false;
     loop {
-        let mut fds = [process::watch(&arrived, libc::POLLIN)];
-        process::poll(&mut fds, -1)?;
+        process::readable(&arrived, -1)?;
         while let Some(signal) = process::next_signal(arrived.as_fd()) {
             if [libc::SIGCHLD, libc::SIGTTIN, libc::SIGTTOU].contains(&signal) {
                 continue;
@@ -70,10 +74,7 @@ fn supervise(options: &Options) -> std::io::Result<i32> {
                 drop(process::signal(pid, signal));
             }
         }
-        while let Ok((pid, status)) = process::wait(-1, libc::WNOHANG) {
-            if pid == 0 {
-                break;
-            }
+        while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
             if matches!(watched, Watched::Running(running) if running == pid) {
                 watched = Watched::Ended(signals::exit_of(status).0);
             }

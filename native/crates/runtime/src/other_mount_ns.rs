@@ -2,7 +2,6 @@
 //! earlier mounts of it brought what has mapped owners, and that of a running process, whose files are called `/proc/PID/root/PATH`.
 
 use crate::channel::{CREATE_TIMEOUT_MS, ParentMessage};
-use crate::filesystem::Plan;
 use crate::mounts::{self, PlannedMount};
 use crate::sys::{Kernel, Syscall, file, process, socket};
 use shoal_protocol::Failure;
@@ -14,9 +13,8 @@ const FAILURE_BYTES_MAX: usize = 16 * 1024;
 const DOING: &str = "opening a bind's source in another mount namespace";
 
 /// The detached tree of the mount `index`, as the mount namespace of `init` has its source. The caller has one thread.
-pub(crate) fn idmapped(plan: &Plan, index: usize, init: i32) -> Result<OwnedFd, Failure> {
-    let planned = plan
-        .mounts
+pub(crate) fn idmapped(all: &[PlannedMount], index: usize, init: i32) -> Result<OwnedFd, Failure> {
+    let planned = all
         .get(index)
         .ok_or_else(|| Failure::system(DOING, "there is no such mount"))?;
     let owners = planned
@@ -52,7 +50,7 @@ fn io(error: io::Error) -> Failure {
 
 /// The tree that `make` gives in the mount namespace of `pid`.
 fn taken(pid: &str, make: impl FnOnce() -> Result<OwnedFd, Failure>) -> Result<OwnedFd, Failure> {
-    let place = file::open(&format!("/proc/{pid}/ns/mnt"), libc::O_RDONLY).map_err(io)?;
+    let place = file::open(format!("/proc/{pid}/ns/mnt"), libc::O_RDONLY).map_err(io)?;
     let (ours, theirs) = socket::pair().map_err(io)?;
     let pid = match process::clone(&process::Clone::default()).map_err(io)? {
         process::Side::Parent(pid) => pid,
@@ -79,8 +77,7 @@ fn taken(pid: &str, make: impl FnOnce() -> Result<OwnedFd, Failure>) -> Result<O
 }
 
 fn receive(socket: BorrowedFd<'_>) -> Result<OwnedFd, Failure> {
-    let mut fds = [process::watch(&socket, libc::POLLIN)];
-    if process::poll(&mut fds, CREATE_TIMEOUT_MS).map_err(io)? == 0 {
+    if !process::readable(&socket, CREATE_TIMEOUT_MS).map_err(io)? {
         return Err(io(io::ErrorKind::TimedOut.into()));
     }
     let mut buffer = vec![0u8; FAILURE_BYTES_MAX];

@@ -1,8 +1,8 @@
 //! The end of a container: its last output, its exit record on disk, and only then the telling.
 
+use super::Monitor;
 use super::commands::answer;
 use super::streams::PollResults;
-use super::{Monitor, poll_for};
 use crate::records::{self, ExitRecord, Message};
 use shoal_protocol::Failure;
 use shoal_protocol::calls::Exit;
@@ -35,7 +35,7 @@ impl Monitor {
         self.finish_execs();
         let lost_log_records = self.streams.finish_log();
         if self.streams.has_rotated() {
-            self.tell(&Message::Rotated);
+            self.broadcast(&Message::Rotated);
         }
         let (exit_code, signal) = signals::exit_of(status);
         let record = ExitRecord {
@@ -61,9 +61,9 @@ impl Monitor {
             Failure::io(format!("writing the exit record of container {id}"), &error)
         });
         if record.exit.oom_killed && self.oom.is_some() {
-            self.tell(&Message::Oom);
+            self.broadcast(&Message::Oom);
         }
-        self.tell(&Message::Exit { record, unwritten });
+        self.broadcast(&Message::Exit { record, unwritten });
         if let Some(starter) = self.starter.take() {
             let failure = self.start_failure.take().unwrap_or_else(|| {
                 Failure::system(
@@ -89,7 +89,7 @@ impl Monitor {
             self.streams.watch(&mut fds);
             self.execs.watch(&mut fds);
             let left = deadline.saturating_duration_since(Instant::now());
-            if fds.is_empty() || !matches!(poll_for(&mut fds, left), Ok(1..)) {
+            if fds.is_empty() || !matches!(process::poll_for(&mut fds, left), Ok(1..)) {
                 return;
             }
             let ready = PollResults(fds);

@@ -11,7 +11,6 @@ mod health;
 mod streams;
 
 pub use self::create::CreateHandoff;
-use self::create::MonitorSetup;
 use self::execs::Execs;
 use self::health::Health;
 pub use self::health::RESULTS_MAX as HEALTH_RESULTS_MAX;
@@ -22,11 +21,10 @@ use shoal_protocol::calls::Status;
 use shoal_protocol::oci::Spec;
 use shoal_runtime::cgroup::{Driver, OomWatch, detect::Layout};
 use shoal_runtime::channel::{self, InitMessage};
-use shoal_runtime::sys::{affinity, arena, memory, process, socket};
+use shoal_runtime::sys::{affinity, memory, process, socket};
 use shoal_seccomp::Program as Filter;
 use std::borrow::Cow;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
@@ -42,13 +40,9 @@ const REST_AFTER: Duration = Duration::from_millis(20);
 /// The whole life of a monitor. Over `control` it gets its directory (`CreateHandoff`) and the container's root, through `network` the container's
 /// network namespace, where the zygote makes it.
 pub fn run(layout: &Layout, control: OwnedFd, network: Option<OwnedFd>) -> ! {
-    // SAFETY: a fork of the zygote, which has one thread; no monitor ever starts another. Without memory for the region the heap serves.
-    drop(unsafe { arena::open() });
-    let created = create(layout, &control, network);
-    arena::close();
-    match created {
-        Ok((mut monitor, is_starting)) => {
-            monitor.announce(control, is_starting);
+    match create::create(layout, &control, network) {
+        Ok(mut monitor) => {
+            drop(control);
             monitor.serve()
         }
         Err(failure) => {
@@ -59,25 +53,21 @@ pub fn run(layout: &Layout, control: OwnedFd, network: Option<OwnedFd>) -> ! {
     }
 }
 
-/// Creates the container; also tells whether its program is being started.
-// Not a part of `run`, whose frame stays on the stack: each page of it is one more to be faulted in, copied for init, and given back.
-#[inline(never)]
-fn create(
-    layout: &Layout,
-    control: &OwnedFd,
-    network: Option<OwnedFd>,
-) -> Result<(Box<Monitor>, bool), Failure> {
-    let (setup, exec) = MonitorSetup::open(layout, control)?;
-    let is_starting = exec.is_some();
-    let monitor = setup.create(control, network, exec)?;
-    Ok((arena::outside(|| Box::new(monitor)), is_starting))
-}
-
 struct Connection {
     socket: OwnedFd,
     subscribed: bool,
     /// It is taken out of the list when nobody goes through that any more.
     closed: bool,
+}
+
+impl Connection {
+    fn new(socket: OwnedFd, subscribed: bool) -> Self {
+        Self {
+            socket,
+            subscribed,
+            closed: false,
+        }
+    }
 }
 
 /// The parts of the plan that the monitor keeps.
@@ -124,49 +114,28 @@ struct Monitor {
     at_rest: bool,
 }
 
-/// poll(2) for at most this long, rounded up.
-fn poll_for(fds: &mut [libc::pollfd], longest: Duration) -> io::Result<usize> {
-    let ms = longest.as_micros().div_ceil(1000);
-    process::poll(fds, i32::try_from(ms).unwrap_or(i32::MAX))
-}
-
 impl Monitor {
     /// Until the container has ended and that is on disk and told.
     fn serve(&mut self) -> ! {
-        loop {
-            if let Err(error) = self.turn() {
-                // poll itself failed: without it nothing can be watched. The core sees the connection close and takes over.
-                drop(error);
-                process::exit_now(1);
-            }
-        }
+        while self.turn().is_ok() {}
+        // poll itself failed: without it nothing can be watched. The core sees the connection close and takes over.
+        process::exit_now(1)
     }
 
     fn turn(&mut self) -> io::Result<()> {
-        let mut fds = vec![process::poll_entry(self.children.as_raw_fd(), libc::POLLIN)];
-        fds.extend(
-            [
-                self.channel.as_ref(),
-                self.oom.as_ref().map(|oom| &oom.event),
-            ]
-            .into_iter()
-            .flatten()
-            .map(|fd| process::poll_entry(fd.as_raw_fd(), libc::POLLIN)),
-        );
-        if self.connections.len() < CONNECTIONS_MAX {
-            fds.push(process::poll_entry(self.listener.as_raw_fd(), libc::POLLIN));
-        }
-        fds.extend(
-            self.connections
-                .iter()
-                .map(|connection| process::poll_entry(connection.socket.as_raw_fd(), libc::POLLIN)),
-        );
+        let mut fds: Vec<_> = std::iter::once(&self.children)
+            .chain(&self.channel)
+            .chain(self.oom.iter().map(|oom| &oom.event))
+            .chain((self.connections.len() < CONNECTIONS_MAX).then_some(&self.listener))
+            .chain(self.connections.iter().map(|one| &one.socket))
+            .map(|fd| process::watch(fd, libc::POLLIN))
+            .collect();
         self.streams.watch(&mut fds);
         self.execs.watch(&mut fds);
         let left = |at: Instant| at.saturating_duration_since(Instant::now());
         let rest = (!self.at_rest).then_some(REST_AFTER);
         let happened = match self.deadline().map(left).into_iter().chain(rest).min() {
-            Some(longest) => poll_for(&mut fds, longest)?,
+            Some(longest) => process::poll_for(&mut fds, longest)?,
             None => process::poll(&mut fds, -1)?,
         };
         if happened > 0 {
@@ -181,7 +150,7 @@ impl Monitor {
 
         self.streams.turn(&ready, &mut self.buffer, true);
         if self.streams.has_rotated() {
-            self.tell(&Message::Rotated);
+            self.broadcast(&Message::Rotated);
         }
         self.turn_execs(&ready);
         if let Some(channel) = &self.channel
@@ -205,11 +174,7 @@ impl Monitor {
             && let Ok(socket) = socket::accept(self.listener.as_fd())
         {
             drop(socket::set_timeouts(socket.as_fd(), SEND_TIMEOUT_MS));
-            self.connections.push(Connection {
-                socket,
-                subscribed: false,
-                closed: false,
-            });
+            self.connections.push(Connection::new(socket, false));
         }
         if ready.of(self.children.as_raw_fd()) != 0 {
             self.reap();
@@ -231,7 +196,6 @@ impl Monitor {
     fn rest(&mut self) {
         self.at_rest = true;
         affinity::restore();
-        arena::release();
         self.buffer = Vec::new();
         self.streams.rest();
         memory::give_back();
@@ -267,30 +231,20 @@ impl Monitor {
 
     fn out_of_memory(&mut self) {
         let Some(oom) = &self.oom else { return };
-        let mut drained = [0u8; 1024];
-        let Ok(fd) = oom.event.try_clone() else {
-            return;
-        };
-        let read = File::from(fd).read(&mut drained);
+        let read = rustix::io::read(&oom.event, &mut [0u8; 1024]);
         // v1 also fires when the group is removed, v2 on every change of the counters.
         if read.is_ok() && self.driver.oom_kills(&self.container.cgroup) > 0 {
-            self.tell(&Message::Oom);
+            self.broadcast(&Message::Oom);
             self.oom = None;
         }
     }
 
     /// Takes every ended child; ends the monitor once init is among them.
     fn reap(&mut self) {
-        let mut drained = [0u8; 1024];
-        if let Ok(fd) = self.children.try_clone() {
-            // Only empties the descriptor; waitpid knows more than it.
-            drop(File::from(fd).read(&mut drained));
-        }
+        // Only empties the descriptor; waitpid knows more than it.
+        process::next_signal(self.children.as_fd());
         let mut ended = None;
-        while let Ok((pid, status)) = process::wait(-1, libc::WNOHANG) {
-            if pid == 0 {
-                break;
-            }
+        while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
             if pid == self.pid {
                 ended = Some(status);
             } else {
@@ -306,7 +260,7 @@ impl Monitor {
         }
     }
 
-    fn tell(&mut self, message: &Message) {
+    fn broadcast(&mut self, message: &Message) {
         let bytes = records::encode(message);
         for connection in &mut self.connections {
             if connection.subscribed && !connection.closed {

@@ -13,15 +13,14 @@ use crate::namespace;
 use serde::Deserialize;
 use serde_json::Value;
 use server::{Command, Server};
-use shoal_protocol::Failure;
-use state_file::Saved;
+use shoal_protocol::{Doing, Failure};
+use state_file::StateFile;
 use std::collections::HashMap;
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use zones::{ClientMessage, Directory, ZoneMessage};
+use zones::{ClientMessage, ZoneMessage, Zones};
 
 /// Body of a `resolver` call.
 #[derive(Deserialize)]
@@ -35,8 +34,8 @@ struct Update {
 
 /// Tables, the sockets that are open, and the thread that answers.
 pub struct Resolver {
-    directory: Arc<Mutex<Directory>>,
-    saved: Saved,
+    directory: Arc<Mutex<Zones>>,
+    state_file: StateFile,
     server: Server,
     /// Container to the inode of the namespace that its sockets are in. Also the lock under which tables are saved.
     listening: Mutex<HashMap<String, u64>>,
@@ -46,28 +45,21 @@ pub struct Resolver {
 impl Resolver {
     /// Reads the saved tables, starts the answering thread, and listens for the clients whose containers are there.
     pub fn new(state_dir: &Path, container_netns: Arc<ContainerNetns>) -> Result<Self, Failure> {
-        let saved = Saved::new(state_dir).map_err(|error| {
-            Failure::io(
-                format!("preparing the resolver's directory {}", state_dir.display()),
-                &error,
-            )
-        })?;
-        let directory = saved.load().map_err(|error| {
-            Failure::io(
-                format!("reading the resolver's tables in {}", state_dir.display()),
-                &error,
-            )
-        })?;
+        let shown = state_dir.display();
+        let state_file = StateFile::new(state_dir)
+            .doing(format_args!("preparing the resolver's directory {shown}"))?;
+        let directory = state_file
+            .load()
+            .doing(format_args!("reading the resolver's tables in {shown}"))?;
         let ids: Vec<String> = directory
             .clients()
             .map(|client| client.container_id.clone())
             .collect();
         let directory = Arc::new(Mutex::new(directory));
-        let server = Server::start(Arc::clone(&directory))
-            .map_err(|error| Failure::io("starting the resolver", &error))?;
+        let server = Server::start(Arc::clone(&directory)).doing("starting the resolver")?;
         let resolver = Self {
             directory,
-            saved,
+            state_file,
             server,
             listening: Mutex::new(HashMap::new()),
             container_netns,
@@ -156,49 +148,38 @@ impl Resolver {
         let Some(path) = (self.container_netns)(id) else {
             return Ok(());
         };
-        let failed = |error: io::Error| {
-            Failure::io(
-                format!("listening at {} for container {id}", sockets::ADDRESS),
-                &error,
-            )
-        };
+        let doing = format!("listening at {} for container {id}", sockets::ADDRESS);
         let namespace = match namespace::open(&path) {
             // It ended between the two looks; whoever runs it will say so.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
                 return Ok(());
             }
-            other => File::from(other.map_err(failed)?),
+            other => File::from(other.doing(&doing)?),
         };
-        let inode = namespace.metadata().map_err(failed)?.ino();
+        let inode = namespace.metadata().doing(&doing)?.ino();
         if listening.get(id) == Some(&inode) {
             return Ok(());
         }
         let namespace = namespace.into();
-        let (udp, tcp) = sockets::listen(&namespace).map_err(failed)?;
-        self.server.tell(Command::Open {
-            container: id.to_owned(),
-            namespace,
-            udp,
-            tcp,
-        });
+        let (udp, tcp) = sockets::listen(&namespace).doing(&doing)?;
+        self.server
+            .send(Command::Open(id.to_owned(), namespace, udp, tcp));
         listening.insert(id.to_owned(), inode);
         Ok(())
     }
 
     fn close(&self, listening: &mut HashMap<String, u64>, id: &str) {
         if listening.remove(id).is_some() {
-            self.server.tell(Command::Close {
-                container: id.to_owned(),
-            });
+            self.server.send(Command::Close(id.to_owned()));
         }
     }
 
     /// The caller holds `listening`, so that an older table never overwrites a newer one.
     fn save(&self) -> Result<(), Failure> {
-        let bytes = Saved::encode(&lock(&self.directory));
-        self.saved
+        let bytes = StateFile::encode(&lock(&self.directory));
+        self.state_file
             .write(&bytes)
-            .map_err(|error| Failure::io("saving the resolver's tables", &error))
+            .doing("saving the resolver's tables")
     }
 }
 

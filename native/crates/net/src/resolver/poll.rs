@@ -8,22 +8,11 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-/// Readiness that is waited for.
+/// Readiness of a socket. A failed one is ready to be read, so that the next call on it tells why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Interest {
-    Read,
-    Write,
-    Both,
-    /// Failures are told whatever else is waited for.
-    Failure,
-}
-
-/// Readiness of a socket. A failed one is ready for both, so that the next call on it tells why.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ready {
+pub struct Readiness {
     pub token: u64,
     pub read: bool,
-    pub write: bool,
 }
 
 /// Most sockets told at once.
@@ -41,18 +30,18 @@ impl Poll {
         })
     }
 
-    pub fn add(&self, socket: &impl AsFd, token: u64, interest: Interest) -> io::Result<()> {
+    pub fn add(&self, socket: &impl AsFd, token: u64, interest: EventFlags) -> io::Result<()> {
         let token = EventData::new_u64(token);
-        Ok(epoll::add(&self.epoll, socket, token, interest.flags())?)
+        Ok(epoll::add(&self.epoll, socket, token, interest)?)
     }
 
-    pub fn change(&self, socket: &impl AsFd, token: u64, interest: Interest) -> io::Result<()> {
+    pub fn change(&self, socket: &impl AsFd, token: u64, interest: EventFlags) -> io::Result<()> {
         let token = EventData::new_u64(token);
-        Ok(epoll::modify(&self.epoll, socket, token, interest.flags())?)
+        Ok(epoll::modify(&self.epoll, socket, token, interest)?)
     }
 
     /// Waits until a socket is ready or the time is over; None waits for ever.
-    pub fn wait(&self, time: Option<Duration>) -> io::Result<Vec<Ready>> {
+    pub fn wait(&self, time: Option<Duration>) -> io::Result<Vec<Readiness>> {
         let time = time.and_then(|time| Timespec::try_from(time).ok());
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS_MAX);
         match epoll::wait(&self.epoll, spare_capacity(&mut events), time.as_ref()) {
@@ -62,24 +51,12 @@ impl Poll {
         let failed = EventFlags::ERR | EventFlags::HUP;
         let ready = |event: &Event| {
             let (flags, data) = (event.flags, event.data);
-            Ready {
+            Readiness {
                 token: data.u64(),
                 read: flags.intersects(EventFlags::IN | failed),
-                write: flags.intersects(EventFlags::OUT | failed),
             }
         };
         Ok(events.iter().map(ready).collect())
-    }
-}
-
-impl Interest {
-    fn flags(self) -> EventFlags {
-        match self {
-            Self::Read => EventFlags::IN,
-            Self::Write => EventFlags::OUT,
-            Self::Both => EventFlags::IN | EventFlags::OUT,
-            Self::Failure => EventFlags::empty(),
-        }
     }
 }
 

@@ -50,7 +50,7 @@ pub struct ClientMessage {
 
 /// All zones and clients.
 #[derive(Default)]
-pub struct Directory {
+pub struct Zones {
     zones: BTreeMap<String, Zone>,
     clients: BTreeMap<String, Client>,
 }
@@ -89,7 +89,7 @@ pub enum Answer {
     Forward(Upstreams),
 }
 
-impl Directory {
+impl Zones {
     /// Puts a zone, unless a newer revision is there. A name that cannot be one is left out and told: it keeps no other from working.
     pub fn put_zone(&mut self, message: ZoneMessage) -> Result<Vec<String>, String> {
         if self
@@ -222,8 +222,9 @@ impl Zone {
         let mut names: HashMap<String, Name> = HashMap::with_capacity(message.records.len());
         let mut best: HashMap<IpAddr, (bool, usize, Reverse<bool>, usize)> = HashMap::new();
         let mut left_out = Vec::new();
+        let name_of = |of: &RecordMessage| of.name.trim_end_matches('.').to_ascii_lowercase();
         for (index, record) in message.records.iter().enumerate() {
-            let name = record.name.trim_end_matches('.').to_ascii_lowercase();
+            let name = name_of(record);
             if !is_name(&name) {
                 left_out.push(format!("{:?} is not a DNS name", record.name));
                 continue;
@@ -259,15 +260,7 @@ impl Zone {
         }
         let reverse = best
             .into_iter()
-            .map(|(address, (.., index))| {
-                (
-                    address,
-                    message.records[index]
-                        .name
-                        .trim_end_matches('.')
-                        .to_ascii_lowercase(),
-                )
-            })
+            .map(|(address, (.., index))| (address, name_of(&message.records[index])))
             .collect();
         let zone = Self {
             message,
@@ -364,8 +357,8 @@ mod tests {
         }
     }
 
-    fn house() -> Directory {
-        let mut directory = Directory::default();
+    fn house() -> Zones {
+        let mut directory = Zones::default();
         directory
             .put_zone(zone(
                 "n1",
@@ -398,7 +391,7 @@ mod tests {
         directory
     }
 
-    fn ask(directory: &Directory, who: &str, name: &str, kind: u16) -> String {
+    fn ask(directory: &Zones, who: &str, name: &str, kind: u16) -> String {
         match directory.answer(who, &query(name, kind), &mut || 0) {
             Answer::Forward(upstreams) => format!(
                 "forward {}",
@@ -532,7 +525,7 @@ mod tests {
 
     #[test]
     fn every_address_comes_first_sometimes() {
-        let mut directory = Directory::default();
+        let mut directory = Zones::default();
         directory
             .put_zone(zone(
                 "n",

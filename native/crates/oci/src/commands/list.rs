@@ -2,7 +2,7 @@
 
 use super::{is_json, print};
 use crate::args::Parsed;
-use crate::container::{Container, Report, status_word};
+use crate::container::{Container, StateReport, status_word};
 use crate::context::Context;
 use crate::error::CliError;
 
@@ -38,7 +38,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     print(&table(&rows))
 }
 
-fn reports(context: &Context<'_>) -> Result<Vec<Report>, CliError> {
+fn reports(context: &Context<'_>) -> Result<Vec<StateReport>, CliError> {
     let mut reports = Vec::new();
     for id in context.root.ids(context.root_given)? {
         match Container::find(context, &id) {
@@ -62,14 +62,11 @@ fn table(rows: &[[String; 6]]) -> String {
     }
     let mut text = String::new();
     for row in rows {
-        for (index, (width, cell)) in widths.iter().zip(row).enumerate() {
-            if index + 1 == row.len() {
-                text.push_str(cell);
-            } else {
-                text.push_str(&format!("{cell:<width$}"));
-            }
+        let [padded @ .., last] = row;
+        for (width, cell) in widths.iter().zip(padded) {
+            text.push_str(&format!("{cell:<width$}"));
         }
-        text.push('\n');
+        text.push_str(&format!("{last}\n"));
     }
     text
 }

@@ -2,12 +2,10 @@
 //! the kernel's error untouched.
 
 pub mod affinity;
-pub mod arena;
 pub mod bpf;
 mod calls;
 pub mod cloned_binary;
 pub mod file;
-pub mod hugepage_text;
 pub mod memory;
 pub mod mount;
 pub mod process;
@@ -35,6 +33,12 @@ pub(crate) fn check(result: impl Into<libc::c_long>) -> io::Result<libc::c_long>
 /// A C string; a NUL inside is EINVAL, as the kernel could not be told such a name.
 pub fn c_string(text: impl AsRef<[u8]>) -> io::Result<CString> {
     CString::new(text.as_ref()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))
+}
+
+/// Refuses texts that could not be C strings, naming the first.
+pub(crate) fn check_no_nul<'a>(texts: impl IntoIterator<Item = &'a String>) -> Result<(), String> {
+    let found = texts.into_iter().find(|text| text.contains('\0'));
+    found.map_or(Ok(()), |text| Err(format!("{text:?} holds a NUL byte")))
 }
 
 /// Whether an error has this errno.
