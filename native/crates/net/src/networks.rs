@@ -295,6 +295,7 @@ fn add_endpoint(
         )),
         None => None,
     };
+    let link_local = add.link_local.iter().map(|text| text.parse());
     let endpoint = Endpoint {
         port: types::interface_name(&add.port)?,
         name: types::interface_name(&add.name)?,
@@ -304,6 +305,7 @@ fn add_endpoint(
         gateway: add.gateway.as_deref().map(Ipv4Addr::read).transpose()?,
         isolated: add.isolated,
         ipv6,
+        link_local: link_local.collect::<Result<_, _>>()?,
     };
     let missing = || {
         SandboxError::Missing(format!(

@@ -145,6 +145,9 @@ pub struct EndpointAdd {
     /// None: it has no IPv6.
     #[serde(default)]
     pub ipv6: Option<EndpointIpv6>,
+    /// Further IPv4 addresses, each with its prefix length.
+    #[serde(default)]
+    pub link_local: Vec<String>,
     /// None: its other end is a port of the sandbox's bridge.
     #[serde(default)]
     pub macvlan: Option<Macvlan>,

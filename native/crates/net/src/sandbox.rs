@@ -33,6 +33,7 @@ pub struct Endpoint<'a> {
     pub isolated: bool,
     /// Its IPv6 address and way to everywhere else.
     pub ipv6: Option<(Cidr<Ipv6Addr>, Option<Ipv6Addr>)>,
+    pub link_local: Vec<Cidr>,
 }
 
 /// Makes the bridge with this MAC and exactly this address, up.
@@ -179,6 +180,9 @@ pub fn address_interface(
         inner.request(&link::change(end.index).u32(nl::IFLA_MTU, mtu))?;
     }
     link::set_address(inner, end.index, endpoint.address)?;
+    for &cidr in &endpoint.link_local {
+        inner.request(&link::add_address(end.index, cidr, cidr.address))?;
+    }
     if let Some(gateway) = endpoint.gateway {
         inner.request(&route::default(gateway, end.index))?;
     }

@@ -245,9 +245,10 @@ fn containers_are_answered_across_restarts() {
 
     // The core is killed and started again: nobody needs to tell it anything.
     drop(handler);
-    assert!(
-        udp(&c1, &question("web", A)).is_err(),
-        "nobody answers meanwhile"
+    assert_eq!(
+        udp(&c1, &question("web", A)).unwrap_err().kind(),
+        io::ErrorKind::WouldBlock,
+        "a question is not refused meanwhile, so that it is asked again"
     );
     let handler = world.handler(&h1, "h1");
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 9)]);

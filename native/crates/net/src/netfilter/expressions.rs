@@ -27,6 +27,7 @@ pub const IPV6_DESTINATION: Field = Field(1, 24, 16);
 /// Both of TCP, UDP and SCTP alike.
 pub const SOURCE_PORT: Field = Field(2, 0, 2);
 pub const DESTINATION_PORT: Field = Field(2, 2, 2);
+pub const ICMP_TYPE: Field = Field(2, 0, 1);
 pub const TCP_FLAGS: Field = Field(2, 13, 1);
 
 /// Properties of a packet beside its bytes.

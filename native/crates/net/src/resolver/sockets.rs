@@ -3,7 +3,10 @@
 use crate::link;
 use crate::namespace;
 use crate::netfilter::Filter;
-use crate::netfilter::expressions::{DESTINATION_PORT, IP_DESTINATION, IP_SOURCE, SOURCE_PORT};
+use crate::netfilter::constants::NF_DROP;
+use crate::netfilter::expressions::{
+    DESTINATION_PORT, ICMP_TYPE, IP_DESTINATION, IP_SOURCE, Meta, SOURCE_PORT,
+};
 use crate::netfilter::transaction::{AFTER_CONNECTIONS, BEFORE_CONNECTIONS, Transaction};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
@@ -19,6 +22,7 @@ use std::os::fd::OwnedFd;
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The port that they ask. It stays free for a name server of the container's own: ours listens at another, to which questions are led.
 const PORT: u16 = 53;
+const ICMP_UNREACHABLE: u8 = 3;
 
 /// Opens both sockets inside a namespace, whose loopback is brought up when it is not.
 pub fn listen(namespace: &OwnedFd) -> io::Result<(UdpSocket, TcpListener)> {
@@ -53,6 +57,16 @@ fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
     transaction.table();
     transaction.hooked_chain("questions", AFTER_CONNECTIONS);
     transaction.hooked_chain("answers", BEFORE_CONNECTIONS);
+    // A question that comes while the core restarts is asked again after silence, but fails for good after a refusal.
+    transaction.rule("answers", |rule| {
+        rule.load(0, IP_SOURCE)
+            .equals(0, &ADDRESS.octets())
+            .meta(0, Meta::Protocol)
+            .equals(0, &[libc::IPPROTO_ICMP as u8])
+            .load(0, ICMP_TYPE)
+            .equals(0, &[ICMP_UNREACHABLE])
+            .verdict(NF_DROP)
+    });
     for (protocol, port) in [(Protocol::Udp, udp), (Protocol::Tcp, tcp)] {
         for (chain, address, field, from, to) in [
             ("questions", IP_DESTINATION, DESTINATION_PORT, PORT, port),
