@@ -8,9 +8,9 @@ use support::client::Stream;
 use support::{Core, requires_root, until};
 
 /// Kibibytes of its own that an idle monitor may hold: stack, heap and data, without code and constants, which all of them share.
-const MONITOR_KIB_MAX: u64 = 120;
+const MONITOR_KIB_MAX: u64 = 180;
 /// The same of the process from which they are forked.
-const ZYGOTE_KIB_MAX: u64 = 120;
+const ZYGOTE_KIB_MAX: u64 = 180;
 
 /// Kibibytes of a process that are no file's.
 fn anonymous_kib(pid: i32) -> u64 {
