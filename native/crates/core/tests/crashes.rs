@@ -89,7 +89,7 @@ fn a_start_under_way_when_the_core_is_killed_is_heard_of_by_the_next() {
     let mut core = Core::start();
     let mut client = core.client();
     client.ok(core.create("slow", &["sleep", "100"]));
-    let (_, init) = processes_of(&core, "slow");
+    let (_, init) = processes_of(&core, "slow").expect("records");
     let signal = |signal| {
         // SAFETY: kill takes no pointer; the process is of this test's container.
         assert_eq!(unsafe { libc::kill(init, signal) }, 0, "signalling init");
@@ -281,7 +281,7 @@ impl Subject {
 
     fn create(&self, core: &Core) -> Value {
         let script = match self.code {
-            // Files for the reaper to remove.
+            // Files for the cleanup to remove.
             Some(code) => format!(
                 "echo {RAN}; cd /tmp; touch $(seq {}); exit {code}",
                 code * 3
@@ -316,7 +316,7 @@ impl Subject {
     /// Finds out what became of it, ends it and deletes it. `killed` are the pids that were.
     fn settle(&self, core: &Core, client: &mut Client, killed: &[i32], told: &str) {
         // Somebody else's call may still be making or deleting it. That it is gone is shown by another that can have its name.
-        let mut gone = false;
+        let (mut gone, mut found) = (false, None);
         until(&format!("{told}: {} there or gone", self.id), || {
             let state = client.call(json!({"call": "state", "containerId": self.id}));
             if state["ok"] == true {
@@ -326,7 +326,9 @@ impl Subject {
                 // A run whose monitor was killed before the program began takes the container away again.
                 let undecided =
                     self.step == Step::RunAsked && state["value"]["status"] == "created";
-                return self.step != Step::DeleteAsked && !undecided;
+                // Such a container may go at any moment, so its state and records are read once, here.
+                found = processes_of(core, &self.id).map(|pids| (state["value"].clone(), pids));
+                return self.step != Step::DeleteAsked && !undecided && found.is_some();
             }
             gone = client.call(self.create(core))["ok"] == true;
             gone
@@ -344,8 +346,7 @@ impl Subject {
             self.expect_run_once(core, told);
             return;
         }
-        let state = client.by_id("state", &self.id);
-        let (monitor, init) = processes_of(core, &self.id);
+        let (state, (monitor, init)) = found.expect("it was there");
         if state["status"] == "created" {
             // A start may still be under way in the monitor; either way it gets going.
             client.call(json!({"call": "start", "containerId": self.id}));
@@ -393,18 +394,16 @@ impl Subject {
 /// First line of every program.
 const RAN: &str = "the program runs";
 
-/// A container's monitor and its init.
-fn processes_of(core: &Core, id: &str) -> (i32, i32) {
-    let state: Value = serde_json::from_slice(
-        &fs::read(core.dir.join("core").join(id).join("state.json")).expect("state"),
-    )
-    .expect("JSON");
-    let pid = |name: &str| i32::try_from(state[name].as_i64().expect("pid")).expect("pid");
-    (pid("monitorPid"), pid("pid"))
+/// A container's monitor and its init; None when its records are gone.
+fn processes_of(core: &Core, id: &str) -> Option<(i32, i32)> {
+    let record = fs::read(core.dir.join("core").join(id).join("state.json")).ok()?;
+    let state: Value = serde_json::from_slice(&record).expect("JSON");
+    let pid = |key: &str| i32::try_from(state[key].as_i64().expect("a pid")).expect("a pid");
+    Some((pid("monitorPid"), pid("pid")))
 }
 
 fn monitor_of(core: &Core, id: &str) -> i32 {
-    processes_of(core, id).0
+    processes_of(core, id).expect("records").0
 }
 
 /// The crash matrix: `script/crashes` runs it for 1,000 rounds.
