@@ -152,7 +152,15 @@ pub(crate) fn join_groups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, Fa
 /// Has the parent make the tree of a bind. Ends this process when there is no parent any more.
 pub(crate) fn ask_source(channel: BorrowedFd<'_>, index: usize) -> Result<OwnedFd, Failure> {
     send(channel, &InitMessage::Source { index });
-    Ok(socket::receive_fd(channel).unwrap_or_else(|| process::exit_now(1)))
+    let mut buffer = [0u8; 8];
+    match socket::receive_with_fds(channel, &mut buffer) {
+        Ok((length, mut trees))
+            if ParentMessage::Source.is(&buffer[..length]) && !trees.is_empty() =>
+        {
+            Ok(trees.swap_remove(0))
+        }
+        _ => process::exit_now(1),
+    }
 }
 
 /// Says that the process is in its groups, or by what it is to put itself there, with the view of them if there is one already.

@@ -123,7 +123,7 @@ fn join(args: &InitArgs<'_>, wanted: impl Fn(i32) -> bool) -> Result<(), Failure
     later.into_iter().try_for_each(enter)
 }
 
-/// Runs as the new process; never returns. The reader of `exec` is told when there will be none.
+/// Runs as the new process; never returns. The reader of `exec` is told when there will be no program.
 pub(crate) fn run(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
     close_others(args);
