@@ -79,8 +79,8 @@ it(
 );
 
 /** Nothing of Shoal stays on a host. */
-const takeAway = `pkill -f '^shoal-core init --keep'; pkill -KILL shoal-core; pkill -KILL node
-while pgrep shoal-core > /dev/null; do sleep 0.2; done
+const takeAway = `pkill -f '^shoal-core init --keep'
+while pkill -KILL 'node|shoal-core'; do sleep 0.2; done
 for net in /run/shoal/*/* /run/shoal/*; do umount -l $net 2> /dev/null; done
 rm -rf /usr/bin/shoal* /usr/sbin/shoal* /usr/lib/shoal /usr/share/shoal /etc/shoal /run/shoal /var/lib/shoal
 for link in $(ip -o link | sed -n 's/^[0-9]*: \\([^:@]*\\).*/\\1/p'); do case $link in lo|eth0) ;; *) ip link del $link 2> /dev/null ;; esac; done

@@ -71,7 +71,11 @@ class TestSource implements BlobSource {
     return { mediaType, digest: digestOf(bytes), size: bytes.byteLength };
   }
 
-  async image(layers: readonly Uint8Array[], architecture = "amd64"): Promise<Descriptor> {
+  async image(
+    layers: readonly Uint8Array[],
+    architecture = "amd64",
+    level = 6,
+  ): Promise<Descriptor> {
     const config = JSON.stringify({
       os: "linux",
       architecture,
@@ -80,7 +84,9 @@ class TestSource implements BlobSource {
     const manifest = {
       schemaVersion: 2,
       config: this.put(`${oci}.config.v1+json`, config),
-      layers: layers.map((layer) => this.put(`${oci}.layer.v1.tar+gzip`, gzipSync(layer))),
+      layers: layers.map((layer) =>
+        this.put(`${oci}.layer.v1.tar+gzip`, gzipSync(layer, { level })),
+      ),
     };
     return this.put(`${oci}.manifest.v1+json`, JSON.stringify(manifest));
   }
@@ -208,6 +214,20 @@ describe("pull", () => {
     const offsets = source.asked.flatMap((each) => (each.digest === layer ? [each.offset] : []));
     expect(offsets).toEqual([0, 5_000, 5_000]);
     expect(await readdir(join(root, "images", "incoming"))).toEqual([]);
+  });
+
+  test("an image keeps id and digest when one of its layers came in another archive before", async () => {
+    const source = new TestSource();
+    const [base, top] = [await layerOf("a", randomBytes(500)), await layerOf("b", randomBytes(9))];
+    const second = await source.image([base, top], "amd64", 0);
+    source.tags.set("1", await source.image([base])).set("2", second);
+    await pull(source);
+    await pull(source, "a:2");
+    const { id } = await store.get("a:2", null);
+    const contents = await store.contents(id);
+    contents.release();
+    expect([contents.id, contents.manifest?.descriptor.digest]).toEqual([id, second.digest]);
+    expect(unpacked.filter((one) => one === digestOf(base))).toHaveLength(2);
   });
 
   test("two pulls of one blob fetch it once", async () => {

@@ -154,7 +154,8 @@ async function* pullLayers(
       lines.push({ id, status, current, total: current === null ? null : blob.size });
     hold.add(diffId);
     hold.add(blob.digest);
-    if (layers.bytes(diffId) !== null) {
+    // A layer that came in another archive is fetched all the same: without this blob a push or save would change the image.
+    if (layers.bytes(diffId) !== null && content.has(blob.digest)) {
       say("Already exists");
       continue;
     }
@@ -171,7 +172,9 @@ async function* pullLayers(
         return await layers.ensure(diffId, archive, blob.digest);
       };
       // Unpacking reads every byte, so it checks the digest, too.
-      if (!content.has(blob.digest)) await fetcher.fetch(blob, source, signal, tell, extract);
+      const verify = async (archive: string) =>
+        (await extract(archive)) || (await layers.check(diffId, archive, blob.digest));
+      if (!content.has(blob.digest)) await fetcher.fetch(blob, source, signal, tell, verify);
       signal.throwIfAborted();
       await extract(content.path(blob.digest));
       say("Extracting", blob.size);

@@ -66,6 +66,23 @@ export class LayerCache {
     return true;
   }
 
+  /** Checks that the archive with this `digest` holds a layer that is here already, by unpacking it once more. */
+  async check(diffId: Digest, archive: string, digest: Digest): Promise<true> {
+    const name = `${hexOf(digest)}.check`;
+    const scratch = join(this.#root, name);
+    const work = this.#slots.run(
+      async () => void (await this.#unpack(archive, diffId, scratch, digest)),
+    );
+    this.#unpacking.set(`sha256:${name}`, work);
+    try {
+      await work;
+      return true;
+    } finally {
+      await rm(scratch, { recursive: true, force: true });
+      this.#unpacking.delete(`sha256:${name}`);
+    }
+  }
+
   /** Unpacks each of `archives`. After a failure no further one is begun, and none is under way when it is thrown. */
   async ensureAll(archives: ReadonlyMap<Digest, string>): Promise<void> {
     const waiting = archives.entries();
