@@ -100,10 +100,7 @@ export async function startDaemon(
     const copies = await copiesAside(dataRoot);
     return systemInfo({ engineId, config, host, native, startedAtMs, copies });
   };
-  const registry = createRegistryBackend(registries, pulledImages, (name) => {
-    const manager = swarm.managerOrNull();
-    return manager === null ? null : pinnedImage(manager.store.view(), name);
-  });
+  const registry = createRegistryBackend(registries, pulledImages, (name) => pinOf(swarm, name));
   const builds = await openBuilder({
     dataRoot,
     native: patient,
@@ -169,6 +166,12 @@ export async function startDaemon(
       if (config.pidFile !== null) await rm(config.pidFile, { force: true });
     },
   };
+}
+
+/** The image that the swarm's services run by this name; a worker does not know. */
+function pinOf(swarm: SwarmNode, name: string) {
+  const manager = swarm.managerOrNull();
+  return manager === null ? null : pinnedImage(manager.store.view(), name);
 }
 
 /** Null where the settings ask for none: then their code is not loaded. */
