@@ -60,6 +60,8 @@ export const probeMs = 10_000;
 export const diskMbMin = 64;
 /** Least memory of a virtual machine. */
 export const memoryMbMin = 256;
+/** How long the daemon of a host may take to answer: its speed is not known, and its progress is not seen. */
+export const hostReadyMs = 300_000;
 /** How long a host may take to accept a connection. */
 export const hostConnectMs = 5_000;
 /** Heartbeat period of a cluster while it is upgraded: a daemon that starts slowly keeps its containers. */

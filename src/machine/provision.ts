@@ -439,7 +439,8 @@ export class Machines {
   async #untilReady(record: MachineRecord): Promise<void> {
     const driver = this.driver(record.driver);
     const { readyMs, startWork, slow: isSlow } = driver.features;
-    let deadline = Date.now() + readyMs;
+    const startedAt = Date.now();
+    let deadline = startedAt + readyMs;
     const before = await driver.workSeconds(record);
     let seen = 0;
     const daemons = new Set<number>();
@@ -472,7 +473,8 @@ export class Machines {
           `waiting for machine ${record.name}: ${why}. Its last words: ${await driver.logTail(record)}`,
         );
       }
-      await pause(isSlow ? slowPollMs : pollMs);
+      // Each look takes time from a slow machine, so the looks get rarer.
+      await pause(isSlow ? Math.max(slowPollMs, (Date.now() - startedAt) / 20) : pollMs);
     }
   }
 

@@ -6,7 +6,7 @@ import { connect, isIP } from "node:net";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import type { Driver, DriverFeatures, DriverParts, SpawnOptions } from "../driver.ts";
-import { apiReadyMs, hostConnectMs, startsAtOnceMax } from "../limits.ts";
+import { hostConnectMs, hostReadyMs, startsAtOnceMax } from "../limits.ts";
 import { run } from "../process.ts";
 import type { MachineRecord, MachineState } from "../record.ts";
 import type { MachineStore } from "../store.ts";
@@ -21,9 +21,9 @@ export class SshDriver implements Driver {
     exec: true,
     root: false,
     system: true,
-    readyMs: apiReadyMs,
+    readyMs: hostReadyMs,
     startWork: null,
-    slow: false,
+    slow: true,
     startsAtOnce: startsAtOnceMax,
   };
   readonly faults: Driver["faults"] = {};

@@ -14,7 +14,7 @@ export interface SshTarget {
 }
 
 /** How long a connection may take until the host answers. */
-const connectSeconds = 20;
+const connectSeconds = 30;
 
 /** Argv that runs `argv` on the target, each word as it is; the user's own settings of ssh do not count. */
 export function sshCommand(
