@@ -19,4 +19,6 @@ test("a frozen leader keeps its term and its sessions", async () => {
   await swarm.docker(follower, "node", "update", "--label-add", "written=yes", leader);
   expect(await swarm.leader(follower)).toBe(leader);
   expect(await changes()).toEqual(before);
+  const { UpdatedAt } = await swarm.api<{ UpdatedAt: string }>(follower, `/nodes/${leader}`);
+  expect(Date.now() - Date.parse(UpdatedAt)).toBeLessThan(60_000);
 });

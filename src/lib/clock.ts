@@ -28,6 +28,7 @@ export function sleep(clock: Clock, durationMs: number): Promise<void> {
 
 /** A clock on which every wait takes `factor` times as long. Its instants are good for durations only. */
 export function slowed(clock: Clock, factor: number): Clock {
+  if (factor === 1) return clock;
   return {
     now: () => (clock.now() / factor) as InstantMs,
     wakeAt: (at, callback) => clock.wakeAt(Math.ceil(at * factor) as InstantMs, callback),

@@ -2,7 +2,7 @@
 
 import { assert } from "../lib/assert.ts";
 import { after } from "../lib/clock.ts";
-import type { Store } from "../store/types.ts";
+import type { Proposer, Store } from "../store/types.ts";
 import type { Channel } from "../wire/channel.ts";
 import type {
   JoinReply,
@@ -148,13 +148,16 @@ class ClusterManager implements Manager {
     const leads = this.#running && this.raft.isLeader();
     if (leads && this.#leadership === null) {
       const { store, raft, clock, random, log } = this.#options;
-      const parts = { store, proposer: raft, clock, random, log };
+      // Decisions end with their term: the next leader makes its own, and no version guards a new task against its twin.
+      const { term } = raft.status();
+      const proposer: Proposer = { propose: (groups) => raft.propose(groups, term) };
+      const parts = { store, proposer, clock, random, log };
       const loop = createControllerLoop({ ...parts, controllers: this.#controllers });
       const dispatcher = createDispatcher({ ...parts, slowdown: this.#options.slowdown });
       this.#leadership = { loop, dispatcher };
       loop.start();
       dispatcher.start();
-      log.info({ term: raft.status().term }, "this manager leads");
+      log.info({ term }, "this manager leads");
     } else if (!leads && this.#leadership !== null) {
       const { loop, dispatcher } = this.#leadership;
       this.#leadership = null;

@@ -45,6 +45,8 @@ export interface RaftNodeOptions {
   readonly slowdown?: number | undefined;
 }
 export interface RaftNode extends Proposer {
+  /** With `term` the groups enter the log only while this manager leads in that term. */
+  propose(groups: readonly ActionGroup[], term?: number): Promise<Committed>;
   start(): void;
   stop(): Promise<void>;
   status(): RaftStatus;
@@ -88,7 +90,7 @@ class StoreRaftNode implements RaftNode {
 
   constructor(options: RaftNodeOptions) {
     const { core, storage, transport, random, endOfTurn, slowdown = 1 } = options;
-    const clock = slowdown === 1 ? options.clock : slowed(options.clock, slowdown);
+    const clock = slowed(options.clock, slowdown);
     this.#options = options;
     this.#lastSnapshotIndex = options.snapshot?.index ?? 0;
     if (options.snapshot !== null) this.#loadSnapshot(options.snapshot);
@@ -110,7 +112,7 @@ class StoreRaftNode implements RaftNode {
       onFatal: (reason) => this.#fatal(reason),
     });
     const parts = { core, clock, random, wake: () => this.#driver.wake() };
-    this.#proposals = createProposals(parts);
+    this.#proposals = createProposals({ ...parts, clock: options.clock, slowdown });
     this.#reads = createReads(parts);
   }
 
@@ -160,7 +162,7 @@ class StoreRaftNode implements RaftNode {
     this.#driver.wake();
   }
 
-  async propose(groups: readonly ActionGroup[]): Promise<Committed> {
+  async propose(groups: readonly ActionGroup[], term?: number): Promise<Committed> {
     this.#requireRunning();
     if (this.#diskFull) {
       throw failure(
@@ -171,7 +173,7 @@ class StoreRaftNode implements RaftNode {
     const { clock, store } = this.#options;
     requireTables(store.view(), groups);
     const begun = clock.now();
-    const committed = await this.#proposals.propose(groups);
+    const committed = await this.#proposals.propose(groups, term);
     this.latency.observe(Math.max(0, clock.now() - begun) / 1000);
     return committed;
   }

@@ -24,7 +24,7 @@ class Bench {
         if (this.result.ok) this.handedOver.push(data);
         return this.result;
       },
-      status: () => ({ term: this.term }),
+      status: () => ({ term: this.term, role: "leader" }),
     } as unknown as RaftCore;
     this.proposals = createProposals({
       core,
@@ -77,6 +77,16 @@ test("an entry in this leader's own log is not proposed twice in one term", asyn
   expect(bench.handedOver).toHaveLength(2);
   bench.apply();
   await write;
+});
+
+test("a leader's own decision is not proposed again in a later term", async () => {
+  const bench = new Bench();
+  bench.result = { ok: true, index: 7, term: 1 };
+  const lost = expect(bench.proposals.propose(groups, 1)).rejects.toThrow("leadership was lost");
+  bench.term = 2;
+  await bench.clock.advance(proposeAgainMs);
+  await lost;
+  expect(bench.handedOver).toHaveLength(1);
 });
 
 test("a snapshot may cover a forwarded proposal: its outcome is unknown, and it is not sent again", async () => {

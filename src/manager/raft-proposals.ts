@@ -1,5 +1,5 @@
 /** Writes that wait to be seen applied: each is handed to the leader, and again until its entry comes back. */
-import { after, type Clock, type InstantMs } from "../lib/clock.ts";
+import { after, type Clock, type InstantMs, slowed } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import type { RaftCore } from "../raft/types.ts";
@@ -13,7 +13,7 @@ export const noLeaderText =
 
 export interface Proposals {
   /** Resolves with what the groups did. Rejects with ShoalError: "unavailable" (whether it was written may be unknown), "invalid". */
-  propose(groups: readonly ActionGroup[]): Promise<Committed>;
+  propose(groups: readonly ActionGroup[], term?: number): Promise<Committed>;
   /** An entry was applied: settles the proposal that waits for it. */
   applied(committed: Committed): void;
   /**
@@ -27,6 +27,8 @@ export interface Proposals {
 
 interface Waiter {
   readonly data: Uint8Array;
+  /** The term of the leader that decided it; undefined for a write that any leader may take. */
+  readonly term: number | undefined;
   readonly resolve: (committed: Committed) => void;
   readonly reject: (error: Error) => void;
   /** It was handed to a leader: it may be in the log, here or elsewhere. */
@@ -40,12 +42,19 @@ export function createProposals(parts: {
   readonly clock: Clock;
   readonly random: Random;
   readonly wake: () => void;
+  readonly slowdown?: number;
 }): Proposals {
-  const { core, clock, random, wake } = parts;
+  const { core, random, wake, slowdown = 1 } = parts;
+  const clock = slowed(parts.clock, slowdown);
   const waiters = new Map<string, Waiter>();
 
   /** Again until it is seen applied: the versions in it make a second one harmless. */
   function submit(proposalId: string, waiter: Waiter, deadline: InstantMs): void {
+    if (waiter.term !== undefined && !leadsIn(core, waiter.term)) {
+      waiters.delete(proposalId);
+      waiter.reject(failure("unavailable", "writing to the cluster's state: leadership was lost"));
+      return;
+    }
     const result = core.propose(waiter.data);
     if (!result.ok && (result.reason === "log-full" || result.reason === "removed")) {
       waiters.delete(proposalId);
@@ -70,14 +79,14 @@ export function createProposals(parts: {
   }
 
   return {
-    propose(groups) {
+    propose(groups, term) {
       if (waiters.size >= proposalsMax) {
         return Promise.reject(
           failure("unavailable", `${proposalsMax} writes are under way; try again`),
         );
       }
       const proposalId = random.id();
-      const data = encodeBody({ proposalId, at: clock.now(), groups });
+      const data = encodeBody({ proposalId, at: parts.clock.now(), groups });
       if (data.byteLength > entryBytesMax) {
         return Promise.reject(
           failure(
@@ -87,7 +96,7 @@ export function createProposals(parts: {
         );
       }
       return new Promise<Committed>((resolve, reject) => {
-        const waiter = { data, resolve, reject, handedOver: false, forget: () => {} };
+        const waiter = { data, term, resolve, reject, handedOver: false, forget: () => {} };
         waiters.set(proposalId, waiter);
         submit(proposalId, waiter, after(clock.now(), proposeTimeoutMs));
       });
@@ -122,4 +131,10 @@ export function createProposals(parts: {
   };
 }
 
-const unknownText = `writing to the cluster's state: no answer in time; whether it was written is unknown. `;
+function leadsIn(core: RaftCore, term: number): boolean {
+  const status = core.status();
+  return status.role === "leader" && status.term === term;
+}
+
+const unknownText =
+  "writing to the cluster's state: no answer in time; whether it was written is unknown. ";
