@@ -90,7 +90,7 @@ test("networks: names, drivers, subnets, gateways, overlaps", async () => {
     network("no subnet", overlay("10.1.2/24"), 400, "invalid subnet 10.1.2/24"),
     network("host bits", overlay("10.51.0.7/24"), 400, "it should be 10.51.0.0/24"),
     network("prefix", overlay("10.51.0.0/31"), 400, "its prefix must be from /8 to /29"),
-    network("IPv6", overlay("fd00::/64"), 400, "invalid subnet fd00::/64"),
+    network("IPv6", overlay("fd00::1/64"), 400, "it should be fd00::/64"),
     network(
       "overlap",
       overlay("10.50.0.128/25"),
