@@ -1,6 +1,7 @@
 /** Work on images that is interrupted: by a cut line, by its user, and by kill -9 of the daemon. */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
+import { setTimeout as pass } from "node:timers/promises";
 import { must, until } from "../../cluster-tests/lib/command.ts";
 import {
   type Bench,
@@ -14,6 +15,7 @@ import {
 } from "./engines.ts";
 
 const cutCount = 10;
+const quietMs = 2_000;
 const proxyPort = 5003;
 const emptyRegistryPort = 5004;
 
@@ -58,7 +60,7 @@ export async function kills(bench: Bench): Promise<void> {
       "--filter",
       "dangling=false",
     );
-  /** Kills the daemon when the command has written a third of the image below `target`, and starts it as if two days later. */
+  /** Kills the daemon when the command has written a tenth of the image below `target`, and starts it as if two days later. */
   const interrupt = async (target: string, ...command: string[]) => {
     await docker(ours, "builder", "prune", "--force", "--all");
     const [listed, used, written] = [
@@ -70,9 +72,20 @@ export async function kills(bench: Bench): Promise<void> {
       () => false,
       () => true,
     );
-    const isUnderWay = async () => (await bytesBelow(target)) > written + size / 3 || null;
+    const isUnderWay = async () => (await bytesBelow(target)) > written + size / 10 || null;
     await until(`${command[0]} to be under way`, isUnderWay, commandMsMax);
     await ours.stop("KILL");
+    // The core goes on with the layers that it was given.
+    await until(
+      "the core to finish",
+      async () => {
+        const before = await bytesBelow(ours.dataRoot);
+        await ours.inside("sync", "-f", ours.dataRoot);
+        await pass(quietMs);
+        return (await bytesBelow(ours.dataRoot)) === before || null;
+      },
+      commandMsMax,
+    );
     await must("find", [
       ours.dataRoot,
       "-ignore_readdir_race",
@@ -91,7 +104,9 @@ export async function kills(bench: Bench): Promise<void> {
       "the space to be free",
       async () => (await bytesBelow(ours.dataRoot)) < used + 2 ** 20 || null,
     ).catch(() => false);
-    const isWhole = (await failed) && (await images()) === listed;
+    if (!(await failed)) goal(`kill -9 during ${command[0]}`, "the command fails", false);
+    const sorted = (lines: string) => lines.split("\n").sort().join();
+    const isWhole = sorted(await images()) === sorted(listed);
     goal(`kill -9 during ${command[0]}`, "no half image", isWhole);
     goal(`kill -9 during ${command[0]}`, "space back after a day", isFreed);
   };

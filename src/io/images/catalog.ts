@@ -64,7 +64,7 @@ export class ImageCatalog {
   >();
   readonly #neededElsewhere: (digest: Digest) => boolean;
   #uses: (imageId: string) => readonly ImageUse[] = () => [];
-  #cleaning = false;
+  #coveredUntil = 0;
   /** Changes wait for each other: a layer that one load just unpacked must not go with another's removal. */
   readonly #changes = new SerialQueue();
 
@@ -95,6 +95,8 @@ export class ImageCatalog {
     await this.#rebuildLayers();
     await this.fetcher.open();
     await this.#cleanOld();
+    // The remains of a daemon that was killed are too young now, and the core may still be unpacking for it.
+    this.cleanLater();
   }
 
   /** Blobs of a pull that ended early wait for the next one, but not for ever. */
@@ -102,14 +104,15 @@ export class ImageCatalog {
     const beforeMs = this.#clock.now() - partKeptMs;
     await this.fetcher.clean(beforeMs);
     await this.content.clean(this.#usedBlobs(), beforeMs);
+    await this.dropUnused([]);
   }
 
   /** To be called when a pull ended early: its remains go a day later. */
   cleanLater(): void {
-    if (this.#cleaning) return;
-    this.#cleaning = true;
+    // One timer serves all pulls that end within its slack.
+    if (this.#clock.now() < this.#coveredUntil) return;
+    this.#coveredUntil = after(this.#clock.now(), cleanSlackMs);
     this.#clock.wakeAt(after(this.#clock.now(), partKeptMs + cleanSlackMs), () => {
-      this.#cleaning = false;
       this.alone(() => this.#cleanOld()).catch((error: unknown) => {
         this.#log.warn({ error: messageOf(error) }, "removing what old pulls left failed");
       });

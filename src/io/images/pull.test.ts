@@ -1,6 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
-import { mkdir, mkdtemp, readdir, readFile, rm } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { gunzipSync, gzipSync } from "node:zlib";
@@ -26,7 +27,7 @@ afterEach(async () => {
   await rm(root, { recursive: true, force: true });
 });
 
-function openStore(): Promise<ImageStore> {
+function openStore(clock = systemClock): Promise<ImageStore> {
   return openImageStore({
     dataRoot: root,
     unpack: async (archive, diffId, destination, digest) => {
@@ -42,7 +43,7 @@ function openStore(): Promise<ImageStore> {
       return { diffId: digestOf(plain), bytes: plain.byteLength };
     },
     pack: async (layer) => Readable.from([execFileSync("tar", ["-c", "-C", layer, "."])]),
-    clock: systemClock,
+    clock,
     log: silentLog,
     machine: "x86_64",
   });
@@ -228,6 +229,29 @@ describe("pull", () => {
     contents.release();
     expect([contents.id, contents.manifest?.descriptor.digest]).toEqual([id, second.digest]);
     expect(unpacked.filter((one) => one === digestOf(base))).toHaveLength(2);
+  });
+
+  test("the remains of a daemon that was killed go a day after the next start", async () => {
+    const [part, layer] = [`${root}/images/incoming/a.part`, `${root}/layers/sha256/b`];
+    await writeFile(part, "half");
+    const timers: (() => void)[] = [];
+    let now = systemClock.now();
+    await openStore({
+      now: () => now,
+      wakeAt(at, wake) {
+        timers.push(() => {
+          now = at;
+          wake();
+        });
+        return () => {};
+      },
+    });
+    await mkdir(layer);
+    expect(existsSync(part)).toBe(true);
+    for (const timer of timers) timer();
+    await expect
+      .poll(() => [part, layer].filter((path) => existsSync(path)), { timeout: 30_000 })
+      .toEqual([]);
   });
 
   test("two pulls of one blob fetch it once", async () => {
