@@ -90,7 +90,7 @@ export async function kills(bench: Bench): Promise<void> {
       ours.dataRoot,
       "-ignore_readdir_race",
       "-maxdepth",
-      "3",
+      "4",
       "-exec",
       "touch",
       "-ch",
