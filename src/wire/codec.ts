@@ -53,7 +53,7 @@ export function encodeStore(snapshot: StoreSnapshot): Uint8Array {
   return encode(snapshot);
 }
 
-/** The same value as `encodeStore` gives, with a pause after every `snapshotRowsPerSliceMax` rows. */
+/** The store as a snapshot's data, encoded with a pause after every `snapshotRowsPerSliceMax` rows. */
 export function* encodingStore({ index, tables }: StoreSnapshot): Generator<undefined, Uint8Array> {
   const named = Object.entries<readonly unknown[]>(tables);
   const slices: Uint8Array[] = [];

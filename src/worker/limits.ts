@@ -17,7 +17,7 @@ export const reconnectMsMin = 100;
 export const reconnectMsMax = 2_000;
 /** A manager that has not answered for so long does not keep the next one from being dialled. */
 export const dialStaggerMs = 200;
-/** The same in a large cluster, times its slowdown: there a slow manager is mostly a busy one, and a second dial adds to the load. */
+/** The wait before the next dial in a large cluster, times its slowdown: there a slow manager is mostly a busy one, and a second dial adds to the load. */
 export const slowDialStaggerMs = 1_000;
 /** How long a manager may take to say welcome. */
 export const welcomeTimeoutMs = 3_000;
