@@ -32,8 +32,8 @@ const endpoint: ServiceEndpoint = {
   ingressPorts: [],
 };
 function names(peers: readonly NetworkPeer[], endpoints: readonly ServiceEndpoint[]) {
-  const zone = zoneOf(network, peers, endpoints, 7, (taskId) => `id-${taskId}`);
-  expect(zone).toMatchObject({ networkId: "net", networkName: "net", revision: 7 });
+  const zone = zoneOf(network, peers, endpoints, (taskId) => `id-${taskId}`);
+  expect(zone).toMatchObject({ networkId: "net", networkName: "net" });
   return Object.fromEntries(zone.records.map((item) => [item.name, item.addresses]));
 }
 const both = ["10.0.1.2", "10.0.1.3"];
@@ -69,6 +69,6 @@ test("names that DNS cannot carry are left out alone", () => {
   );
 });
 test("containers' names come first, so that reverse look-ups give them", () => {
-  const { records } = zoneOf(network, [peer(2, { hostname: "a" })], [endpoint], 1, () => "0abc");
+  const { records } = zoneOf(network, [peer(2, { hostname: "a" })], [endpoint], () => "0abc");
   expect(records[0]?.name).toBe("web.2.t2");
 });

@@ -27,7 +27,6 @@ export function zoneOf(
   network: Network,
   peers: readonly NetworkPeer[],
   endpoints: readonly ServiceEndpoint[],
-  revision: number,
   shortIdOf: (taskId: string) => string,
 ): ResolverZone {
   const containers = new Names();
@@ -63,7 +62,6 @@ export function zoneOf(
   return {
     networkId: network.id,
     networkName: network.spec.name.toLowerCase(),
-    revision,
     records,
   };
 }
@@ -100,7 +98,6 @@ export function localZoneOf(
   return {
     networkId: network.id,
     networkName: network.name.toLowerCase(),
-    revision: 0,
     records: [
       ...records.filter(({ name }) => own.has(name)),
       ...records.filter(({ name }) => !own.has(name)),
@@ -124,7 +121,7 @@ export function linkZoneOf(
       for (const address of addressesOf(there)) names.add(alias, address, taskTtlSeconds);
     }
   }
-  return { networkId: id, networkName: "links", revision: 0, records: names.records() };
+  return { networkId: id, networkName: "links", records: names.records() };
 }
 
 /** Of IPv4 and, where it has one, of IPv6. */

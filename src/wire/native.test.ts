@@ -201,7 +201,6 @@ const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: 
       {
         networkId: "n1",
         networkName: "front",
-        revision: 12,
         records: [{ name: "web", addresses: ["10.0.1.5", "10.0.1.6"], ttlSeconds: 5 }],
       },
     ],

@@ -334,12 +334,11 @@ export interface NativeSandbox {
   readonly ipv6?: string;
 }
 
-/** Names of one network, as of one revision of the cluster's state. */
+/** Names of one network. */
 export interface ResolverZone {
   readonly networkId: string;
   /** The network's name, so that NAME.NETWORK answers. */
   readonly networkName: string;
-  readonly revision: number;
   /** Lower-cased name -> addresses, of IPv4 and IPv6. */
   readonly records: readonly {
     readonly name: string;

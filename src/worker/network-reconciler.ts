@@ -70,7 +70,6 @@ export class NetworkReconciler {
   #running = false;
   #wanted = false;
   #pass = 0;
-  #zoneRevision = 0;
   #retryMs = retryMsMin;
   /** The failures that were logged last, so that each is logged once. */
   #told = "";
@@ -222,11 +221,8 @@ export class NetworkReconciler {
     const want = planNetworks({ ...assignment, locals, users });
     try {
       const kernel = await this.#applyNetworks(want);
-      // Revisions of assignments begin anew with each session.
-      this.#zoneRevision = Math.max(this.#zoneRevision + 1, this.#options.clock.now());
       const names = await this.#resolver.apply({
         assignment,
-        revision: this.#zoneRevision,
         locals,
         networkIds: new Set([...want.sandboxes.values()].map((item) => item.networkId)),
         users,

@@ -15,8 +15,6 @@ const shortIdDigits = 12;
 
 export interface ResolverInput {
   readonly assignment: NetworkAssignment;
-  /** Higher each time, also than those of daemons before this one: the resolver ignores a zone that is older than its own. */
-  readonly revision: number;
   /** Networks that this node has for itself. */
   readonly locals: readonly LocalNetwork[];
   /** Networks that are up on this node. */
@@ -57,7 +55,9 @@ export class ResolverReconciler {
     const clients = new Map(clientsOf(input).map((client) => [client.containerId, client]));
     const known = this.#told ?? { zones: new Map(), clients: new Map() };
     const update = {
-      zones: [...zones.values()].filter((zone) => known.zones.get(zone.networkId) !== textOf(zone)),
+      zones: [...zones.values()].filter(
+        (zone) => known.zones.get(zone.networkId) !== JSON.stringify(zone),
+      ),
       clients: [...clients.values()].filter(
         (client) => known.clients.get(client.containerId) !== JSON.stringify(client),
       ),
@@ -72,7 +72,7 @@ export class ResolverReconciler {
       clients.delete(id);
     }
     this.#told = {
-      zones: new Map([...zones].map(([id, zone]) => [id, textOf(zone)])),
+      zones: new Map([...zones].map(([id, zone]) => [id, JSON.stringify(zone)])),
       clients: new Map([...clients].map(([id, client]) => [id, JSON.stringify(client)])),
     };
     return refused;
@@ -110,7 +110,6 @@ function zonesOf({
   assignment,
   locals,
   networkIds,
-  revision,
   users,
 }: ResolverInput): readonly ResolverZone[] {
   const { endpoints, networks, peers } = assignment;
@@ -120,7 +119,7 @@ function zonesOf({
     // Services find each other on networks that they share by choice: the ingress network is none.
     ...networks
       .filter(({ id, spec }) => networkIds.has(id) && !spec.ingress)
-      .map((network) => zoneOf(network, peers, endpoints, revision, shortIdOf)),
+      .map((network) => zoneOf(network, peers, endpoints, shortIdOf)),
     ...locals
       .filter((network) => networkIds.has(network.id) && hasNames(network))
       .map((network) => localZoneOf(network, attached)),
@@ -173,9 +172,4 @@ function clientsOf(input: ResolverInput): readonly ResolverClient[] {
 /** The resolver asks by IPv4 alone: other servers are left out, as libc does with those that it does not understand. */
 function isServer(text: string): boolean {
   return parseIpv4(text) !== null;
-}
-
-/** A zone as text without its revision: it is sent again only when its names differ. */
-function textOf(zone: ResolverZone): string {
-  return JSON.stringify({ ...zone, revision: 0 });
 }

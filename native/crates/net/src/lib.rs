@@ -127,7 +127,7 @@ impl NetHandler {
         Ok(json!({ "answered": answered }))
     }
 
-    /// Applies `{zones, clients, removeZones, removeClients}`: upserts, then removals. An older revision of a zone is ignored.
+    /// Applies `{zones, clients, removeZones, removeClients}`: upserts, then removals.
     pub fn resolver(&self, body: &Value) -> Result<Value, Failure> {
         self.resolver.update(body)?;
         Ok(json!({}))

@@ -24,7 +24,6 @@ const DNS_PORT: u16 = 53;
 pub struct ZoneMessage {
     pub network_id: String,
     pub network_name: String,
-    pub revision: u64,
     pub records: Vec<RecordMessage>,
 }
 
@@ -90,15 +89,8 @@ pub enum Answer {
 }
 
 impl Zones {
-    /// Puts a zone, unless a newer revision is there. A name that cannot be one is left out and told: it keeps no other from working.
+    /// Puts a zone. A name that cannot be one is left out and told: it keeps no other from working.
     pub fn put_zone(&mut self, message: ZoneMessage) -> Result<Vec<String>, String> {
-        if self
-            .zones
-            .get(&message.network_id)
-            .is_some_and(|held| held.message.revision > message.revision)
-        {
-            return Ok(Vec::new());
-        }
         if self.zones.len() >= ZONES_MAX && !self.zones.contains_key(&message.network_id) {
             return Err(format!("there are already {ZONES_MAX} zones, the limit"));
         }
@@ -333,7 +325,7 @@ mod tests {
         }
     }
 
-    fn zone(id: &str, name: &str, revision: u64, records: &[(&str, &[&str])]) -> ZoneMessage {
+    fn zone(id: &str, name: &str, records: &[(&str, &[&str])]) -> ZoneMessage {
         let record = |(name, addresses): &(&str, &[&str])| RecordMessage {
             name: (*name).into(),
             addresses: addresses.iter().map(|text| (*text).into()).collect(),
@@ -342,7 +334,6 @@ mod tests {
         ZoneMessage {
             network_id: id.into(),
             network_name: name.into(),
-            revision,
             records: records.iter().map(record).collect(),
         }
     }
@@ -357,13 +348,12 @@ mod tests {
         }
     }
 
-    fn house() -> Zones {
+    fn two_networks() -> Zones {
         let mut directory = Zones::default();
         directory
             .put_zone(zone(
                 "n1",
                 "Front",
-                3,
                 &[
                     ("web", &["10.0.1.2"]),
                     ("tasks.web", &["10.0.1.3", "10.0.1.4"]),
@@ -378,7 +368,6 @@ mod tests {
             .put_zone(zone(
                 "n2",
                 "back",
-                3,
                 &[("web", &["10.0.2.2"]), ("db", &["10.0.2.9", "fd00::9"])],
             ))
             .unwrap();
@@ -423,7 +412,7 @@ mod tests {
 
     #[test]
     fn questions_have_these_answers() {
-        let directory = house();
+        let directory = two_networks();
         for (who, name, kind, answer) in [
             ("a", "web", 1, "NoError 10.0.1.2/5"),
             ("a", "WEB.", 1, "NoError 10.0.1.2/5"),
@@ -469,35 +458,25 @@ mod tests {
     }
 
     #[test]
-    fn an_older_revision_is_ignored_and_the_same_one_replaces() {
-        let mut directory = house();
-        directory.put_zone(zone("n2", "back", 2, &[])).unwrap();
-        assert_eq!(ask(&directory, "b", "db", 1), "NoError 10.0.2.9/5");
+    fn a_zone_replaces_the_one_of_its_network() {
+        let mut directory = two_networks();
         directory
-            .put_zone(zone("n2", "back", 3, &[("db", &["10.0.2.8"])]))
+            .put_zone(zone("n2", "back", &[("db", &["10.0.2.8"])]))
             .unwrap();
         assert_eq!(ask(&directory, "b", "db", 1), "NoError 10.0.2.8/5");
         assert!(directory.remove_zone("n2") && !directory.remove_zone("n2"));
-        directory
-            .put_zone(zone("n2", "back", 1, &[("db", &["10.0.2.7"])]))
-            .unwrap();
-        assert_eq!(
-            ask(&directory, "b", "db", 1),
-            "NoError 10.0.2.7/5",
-            "a zone that was removed may begin again"
-        );
     }
 
     #[test]
     fn wrong_values_are_left_out_and_told() {
-        let mut directory = house();
+        let mut directory = two_networks();
         let records = [
             ("db", &["10.0.2.300", "10.0.2.9"] as &[&str]),
             ("a..b", &["10.0.2.1"]),
             ("", &["10.0.2.1"]),
             ("web", &["10.0.2.2"]),
         ];
-        let left_out = directory.put_zone(zone("n2", "back", 9, &records)).unwrap();
+        let left_out = directory.put_zone(zone("n2", "back", &records)).unwrap();
         assert_eq!(
             left_out,
             [
@@ -530,7 +509,6 @@ mod tests {
             .put_zone(zone(
                 "n",
                 "n",
-                1,
                 &[("web", &["10.0.0.1", "10.0.0.2", "10.0.0.3"])],
             ))
             .unwrap();
