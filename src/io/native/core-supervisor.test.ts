@@ -44,10 +44,14 @@ test("a core of another build ends before ours starts, one of this build stays",
   // Speaks as much of the protocol as a start needs, and tells each life.
   const program = `#!${process.execPath}
 const { appendFileSync, rmSync } = require("node:fs");
+if (process.argv[2] === "hold-lookups") {
+  appendFileSync(${JSON.stringify(join(directory, "held"))}, process.argv.slice(3).join(" "));
+  process.exit(0);
+}
 appendFileSync(${JSON.stringify(join(directory, "lives"))}, "life\\n");
 require("node:net").createServer((socket) => socket.on("data", (bytes) => {
   const { id, call } = JSON.parse(bytes.subarray(4).toString());
-  const value = call === "hello" ? { version: 1, pid: process.pid, binary: "x", cgroup: "v2" } : {};
+  const value = call === "hello" ? { version: 1, pid: process.pid, binary: "x", cgroup: "v2" } : { containers: [{ pid: 7 }, { pid: 0 }] };
   const reply = Buffer.from(JSON.stringify({ id, ok: true, value }));
   const head = Buffer.alloc(4);
   head.writeUInt32BE(reply.length);
@@ -67,6 +71,7 @@ require("node:net").createServer((socket) => socket.on("data", (bytes) => {
     await rename(`${binary}.new`, binary);
     (await spawnCore(options)).close();
     expect(lives()).toBe(2);
+    expect(readFileSync(join(directory, "held"), "utf8")).toBe("/proc/7/ns/net");
   } finally {
     const native = connectNative({ socketPath, log: silentLog });
     await native.ready();

@@ -1,8 +1,10 @@
 /** Keeps a resident `shoal-core serve` running: detached, so that it outlives this process; started again when it is gone. */
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { closeSync, mkdirSync, openSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { dirname, join } from "node:path";
+import { promisify } from "node:util";
+import type { NativeCore } from "../../engine/native-core.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { connectNative } from "./client.ts";
@@ -87,7 +89,7 @@ class ProcessSupervisor implements CoreSupervisor {
 
   #revive(): void {
     if (this.#closed) return;
-    if (Date.now() - this.#startedAt > settledMs) this.#waitMs = restartMsMin;
+    if (performance.now() - this.#startedAt > settledMs) this.#waitMs = restartMsMin;
     const waitMs = this.#waitMs;
     this.#waitMs = Math.min(this.#waitMs * 2, restartMsMax);
     this.#timer = setTimeout(() => {
@@ -124,12 +126,25 @@ class ProcessSupervisor implements CoreSupervisor {
     });
     try {
       await Promise.race([native.ready(), late]);
+      await Promise.race([this.#holdLookups(native), late]);
       // Its end may cut the answer off.
       await native.call("shutdown", {}).catch(() => {});
       await Promise.race([ended, late]);
     } finally {
       clearTimeout(timer);
       native.close();
+    }
+  }
+
+  /** A core of the first release leaves its containers' name lookups to be refused when it ends; with this they are asked again. */
+  async #holdLookups(native: NativeCore): Promise<void> {
+    const { binary, log } = this.#options;
+    try {
+      const { containers } = await native.call("list", {});
+      const paths = containers.filter(({ pid }) => pid > 0).map(({ pid }) => `/proc/${pid}/ns/net`);
+      if (paths.length > 0) await promisify(execFile)(binary, ["hold-lookups", ...paths]);
+    } catch (error) {
+      log.warn({ error: messageOf(error) }, "name lookups may fail until the new core runs");
     }
   }
 
@@ -142,7 +157,7 @@ class ProcessSupervisor implements CoreSupervisor {
     const logPath = join(execRoot, "core.log");
     const output = openSync(logPath, "a", 0o600);
     let ended: string | null = null;
-    let deadline = Date.now() + startTimeoutMs;
+    let deadline = performance.now() + startTimeoutMs;
     try {
       const child = spawn(
         binary,
@@ -155,16 +170,16 @@ class ProcessSupervisor implements CoreSupervisor {
       });
       child.once("exit", (code, signal) => {
         ended = `it ended with ${signal ?? `code ${code}`}`;
-        deadline = Math.min(deadline, Date.now() + otherStartMs);
+        deadline = Math.min(deadline, performance.now() + otherStartMs);
       });
       child.unref();
       log.info({ pid: child.pid ?? 0 }, "native core started");
     } finally {
       closeSync(output);
     }
-    this.#startedAt = Date.now();
+    this.#startedAt = performance.now();
     for (let pollMs = startPollMsMin; ; pollMs = Math.min(pollMs * 1.2, startPollMsMax)) {
-      const isLate = Date.now() > deadline;
+      const isLate = performance.now() > deadline;
       const socket = await connected(socketPath);
       if (socket !== null || this.#closed) return socket;
       if (isLate) {

@@ -18,12 +18,15 @@ mod validate;
 mod watcher;
 mod zygote;
 
+use shoal_net::resolver::hold_lookups;
+use shoal_protocol::Failure;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 const USAGE: &str = "usage:
   shoal-core serve --root DIR --socket PATH [--cgroup-parent PATH] [--pool N]
   shoal-core init [--keep] [--restart] -- COMMAND [ARG...]
+  shoal-core hold-lookups [NETNS...]
   shoal-core --help";
 /// Name and version, as `--version` and hello tell them.
 const BINARY: &str = concat!("shoal-core ", env!("CARGO_PKG_VERSION"));
@@ -37,11 +40,12 @@ enum Mode {
     Serve(serve::Options),
     Init(init_command::Options),
     Zygote(Option<u64>),
+    HoldLookups(Vec<PathBuf>),
 }
 
 fn main() -> ExitCode {
     let own = std::env::args_os().nth(1).is_some_and(|command| {
-        ["serve", "init", "zygote"]
+        ["serve", "init", "zygote", "hold-lookups"]
             .iter()
             .any(|name| command == *name)
     });
@@ -54,13 +58,10 @@ fn main() -> ExitCode {
         .collect();
     match parse(&args) {
         Ok(Mode::Zygote(open_files)) => zygote::run(open_files),
-        Ok(Mode::Serve(options)) => match serve::run(&options) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(failure) => {
-                eprintln!("shoal-core: {failure}");
-                ExitCode::FAILURE
-            }
-        },
+        Ok(Mode::Serve(options)) => exit_code(serve::run(&options)),
+        Ok(Mode::HoldLookups(paths)) => {
+            exit_code(paths.iter().try_for_each(|path| hold_lookups(path)))
+        }
         Ok(Mode::Init(options)) => {
             ExitCode::from(u8::try_from(init_command::run(&options)).unwrap_or(255))
         }
@@ -71,11 +72,22 @@ fn main() -> ExitCode {
     }
 }
 
+fn exit_code(outcome: Result<(), Failure>) -> ExitCode {
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            eprintln!("shoal-core: {failure}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 fn parse(args: &[String]) -> Result<Mode, String> {
     let (command, rest) = args.split_first().ok_or("no command")?;
     match command.as_str() {
         "serve" => parse_serve(rest).map(Mode::Serve),
         "init" => parse_init(rest).map(Mode::Init),
+        "hold-lookups" => Ok(Mode::HoldLookups(rest.iter().map(PathBuf::from).collect())),
         "zygote" => Ok(Mode::Zygote(
             rest.first().and_then(|text| text.parse().ok()),
         )),

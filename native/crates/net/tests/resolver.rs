@@ -93,9 +93,9 @@ fn put(handler: &NetHandler, zones: Value, clients: Value) {
         .unwrap();
 }
 
-fn zone(revision: u32, web: &[&str]) -> Value {
+fn zone(web: &[&str]) -> Value {
     let many: Vec<String> = (1..=100).map(|last| format!("10.0.9.{last}")).collect();
-    json!([{"networkId": "n1", "networkName": "front", "revision": revision, "records": [
+    json!([{"networkId": "n1", "networkName": "front", "records": [
         {"name": "web", "addresses": web, "ttlSeconds": 5}, {"name": "tasks.many", "addresses": many, "ttlSeconds": 0},
     ]}])
 }
@@ -187,11 +187,7 @@ fn containers_are_answered_across_restarts() {
     let (h1, _) = world.two_hosts();
     let (c1, c2) = (world.namespace("c1"), world.namespace("c2"));
     let handler = world.handler(&h1, "h1");
-    put(
-        &handler,
-        zone(2, &["10.0.9.2", "10.0.9.3"]),
-        client("c1", &[]),
-    );
+    put(&handler, zone(&["10.0.9.2", "10.0.9.3"]), client("c1", &[]));
     let web = vec![Ipv4Addr::new(10, 0, 9, 2), Ipv4Addr::new(10, 0, 9, 3)];
     assert_eq!(ask(&c1, "web", A), (0, false, web.clone()));
     assert_eq!(ask(&c1, "WEB.Front", A), (0, false, web.clone()));
@@ -238,9 +234,7 @@ fn containers_are_answered_across_restarts() {
     handler.container_started("late");
     assert_eq!(ask(&late, "web", A).2, web);
 
-    // A newer revision, then an older one that comes late.
-    put(&handler, zone(4, &["10.0.9.9"]), json!([]));
-    put(&handler, zone(3, &["10.0.9.8"]), json!([]));
+    put(&handler, zone(&["10.0.9.9"]), json!([]));
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 9)]);
 
     // The core is killed and started again: nobody needs to tell it anything.
@@ -282,7 +276,7 @@ fn containers_are_answered_across_restarts() {
             .join("resolver.json.unreadable")
             .exists()
     );
-    put(&handler, zone(1, &["10.0.9.1"]), client("c1", &[]));
+    put(&handler, zone(&["10.0.9.1"]), client("c1", &[]));
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 1)]);
     // A wrong value keeps nobody from being answered.
     put(&handler, json!([]), client("c1", &["no address"]));
@@ -305,7 +299,7 @@ fn other_names_are_asked_of_the_hosts_servers() {
     // The first server is not there: its refusal makes the next one be asked at once.
     put(
         &handler,
-        zone(1, &["10.0.9.2"]),
+        zone(&["10.0.9.2"]),
         client("c1", &["10.77.0.1:5999", "10.77.0.1:5353"]),
     );
     put(&handler, json!([]), client("c2", &["10.77.0.1:5354"]));
@@ -404,7 +398,7 @@ fn name_servers_run_in_containers_and_are_asked_there() {
     let handler = world.handler(&h1, "h1");
     let mut asking = client("c1", &["10.5.0.2"]);
     asking[0]["inside"] = json!(true);
-    put(&handler, zone(1, &["10.0.9.2"]), asking);
+    put(&handler, zone(&["10.0.9.2"]), asking);
     put(&handler, json!([]), client("c2", &[]));
     let _server = NameServer::start(&c2, "0.0.0.0:53");
     assert_eq!(
@@ -431,7 +425,7 @@ fn servers_of_a_users_choice_are_asked_from_inside() {
     let handler = world.handler(&h1, "h1");
     let asked_from = |inside: bool| json!([{"containerId": "c1", "networkIds": ["n1"], "upstreams": ["127.0.0.1:5355"], "inside": inside}]);
     // The first answer brings loopback up, which the server needs.
-    put(&handler, zone(1, &["10.0.9.2"]), asked_from(true));
+    put(&handler, zone(&["10.0.9.2"]), asked_from(true));
     let _server = NameServer::start(&c1, "127.0.0.1:5355");
     let foreign = vec![Ipv4Addr::new(192, 0, 2, 7)];
     assert_eq!(ask(&c1, "example.org", A), (0, false, foreign.clone()));
@@ -452,7 +446,7 @@ fn many_questions_at_once() {
         .map(|number| world.namespace(&format!("c{number}")))
         .collect();
     let handler = world.handler(&h1, "h1");
-    put(&handler, zone(1, &["10.0.9.2"]), json!([]));
+    put(&handler, zone(&["10.0.9.2"]), json!([]));
     for number in 0..containers.len() {
         put(&handler, json!([]), client(&format!("c{number}"), &[]));
     }
@@ -492,4 +486,22 @@ fn many_questions_at_once() {
         assert_eq!(served, 32);
         Ok(())
     });
+}
+
+#[test]
+fn held_lookups_are_not_refused_while_no_resolver_listens() {
+    if !can_run("held_lookups_are_not_refused_while_no_resolver_listens") {
+        return;
+    }
+    let mut world = World::new();
+    let container = world.namespace("c1");
+    assert!(
+        busybox(&container, &["ip", "link", "set", "lo", "up"])
+            .status
+            .success()
+    );
+    let failure = || udp(&container, &question("web", A)).unwrap_err().kind();
+    assert_eq!(failure(), io::ErrorKind::ConnectionRefused);
+    shoal_net::resolver::hold_lookups(&container).unwrap();
+    assert_eq!(failure(), io::ErrorKind::WouldBlock);
 }

@@ -183,6 +183,23 @@ impl Resolver {
     }
 }
 
+/// Lets lookups in the network namespace at `path` wait instead of fail while no core runs. Cores of the first release did not see to that.
+/// The caller's own namespace is left alone, and one that is gone is no failure.
+pub fn hold_lookups(path: &Path) -> Result<(), Failure> {
+    let doing = format!("holding name lookups in {}", path.display());
+    let namespace = match namespace::open(path) {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
+            return Ok(());
+        }
+        other => File::from(other.doing(&doing)?),
+    };
+    let own = std::fs::metadata("/proc/self/ns/net").doing(&doing)?;
+    if namespace.metadata().doing(&doing)?.ino() == own.ino() {
+        return Ok(());
+    }
+    sockets::hold(&namespace.into()).doing(&doing)
+}
+
 /// Tells what was left out, and gives the failure when nothing was put.
 fn put(doing: &str, outcome: Result<Vec<String>, String>) -> Option<Failure> {
     match outcome {

@@ -51,14 +51,19 @@ fn kernel(error: NetlinkError) -> io::Error {
     )
 }
 
-/// Changes the ports of questions and answers on their way, in the calling thread's namespace. Without the kernel's memory of connections, which would
-/// slow down all that the container sends.
-fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
+/// Has questions go unanswered instead of refused while nothing listens for them in this namespace.
+pub fn hold(namespace: &OwnedFd) -> io::Result<()> {
+    namespace::inside(namespace, || {
+        let changed = Filter::open().commit(AF_INET, drop_refusals);
+        changed.map_err(kernel)
+    })
+}
+
+/// A question that comes while the core restarts is asked again after silence, but fails for good after a refusal.
+fn drop_refusals(transaction: &mut Transaction) {
     transaction.table();
-    transaction.hooked_chain("questions", AFTER_CONNECTIONS);
-    transaction.hooked_chain("answers", BEFORE_CONNECTIONS);
-    // A question that comes while the core restarts is asked again after silence, but fails for good after a refusal.
-    transaction.rule("answers", |rule| {
+    transaction.hooked_chain("refusals", BEFORE_CONNECTIONS);
+    transaction.rule("refusals", |rule| {
         rule.load(0, IP_SOURCE)
             .equals(0, &ADDRESS.octets())
             .meta(0, Meta::Protocol)
@@ -67,6 +72,14 @@ fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
             .equals(0, &[ICMP_UNREACHABLE])
             .verdict(NF_DROP)
     });
+}
+
+/// Changes the ports of questions and answers on their way, in the calling thread's namespace. Without the kernel's memory of connections, which would
+/// slow down all that the container sends.
+fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
+    drop_refusals(transaction);
+    transaction.hooked_chain("questions", AFTER_CONNECTIONS);
+    transaction.hooked_chain("answers", BEFORE_CONNECTIONS);
     for (protocol, port) in [(Protocol::Udp, udp), (Protocol::Tcp, tcp)] {
         for (chain, address, field, from, to) in [
             ("questions", IP_DESTINATION, DESTINATION_PORT, PORT, port),
