@@ -10,7 +10,7 @@ export const contextMegabytes = 200;
 export const cachedSteps = 20;
 export const registryPort = 5001;
 export const image: string = `127.0.0.1:${registryPort}/big:1`;
-export const commandMsMax = 600_000;
+export const commandMsMax = 1_200_000;
 
 export interface Bench {
   readonly ours: LoneNode;
@@ -19,6 +19,8 @@ export interface Bench {
   readonly folder: string;
   readonly megabytes: number;
   readonly rounds: number;
+  /** What each node of a swarm may send, as tc(8) reads it. */
+  readonly linkRate: string;
   /** Prints a figure, its goal, and whether that is met. */
   goal(figure: string, goal: string, isMet: boolean): void;
 }

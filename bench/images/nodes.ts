@@ -4,10 +4,9 @@ import { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { type Bench, commandMsMax, docker, image, packedBytes, secondsOf } from "./engines.ts";
 
 const takers = 16;
-const linkRate = "200mbit";
 
 /** Limits what a node sends; answers the function that tells how many bytes that were. */
-async function slowLink(node: LoneNode): Promise<() => Promise<number>> {
+async function slowLink(node: LoneNode, linkRate: string): Promise<() => Promise<number>> {
   const [, link = ""] = (
     await node.inside("ip", "-o", "address", "show", "to", node.address)
   ).split(/\s+/);
@@ -31,7 +30,7 @@ async function slowLink(node: LoneNode): Promise<() => Promise<number>> {
 }
 
 export async function nodes(bench: Bench): Promise<void> {
-  const { ours, folder, goal } = bench;
+  const { ours, folder, linkRate, goal } = bench;
   const workers: LoneNode[] = [];
   const deploy = (name: string, count: number, ...words: string[]) =>
     secondsOf(async () => {
@@ -60,10 +59,10 @@ export async function nodes(bench: Bench): Promise<void> {
       workers.push(node);
       await node.start();
       await node.docker("swarm", "join", "--token", token, `${ours.address}:2377`);
-      await slowLink(node);
+      await slowLink(node, linkRate);
     }
     await ours.nodesReady(workers.length + 1);
-    const sent = await slowLink(ours);
+    const sent = await slowLink(ours, linkRate);
 
     // Names lead to a port of each node's loopback where nothing listens.
     const [built, big] = ["127.0.0.1:1/built", "127.0.0.1:1/big"];
@@ -96,6 +95,8 @@ export async function nodes(bench: Bench): Promise<void> {
       "at most 4",
       copies <= 4,
     );
+    const tasks = (await docker(ours, "service", "ps", "--quiet", "all")).trim().split("\n").length;
+    goal(`${tasks - takers} tasks were replaced meanwhile`, "none", tasks === takers);
     goal(
       `with links of ${linkRate} they take ${all.toFixed(0)} s, one takes ${one.toFixed(0)} s`,
       "at most 5 times",

@@ -36,6 +36,7 @@ runMain("bench images", async () => {
     options: {
       rounds: { type: "string", default: "3" },
       megabytes: { type: "string", default: "1000" },
+      link: { type: "string", default: "50mbit" },
       only: { type: "string", default: names.join(",") },
     },
   });
@@ -67,7 +68,7 @@ runMain("bench images", async () => {
     for (const [name, part] of Object.entries(parts)) {
       if (!wanted.includes(name)) continue;
       say(`\n== ${name}: ${cpus().length} CPUs, load ${loadavg()[0]?.toFixed(2)}`);
-      await part({ ours, dockerd, folder, megabytes, rounds, goal });
+      await part({ ours, dockerd, folder, megabytes, rounds, linkRate: values.link, goal });
     }
   } finally {
     for (const node of engines) await node.destroy();

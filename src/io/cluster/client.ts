@@ -4,7 +4,12 @@ import type { IncomingMessage } from "node:http";
 import { Agent, type RequestOptions, request } from "node:https";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { connect as connectTls, type PeerCertificate } from "node:tls";
+import {
+  connect as connectTls,
+  createSecureContext,
+  type PeerCertificate,
+  type SecureContext,
+} from "node:tls";
 import { WebSocket } from "ws";
 import { type ErrorCode, failure, messageOf } from "../../lib/errors.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
@@ -28,6 +33,9 @@ import { channelOf } from "./ws-channel.ts";
 
 /** Silence after which a connection to a node's API is asked for a sign of life, in ms. */
 const aliveMs = 5_000;
+
+/** Connections for blobs stay open: a node that waits for its turn asks several others each second, and a handshake costs more than the question. */
+const blobAgent = new Agent({ keepAlive: true, maxCachedSessions: 0 });
 
 /** Splits `host:port`; the port defaults to 2377. */
 function splitAddress(address: string): { readonly host: string; readonly port: number } {
@@ -144,7 +152,7 @@ export async function openSocket(
   const { host, port } = splitAddress(address);
   const socket = new WebSocket(`wss://${host}:${port}${path}`, {
     // By an agent, because ws types know only a yes-or-no checkServerIdentity.
-    agent: new Agent(clientOptions(identity, "manager")),
+    agent: new Agent({ secureContext: contextOf(identity), checkServerIdentity: managersOnly }),
     handshakeTimeout: connectTimeoutMs * slowdown,
     perMessageDeflate: false,
     maxPayload: messageBytesMax,
@@ -271,6 +279,7 @@ export async function getBlob(
       port,
       path: `${clusterPaths.blobs}/${path}`,
       method: "GET",
+      agent: blobAgent,
       signal,
     },
     null,
@@ -308,6 +317,16 @@ function clientOptions(identity: TlsIdentity, role: "manager" | null) {
   };
 }
 
+/** Reading key and certificates costs as much as a handshake, and a node without a leader dials again and again. */
+const contexts = new WeakMap<TlsIdentity, SecureContext>();
+
+function contextOf(identity: TlsIdentity): SecureContext {
+  const { caPem: ca, certificatePem: cert, keyPem: key } = identity;
+  const context = contexts.get(identity) ?? createSecureContext({ ca, cert, key });
+  contexts.set(identity, context);
+  return context;
+}
+
 /** Refuses a server whose certificate, though the cluster's own, is not a manager's. */
 function managersOnly(host: string, certificate: PeerCertificate): Error | undefined {
   return identityIn(certificate)?.role === "manager"
@@ -331,16 +350,25 @@ async function send(
     // A machine that is gone does not even connect: others are asked sooner.
     let waitMs = Math.min(timeout, connectTimeoutMs);
     const outgoing = request({ agent: false, ...options, timeout: waitMs }, resolve);
-    outgoing.once("socket", (socket) =>
-      socket.once("connect", () => {
+    outgoing.once("socket", (socket) => {
+      const connected = (): void => {
         waitMs = timeout;
         socket.setTimeout(timeout);
-      }),
-    );
+      };
+      if (outgoing.reusedSocket) connected();
+      else socket.once("connect", connected);
+    });
     outgoing.once("timeout", () => outgoing.destroy(new Error(`no answer in ${waitMs} ms`)));
-    outgoing.once("error", (error) =>
-      reject(failure("unavailable", `${doing}: ${messageOf(error)}`, error)),
-    );
+    let isAnswered = false;
+    outgoing.once("response", () => {
+      isAnswered = true;
+    });
+    outgoing.once("error", (error: NodeJS.ErrnoException) => {
+      // The node has closed an idle connection just when it was used again.
+      if (outgoing.reusedSocket && !isAnswered && error.code === "ECONNRESET") {
+        resolve(send(options, body, doing));
+      } else reject(failure("unavailable", `${doing}: ${messageOf(error)}`, error));
+    });
     outgoing.end(body === null ? undefined : JSON.stringify(body));
   });
 }

@@ -5,7 +5,7 @@ import { type FileHandle, mkdir, open, readdir, rm, stat } from "node:fs/promise
 import { join } from "node:path";
 import { type ContentStore, type Digest, hexOf } from "../../image/content-store.ts";
 import type { BlobSource, Descriptor } from "../../image/registry.ts";
-import { after, type Clock } from "../../lib/clock.ts";
+import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
@@ -233,7 +233,7 @@ export class BlobFetcher {
 
   /** A signal that also ends when nothing is heard for too long. */
   #silence(digest: Digest, signal: AbortSignal) {
-    const { clock } = this.#options;
+    const clock = monotonic(this.#options.clock);
     const quiet = new AbortController();
     let heardAt = clock.now();
     let forget = () => {};

@@ -10,6 +10,8 @@ import { digestOf } from "./content-store.ts";
 
 /** Blobs that are sent at the same time; who asks more is sent to those that have them already. */
 const sendsMax = 4;
+/** How long a node that reads nothing of a blob keeps its turn. It goes on from there when it asks again. */
+const stalledMsMax = 60_000;
 /** Blobs of which it is known who took them. */
 const takenMax = 1_000;
 /** Nodes that are known to have taken one blob, and those that are named to one asker. */
@@ -42,7 +44,7 @@ export class PeerBlobs {
     this.#clock = clock;
   }
 
-  /** Writes the blob from `?offset` on; with `?manifest` what leads to the image that the digest pins; with `?name` what that stands for here. With `?refer` the asker takes the names of other holders instead, so that this node does not feed a whole cluster. `address` is the asker's. */
+  /** Writes the blob from `?offset` on; with `?manifest` what leads to the image that the digest pins; with `?name` what that stands for here. With `?refer` the asker takes the names of other holders instead, so that this node does not feed a whole cluster. With `?small` it does not wait for a turn. `address` is the asker's. */
   async answer(
     digest: Digest,
     query: URLSearchParams,
@@ -73,7 +75,7 @@ export class PeerBlobs {
       takers !== undefined &&
       this.#clock.now() < takers.referUntil &&
       !takers.addresses.includes(asker);
-    if (refers || this.#sending >= sendsMax) {
+    if (refers || (this.#sending >= sendsMax && !query.has("small"))) {
       const holders = takers?.addresses.splice(0, takersTold) ?? [];
       // Asked less the more they were named.
       takers?.addresses.push(...holders);
@@ -87,6 +89,7 @@ export class PeerBlobs {
       const bytes = await this.#images.openBlob(digest, offset);
       response.writeHead(200, { "content-type": "application/octet-stream" });
       response.flushHeaders();
+      response.setTimeout(stalledMsMax, () => response.destroy());
       for await (const chunk of bytes) {
         if (response.destroyed) return;
         size += chunk.byteLength;

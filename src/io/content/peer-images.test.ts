@@ -157,10 +157,16 @@ test("a busy node names those that took the blob from it", async () => {
   if (others === null) throw new Error("no node has it");
   // As many as one node sends at once; the next one is sent to the taker, which has turns of its own.
   const streams = await Promise.all(
-    Array.from({ length: 5 }, () => others.source.blob(descriptor, 0, signal)),
+    Array.from({ length: 5 }, () =>
+      others.source.blob({ ...descriptor, size: 2 ** 30 }, 0, signal),
+    ),
   );
+  expect(senders.slice(-5).filter((sender) => sender === second)).toHaveLength(1);
+  // A small blob does not wait for a turn.
+  streams.push(await others.source.blob(descriptor, 0, signal));
+  expect(senders.at(-1)).toBe(first);
   release();
-  expect(await Promise.all(streams.map(textOf))).toEqual(Array(5).fill("0123456789"));
+  expect(await Promise.all(streams.map(textOf))).toEqual(Array(6).fill("0123456789"));
 });
 
 test.each([

@@ -11,12 +11,15 @@ import type { TlsIdentity } from "../cluster/listener.ts";
 import { readBytes } from "../registry/read.ts";
 import { abortable } from "./abortable.ts";
 import { digestOf } from "./content-store.ts";
+import { SourceBusy } from "./persist.ts";
 
 /** Largest manifest, in bytes. */
 const manifestBytesMax: number = 4 * 1024 * 1024;
-/** Wait before a node that sends to others is asked again, and how often that is done for one blob. */
+/** Bytes of a blob that a busy node sends all the same: a configuration must not wait behind layers. */
+const smallBytesMax: number = 1024 * 1024;
+/** Wait before a node that sends to others is asked again, and how often that is done in one attempt. */
 const busyMs = 1_000;
-const busyTriesMax = 20;
+const busyTriesMax = 15;
 /** Tries in which the named holders do not have the blob, as while they check it, before their source has to send it itself. */
 const missesMax = 10;
 /** Holders that are asked in one try. */
@@ -98,13 +101,15 @@ class PeerSource implements BlobSource {
     return { descriptor: { mediaType: "", digest: reference, size: bytes.length }, bytes };
   }
 
-  async blob({ digest }: Descriptor, offset: number, signal: AbortSignal) {
-    return await this.#open(digest, { offset: String(offset) }, signal);
+  async blob({ digest, size }: Descriptor, offset: number, signal: AbortSignal) {
+    const query = { offset: String(offset), ...(size <= smallBytesMax && { small: "1" }) };
+    return await this.#open(digest, query, signal);
   }
 
   /** With `pinned` the manifest that leads to the image. */
   async read(digest: Digest, signal: AbortSignal, pinned: boolean): Promise<Uint8Array> {
-    const response = await this.#open(digest, pinned ? { manifest: "1" } : {}, signal);
+    const query = { small: "1", ...(pinned && { manifest: "1" }) };
+    const response = await this.#open(digest, query, signal);
     const bytes = await readBytes(response, manifestBytesMax, `${digest} of ${this.#address}`);
     this.#manifests.set(digestOf(bytes), bytes);
     return bytes;
@@ -133,7 +138,7 @@ class PeerSource implements BlobSource {
       );
       await abortable(wait, signal);
     }
-    throw failure("unavailable", `${this.#address} is busy sending images to other nodes`);
+    throw new SourceBusy(`${this.#address} is busy sending images to other nodes`);
   }
 
   /** Asks these nodes, and those that the busy ones name. Without the blob it answers the most hopeful reason. */
