@@ -42,6 +42,8 @@ export class Swarm {
   readonly storage: string;
   /** The marks in the names of this swarm's namespaces, cgroups and processes, once it is made. */
   marks: readonly string[] = [];
+  /** This box has a route to the machines: test files that run at the same time each need another one. */
+  readonly subnet: string = `10.77.${process.env["VITEST_POOL_ID"] ?? 0}.0/24`;
   readonly managers: readonly string[];
   readonly workers: readonly string[];
 
@@ -68,7 +70,7 @@ export class Swarm {
     const size = [
       ...["--managers", String(this.managers.length)],
       ...["--workers", String(this.workers.length)],
-      ...["--subnet", ownSubnet()],
+      ...["--subnet", this.subnet],
     ];
     try {
       await this.machine("cluster", "create", this.name, ...size, ...more);
@@ -272,11 +274,6 @@ export class Swarm {
     }
     await rm(this.storage, { recursive: true, force: true });
   }
-}
-
-/** This box has a route to the machines: test files that run at the same time each need another one. */
-function ownSubnet(): string {
-  return `10.77.${process.env["VITEST_POOL_ID"] ?? 0}.0/24`;
 }
 
 /** A root file system of busybox as a tar file in `folder`; answers its path. */

@@ -1,14 +1,17 @@
 /** One run: the swarm, its clients, the faults, and the checks behind them. */
 import { createRandom, type SimRandom } from "../../sim/random.ts";
 import { HttpEngineApi } from "../../src/cli/machine-api.ts";
+import { packageFile } from "../../src/cli/machine-package.ts";
 import { netnsPrograms } from "../../src/cli/programs.ts";
 import { parseFault } from "../../src/machine/faults/fault.ts";
 import { NetnsDriver } from "../../src/machine/netns/driver.ts";
 import { Machines } from "../../src/machine/provision.ts";
+import { QemuDriver } from "../../src/machine/qemu/driver.ts";
 import { MachineStore } from "../../src/machine/store.ts";
 import { until } from "../lib/command.ts";
 import { Swarm, webCommand } from "../lib/swarm.ts";
 import { page, Visitors } from "../lib/visitors.ts";
+import { makeVirtualMembers } from "./virtual-members.ts";
 import { Writers } from "./writers.ts";
 
 /** Words of `shoal machine fault`; those of `links` are between two machines. */
@@ -22,6 +25,11 @@ const ofMachines = [
   "full-disk",
   "failing-sync",
 ] as const;
+/** Faults that only virtual machines can have, and the one that they cannot. */
+const ofVirtualMachines = ["clock +10m", "clock -10m"] as const;
+const notOfVirtualMachines = "failing-sync";
+/** The `--slowdown` of all daemons when some run on an emulated processor. */
+const virtualSlowdown = 3;
 const ofLinks = ["partition", "one-way"] as const;
 /** How long a fault stays, and how long all is well before the next, in milliseconds. */
 const stayMs = { least: 2_000, most: 15_000 } as const;
@@ -36,6 +44,8 @@ export interface MachineFaultsOptions {
   readonly seed: number;
   readonly seconds: number;
   readonly keep: boolean;
+  /** The first manager and the first worker are virtual machines. */
+  readonly virtual: boolean;
   readonly say: (line: string) => void;
 }
 
@@ -44,25 +54,31 @@ export async function runMachineFaults(options: MachineFaultsOptions): Promise<r
   const { keep, say, seed } = options;
   const swarm = new Swarm("mf", 3, 2);
   let violations: readonly string[] | null = null;
-  await swarm.make("--disk", diskSize);
+  const machines = machinesOf(swarm, say);
+  const virtual = options.virtual ? [swarm.managers[0] ?? "", swarm.workers[0] ?? ""] : [];
+  const slowdown = `slowdown=${options.virtual ? virtualSlowdown : 1}`;
+  // A TLS handshake for each write would take all of an emulated processor.
+  const asked = swarm.managers.filter((name) => !virtual.includes(name));
   try {
+    if (options.virtual) await makeVirtualMembers(swarm, machines, virtual, [`--${slowdown}`]);
+    await swarm.make("--disk", diskSize, "--engine-opt", slowdown);
     await swarm.loadBusybox();
-    const [first = ""] = swarm.managers;
+    const [first = ""] = asked;
     const service = ["service", "create", "-d", "--name", "web", "--no-resolve-image"];
     const size = ["--replicas", String(replicas), "-p", `${port}:80`];
     await swarm.docker(first, ...service, ...size, "busybox:latest", ...webCommand);
     await swarm.converged(first, "web", replicas, { timeoutMs: wholeMsMax });
     const addresses = [...(await swarm.addresses()).values()];
     const visitors = new Visitors(addresses, port, 2, 50);
-    const writers = new Writers(swarm, createRandom(seed, "writers"));
+    const writers = new Writers(swarm, asked, createRandom(seed, "writers"));
     writers.start();
-    await breakAndHeal(swarm, createRandom(seed, "faults"), options);
+    await breakAndHeal(swarm, machines, virtual, createRandom(seed, "faults"), options);
     const healedAt = Date.now();
     violations = await notWhole(swarm, addresses);
     say(`whole ${((Date.now() - healedAt) / 1_000).toFixed(1)} s after the last fault`);
     await writers.stop();
-    const { asked, failed, slowestMs } = await visitors.leave();
-    say(`requests: ${asked}, failed under faults: ${failed}, slowest: ${slowestMs} ms`);
+    const { asked: requests, failed, slowestMs } = await visitors.leave();
+    say(`requests: ${requests}, failed under faults: ${failed}, slowest: ${slowestMs} ms`);
     violations = [...violations, ...(await writers.check())];
     const { acknowledged, refused, unknown } = writers.counts();
     say(`writes: ${acknowledged} acknowledged, ${refused} refused, ${unknown} unknown`);
@@ -73,29 +89,59 @@ export async function runMachineFaults(options: MachineFaultsOptions): Promise<r
   }
 }
 
+function machinesOf(swarm: Swarm, say: (line: string) => void): Machines {
+  const store = new MachineStore(swarm.storage);
+  const parts = { say, packageFile: async () => packageFile(null, swarm.storage, say) };
+  const drivers = [
+    new NetnsDriver(store, netnsPrograms(process.env)),
+    new QemuDriver(store, parts),
+  ];
+  return new Machines({ store, drivers, api: new HttpEngineApi(store.certificates) });
+}
+
+interface Kind {
+  readonly words: string;
+  readonly isLink: boolean;
+  /** The machines that can have it. */
+  readonly among: readonly string[];
+}
+
+function kindsOf(all: readonly string[], virtual: readonly string[]): Kind[] {
+  const others = all.filter((name) => !virtual.includes(name));
+  return [
+    ...virtual.flatMap((name) =>
+      ofVirtualMachines.map((words) => ({ words, isLink: false, among: [name] })),
+    ),
+    ...ofMachines.map((words) => ({
+      words,
+      isLink: false,
+      among: words === notOfVirtualMachines ? others : all,
+    })),
+    ...ofLinks.map((words) => ({ words, isLink: true, among: all })),
+  ];
+}
+
 /** Every kind once in a drawn order, and again until the time is over. */
 async function breakAndHeal(
   swarm: Swarm,
+  { faults }: Machines,
+  virtual: readonly string[],
   random: SimRandom,
   { seconds, say }: MachineFaultsOptions,
 ): Promise<void> {
-  const store = new MachineStore(swarm.storage);
-  const drivers = [new NetnsDriver(store, netnsPrograms(process.env))];
-  const { faults } = new Machines({ store, drivers, api: new HttpEngineApi() });
   const startedAt = Date.now();
   const isOver = (): boolean => Date.now() - startedAt > seconds * 1_000;
   let count = 0;
   for (let round = 0; round === 0 || !isOver(); round += 1) {
-    const kinds = [
-      ...ofMachines.map((words) => ({ words, isLink: false })),
-      ...ofLinks.map((words) => ({ words, isLink: true })),
-    ];
+    const kinds = kindsOf(swarm.machines, virtual);
     while (kinds.length > 0 && (round === 0 || !isOver())) {
-      const [{ words, isLink } = { words: "freeze", isLink: false }] = kinds.splice(
-        random.below(kinds.length),
+      // The founder still leads then, so the first jumps hit a leader's clock.
+      const isEarly = virtual.length > 0 && count < ofVirtualMachines.length;
+      const [{ words, isLink, among }] = kinds.splice(
+        isEarly ? 0 : random.below(kinds.length),
         1,
-      );
-      const machine = random.pick(swarm.machines);
+      ) as [Kind];
+      const machine = random.pick(among);
       const others = swarm.machines.filter((name) => name !== machine);
       const other = isLink ? random.pick(others) : null;
       const forMs = random.between(stayMs.least, stayMs.most);

@@ -7,21 +7,24 @@ import { serviceSpec } from "../raft-faults/workload.ts";
 
 const clients = 3;
 const writeTimeoutMs = 4_000;
-const readTimeoutMs = 10_000;
+const readTimeoutMs = 60_000;
 const pauseMs = 100;
 
 type Outcome = "acknowledged" | "refused" | "unknown";
 
 export class Writers {
   readonly #swarm: Swarm;
+  readonly #asked: readonly string[];
   readonly #random: SimRandom;
   readonly #agent = new Agent({ keepAlive: false });
   readonly #outcomes = new Map<string, Outcome>();
   #isStopping = false;
   #ended: Promise<unknown> = Promise.resolve();
 
-  constructor(swarm: Swarm, random: SimRandom) {
+  /** `asked` are the managers that get the writes. */
+  constructor(swarm: Swarm, asked: readonly string[], random: SimRandom) {
     this.#swarm = swarm;
+    this.#asked = asked;
     this.#random = random;
   }
 
@@ -62,7 +65,7 @@ export class Writers {
   async #write(client: number): Promise<void> {
     for (let number = 0; !this.#isStopping; number += 1) {
       const name = `ledger-${client}-${number}`;
-      const manager = this.#random.pick(this.#swarm.managers);
+      const manager = this.#random.pick(this.#asked);
       const spec = serviceSpec(name, null);
       const answer = await this.#ask(manager, "POST", "/services/create", spec, writeTimeoutMs);
       const isRefused =

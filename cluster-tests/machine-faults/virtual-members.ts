@@ -1,0 +1,51 @@
+/** Virtual machines in a swarm of namespaces: only they have a clock of their own that a fault can set. */
+import { readFileSync } from "node:fs";
+import { mkdir, symlink } from "node:fs/promises";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { pipeline } from "node:stream";
+import { connect } from "node:tls";
+import { eachAtOnce } from "../../src/machine/cluster.ts";
+import type { Machines } from "../../src/machine/provision.ts";
+import type { Swarm } from "../lib/swarm.ts";
+import { storage as sharedStorage } from "../lib/virtual-machines.ts";
+
+/** Makes these machines of the swarm with the qemu driver; `Swarm.make` then adds the others and joins all. */
+export async function makeVirtualMembers(
+  swarm: Swarm,
+  machines: Machines,
+  names: readonly string[],
+  daemonArguments: readonly string[],
+): Promise<void> {
+  // The disk image takes minutes to make, so it is the one that `script/test vm` keeps.
+  const cache = join(sharedStorage, "cache");
+  await mkdir(cache, { recursive: true });
+  await mkdir(swarm.storage, { recursive: true });
+  await symlink(cache, join(swarm.storage, "cache"));
+  await eachAtOnce(names, names.length, async (name) => {
+    await machines.create(
+      {
+        ...{ name, driver: "qemu", address: null, subnet: swarm.subnet, swarm: null },
+        ...{ cluster: swarm.name, role: swarm.managers.includes(name) ? "manager" : "worker" },
+        ...{ daemonArguments, daemonEnvironment: [], size: { processors: 1, memoryMb: 1024 } },
+      },
+      { keepOnFailure: false, progress: () => {} },
+    );
+    const record = await machines.store.get(name);
+    forward(swarm.socket(name), machines.driver("qemu").url(record), machines.store.certificates);
+  });
+}
+
+/** Serves a machine's TLS API at the socket where a machine of namespaces has its own, until this process ends. */
+function forward(socket: string, url: string, certificates: string): void {
+  const { hostname: host, port } = new URL(url);
+  const [ca, cert, key] = ["ca", "cert", "key"].map((name) =>
+    readFileSync(join(certificates, `${name}.pem`)),
+  );
+  createServer({ allowHalfOpen: true }, (client) => {
+    // Either side notices a broken connection by itself.
+    pipeline(client, connect({ host, port: Number(port), ca, cert, key }), client, () => {});
+  })
+    .listen(socket)
+    .unref();
+}
