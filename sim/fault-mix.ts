@@ -6,6 +6,7 @@ export type Fault =
   | "crash"
   | "power-off"
   | "pause"
+  | "clock-jump"
   | "sync-error"
   | "slow-disk"
   | "split"
@@ -49,6 +50,7 @@ const all: readonly Fault[] = [
   "crash",
   "power-off",
   "pause",
+  "clock-jump",
   "sync-error",
   "slow-disk",
   "split",

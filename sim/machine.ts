@@ -53,6 +53,7 @@ export class Machine {
   #manager: SimManager | null = null;
   #agent: Agent | null = null;
   #lives = 0;
+  #jumpMs = 0;
   /** The root that signed this node's certificate, which is all that the simulator knows of one. */
   #issuerKey = "";
   /** The daemon takes in one word of its managers after the other. */
@@ -104,7 +105,8 @@ export class Machine {
     if (this.#process !== null || this.#place === null) return;
     this.#powered = true;
     this.#lives += 1;
-    const { world, network, random, skewMs } = this.#parts;
+    const { world, network, random } = this.#parts;
+    const skewMs = this.#parts.skewMs + this.#jumpMs;
     const process: Process = { name: this.host, alive: true, pausedUntil: 0, skewMs };
     this.#process = process;
     this.#turn = Promise.resolve();
@@ -165,6 +167,12 @@ export class Machine {
   pause(durationMs: number): void {
     if (this.#process === null) return;
     this.#process.pausedUntil = this.#parts.world.after(durationMs);
+  }
+
+  /** Sets the wall clock wrong by so much; 0 sets it right again. */
+  setClock(jumpMs: number): void {
+    this.#jumpMs = jumpMs;
+    if (this.#process !== null) this.#process.skewMs = this.#parts.skewMs + jumpMs;
   }
 
   async #startManager(process: Process): Promise<void> {

@@ -9,11 +9,14 @@ import type { SimRandom } from "./random.ts";
 const cutMsMax = 12_000;
 const pauseMsMax = 5_000;
 const downMsMax = 10_000;
+/** Jumps of a wall clock, in ms, forward or back. */
+const jumpsMs = [5_000, 60_000, 3_600_000];
 
 export interface FaultCounts {
   crashes: number;
   powerOffs: number;
   pauses: number;
+  clockJumps: number;
   partitions: number;
   syncErrors: number;
   others: number;
@@ -27,6 +30,7 @@ export class Nemesis {
     crashes: 0,
     powerOffs: 0,
     pauses: 0,
+    clockJumps: 0,
     partitions: 0,
     syncErrors: 0,
     others: 0,
@@ -59,6 +63,7 @@ export class Nemesis {
       machine.disk.slowMsMax = 2;
       machine.executor.chaos = calmTasks;
       machine.disk.forgive();
+      machine.setClock(0);
       if (machine.process !== null) machine.process.pausedUntil = 0;
       machine.start();
     }
@@ -128,6 +133,9 @@ export class Nemesis {
         this.counts.pauses += 1;
         machine.pause(this.#random.between(50, pauseMsMax));
         return;
+      case "clock-jump":
+        this.#jump(this.#random.chance(500) ? (this.#leader() ?? machine) : machine);
+        return;
       case "sync-error":
         if (machine.manager === null) return;
         this.counts.syncErrors += 1;
@@ -194,6 +202,12 @@ export class Nemesis {
     this.counts.crashes += 1;
     machine.crash();
     this.#later(this.#random.between(20, downMsMax), "restart", () => machine.start());
+  }
+
+  #jump(machine: Machine): void {
+    this.counts.clockJumps += 1;
+    machine.setClock(this.#random.pick(jumpsMs) * this.#random.pick([1, -1]));
+    this.#later(this.#random.between(200, cutMsMax), "clock-right", () => machine.setClock(0));
   }
 
   /** Every daemon once, one after the other, as an upgrade does it. */

@@ -197,6 +197,7 @@ function summary(results: readonly RunResult[], seconds: number, scenario: Scena
     ["crashes", count(sum(({ faults }) => faults.crashes))],
     ["power-offs", count(sum(({ faults }) => faults.powerOffs))],
     ["pauses", count(sum(({ faults }) => faults.pauses))],
+    ["clock jumps", count(sum(({ faults }) => faults.clockJumps))],
     ["partitions", count(sum(({ faults }) => faults.partitions))],
     ["failed syncs", count(sum(({ faults }) => faults.syncErrors))],
     ["other faults", count(sum(({ faults }) => faults.others))],

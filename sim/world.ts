@@ -9,7 +9,7 @@ export interface Process {
   /** Nothing of it runs before this. */
   pausedUntil: number;
   /** By how much its wall clock is ahead, in ms. */
-  readonly skewMs: number;
+  skewMs: number;
 }
 
 interface Event {
@@ -112,6 +112,10 @@ export class World {
     return {
       now: () => (this.#now + process.skewMs) as InstantMs,
       wakeAt: (at, callback) => this.schedule(at - process.skewMs, what, callback, process),
+      monotonic: {
+        now: () => this.#now,
+        wakeAt: (at, callback) => this.schedule(at, what, callback, process),
+      },
     };
   }
 

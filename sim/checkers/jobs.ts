@@ -1,4 +1,5 @@
 /** Every slot of a job completes once in each run, as far as its node tells: what is known to have completed is not run again. */
+import type { InstantMs } from "../../src/lib/clock.ts";
 import type { Service } from "../../src/model/service.ts";
 import { slotKey, type Task } from "../../src/model/task.ts";
 import { isTerminal } from "../../src/model/task-state.ts";
@@ -56,10 +57,14 @@ export function jobMissing(
   view: View,
   { id, spec, job }: Service,
   nodeIds: readonly string[],
+  now: InstantMs,
 ): string | null {
   // It has a schedule, and no time of it has come yet.
   if (job?.startedAt === null) return null;
   const tasks = [...view.table("tasks").by("service", id)];
+  // A clock was ahead, and no time runs twice: the last run may be of an earlier spec until that time has come.
+  const times = [job?.scheduledAt, job?.startedAt, ...tasks.map(({ status }) => status.appliedAt)];
+  if (job?.scheduledAt !== undefined && times.some((at) => (at ?? 0) > now)) return null;
   if (tasks.some(({ jobIteration }) => jobIteration !== job?.iteration)) {
     return "tasks of an earlier run are left";
   }

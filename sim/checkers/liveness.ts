@@ -158,6 +158,7 @@ function serviceMissing(
       view,
       service,
       eligible.map(({ nodeId }) => nodeId),
+      cluster.world.now(),
     );
   }
   const waiting = waitingFor(view, service);

@@ -90,6 +90,15 @@ export const scenarios: readonly Scenario[] = [
     faultMs: 40_000,
     thinkMs: 300,
   })),
+  scenario("clock-jumps", "clocks are set wrong and right again while leaders change", (drawn) => ({
+    ...drawn,
+    managers: 3,
+    workers: 2,
+    faults: ["clock-jump", "clock-jump", "crash-leader", "power-off"],
+    everyMs: 3_000,
+    faultMs: 40_000,
+    thinkMs: 300,
+  })),
   scenario("managers", "managers alone, few requests: most time goes to consensus", (drawn) => ({
     ...drawn,
     workers: 0,

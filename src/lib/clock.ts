@@ -9,6 +9,13 @@ export interface Clock {
   now(): InstantMs;
   /** Calls back once at or after `at` (monotonic inside). The returned function forgets it. */
   wakeAt(at: InstantMs, callback: () => void): () => void;
+  /** The same timers on a time that nobody can set. Absent where `now` never jumps. Read it with `monotonic`. */
+  readonly monotonic?: Clock;
+}
+
+/** A clock for timeouts: it does not jump when the wall clock is set. Its instants are good for durations only. */
+export function monotonic(clock: Clock): Clock {
+  return clock.monotonic ?? clock;
 }
 
 /** The later one. */
@@ -26,8 +33,9 @@ export function sleep(clock: Clock, durationMs: number): Promise<void> {
   return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));
 }
 
-/** A clock on which every wait takes `factor` times as long. Its instants are good for durations only. */
-export function slowed(clock: Clock, factor: number): Clock {
+/** A monotonic clock on which every wait takes `factor` times as long. */
+export function slowed(wall: Clock, factor: number): Clock {
+  const clock = monotonic(wall);
   if (factor === 1) return clock;
   return {
     now: () => (clock.now() / factor) as InstantMs,

@@ -1,5 +1,5 @@
 /** Delays appends that only tell the commit index, so that the next append with entries can carry it. */
-import { after, type Clock, type InstantMs } from "../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import type { Message, PeerId, Transport } from "../raft/types.ts";
 import { commitNoticeMs } from "./limits.ts";
 
@@ -18,7 +18,7 @@ export class CommitNotices {
 
   constructor(transport: Transport, clock: Clock) {
     this.#transport = transport;
-    this.#clock = clock;
+    this.#clock = monotonic(clock);
   }
 
   send(messages: readonly Message[]): void {
@@ -52,8 +52,7 @@ export class CommitNotices {
     let oldest: InstantMs | null = null;
     const now = this.#clock.now();
     for (const [to, { message, sinceMs }] of this.#waiting) {
-      // A clock that was set back has waited long enough too.
-      if (now >= after(sinceMs, commitNoticeMs) || now < sinceMs) {
+      if (now >= after(sinceMs, commitNoticeMs)) {
         messages.push(message);
         this.#waiting.delete(to);
       } else oldest = oldest === null || sinceMs < oldest ? sinceMs : oldest;

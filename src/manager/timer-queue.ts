@@ -1,5 +1,5 @@
 /** When to look at which key again: the earliest time of each, and one alarm for the earliest of all. */
-import type { Clock, InstantMs } from "../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 
 export interface TimerQueue<K> {
   /** Wakes `key` at `at`, instead of whatever was set for it; null forgets it. */
@@ -11,13 +11,16 @@ export interface TimerQueue<K> {
 }
 
 interface Entry<K> {
+  /** The time that was asked for, and the same on the monotonic clock. */
+  readonly wallAt: InstantMs;
   readonly at: InstantMs;
   readonly sequence: number;
   readonly key: K;
 }
 
-/** `due` is called with each key whose time has come, in the order of their times. */
-export function createTimerQueue<K>(clock: Clock, due: (key: K) => void): TimerQueue<K> {
+/** `due` is called with each key whose time has come, in the order of their times. Setting the clock changes no wait. */
+export function createTimerQueue<K>(wall: Clock, due: (key: K) => void): TimerQueue<K> {
+  const clock = monotonic(wall);
   const wanted = new Map<K, Entry<K>>();
   // A binary heap; an entry that is no longer the wanted one of its key is skipped when it comes up.
   const heap: Entry<K>[] = [];
@@ -51,9 +54,9 @@ export function createTimerQueue<K>(clock: Clock, due: (key: K) => void): TimerQ
       if (at === null) {
         wanted.delete(key);
       } else {
-        if (wanted.get(key)?.at === at) return;
+        if (wanted.get(key)?.wallAt === at) return;
         sequence += 1;
-        const entry = { at, sequence, key };
+        const entry = { wallAt: at, at: after(clock.now(), at - wall.now()), sequence, key };
         wanted.set(key, entry);
         push(heap, entry);
       }

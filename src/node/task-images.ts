@@ -11,7 +11,7 @@ import type { BlobSource } from "../image/registry.ts";
 import { abortable } from "../io/content/abortable.ts";
 import type { RegistryClient } from "../io/registry/client.ts";
 import { Repository } from "../io/registry/repository.ts";
-import { after, type Clock, type InstantMs } from "../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Image } from "../model/image.ts";
@@ -44,7 +44,8 @@ export interface TaskImagesOptions {
 }
 
 export function createTaskImages(options: TaskImagesOptions): TaskImages {
-  const { images, client, peers, named, clock, log } = options;
+  const { images, client, peers, named, log } = options;
+  const clock = monotonic(options.clock);
   /** One pull for all tasks that want the same with the same credentials. */
   const running = new Map<string, Promise<void>>();
   const askedAt = new Map<string, InstantMs>();

@@ -2,7 +2,7 @@
 import type { ContainerFile } from "../engine/container-records.ts";
 import type { ContainerRequest } from "../engine/container-request.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { type ContainerSpec, taskName } from "../model/task.ts";
 import { taskDevicesOf } from "../model/task-devices.ts";
@@ -56,12 +56,12 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const id = containerIdOf(taskId);
       const find = async () => (await engine.list()).find((item) => item.id === id);
       const running = await find();
-      const began = clock.now();
+      const began = monotonic(clock).now();
       // Nobody new is led to it any more; who is being answered still gets the answer.
       if (running?.state === "running" && running.networks.length > 0) {
         await untilQuiet(running.pid, Math.min(drainMsMax, graceMs / 2));
       }
-      await engine.stop(id, Math.max(0, graceMs - (clock.now() - began)));
+      await engine.stop(id, Math.max(0, graceMs - (monotonic(clock).now() - began)));
       const container = await find();
       if (container === undefined) return null;
       if (container.state === "created") {

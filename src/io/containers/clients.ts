@@ -1,6 +1,6 @@
 /** Clients connected to the servers of a container, read from the kernel's table of its network namespace (proc(5), /proc/PID/net/tcp). */
 import { readFile } from "node:fs/promises";
-import { after, type Clock } from "../../lib/clock.ts";
+import { after, type Clock, monotonic } from "../../lib/clock.ts";
 
 /** States in that table. */
 const established = "01";
@@ -26,7 +26,8 @@ export function countClients(tables: readonly string[]): number {
 }
 
 /** Resolves when no client is connected to the container of this init, or after `mostMs`. */
-export async function untilQuiet(clock: Clock, pid: number, mostMs: number): Promise<void> {
+export async function untilQuiet(wall: Clock, pid: number, mostMs: number): Promise<void> {
+  const clock = monotonic(wall);
   const end = after(clock.now(), mostMs);
   while (clock.now() < end) {
     const tables = ["tcp", "tcp6"].map((name) =>

@@ -1,6 +1,6 @@
 /** The dispatcher: the leader's sessions with all agents, their liveness, assignments and reports. */
 import { assert } from "../../lib/assert.ts";
-import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
@@ -68,7 +68,9 @@ export function createDispatcher(parts: DispatcherParts): Dispatcher {
 }
 
 class LeaderDispatcher implements Dispatcher {
+  /** Their clock is the monotonic one: a leader whose time is set must not think its nodes silent. */
   readonly #parts: DispatcherParts;
+  readonly #wallClock: Clock;
   readonly #writer: RowWriter;
   readonly #notices = new StoredNotices(
     (session) => this.#sessions.get(session.nodeId) === session,
@@ -89,8 +91,10 @@ class LeaderDispatcher implements Dispatcher {
   #stopped = false;
   #leader: string | null = null;
 
-  constructor(parts: DispatcherParts) {
+  constructor(given: DispatcherParts) {
+    const parts = { ...given, clock: monotonic(given.clock) };
     this.#parts = parts;
+    this.#wallClock = given.clock;
     this.#writer = createRowWriter(parts);
     this.#absent = new AbsentNodes(parts, (nodeId) => this.#declareDown(nodeId));
     this.#arrivals = new Arrivals({
@@ -341,7 +345,7 @@ class LeaderDispatcher implements Dispatcher {
             view.table("tasks").get(taskId),
             session.nodeId,
             status,
-            this.#parts.clock.now(),
+            this.#wallClock.now(),
           ),
         () => this.#notices.add(session, taskId),
       );

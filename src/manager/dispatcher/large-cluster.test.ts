@@ -93,3 +93,18 @@ test("a slow session is asked for a heartbeat when a copy of its machine comes",
   t.connect("n1", { instance: "b" });
   expect(slowdowns(original)).toEqual([5, 5]);
 });
+
+test.each([3_600_000, -3_600_000])(
+  "a leader whose clock is set by %i ms finds a silent node down neither sooner nor later",
+  async (byMs) => {
+    const t = setUp(10);
+    const pair = t.connect("n1");
+    await t.clock.advance(25_000);
+    await beat(t, [pair], 100);
+    t.clock.jump(byMs);
+    await t.clock.advance(29_000);
+    expect(t.node("n1").state).toBe("ready");
+    await t.clock.advance(5_000);
+    expect(t.node("n1").state).toBe("down");
+  },
+);

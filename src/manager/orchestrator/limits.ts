@@ -16,3 +16,9 @@ export const lateRunMsMax = 60_000;
 export const scheduleAheadMs = 86_400_000;
 /** History of a slot when there is no cluster row to say. */
 export const defaultTaskHistoryLimit = 5;
+/** Longest wait of a schedule before it looks at the wall clock again, which may have been set meanwhile. */
+export const scheduleLookMs = 60_000;
+/** A clock that is set back by less repeats no scheduled run; by more, the new time counts at once. As in cron. */
+export const clockCorrectionMsMin = 10_800_000;
+/** Most that managers' clocks are taken to differ. A row's time that lies further ahead comes from a clock that was wrong. */
+export const clockSkewMsMax = 10_000;

@@ -79,3 +79,16 @@ describe("a job with a schedule", () => {
     expect(runs()).toBe(2);
   });
 });
+
+test.each([
+  ["back by an hour repeats no run", -hour, 0],
+  ["back by a day counts at once", -24 * hour, 4],
+  ["forward by a day makes up for one run", 24 * hour, 6],
+])("a clock that is set %s", async (_what, byMs, more) => {
+  const { world, runs } = start();
+  await world.clock.advance(8 * minute);
+  const before = runs();
+  world.clock.jump(byMs);
+  await world.clock.advance(20 * minute);
+  expect(runs() - before).toBe(more);
+});

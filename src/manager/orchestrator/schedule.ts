@@ -5,7 +5,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { runEndedAt } from "./jobs.ts";
-import { lateRunMsMax, scheduleAheadMs } from "./limits.ts";
+import { clockCorrectionMsMin, lateRunMsMax, scheduleAheadMs, scheduleLookMs } from "./limits.ts";
 
 /** Keys are ids of services. */
 export const scheduleController: Controller = {
@@ -32,9 +32,18 @@ export const scheduleController: Controller = {
     const schedule = scheduleOf(service.spec.labels);
     if (schedule === null) return noChange;
     const since = latest(job.scheduledAt, job.startedAt ?? job.scheduledAt);
+    const isWrong = (at: InstantMs | null): boolean =>
+      at !== null && at - now > clockCorrectionMsMin;
+    if (isWrong(since)) {
+      const corrected = { ...job, scheduledAt: now, startedAt: job.startedAt && now };
+      return { groups: [[updateRow("services", service, { job: corrected })]], requeueAt: now };
+    }
     const endedAt = job.startedAt === null ? since : runEndedAt(service, view);
-    const next = nextRunOf(schedule, since, endedAt, now);
-    if (next !== "now") return { groups: [], requeueAt: next };
+    const next = nextRunOf(schedule, since, isWrong(endedAt) ? since : endedAt, now);
+    if (next === null) return noChange;
+    if (next !== "now") {
+      return { groups: [], requeueAt: Math.min(next, now + scheduleLookMs) as InstantMs };
+    }
     const iteration = job.startedAt === null ? job.iteration : job.iteration + 1;
     const begun = { job: { ...job, iteration, startedAt: now } };
     return { groups: [[updateRow("services", service, begun)]], requeueAt: null };

@@ -5,7 +5,7 @@ import { isSticky, leavesStartFirst } from "../../model/placement-labels.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
-import { stopMarginMs } from "./limits.ts";
+import { clockSkewMsMax, stopMarginMs } from "./limits.ts";
 
 /** All task rows of one slot. */
 export interface Slot {
@@ -111,7 +111,7 @@ export function givenUpAt(task: Task): InstantMs {
  * at the latest; what it waits for may end sooner.
  */
 export function startTime(task: Task, slot: Slot, view: View, now: InstantMs): InstantMs {
-  let at = task.startNotBefore ?? now;
+  let at = isAhead(task.meta.createdAt, now) ? now : (task.startNotBefore ?? now);
   if (task.waitsFor === null) return at;
   // All that the slot still has stopping counts, not only the one named: a chain of quick replacements must not overlap.
   for (const old of stoppingOf(slot, view)) {
@@ -120,6 +120,11 @@ export function startTime(task: Task, slot: Slot, view: View, now: InstantMs): I
     if (deadline > at) at = deadline;
   }
   return at;
+}
+
+/** Whether a row's time comes from a clock that was ahead. A delay that began then is over: it would else last until that time. */
+export function isAhead(at: InstantMs, now: InstantMs): boolean {
+  return at > after(now, clockSkewMsMax);
 }
 
 function isNodeUp(nodeId: string, view: View): boolean {

@@ -311,3 +311,29 @@ describe("a rollback asked for", () => {
     expect(versions(world)).toEqual([0, 0, 0]);
   });
 });
+
+describe("a leader's clock that is set back by an hour", () => {
+  test("lets an update go on slot by slot, and end", async () => {
+    const world = await worldOf(specOf(0));
+    world.updateService("web", specOf(1, { update: config({ delayNs: 2e9 }) }));
+    await world.clock.advance(second);
+    world.clock.jump(-3_600 * second);
+    await world.clock.advance(2 * second);
+    expect(versions(world)).toEqual([0, 1, 1]);
+    await world.clock.advance(10 * second);
+    expect([versions(world), state(world)]).toEqual([[1, 1, 1], "completed"]);
+  });
+
+  test("does not lengthen a restart delay", async () => {
+    const world = createWorld(orchestratorControllers);
+    world.addNodes("n1");
+    world.plan = failsAt(0);
+    world.createService("web", specOf(0));
+    await world.clock.advance(second);
+    expect(versions(world)).toEqual([]);
+    world.plan = healthy;
+    world.clock.jump(-3_600 * second);
+    await world.clock.advance(6 * second);
+    expect(versions(world)).toEqual([0, 0, 0]);
+  });
+});

@@ -17,7 +17,7 @@ import { fitsBeside } from "./beside.ts";
 import { progressDeadlineMs } from "./limits.ts";
 import { endedAt, type ReconcileContext, successor } from "./restart.ts";
 import { desire } from "./rows.ts";
-import { isLive, lossOf, type Slot, stopGraceMs } from "./slots.ts";
+import { isAhead, isLive, lossOf, type Slot, stopGraceMs } from "./slots.ts";
 
 export interface UpdatePlan {
   /** Slots whose tasks are to be replaced now. */
@@ -54,6 +54,12 @@ export function planUpdate(context: ReconcileContext, slots: readonly Slot[]): U
   const { service, now, out } = context;
   const status = service.updateStatus;
   if (status?.state === "paused" || status?.state === "rollback_paused") return nothing;
+  if (isUnderWay(status) && status.startedAt > now) {
+    // The clock was set back. Tasks that are made now would not count as this update's, and all slots would go at once.
+    const updateStatus = { ...status, startedAt: now };
+    return { ...nothing, service: updateRow("services", service, { updateStatus }) };
+  }
+  if (!isUnderWay(status) && !slots.some((slot) => isSlotDirty(context, slot))) return nothing;
   const config = configOf(service);
   const delayMs = config.delayNs / nsPerMs;
   const progress = slots.map((slot) => progressOf(context, slot, config));
@@ -74,6 +80,7 @@ export function planUpdate(context: ReconcileContext, slots: readonly Slot[]): U
   let busy = -spared(tried);
   let quietAt = now;
   for (const { settledAt, deadline } of tried) {
+    if (settledAt !== null && isAhead(settledAt, now)) continue;
     const freeAt = settledAt === null ? null : after(settledAt, delayMs);
     if (freeAt === null || freeAt > now) busy += 1;
     const next = freeAt ?? deadline;

@@ -7,12 +7,15 @@ export interface TestClock extends Clock {
   advance(durationMs: number): Promise<void>;
   /** Goes from timer to timer until none is left before `at`, or `until` holds. Returns whether it held. */
   runUntil(until: () => boolean, limitMs: number): Promise<boolean>;
+  /** Sets the wall clock forward or back, as an administrator does. Timers do not notice. */
+  jump(byMs: number): void;
   /** Timers that are set. */
   readonly pending: number;
 }
 
 export function createTestClock(start = 1_700_000_000_000): TestClock {
   let now = start as InstantMs;
+  let jumpedMs = 0;
   let sequence = 0;
   const timers = new Map<number, { readonly at: InstantMs; readonly callback: () => void }>();
 
@@ -37,15 +40,21 @@ export function createTestClock(start = 1_700_000_000_000): TestClock {
     await settle();
   }
 
+  function wakeAt(at: InstantMs, callback: () => void): () => void {
+    sequence += 1;
+    const id = sequence;
+    timers.set(id, { at, callback });
+    return () => {
+      timers.delete(id);
+    };
+  }
+
   return {
-    now: () => now,
-    wakeAt(at, callback) {
-      sequence += 1;
-      const id = sequence;
-      timers.set(id, { at, callback });
-      return () => {
-        timers.delete(id);
-      };
+    now: () => after(now, jumpedMs),
+    wakeAt: (at, callback) => wakeAt(after(at, -jumpedMs), callback),
+    monotonic: { now: () => now, wakeAt },
+    jump(byMs) {
+      jumpedMs += byMs;
     },
     async advance(durationMs) {
       const end = after(now, durationMs);
