@@ -20,6 +20,8 @@ interface Size {
   readonly tasks: number;
   readonly replicas: number;
   readonly minutes: number;
+  /** The managers' `--slowdown`: they share two processors with each other and with all agents. */
+  readonly slowdown: number;
 }
 
 const managers = new Managers();
@@ -32,7 +34,8 @@ function readSize(): Size {
       agents: { type: "string", default: "5000" },
       tasks: { type: "string", default: "100000" },
       replicas: { type: "string", default: "1000" },
-      minutes: { type: "string", default: "10" },
+      minutes: { type: "string", default: "30" },
+      slowdown: { type: "string", default: "5" },
     },
   });
   const count = (name: keyof Size): number => {
@@ -44,6 +47,7 @@ function readSize(): Size {
     tasks: count("tasks"),
     replicas: count("replicas"),
     minutes: count("minutes"),
+    slowdown: count("slowdown"),
   };
 }
 
@@ -92,18 +96,20 @@ async function printCosts(): Promise<void> {
 }
 
 /** Answers whether all went on: no living node declared down, no task replaced. */
-async function measure({ agents, tasks, replicas }: Size): Promise<boolean> {
-  const { addresses, token } = await managers.make();
+async function measure({ agents, tasks, replicas, slowdown }: Size): Promise<boolean> {
+  const { addresses, token } = await managers.make(slowdown);
   const joinedFrom = Date.now();
   hosts.join(agents, addresses, token);
   await reach("agents joined", agents, () => hosts.count("connected"));
   print(`${agents} agents joined`, since(joinedFrom));
 
   const createdFrom = Date.now();
-  for (let made = 0; made < tasks; made += replicas) {
-    await createService(`service-${made / replicas}`, Math.min(replicas, tasks - made));
-  }
-  await allRun(tasks);
+  const createAll = async (): Promise<void> => {
+    for (let made = 0; made < tasks; made += replicas) {
+      await createService(`service-${made / replicas}`, Math.min(replicas, tasks - made));
+    }
+  };
+  await Promise.all([createAll(), allRun(tasks)]);
   print(`${tasks} tasks run`, since(createdFrom));
   await printCosts();
   print("sessions lost so far", hosts.count("sessions") - agents);

@@ -6,7 +6,7 @@ import { createStore } from "../store/store.ts";
 import type { ActionGroup } from "../store/types.ts";
 import type { Controller, Decision } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
-import { entriesInFlightMax, groupsPerEntryMax, proposeRetryMs } from "./loop-limits.ts";
+import { entriesInFlightMax, groupsPerEntryMax, keysPerPassMax, proposeRetryMs } from "./loop-limits.ts";
 import { createTestClock, settle } from "./testing/clock.ts";
 import { createTestProposer } from "./testing/proposer.ts";
 import { createTestRandom } from "./testing/random.ts";
@@ -32,7 +32,7 @@ function nodesController(
   };
 }
 
-function setUp(controller: Controller) {
+function setUp(...controllers: Controller[]) {
   const clock = createTestClock();
   const store = createStore();
   const proposer = createTestProposer(store, clock);
@@ -43,7 +43,7 @@ function setUp(controller: Controller) {
     clock,
     random: createTestRandom(),
     log: silentLog,
-    controllers: [controller],
+    controllers,
     onBug: (error) => bugs.push(error),
   });
   const node = (id: string) => {
@@ -58,6 +58,21 @@ function setUp(controller: Controller) {
 }
 
 describe("the controller loop", () => {
+  test("gives each controller a turn in a pass that another one fills", async () => {
+    const looked: string[] = [];
+    const named = (name: string) =>
+      nodesController(() => {
+        looked.push(name);
+        return {};
+      });
+    const t = setUp(named("first"), named("second"));
+    const nodes = Array.from({ length: keysPerPassMax + 1 }, (_, at) => testNode(`n${at}`));
+    t.proposer.commit(nodes.map((node) => insertRow("nodes", node)));
+    t.loop.start();
+    await settle();
+    expect(looked.slice(keysPerPassMax - 1)).toEqual(["first", "second"]);
+  });
+
   test("looks at the keys of a change, and again at what it wrote itself", async () => {
     const looked: (string | null)[] = [];
     const t = setUp(

@@ -172,8 +172,10 @@ class Leadership {
     for (const controller of this.#parts.controllers) {
       const ready = this.#ready.get(controller);
       assert(ready !== undefined, `controller ${controller.name} has its keys`);
+      const before = looks;
       for (const work of ready) {
-        if (isCutShort) break;
+        // Each controller has one key in every pass, so that tasks are placed and started while more are still being made.
+        if (isCutShort && looks > before) break;
         looks += 1;
         ready.delete(work);
         work.ready = false;
@@ -182,7 +184,7 @@ class Leadership {
         this.#timers.set(work, decision.requeueAt);
         this.#enqueue(work, decision.groups);
         this.#forgetIfIdle(work);
-        isCutShort = looks === keysPerPassMax || clock.now() - now >= passMsMax;
+        isCutShort = looks >= keysPerPassMax || clock.now() - now >= passMsMax;
       }
     }
     this.#send();

@@ -7,8 +7,9 @@ export const retryMsMin = 50;
 export const retryMsMax = 2_000;
 /** How long statuses are gathered before they are sent. */
 export const statusBatchMs = 2;
-/** A status that is not known to be stored is sent again after so long. */
+/** A status that is not known to be stored is sent again after so long; the wait doubles up to the maximum, as the leader may be busy. */
 export const statusResendMs = 5_000;
+export const statusResendMsMax = 40_000;
 /** Statuses in one message. */
 export const statusesPerMessageMax = 1_000;
 /** First wait before managers are dialled again when none answered; doubles up to the maximum. */

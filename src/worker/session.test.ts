@@ -72,3 +72,13 @@ test("a leader that tells no pace gets the heartbeats of its welcome", async () 
   await clock.pass(1_000);
   expect(beats()).toBe(2);
 });
+
+test("a slowed agent gives a late leader two periods to answer", async () => {
+  const { clock, last } = await slowed();
+  const leader = last();
+  leader.answersHeartbeats = false;
+  await clock.pass(14_900);
+  expect(leader.closedFor).toBeNull();
+  await clock.pass(200);
+  expect(leader.closedFor).toBe("heartbeat 3 was not answered in 10000 ms");
+});

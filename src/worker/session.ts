@@ -220,11 +220,15 @@ export class Session {
     }
   }
 
-  /** A heartbeat each period; one that has no answer when the next is due ends the session. */
+  /**
+   * A heartbeat each period; one that has no answer when the next is due ends the session. In a large cluster it has two periods,
+   * because thousands of new sessions would be the end of a leader that is only late.
+   */
   #beat(channel: AgentChannel, periodMs: number): void {
     if (this.#channel !== channel) return;
-    if (this.#answered < this.#heartbeat) {
-      channel.close(`heartbeat ${this.#heartbeat} was not answered in ${periodMs} ms`);
+    const periods = this.#slowdown > 1 ? 2 : 1;
+    if (this.#heartbeat - this.#answered >= periods) {
+      channel.close(`heartbeat ${this.#answered + 1} was not answered in ${periods * periodMs} ms`);
       return;
     }
     const { clock } = this.#options;

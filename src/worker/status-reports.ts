@@ -2,7 +2,12 @@
 import { after, type Clock } from "../lib/clock.ts";
 import type { TaskStatus } from "../model/task.ts";
 import type { StatusReport } from "../wire/session.ts";
-import { statusBatchMs, statusesPerMessageMax, statusResendMs } from "./limits.ts";
+import {
+  statusBatchMs,
+  statusesPerMessageMax,
+  statusResendMs,
+  statusResendMsMax,
+} from "./limits.ts";
 
 interface Entry {
   status: TaskStatus;
@@ -20,6 +25,7 @@ export class StatusReports {
   readonly #due = new Set<string>();
   #cancelFlush: (() => void) | null = null;
   #cancelResend: (() => void) | null = null;
+  #resendMs = statusResendMs;
 
   constructor(clock: Clock, send: (updates: readonly StatusReport[]) => void) {
     this.#clock = clock;
@@ -55,6 +61,7 @@ export class StatusReports {
 
   /** A new session began: what was sent in an older one may be lost, and the hello has told all. */
   restarted(): void {
+    this.#resendMs = statusResendMs;
     for (const [taskId, entry] of this.#entries) {
       entry.inFlight = entry.stored ? 0 : 1;
       // Put between the hello and the welcome: what was sent then went nowhere.
@@ -101,14 +108,16 @@ export class StatusReports {
 
   /** One timer while anything is not stored: everything that still is not when it fires goes again. */
   #resendLater(): void {
-    this.#cancelResend ??= this.#clock.wakeAt(after(this.#clock.now(), statusResendMs), () => {
+    this.#cancelResend ??= this.#clock.wakeAt(after(this.#clock.now(), this.#resendMs), () => {
       this.#cancelResend = null;
       for (const [taskId, entry] of this.#entries) {
         if (entry.stored) continue;
         entry.inFlight = 0;
         this.#due.add(taskId);
       }
-      if (this.#due.size > 0) this.#flush();
+      const isOpen = this.#due.size > 0;
+      this.#resendMs = isOpen ? Math.min(2 * this.#resendMs, statusResendMsMax) : statusResendMs;
+      if (isOpen) this.#flush();
     });
   }
 }

@@ -18,6 +18,7 @@ import {
   keyDigest,
   readRoot,
   rootDigest,
+  type SigningKey,
   serial,
   signingKeyOf,
 } from "./authority-keys.ts";
@@ -74,8 +75,7 @@ export const certificateAuthority: CertificateAuthority = {
         error,
       );
     }
-    const signing = await signingKeyOf(root.keyPem);
-    const issuer = new x509.X509Certificate(root.certificatePem);
+    const { signing, issuer, keyId } = await signerOf(root);
     const certificate = await x509.X509CertificateGenerator.create({
       serialNumber: serial(),
       subject: subjectOf(identity),
@@ -99,12 +99,38 @@ export const certificateAuthority: CertificateAuthority = {
           { type: "dns", value: roleUnits[identity.role] },
           { type: "dns", value: identity.nodeId },
         ]),
-        await authorityKeyId(issuer),
+        keyId,
       ],
     });
     return `${certificate.toString("pem").trim()}\n`;
   },
 };
+
+interface Signer {
+  readonly pem: string;
+  readonly signing: SigningKey;
+  readonly issuer: x509.X509Certificate;
+  readonly keyId: x509.Extension;
+}
+/** The root that signed last: parsing it is a third of the work of each certificate. */
+let lastSigner: Signer | null = null;
+
+async function signerOf(root: {
+  readonly certificatePem: string;
+  readonly keyPem: string;
+}): Promise<Signer> {
+  const pem = root.certificatePem + root.keyPem;
+  if (lastSigner?.pem === pem) return lastSigner;
+  const issuer = new x509.X509Certificate(root.certificatePem);
+  const signer = {
+    pem,
+    issuer,
+    signing: await signingKeyOf(root.keyPem),
+    keyId: await authorityKeyId(issuer),
+  };
+  lastSigner = signer;
+  return signer;
+}
 
 /** A fresh node key and the request that asks a manager to certify it. The manager fills in the subject. */
 export async function createNodeKey(): Promise<NodeKey> {

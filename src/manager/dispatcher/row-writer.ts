@@ -54,7 +54,7 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
       const batch: Waiting[] = [];
       const actions: Action[] = [];
       const view = store.view();
-      for (const one of [...waiting.values()]) {
+      for (const one of waiting.values()) {
         if (batch.length === rowsMax) break;
         if (underWay.has(one.key)) continue;
         waiting.delete(one.key);

@@ -263,13 +263,14 @@ export class MemoryWorkerDb implements WorkerDb {
 export class FakeManager {
   readonly heard: ToManager[] = [];
   closedFor: string | null = null;
+  answersHeartbeats = true;
   #receive: (message: ToAgent) => void = () => {};
   #closed: (reason: string) => void = () => {};
 
   readonly channel: AgentChannel = {
     send: (message) => {
       this.heard.push(message);
-      if (message.kind === "heartbeat") {
+      if (message.kind === "heartbeat" && this.answersHeartbeats) {
         this.say({ kind: "heartbeat-reply", sequence: message.sequence });
       }
     },
