@@ -28,8 +28,13 @@ copy=$1 pid=$2
 shift 2
 echo "$pid" >/proc/sys/kernel/ns_last_pid
 awk '$5 ~ "^/(tmp|var/tmp|run)/" { print $5 }' /proc/self/mountinfo | tac | while read -r left; do umount -l "$left" 2>/dev/null || :; done
+crate=$PWD
+cd "$copy"
 for place in /tmp /var/tmp /run; do mount -t tmpfs -o mode=1777 tmpfs "$place"; done
-mount --bind "$copy" "$copy"
+# The copy may lie below one of them: then only the working directory still leads to it.
+mkdir -p "$copy"
+mount --no-canonicalize --bind . "$copy"
+cd "$crate"
 mount -o remount,bind,ro /
 mount --make-rshared /
 "$@"
