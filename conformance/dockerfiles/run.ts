@@ -15,7 +15,7 @@ const ofContainer =
   /^(\.dockerenv|dev(\/(console|pts|shm))?|proc|sys|etc(\/(hosts|hostname|resolv\.conf|mtab))?)\/?$/;
 
 /** One engine's image: a line for each file and each setting, or why there is none. */
-type Made = readonly string[];
+type ImageLines = readonly string[];
 
 /** Builds all, or those whose name holds `wanted`; true when every image is as dockerd's. */
 export async function runDockerfiles(
@@ -51,7 +51,7 @@ export async function runDockerfiles(
   return equal === chosen.length;
 }
 
-async function imageOf(node: LoneNode, one: DockerfileCase, text: string): Promise<Made> {
+async function imageOf(node: LoneNode, one: DockerfileCase, text: string): Promise<ImageLines> {
   const context = join(node.folder, "context");
   await rm(context, { recursive: true, force: true });
   const Dockerfile = /^\uFEFF?FROM /im.test(text) ? text : `FROM busybox\n${text}\n`;
@@ -140,7 +140,7 @@ async function filesOf(node: LoneNode, image: string, tar: string): Promise<read
 }
 
 /** Lines that only one of both has. */
-function differencesOf(ours: Made, theirs: Made): readonly string[] {
+function differencesOf(ours: ImageLines, theirs: ImageLines): readonly string[] {
   if (ours.length === 1) return [`shoal    ${ours[0]}`];
   if (theirs.length === 1) return [`dockerd  ${theirs[0]}`];
   const [here, there] = [new Set(ours), new Set(theirs)];

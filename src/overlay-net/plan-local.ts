@@ -6,7 +6,7 @@ import { firstFreeSubnet } from "./addresses.ts";
 import { planIpv6, subnetOfNumber } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import { parentProblem, readMacvlan } from "./plan-macvlan.ts";
-import { checkSubnet, planGateway, type Taken } from "./subnets.ts";
+import { checkSubnet, planGateway, type UsedSubnet } from "./subnets.ts";
 
 /** Longest prefix that leaves an address for a container. */
 const prefixLengthMax = 30;
@@ -80,7 +80,7 @@ export function planLocalNetwork(
       `this node has ${localNetworksMax} networks, the most there may be`,
     );
   }
-  const taken = others.flatMap(({ name, subnet }): readonly Taken[] => {
+  const taken = others.flatMap(({ name, subnet }): readonly UsedSubnet[] => {
     const block = parseCidr(subnet)?.block;
     return block === undefined ? [] : [{ block, by: `network ${name}` }];
   });
@@ -131,7 +131,7 @@ export function localNetworkOf(
 }
 
 function freeSubnet(
-  taken: readonly Taken[],
+  taken: readonly UsedSubnet[],
   routes: readonly string[],
   pools: readonly SubnetPool[],
 ): Cidr | ShoalError {

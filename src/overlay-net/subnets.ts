@@ -7,7 +7,7 @@ import { defaultGateway, isHostAddress } from "./addresses.ts";
 export const prefixLengthMin = 8;
 
 /** A block that is taken, and by what. */
-export interface Taken {
+export interface UsedSubnet {
   readonly block: Cidr;
   readonly by: string;
 }
@@ -17,7 +17,7 @@ type AddressWishes = Pick<NetworkSpec, "name" | "gateway" | "addressRange" | "re
 export function checkSubnet(
   network: string,
   text: string,
-  taken: readonly Taken[],
+  taken: readonly UsedSubnet[],
   prefixLengthMax: number,
 ): Cidr | ShoalError {
   const parsed = parseCidr(text);

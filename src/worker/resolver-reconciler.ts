@@ -23,7 +23,7 @@ export interface ResolverInput {
   /** The node's own name servers. */
   readonly nameservers: readonly string[];
 }
-interface Told {
+interface ResolverState {
   readonly zones: ReadonlyMap<string, string>;
   readonly clients: ReadonlyMap<string, string>;
 }
@@ -38,7 +38,7 @@ const noUpdate: Update = {
 export class ResolverReconciler {
   readonly #native: NativeCore;
   /** Zones and clients that the resolver has, as text, by id; null: unknown, send all. */
-  #told: Told | null = null;
+  #told: ResolverState | null = null;
 
   constructor(native: NativeCore) {
     this.#native = native;

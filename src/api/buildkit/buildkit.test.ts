@@ -4,7 +4,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { buildOver, hijack } from "../testing/build-client.ts";
 import { type Served, serve } from "../testing/serve.ts";
 import { fileModeOf, goModeOf } from "./file-mode.ts";
-import { Caller } from "./grpc.ts";
+import { RpcClient } from "./grpc.ts";
 import { decode, type EncodableOf, encode } from "./protobuf.ts";
 
 let served: Served;
@@ -91,7 +91,7 @@ test.each([
 });
 
 test("the builder tells what it is and what it keeps, and forgets what it is asked to", async () => {
-  const control = new Caller(await hijack(served.socketPath, "/grpc"));
+  const control = new RpcClient(await hijack(served.socketPath, "/grpc"));
   const path = (method: string) => `/moby.buildkit.v1.Control/${method}`;
   const { records } = await control.ask(path("ListWorkers"), ["Empty", {}], "Workers");
   expect(records).toMatchObject([

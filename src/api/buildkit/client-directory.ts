@@ -1,6 +1,6 @@
 /** A client's directory of blobs: a cache of type local, or an image that is written with `--output type=oci,tar=false` (containerd's content service, lent by the client). */
 import type { BlobDirectory } from "../build-backend.ts";
-import { type Caller, RpcError } from "./grpc.ts";
+import { type RpcClient, RpcError } from "./grpc.ts";
 import { decode, type EncodableOf, encode } from "./protobuf.ts";
 
 const service = "/containerd.services.content.v1.Content";
@@ -11,7 +11,7 @@ const alreadyExists = 6;
 const pieceBytesMax: number = 1024 * 1024;
 
 /** `id`: `local:PATH` for a cache, `export` for an output. */
-export function clientDirectory(caller: Caller, id: string): BlobDirectory {
+export function clientDirectory(caller: RpcClient, id: string): BlobDirectory {
   const headers = { "buildkit-attachable-store-id": id };
   return {
     async *read(digest, offset) {

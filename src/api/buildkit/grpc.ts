@@ -160,7 +160,7 @@ export interface OpenCall {
 }
 
 /** Calls methods of a client on its own connection. */
-export class Caller {
+export class RpcClient {
   readonly #session: ClientHttp2Session;
 
   constructor(connection: Duplex) {

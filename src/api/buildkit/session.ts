@@ -6,7 +6,7 @@ import type { RegistryCredentials } from "../../model/registry.ts";
 import type { BlobDirectory, BuildFile } from "../build-backend.ts";
 import { clientDirectory } from "./client-directory.ts";
 import { receivedFiles, sendFiles } from "./file-sync.ts";
-import { bytesOf, Caller, connectionOf, RpcError } from "./grpc.ts";
+import { bytesOf, connectionOf, RpcClient, RpcError } from "./grpc.ts";
 import { encode } from "./protobuf.ts";
 
 /** How long a build waits for the session that it names, in milliseconds. */
@@ -15,12 +15,12 @@ const sessionWaitMs = 5_000;
 const missing: ReadonlySet<number> = new Set([5, 12]);
 
 export class ClientSession {
-  readonly #caller: Caller;
+  readonly #caller: RpcClient;
   /** Aborted when the client goes. */
   readonly signal: AbortSignal;
 
   constructor(connection: Duplex) {
-    this.#caller = new Caller(connection);
+    this.#caller = new RpcClient(connection);
     const ended = new AbortController();
     this.signal = ended.signal;
     this.#caller.onClose(() => ended.abort());

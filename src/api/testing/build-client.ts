@@ -6,9 +6,9 @@ import type { BuildFile } from "../build-backend.ts";
 import { sendFiles } from "../buildkit/file-sync.ts";
 import {
   type Call,
-  Caller,
   connectionOf,
   type Methods,
+  RpcClient,
   RpcError,
   serveCalls,
   unary,
@@ -71,7 +71,7 @@ export function hijack(
 export async function buildOver(socketPath: string, build: ClientBuild): Promise<ClientOutcome> {
   const session = randomUUID();
   const received: Buffer[] = [];
-  const control = new Caller(await hijack(socketPath, "/v1.50/grpc"));
+  const control = new RpcClient(await hijack(socketPath, "/v1.50/grpc"));
   const named = { "x-docker-expose-session-uuid": session };
   const call = build.lendsInCall ? control.open("/moby.buildkit.v1.Control/Session", named) : null;
   const lent =
@@ -136,7 +136,11 @@ export async function buildOver(socketPath: string, build: ClientBuild): Promise
   }
 }
 
-async function listen(control: Caller, ref: string, hear: (line: string) => void): Promise<void> {
+async function listen(
+  control: RpcClient,
+  ref: string,
+  hear: (line: string) => void,
+): Promise<void> {
   const call = control.open("/moby.buildkit.v1.Control/Status");
   await call.send(encode("Reference", { ref }));
   call.end();

@@ -65,7 +65,7 @@ async function layerOf(text: string): Promise<Uint8Array> {
     file("etc/passwd", text),
   ]);
 }
-interface Made {
+interface TestArchive {
   readonly archive: Uint8Array;
   readonly id: string;
   readonly diffId: string;
@@ -75,7 +75,7 @@ async function dockerArchive(
   tags: readonly string[],
   layer: Uint8Array,
   over: { layer?: Uint8Array; config?: object; diffIds?: readonly string[]; name?: string } = {},
-): Promise<Made> {
+): Promise<TestArchive> {
   const diffId = `sha256:${sum(layer)}`;
   const config = JSON.stringify({
     os: "linux",
@@ -94,7 +94,7 @@ async function dockerArchive(
   return { archive, id: `sha256:${sum(config)}`, diffId };
 }
 
-async function ociArchive(name: string, layer: Uint8Array, spoil = false): Promise<Made> {
+async function ociArchive(name: string, layer: Uint8Array, spoil = false): Promise<TestArchive> {
   const diffId = `sha256:${sum(layer)}`;
   const packed = gzipSync(layer);
   const config = JSON.stringify({

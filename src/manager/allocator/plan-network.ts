@@ -5,7 +5,7 @@ import { defaultAddressPool, defaultSubnetSize } from "../../model/defaults.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import { firstFreeSubnet } from "../../overlay-net/addresses.ts";
 import { type Ipv6Subnet, planIpv6, subnetOfVni } from "../../overlay-net/ipv6.ts";
-import { checkSubnet, planGateway, type Taken } from "../../overlay-net/subnets.ts";
+import { checkSubnet, planGateway, type UsedSubnet } from "../../overlay-net/subnets.ts";
 import type { View } from "../../store/types.ts";
 
 /** Below are the numbers that Windows keeps for VLANs (moby daemon/libnetwork/drivers/overlay/ovmanager). */
@@ -102,8 +102,8 @@ function chooseSubnet(view: View, spec: NetworkSpec): Cidr | ShoalError {
 }
 
 /** Subnets of networks, and what the nodes reach by their own routes: a subnet over one of those would cut it off. */
-function takenBlocks(view: View): readonly Taken[] {
-  const taken: Taken[] = [];
+function takenBlocks(view: View): readonly UsedSubnet[] {
+  const taken: UsedSubnet[] = [];
   const add = (text: string, by: string): void => {
     const parsed = parseCidr(text);
     // A default route covers everything and clashes with nothing.

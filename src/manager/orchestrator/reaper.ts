@@ -30,9 +30,9 @@ export const reaperController: Controller = {
     if (first === undefined) return noChange;
     const service = view.table("services").get(first.serviceId);
     const slot = slotOf(slotKey(first), rows);
-    const groups = (service === undefined ? bury(slot, view, now) : trim(slot, service, view)).map(
-      (action) => [action],
-    );
+    const groups = (
+      service === undefined ? removeSlot(slot, view, now) : trim(slot, service, view)
+    ).map((action) => [action]);
     return groups.length === 0 ? noChange : { groups, requeueAt: null };
   },
 };
@@ -80,7 +80,7 @@ function matters(before: Task | null, after: Task): boolean {
 }
 
 /** Tasks of a service that is gone: told to go, and deleted once they did. */
-function bury(slot: Slot, view: View, now: InstantMs): Action[] {
+function removeSlot(slot: Slot, view: View, now: InstantMs): Action[] {
   return slot.tasks.flatMap((task) => {
     if (isRemovable(task, view)) return [removeRow("tasks", task)];
     // A container that a user made stays until its node says otherwise, whatever a manager of an earlier release told it.
