@@ -349,7 +349,7 @@ const proc: readonly SecurityMutant[] = [
         file: "runtime/src/filesystem/mod.rs",
         find: "let proc_root = sysctl::private_proc(self.calls)?;",
         replace:
-          'let proc_root = doing("opening /proc", self.calls.openat2(self.root.as_fd(), "proc", libc::O_PATH, 0))?;',
+          'let proc_root = self.calls.openat2(self.root.as_fd(), "proc", libc::O_PATH, 0).doing("opening /proc")?;',
       },
     ],
     test: places("settings_are_made_by_a_procfs_of_our_own"),
@@ -509,7 +509,7 @@ const links: readonly SecurityMutant[] = [
         file: "runtime/src/mounts/bind.rs",
         find: "self.put(tree.as_fd(), target.fd.as_fd(), options)",
         replace:
-          'self.put(tree.as_fd(), self.calls.open(&format!("{}/{}", crate::sys::file::proc_path(self.root), planned.destination.join("/")), libc::O_PATH)?.as_fd(), options)',
+          'self.put(tree.as_fd(), self.calls.open(&format!("{}/{}", crate::sys::file::proc_path(self.root.fd), planned.destination.join("/")), libc::O_PATH)?.as_fd(), options)',
       },
     ],
     test: places("a_link_of_the_image_leads_no_mount_out"),
