@@ -246,7 +246,9 @@ impl Table {
             ("run base", 0.7),
             ("run dockerlike", 0.35),
             ("create+start+delete base", 0.6),
+            ("create+start+delete dockerlike", 0.35),
             ("exec base", 0.7),
+            ("exec dockerlike", 0.35),
         ] {
             report.at_most(
                 format!("{what}, {mode}: ours/crun"),

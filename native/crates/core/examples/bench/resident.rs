@@ -69,10 +69,10 @@ fn latencies(
         let block = BLOCK_LIVES.min(options.rounds - done);
         if done == 0 {
             for _ in 0..WARM_LIVES {
-                core.life(How::InTwo)?;
+                core.life(How::CreateThenStart)?;
             }
         }
-        for (how, life) in [How::AtOnce, How::InTwo].into_iter().zip(&mut lives) {
+        for (how, life) in [How::Run, How::CreateThenStart].into_iter().zip(&mut lives) {
             // Pause, so that removals of earlier containers do not slow the next ones.
             std::thread::sleep(APART);
             for _ in 0..block {
@@ -147,9 +147,9 @@ fn rates(report: &mut Report, core: &mut Core) -> Result<(), String> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum How {
     /// `run`: one request.
-    AtOnce,
+    Run,
     /// `create`, then `start`, with time for networks in between.
-    InTwo,
+    CreateThenStart,
 }
 
 /// The parts of one life, in microseconds, and of many.
@@ -182,7 +182,7 @@ impl Life {
 /// Lives with `IN_FLIGHT` at once over one connection, in lives a second.
 fn rate(core: &mut Core) -> Result<f64, String> {
     for _ in 0..WARM_LIVES {
-        core.life(How::InTwo)?;
+        core.life(How::CreateThenStart)?;
     }
     let began = Instant::now();
     let (mut begun, mut done) = (0, 0);
@@ -371,7 +371,7 @@ impl Core {
     fn life(&mut self, how: How) -> Result<LifeTook, String> {
         let id = self.next_id();
         let mut request = self.create(&id, &["/bin/true"]);
-        let at_once = how == How::AtOnce;
+        let at_once = how == How::Run;
         if at_once {
             request["call"] = json!("run");
         }

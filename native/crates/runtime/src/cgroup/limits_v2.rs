@@ -14,14 +14,14 @@ pub const CONTROLLERS: [&str; 7] = ["memory", "cpu", "cpuset", "pids", "io", "hu
 
 /// Present values of the group: some files are written whole, with a part that stays.
 #[derive(Debug, Default)]
-pub struct Held {
+pub struct CurrentLimits {
     /// `cpu.max`: quota and period.
     pub cpu_max: String,
     /// `memory.max`.
     pub memory_max: String,
 }
 
-impl Held {
+impl CurrentLimits {
     fn memory_limit(&self) -> Option<i64> {
         match self.memory_max.trim() {
             "max" => Some(-1),
@@ -31,7 +31,11 @@ impl Held {
 }
 
 /// The writes for one controller, in their order; none when nothing is asked of it.
-pub fn writes(controller: &str, resources: &Resources, held: &Held) -> Result<Vec<Write>, Failure> {
+pub fn writes(
+    controller: &str,
+    resources: &Resources,
+    held: &CurrentLimits,
+) -> Result<Vec<Write>, Failure> {
     match controller {
         "memory" => resources
             .memory
@@ -67,7 +71,7 @@ pub fn unknown(resources: &Resources) -> Option<&'static str> {
     .find_map(|(field, is_asked)| is_asked.then_some(field))
 }
 
-fn memory(memory: &Memory, held: &Held) -> Result<Vec<Write>, Failure> {
+fn memory(memory: &Memory, held: &CurrentLimits) -> Result<Vec<Write>, Failure> {
     let limit = asked(memory.limit);
     let (wanted, against) = match asked(memory.swap) {
         None => (None, limit),
@@ -90,7 +94,7 @@ fn memory(memory: &Memory, held: &Held) -> Result<Vec<Write>, Failure> {
     Ok(writes.into_iter().flatten().collect())
 }
 
-fn cpu(cpu: &Cpu, held: &Held) -> Vec<Write> {
+fn cpu(cpu: &Cpu, held: &CurrentLimits) -> Vec<Write> {
     // The kernel refuses a weight for an idle group.
     let shares = asked(cpu.shares).filter(|_| cpu.idle != Some(1));
     [
@@ -105,7 +109,7 @@ fn cpu(cpu: &Cpu, held: &Held) -> Vec<Write> {
 }
 
 /// Quota and period are one file: what is not asked for stays as it is held.
-fn quota(cpu: &Cpu, held: &Held) -> Option<Write> {
+fn quota(cpu: &Cpu, held: &CurrentLimits) -> Option<Write> {
     let (quota, period) = (asked(cpu.quota), asked(cpu.period));
     if quota.is_none() && period.is_none() {
         return None;

@@ -2,7 +2,7 @@
 
 use super::files::Files;
 use super::group::{self, CreatedDirs, Existing, join};
-use super::limits_v2::{self, Held};
+use super::limits_v2::{self, CurrentLimits};
 use super::settings::{self, Write};
 use super::{
     Access, Driver, OomWatch, Stats, SubCgroup, check, denied, detect, devices, ebpf, enter,
@@ -61,7 +61,7 @@ impl V2 {
         let mut asked = Vec::new();
         for controller in limits_v2::CONTROLLERS {
             // A setting that depends on a present value is judged when that is known.
-            let writes = limits_v2::writes(controller, resources, &Held::default());
+            let writes = limits_v2::writes(controller, resources, &CurrentLimits::default());
             if let Some(write) = writes.into_iter().flatten().find(|write| write.required) {
                 asked.push((controller.to_owned(), write.field));
             }
@@ -84,7 +84,7 @@ impl V2 {
     ) -> Result<(), Failure> {
         let dir = group::make(self.files, &self.mount, path, made)?;
         self.enable(path, &dir, &Self::asked(resources))?;
-        self.limit(&dir, resources, &Held::default())?;
+        self.limit(&dir, resources, &CurrentLimits::default())?;
         if self.limits_devices() {
             let rules = devices::rules(&resources.devices)?;
             if !ebpf::allows_everything(&rules) {
@@ -211,7 +211,12 @@ impl V2 {
             .doing(format_args!("making cgroup {} threaded", dir.display()))
     }
 
-    fn limit(&self, dir: &Path, resources: &Resources, held: &Held) -> Result<(), Failure> {
+    fn limit(
+        &self,
+        dir: &Path,
+        resources: &Resources,
+        held: &CurrentLimits,
+    ) -> Result<(), Failure> {
         for controller in limits_v2::CONTROLLERS {
             let writes = limits_v2::writes(controller, resources, held)?;
             settings::apply(self.files, dir, &writes)?;
@@ -338,7 +343,7 @@ impl Driver for V2 {
         self.limit(
             &dir,
             resources,
-            &Held {
+            &CurrentLimits {
                 cpu_max: held("cpu.max"),
                 memory_max: held("memory.max"),
             },

@@ -3,7 +3,6 @@
 
 pub mod affinity;
 pub mod bpf;
-mod calls;
 pub mod cloned_binary;
 pub mod file;
 pub mod memory;
@@ -11,11 +10,12 @@ pub mod mount;
 pub mod process;
 mod signals;
 pub mod socket;
+mod syscall;
 #[cfg(test)]
 pub mod tests;
 
-pub use calls::{FsContext, Kernel, Syscall};
 pub use mount::MountAttr;
+pub use syscall::{FsContext, Kernel, Syscall};
 
 use std::ffi::CString;
 use std::io;

@@ -5,7 +5,7 @@ use crate::cgroup::detect::{Layout, Mode};
 use crate::cgroup::devices::{self, Devices, Kind, List};
 use crate::cgroup::group::join;
 use crate::cgroup::limits_v1;
-use crate::cgroup::limits_v2::{self, Held};
+use crate::cgroup::limits_v2::{self, CurrentLimits};
 use shoal_protocol::{Failure, oci::Resources};
 use std::path::Path;
 
@@ -68,7 +68,7 @@ pub fn limits(
 }
 
 /// Quota and period as they are, of which only one may be changed.
-fn held(layout: &Layout, path: &str) -> Held {
+fn held(layout: &Layout, path: &str) -> CurrentLimits {
     let read = |mount: &Path, file: &str| {
         std::fs::read_to_string(join(mount, path).join(file)).unwrap_or_default()
     };
@@ -82,7 +82,7 @@ fn held(layout: &Layout, path: &str) -> Held {
         }
         _ => Default::default(),
     };
-    Held {
+    CurrentLimits {
         cpu_max,
         memory_max,
     }

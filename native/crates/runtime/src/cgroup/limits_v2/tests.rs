@@ -1,6 +1,6 @@
 use super::*;
 
-fn lines(json: &str, held: &Held) -> Vec<String> {
+fn lines(json: &str, held: &CurrentLimits) -> Vec<String> {
     let resources: Resources = serde_json::from_str(json).expect(json);
     CONTROLLERS
         .iter()
@@ -60,13 +60,13 @@ fn writes_of_every_resource_of_the_specification() {
             vec!["rdma.max=mlx5_1 hca_handle=3"],
         ),
     ] {
-        assert_eq!(lines(json, &Held::default()), want, "{json}");
+        assert_eq!(lines(json, &CurrentLimits::default()), want, "{json}");
     }
 }
 
 #[test]
 fn writes_keep_the_other_half_that_an_update_does_not_speak_of() {
-    let held = Held {
+    let held = CurrentLimits {
         cpu_max: "5000 50000\n".into(),
         memory_max: "100\n".into(),
     };
