@@ -36,6 +36,8 @@ const stayMs = { least: 2_000, most: 15_000 } as const;
 const calmMs = { least: 500, most: 5_000 } as const;
 /** Time after the last fault in which everything must be whole again. */
 const wholeMsMax = 60_000;
+/** Time for the first tasks: on an emulated processor the first container holds its daemon up for long. */
+const firstStartMsMax = 600_000;
 const port = 8080;
 const replicas = 6;
 const diskSize = "512m";
@@ -67,7 +69,7 @@ export async function runMachineFaults(options: MachineFaultsOptions): Promise<r
     const service = ["service", "create", "-d", "--name", "web", "--no-resolve-image"];
     const size = ["--replicas", String(replicas), "-p", `${port}:80`];
     await swarm.docker(first, ...service, ...size, "busybox:latest", ...webCommand);
-    await swarm.converged(first, "web", replicas, { timeoutMs: wholeMsMax });
+    await swarm.converged(first, "web", replicas, { timeoutMs: firstStartMsMax });
     const addresses = [...(await swarm.addresses()).values()];
     const visitors = new Visitors(addresses, port, 2, 50);
     const writers = new Writers(swarm, asked, createRandom(seed, "writers"));
@@ -135,7 +137,7 @@ async function breakAndHeal(
   for (let round = 0; round === 0 || !isOver(); round += 1) {
     const kinds = kindsOf(swarm.machines, virtual);
     while (kinds.length > 0 && (round === 0 || !isOver())) {
-      // The founder still leads then, so the first jumps hit a leader's clock.
+      // The founder most likely still leads then, so the first jumps hit a leader's clock.
       const isEarly = virtual.length > 0 && count < ofVirtualMachines.length;
       const [{ words, isLink, among }] = kinds.splice(
         isEarly ? 0 : random.below(kinds.length),
