@@ -3,7 +3,6 @@
 import type { Node } from "../model/node.ts";
 import type { PeerId } from "../raft/types.ts";
 import { updateRow } from "../store/actions.ts";
-import type { View } from "../store/types.ts";
 import { type Controller, type Decision, noChange } from "./controller.ts";
 
 /** `members` are the peers of Raft's membership as applied here; it is asked anew each time. */
@@ -43,11 +42,4 @@ const requeueMs = 200;
 
 function putManager(node: Node, manager: Node["manager"]): Decision {
   return { groups: [[updateRow("nodes", node, { manager })]], requeueAt: null };
-}
-
-/** How many managers the rows want. */
-export function managerCount(view: View): number {
-  let count = 0;
-  for (const node of view.table("nodes").all()) if (node.spec.role === "manager") count += 1;
-  return count;
 }

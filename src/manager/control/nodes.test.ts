@@ -56,7 +56,20 @@ test.each([
         { ...manager("m2", "ready").spec, role: "worker" },
         raft,
       );
-    if (isAllowed) expect(demote().group).toHaveLength(1);
+    if (isAllowed) expect(demote().group).toHaveLength(2);
     else expect(demote).toThrow("this would result in a loss of quorum");
   },
 );
+
+test("of two managers that are demoted at the same time, one stays", () => {
+  const store = createStore();
+  const nodes = [manager("m1", "ready"), manager("m2", "ready")];
+  const inserts = nodes.map((node) => [insertRow("nodes", node)]);
+  store.apply(1, { proposalId: "p", at: instant(0), groups: inserts });
+  const groups = nodes.map(
+    ({ id, spec }) =>
+      updateNode(store.view(), id, 1, { ...spec, role: "worker" }, status("follower", [])).group,
+  );
+  const { results } = store.apply(2, { proposalId: "q", at: instant(0), groups });
+  expect(results.map(({ ok }) => ok)).toEqual([true, false]);
+});

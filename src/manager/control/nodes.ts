@@ -3,10 +3,9 @@
 import type { Node, NodeSpec } from "../../model/node.ts";
 import { validateNodeSpec } from "../../model/validate.ts";
 import type { RaftStatus } from "../../raft/types.ts";
-import { removeRow, updateRow } from "../../store/actions.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
+import { checkRow, removeRow, updateRow } from "../../store/actions.ts";
+import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { quorumWithout } from "../raft-membership.ts";
-import { managerCount } from "../roles.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 import { theCluster } from "./swarm.ts";
@@ -25,10 +24,16 @@ export function updateNode(
   if (version <= node.changedVersion || version > node.meta.version) {
     throw rpcError("out-of-sequence", "update out of sequence");
   }
+  const checks: Action[] = [];
   if (node.spec.role === "manager" && spec.role === "worker") {
-    if (managerCount(view) === 1) {
+    const other = [...view.table("nodes").all()].find(
+      (one) => one.spec.role === "manager" && one.id !== node.id,
+    );
+    if (other === undefined) {
       throw rpcError("failed-precondition", "attempting to demote the last manager of the swarm");
     }
+    // Two demotions at the same time would each count on the other's manager.
+    checks.push(checkRow("nodes", other));
     if (node.manager !== null && !keepsQuorum(view, node.manager.raftId, raft)) {
       throw rpcError(
         "failed-precondition",
@@ -37,7 +42,7 @@ export function updateNode(
     }
   }
   const changedVersion = node.meta.version;
-  return { node, group: [updateRow("nodes", node, { spec, changedVersion })] };
+  return { node, group: [updateRow("nodes", node, { spec, changedVersion }), ...checks] };
 }
 
 /** After `leaving` is gone, those that answer are still a majority. Only the leader hears the others; elsewhere their nodes' states tell. */
