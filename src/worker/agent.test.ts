@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { present } from "../lib/assert.ts";
 import { silentLog } from "../lib/log.ts";
 import { aDescription, aNetwork, aStatus, aTaskSpec, instant } from "../model/testing/rows.ts";
 import type { AssignedTask, AssignmentSet, ToAgent } from "../wire/session.ts";
@@ -76,6 +77,27 @@ function diff(
 }
 
 describe("agent", () => {
+  test("networks of an earlier session confirm no revision of the next", async () => {
+    const { agent, clock, networks, last } = world();
+    networks.isSlow = true;
+    await agent.start();
+    const assigned = async () => {
+      await clock.pass(200);
+      last().welcome();
+      last().say(all(1, []));
+      await clock.pass(10);
+      return present(networks.assignment, "the assignment");
+    };
+    const applied = () => last().heard.filter(({ kind }) => kind === "applied");
+    const earlier = await assigned();
+    last().hangUp("another one leads");
+    const later = await assigned();
+    networks.finish(earlier);
+    expect(applied()).toEqual([]);
+    networks.finish(later);
+    expect(applied()).toEqual([{ kind: "applied", revision: 1 }]);
+  });
+
   test("after a restart a task waits for its secret, says so, and starts when it comes", async () => {
     const secret = {
       id: "s1",

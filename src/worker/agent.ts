@@ -103,6 +103,10 @@ class WorkerAgent implements Agent {
   #last: Promise<void> = Promise.resolve();
   /** Writes under way; a failed one is told once and does not stop what runs. */
   #writes: Promise<void> = Promise.resolve();
+  /** Each session counts its revisions from 1. The networks get them with this added, so that a pass for an earlier session confirms nothing in this one. */
+  #revisionBase = 0;
+  /** The open session has sent its assignments. */
+  #isAssigned = false;
   #orphansKnown = false;
   #stopped = false;
   #leaving: (() => void) | null = null;
@@ -137,6 +141,7 @@ class WorkerAgent implements Agent {
       receive: (message) => this.#receive(message),
       onState: (connected) => {
         options.log.info({ connected }, "session");
+        this.#isAssigned = false;
         if (connected) this.#reports.restarted();
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
@@ -182,7 +187,10 @@ class WorkerAgent implements Agent {
     this.#forgetAvailable = executor.onAvailable(() => {
       for (const runner of this.#runners.values()) runner.retryNow();
     });
-    networks.onApplied((revision) => this.#session.send({ kind: "applied", revision }));
+    networks.onApplied((applied) => {
+      const revision = applied - this.#revisionBase;
+      if (this.#isAssigned && revision > 0) this.#session.send({ kind: "applied", revision });
+    });
     this.#assignNetworks();
     networks.start();
     for (const task of this.#assignments.tasks.values()) this.#run(task);
@@ -245,6 +253,8 @@ class WorkerAgent implements Agent {
         this.#reports.stored(message.taskIds);
         return;
       case "assign-all":
+        this.#revisionBase += this.#assignments.revision;
+        this.#isAssigned = true;
         this.#apply(applyComplete(this.#assignments, message), true);
         return;
       case "assign-diff": {
@@ -271,6 +281,7 @@ class WorkerAgent implements Agent {
   /** Applies an update: in memory at once, as the next message builds on it; on disk before tasks start. */
   #apply(update: AssignmentUpdate, all: boolean): void {
     this.#assignments = update.state;
+    const base = this.#revisionBase;
     const saved = this.#options.db.saveAssignment(update.change);
     this.#last = this.#last
       .then(() => saved)
@@ -280,7 +291,7 @@ class WorkerAgent implements Agent {
       })
       .then(async () => {
         if (this.#stopped) return;
-        this.#assignNetworks(update.state);
+        this.#assignNetworks(update.state, base);
         for (const id of update.removedTasks) {
           const runner = this.#runners.get(id);
           if (runner !== undefined) runner.unassign();
@@ -352,9 +363,9 @@ class WorkerAgent implements Agent {
     }
   }
 
-  #assignNetworks(state: AssignmentState = this.#assignments): void {
+  #assignNetworks(state: AssignmentState = this.#assignments, base = this.#revisionBase): void {
     this.#options.networks.assign({
-      revision: state.revision,
+      revision: base + state.revision,
       nodeId: this.#options.nodeId,
       localAddress: this.#described().dataPathAddress,
       dataPathPort: this.#dataPathPort,
@@ -383,7 +394,7 @@ class WorkerAgent implements Agent {
         cancel();
         resolve();
       });
-      this.#assignNetworks({ ...noAssignments, revision: leftRevision });
+      this.#assignNetworks({ ...noAssignments, revision: leftRevision }, 0);
     });
   }
 

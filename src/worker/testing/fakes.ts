@@ -175,6 +175,8 @@ export class FakeNetworks implements Networks {
   assignment: NetworkAssignment | null = null;
   /** How every task is connected. */
   networking: Networking = unconnected;
+  /** An assignment is in force only when the test calls `finish`. */
+  isSlow = false;
   #listener: (revision: number) => void = () => {};
 
   adopt(task: AssignedTask): void {
@@ -188,7 +190,10 @@ export class FakeNetworks implements Networks {
   }
   assign(assignment: NetworkAssignment): void {
     this.assignment = assignment;
-    this.#listener(assignment.revision);
+    if (!this.isSlow) this.finish(assignment);
+  }
+  finish({ revision }: NetworkAssignment): void {
+    this.#listener(revision);
   }
   prepare(task: AssignedTask): Promise<void> {
     this.calls.push(`prepare ${task.id}`);
