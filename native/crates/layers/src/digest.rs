@@ -1,11 +1,16 @@
 //! SHA-256 as images write it, and streams that are hashed on their way.
 
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use std::io::{self, Read, Write};
 
-/// A digest in the making. The processor's SHA instructions are used where it has them.
-#[derive(Default)]
-pub struct Sha256Digest(Sha256);
+/// A digest in the making. Hashing is most of the work of a pull, and ring has assembly also for processors without SHA instructions.
+pub struct Sha256Digest(Context);
+
+impl Default for Sha256Digest {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
 
 impl Sha256Digest {
     pub fn update(&mut self, bytes: &[u8]) {
@@ -14,7 +19,9 @@ impl Sha256Digest {
 
     /// `sha256:` and 64 digits.
     pub fn finish(self) -> String {
-        format!("sha256:{:x}", self.0.finalize())
+        let digest = self.0.finish();
+        let digits = digest.as_ref().iter().map(|byte| format!("{byte:02x}"));
+        format!("sha256:{}", digits.collect::<String>())
     }
 }
 
