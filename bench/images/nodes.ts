@@ -4,6 +4,8 @@ import { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { type Bench, commandMsMax, docker, image, packedBytes, secondsOf } from "./engines.ts";
 
 const takers = 16;
+/** Seventeen daemons share two processors with all the unpacking: by the usual timeouts they would lose their sessions. */
+const slowdown = ["--slowdown", "20"];
 
 /** Limits what a node sends; answers the function that tells how many bytes that were. */
 async function slowLink(node: LoneNode, linkRate: string): Promise<() => Promise<number>> {
@@ -52,12 +54,14 @@ export async function nodes(bench: Bench): Promise<void> {
       await ours.converged(name, count, commandMsMax);
     });
   try {
-    await ours.init("--dispatcher-heartbeat", "20s");
+    await ours.stop();
+    await ours.start(...slowdown);
+    await ours.init();
     const token = await docker(ours, "swarm", "join-token", "-q", "worker");
     while (workers.length <= takers) {
       const node = await LoneNode.create(`w${workers.length}`, workers.length + 2, ours);
       workers.push(node);
-      await node.start();
+      await node.start(...slowdown);
       await node.docker("swarm", "join", "--token", token, `${ours.address}:2377`);
       await slowLink(node, linkRate);
     }
@@ -85,7 +89,7 @@ export async function nodes(bench: Bench): Promise<void> {
     await docker(ours, "service", "rm", "one", "built");
     await workers.shift()?.destroy();
     await ours.stop();
-    await ours.start();
+    await ours.start(...slowdown);
     const before = await sent();
     const others = ["--constraint", "node.role==worker", "--constraint", "node.hostname!=w0"];
     const all = await deploy("all", takers, ...others, "--replicas-max-per-node", "1", big);
@@ -95,8 +99,24 @@ export async function nodes(bench: Bench): Promise<void> {
       "at most 4",
       copies <= 4,
     );
-    const tasks = (await docker(ours, "service", "ps", "--quiet", "all")).trim().split("\n").length;
-    goal(`${tasks - takers} tasks were replaced meanwhile`, "none", tasks === takers);
+    const states = await docker(
+      ours,
+      "service",
+      "ps",
+      "--format",
+      "{{.CurrentState}} {{.Error}}",
+      "--no-trunc",
+      "all",
+    );
+    const replaced = states
+      .split("\n")
+      .filter((state) => state !== "" && !state.startsWith("Running"));
+    const example = replaced.length === 0 ? "" : `, such as: ${replaced[0]}`;
+    goal(
+      `${replaced.length} tasks were replaced meanwhile${example}`,
+      "none",
+      replaced.length === 0,
+    );
     goal(
       `with links of ${linkRate} they take ${all.toFixed(0)} s, one takes ${one.toFixed(0)} s`,
       "at most 5 times",

@@ -36,7 +36,7 @@ runMain("bench images", async () => {
     options: {
       rounds: { type: "string", default: "3" },
       megabytes: { type: "string", default: "1000" },
-      link: { type: "string", default: "50mbit" },
+      link: { type: "string", default: "40mbit" },
       only: { type: "string", default: names.join(",") },
     },
   });

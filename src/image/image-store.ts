@@ -134,6 +134,8 @@ export interface ImageStore {
   contents(reference: string): Promise<ImageContents>;
   /** True when the whole blob is here: a layer as it came, a configuration, a manifest. */
   holds(digest: Digest): boolean;
+  /** Whether all bytes of the blob have come and are being checked: it is about to be held. */
+  verifies(digest: Digest): boolean;
   /** The blob's bytes from `offset` on, for a registry or another node. Throws not-found. */
   openBlob(digest: Digest, offset: number): Promise<AsyncIterable<Uint8Array>>;
 

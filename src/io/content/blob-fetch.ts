@@ -100,6 +100,11 @@ export class BlobFetcher {
     }
   }
 
+  /** Whether all bytes of the blob are here and being checked. */
+  verifies(digest: Digest): boolean {
+    return this.#downloads.get(digest)?.last.status === "verifying";
+  }
+
   /** Removes the parts of these blobs: the disk is full. */
   async discard(digests: readonly Digest[]): Promise<void> {
     for (const digest of digests) {

@@ -24,7 +24,10 @@ const referredMs = 120_000;
 /** How long an image's blobs stay after its manifest was asked for. */
 const keptMs = 600_000;
 
-export type PeerStore = Pick<ImageStore, "holds" | "openBlob" | "find" | "get" | "contents">;
+export type PeerStore = Pick<
+  ImageStore,
+  "holds" | "verifies" | "openBlob" | "find" | "get" | "contents"
+>;
 
 interface Takers {
   /** `host:port` of nodes that took the whole blob from here, the next one to be named first. */
@@ -66,7 +69,11 @@ export class PeerBlobs {
       response.writeHead(200).end(await this.#manifestOf(digest));
       return;
     }
-    if (!this.#images.holds(digest)) throw failure("not-found", `${digest} is not here`);
+    if (!this.#images.holds(digest)) {
+      // Checking a large layer takes long. An asker that heard "not here" meanwhile would go back to the first holder.
+      if (this.#images.verifies(digest)) return sendBusy(response, []);
+      throw failure("not-found", `${digest} is not here`);
+    }
     const port = query.get("port") ?? "";
     const asker = `${address}:${port}`;
     const takers = this.#takers.get(digest);
@@ -79,9 +86,7 @@ export class PeerBlobs {
       const holders = takers?.addresses.splice(0, takersTold) ?? [];
       // Asked less the more they were named.
       takers?.addresses.push(...holders);
-      response.writeHead(429, { "content-type": "application/json", "retry-after": "1" });
-      response.end(JSON.stringify({ holders }));
-      return;
+      return sendBusy(response, holders);
     }
     this.#sending++;
     let size = offset;
@@ -131,6 +136,11 @@ export class PeerBlobs {
     }
     return manifestOf(await found).bytes;
   }
+}
+
+function sendBusy(response: ServerResponse, holders: readonly string[]): void {
+  response.writeHead(429, { "content-type": "application/json", "retry-after": "1" });
+  response.end(JSON.stringify({ holders }));
 }
 
 /** The manifest that an image came with, else one that names its blobs as they are here. */

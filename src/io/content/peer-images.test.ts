@@ -27,6 +27,8 @@ const descriptor = { mediaType: "application/x", digest: digestOf(layer), size: 
 const listeners: ClusterListener[] = [];
 /** Address of the node that sent each blob. */
 const senders: string[] = [];
+/** Nodes that still check their blobs. */
+const verifying = new Set<string>();
 let identity: TlsIdentity;
 /** Ends the sending of blobs that a test holds back. */
 let release: () => void;
@@ -44,6 +46,7 @@ beforeEach(async () => {
 });
 afterEach(async () => {
   release();
+  verifying.clear();
   for (const listener of listeners.splice(0)) await listener.close();
 });
 
@@ -52,7 +55,8 @@ async function serve(...blobs: readonly Uint8Array[]): Promise<string> {
   const content = new Map(blobs.map((bytes) => [digestOf(bytes), bytes]));
   const store: PeerStore = {
     get: () => Promise.reject(failure("not-found", "no names here")),
-    holds: (digest) => content.has(digest),
+    holds: (digest) => content.has(digest) && !verifying.has(address),
+    verifies: () => verifying.has(address),
     async openBlob(digest, offset) {
       senders.push(address);
       const bytes = content.get(digest) ?? new Uint8Array();
@@ -191,6 +195,27 @@ test.each([
     expect((await textOf(await found.source.blob(wanted, 0, signal))).length).toBe(large.length);
   }
   expect(senders.slice(-2)).toEqual([nodes.source, nodes[sender]]);
+});
+
+test("a taker that still checks a large blob is waited for", async () => {
+  const large = new Uint8Array(referredBytesMin);
+  const wanted = { ...descriptor, digest: digestOf(large), size: large.length };
+  const [source, taker] = [await serve(config, large), await serve(large)];
+  verifying.add(taker);
+  let waits = 0;
+  const clock: Clock = {
+    ...systemClock,
+    wakeAt(_, wake) {
+      if (++waits === 12) verifying.clear();
+      return systemClock.wakeAt(systemClock.now(), wake);
+    },
+  };
+  for (const port of [taker.split(":")[1], ""]) {
+    const found = await sourceOf({ ...asking([source], port), clock }, id);
+    if (found === null) throw new Error("no node has it");
+    await textOf(await found.source.blob(wanted, 0, signal));
+  }
+  expect(senders.slice(-2)).toEqual([source, taker]);
 });
 
 test("a name stands for the image that was made last, and is nothing where no node has it", async () => {

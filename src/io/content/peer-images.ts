@@ -20,7 +20,7 @@ const smallBytesMax: number = 1024 * 1024;
 /** Wait before a node that sends to others is asked again, and how often that is done in one attempt. */
 const busyMs = 1_000;
 const busyTriesMax = 15;
-/** Tries in which the named holders do not have the blob, as while they check it, before their source has to send it itself. */
+/** Tries in which the named holders do not have the blob, before their source has to send it itself. */
 const missesMax = 10;
 /** Holders that are asked in one try. */
 const holdersMax = 12;

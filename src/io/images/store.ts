@@ -161,6 +161,10 @@ class DiskImageStore implements ImageStore {
     }
   }
 
+  verifies(digest: Digest): boolean {
+    return this.#catalog.fetcher.verifies(digest);
+  }
+
   holds(digest: Digest): boolean {
     return this.#catalog.content.has(digest);
   }
