@@ -61,7 +61,11 @@ export function jobMissing(
 ): string | null {
   // It has a schedule, and no time of it has come yet.
   if (job?.startedAt === null) return null;
-  const tasks = [...view.table("tasks").by("service", id)];
+  // A task on a node that is down keeps its row until that node says that it has ended.
+  const tasks = [...view.table("tasks").by("service", id)].filter(
+    ({ desired, nodeId }) =>
+      desired !== "remove" || view.table("nodes").get(nodeId ?? "")?.state !== "down",
+  );
   // A clock was ahead, and no time runs twice: the last run may be of an earlier spec until that time has come.
   const times = [job?.scheduledAt, job?.startedAt, ...tasks.map(({ status }) => status.appliedAt)];
   if (job?.scheduledAt !== undefined && times.some((at) => (at ?? 0) > now)) return null;

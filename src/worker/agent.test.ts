@@ -77,6 +77,22 @@ function diff(
 }
 
 describe("agent", () => {
+  test("a task that was removed and is assigned again does not start a second time", async () => {
+    const { agent, clock, executor, last } = world();
+    await agent.start();
+    await clock.pass(10);
+    last().welcome();
+    for (const message of [all(1, [anAssigned("a")]), diff(1, 2, [], ["a"])]) {
+      last().say(message);
+      await clock.pass(10);
+    }
+    const calls = [...executor.calls];
+    last().say(all(1, [anAssigned("a")]));
+    await clock.pass(10);
+    expect(executor.calls).toEqual(calls);
+    expect(agent.statusOf("a")).toMatchObject({ state: "shutdown" });
+  });
+
   test("networks of an earlier session confirm no revision of the next", async () => {
     const { agent, clock, networks, last } = world();
     networks.isSlow = true;

@@ -18,7 +18,7 @@ import {
   restoredState,
 } from "./assignments.ts";
 import type { Executor } from "./executor.ts";
-import { describeMs, leaveNetworksMs, startsAtOnceMax } from "./limits.ts";
+import { describeMs, leaveNetworksMs, removedTasksMax, startsAtOnceMax } from "./limits.ts";
 import type { HeldPlace, Networks } from "./networks.ts";
 import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
 import { StatusReports } from "./status-reports.ts";
@@ -89,6 +89,8 @@ class WorkerAgent implements Agent {
   readonly #reports: StatusReports;
   readonly #semaphore = new Semaphore(startsAtOnceMax);
   readonly #runners = new Map<string, TaskRunner>();
+  /** Last statuses of tasks that were removed, oldest first. A leader that is deposed and does not know yet may assign one again. */
+  readonly #removed = new Map<string, TaskStatus>();
   #assignments: AssignmentState = noAssignments;
   #managers: readonly string[];
   #dataPathPort = defaultDataPathPort;
@@ -314,6 +316,12 @@ class WorkerAgent implements Agent {
       return;
     }
     const { clock, db, executor, log, networks } = this.#options;
+    const report = (taskId: string, status: TaskStatus): void => {
+      this.#reports.put(taskId, status);
+      this.#write(`the status of task ${taskId}`, db.saveStatus(taskId, status));
+    };
+    const last = this.#removed.get(task.id);
+    if (last !== undefined) report(task.id, last);
     const runner = new TaskRunner(
       {
         executor,
@@ -322,10 +330,7 @@ class WorkerAgent implements Agent {
         log,
         semaphore: this.#semaphore,
         contentOf: (one) => contentOf(one, () => this.#assignments, this.#described()),
-        report: (taskId, status) => {
-          this.#reports.put(taskId, status);
-          this.#write(`the status of task ${taskId}`, db.saveStatus(taskId, status));
-        },
+        report,
         onRemoved: (taskId) => this.#onRemoved(taskId),
       },
       task,
@@ -336,6 +341,10 @@ class WorkerAgent implements Agent {
   }
 
   #onRemoved(taskId: string): void {
+    const last = this.#reports.get(taskId);
+    if (last !== null) this.#removed.set(taskId, last);
+    const [oldest = ""] = this.#removed.keys();
+    if (this.#removed.size > removedTasksMax) this.#removed.delete(oldest);
     this.#runners.delete(taskId);
     this.#reports.forget(taskId);
     this.#forget(taskId);

@@ -2,6 +2,8 @@
 
 /** Tasks that prepare or start at once on one node; the others wait for their turn. */
 export const startsAtOnceMax = 10;
+/** Removed tasks that a node remembers, so that it does not start them a second time. */
+export const removedTasksMax = 1_000;
 /** First wait before a step that could not be done now is tried again; doubles up to the maximum. */
 export const retryMsMin = 50;
 export const retryMsMax = 2_000;
