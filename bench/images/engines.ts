@@ -19,7 +19,7 @@ export interface Bench {
   readonly folder: string;
   readonly megabytes: number;
   readonly rounds: number;
-  /** What each node of a swarm may send, as tc(8) reads it. */
+  /** The rate at which each node of a swarm may send, as tc(8) reads it. */
   readonly linkRate: string;
   /** Prints a figure, its goal, and whether that is met. */
   goal(figure: string, goal: string, isMet: boolean): void;

@@ -6,7 +6,12 @@ import { createStore } from "../store/store.ts";
 import type { ActionGroup } from "../store/types.ts";
 import type { Controller, Decision } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
-import { entriesInFlightMax, groupsPerEntryMax, keysPerPassMax, proposeRetryMs } from "./loop-limits.ts";
+import {
+  entriesInFlightMax,
+  groupsPerEntryMax,
+  keysPerPassMax,
+  proposeRetryMs,
+} from "./loop-limits.ts";
 import { createTestClock, settle } from "./testing/clock.ts";
 import { createTestProposer } from "./testing/proposer.ts";
 import { createTestRandom } from "./testing/random.ts";
