@@ -77,6 +77,20 @@ function diff(
 }
 
 describe("agent", () => {
+  test("networks get no assignment ahead of those that wait for the disk", async () => {
+    const { agent, clock, db, networks, last, here } = world();
+    await agent.start();
+    await clock.pass(10);
+    db.saveAssignment = () => new Promise(() => {});
+    last().welcome();
+    last().say(all(1, []));
+    last().say(diff(1, 2, []));
+    const managers = [here.address];
+    last().say({ kind: "membership", managers, role: "worker", raftId: null, dataPathPort: 7777 });
+    await clock.pass(10);
+    expect(networks.assignment).toMatchObject({ revision: 0, dataPathPort: 7777 });
+  });
+
   test("a task that was removed and is assigned again does not start a second time", async () => {
     const { agent, clock, executor, last } = world();
     await agent.start();

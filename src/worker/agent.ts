@@ -107,6 +107,8 @@ class WorkerAgent implements Agent {
   #writes: Promise<void> = Promise.resolve();
   /** Each session counts its revisions from 1. The networks get them with this added, so that a pass for an earlier session confirms nothing in this one. */
   #revisionBase = 0;
+  /** The assignments that the networks got last, with their revision for them. Newer ones wait for the disk, and must not overtake each other. */
+  #ofNetworks: AssignmentState = noAssignments;
   /** The open session has sent its assignments. */
   #isAssigned = false;
   #orphansKnown = false;
@@ -193,7 +195,7 @@ class WorkerAgent implements Agent {
       const revision = applied - this.#revisionBase;
       if (this.#isAssigned && revision > 0) this.#session.send({ kind: "applied", revision });
     });
-    this.#assignNetworks();
+    this.#assignNetworks(this.#assignments);
     networks.start();
     for (const task of this.#assignments.tasks.values()) this.#run(task);
     this.#session.start();
@@ -293,7 +295,7 @@ class WorkerAgent implements Agent {
       })
       .then(async () => {
         if (this.#stopped) return;
-        this.#assignNetworks(update.state, base);
+        this.#assignNetworks({ ...update.state, revision: base + update.state.revision });
         for (const id of update.removedTasks) {
           const runner = this.#runners.get(id);
           if (runner !== undefined) runner.unassign();
@@ -372,9 +374,10 @@ class WorkerAgent implements Agent {
     }
   }
 
-  #assignNetworks(state: AssignmentState = this.#assignments, base = this.#revisionBase): void {
+  #assignNetworks(state: AssignmentState = this.#ofNetworks): void {
+    this.#ofNetworks = state;
     this.#options.networks.assign({
-      revision: base + state.revision,
+      revision: state.revision,
       nodeId: this.#options.nodeId,
       localAddress: this.#described().dataPathAddress,
       dataPathPort: this.#dataPathPort,
@@ -403,7 +406,7 @@ class WorkerAgent implements Agent {
         cancel();
         resolve();
       });
-      this.#assignNetworks({ ...noAssignments, revision: leftRevision }, 0);
+      this.#assignNetworks({ ...noAssignments, revision: leftRevision });
     });
   }
 
