@@ -9,7 +9,7 @@ export interface Clock {
   now(): InstantMs;
   /** Calls back once at or after `at` (monotonic inside). The returned function forgets it. */
   wakeAt(at: InstantMs, callback: () => void): () => void;
-  /** The same timers on a time that nobody can set. Absent where `now` never jumps. Read it with `monotonic`. */
+  /** A monotonic clock, because timeouts must not change when the wall clock is set. Absent if `now` never jumps. */
   readonly monotonic?: Clock;
 }
 
