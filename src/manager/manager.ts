@@ -21,6 +21,7 @@ import type { CertificateAuthority, Identity } from "./ca/authority.ts";
 import { rootRotationController } from "./ca/root-rotation.ts";
 import type { Controller } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
+import { Confirmations } from "./dispatcher/confirmations.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
 import { membershipLookMs } from "./limits.ts";
 import { networkSecretsController } from "./network-secrets.ts";
@@ -65,6 +66,10 @@ class ClusterManager implements Manager {
   readonly authority: CertificateAuthority;
   readonly #options: ManagerParts;
   readonly #controllers: readonly Controller[];
+  readonly #confirmations = new Confirmations({
+    linearize: () => this.raft.linearize(),
+    refuse: (channel) => this.#redirect(channel),
+  });
   #leadership: { readonly loop: ControllerLoop; readonly dispatcher: Dispatcher } | null = null;
   #unsubscribe: () => void = () => {};
   #cancelLook: () => void = () => {};
@@ -106,12 +111,14 @@ class ClusterManager implements Manager {
 
   acceptSession(channel: Channel<ToAgent, ToManager>, peer: Identity, address: string): void {
     const { nodeId, role } = peer;
-    if (this.#leadership !== null) {
-      this.#leadership.dispatcher.accept(channel, { nodeId, role, address });
+    const dispatcher = this.dispatcher();
+    if (dispatcher === null) {
+      this.#redirect(channel);
       return;
     }
-    channel.send({ kind: "goodbye", reason: "not-leader", leader: this.leaderAddress() });
-    channel.close("not the leader");
+    // A busy leader would miss its own pings while the connection waits.
+    if ((this.#options.slowdown ?? 1) > 1) channel.stopPings?.();
+    this.#confirmations.add(channel, () => dispatcher.accept(channel, { nodeId, role, address }));
   }
 
   join(request: JoinRequest, seenAddress: string): Promise<JoinReply> {
@@ -143,6 +150,11 @@ class ClusterManager implements Manager {
     return this.#leadership?.dispatcher ?? null;
   }
 
+  #redirect(channel: Channel<ToAgent, ToManager>): void {
+    channel.send({ kind: "goodbye", reason: "not-leader", leader: this.leaderAddress() });
+    channel.close("not the leader");
+  }
+
   /** Starts and stops what only a leader has. */
   #followLeadership(): void {
     const leads = this.#running && this.raft.isLeader();
@@ -163,6 +175,7 @@ class ClusterManager implements Manager {
       this.#leadership = null;
       loop.stop();
       dispatcher.stop(this.leaderAddress());
+      this.#confirmations.refuseAll();
     }
   }
 

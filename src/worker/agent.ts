@@ -89,7 +89,7 @@ class WorkerAgent implements Agent {
   readonly #reports: StatusReports;
   readonly #semaphore = new Semaphore(startsAtOnceMax);
   readonly #runners = new Map<string, TaskRunner>();
-  /** Last statuses of tasks that were removed, oldest first. A leader that is deposed and does not know yet may assign one again. */
+  /** Last statuses of tasks that were removed, oldest first. A deposed leader of an earlier release may assign one again. */
   readonly #removed = new Map<string, TaskStatus>();
   #assignments: AssignmentState = noAssignments;
   #managers: readonly string[];
