@@ -8,6 +8,7 @@ import { defaultDataPathPort } from "../model/defaults.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
+import { isBefore } from "../model/task-state.ts";
 import { type AssignedTask, sessionVersion, type ToAgent } from "../wire/session.ts";
 import {
   type AssignmentState,
@@ -319,7 +320,9 @@ class WorkerAgent implements Agent {
     }
     const { clock, db, executor, log, networks } = this.#options;
     const report = (taskId: string, status: TaskStatus): void => {
-      this.#reports.put(taskId, status);
+      const isWanted = this.#assignments.tasks.get(taskId)?.desired === "running";
+      const isPassing = isWanted && status.error === null && isBefore(status.state, "running");
+      this.#reports.put(taskId, status, isPassing);
       this.#write(`the status of task ${taskId}`, db.saveStatus(taskId, status));
     };
     const last = this.#removed.get(task.id);

@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
-import type { Clock, InstantMs } from "../lib/clock.ts";
+import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import type { TaskStatus } from "../model/task.ts";
+import { isBefore } from "../model/task-state.ts";
 import type { StatusReport } from "../wire/session.ts";
 import { StatusReports } from "./status-reports.ts";
+import { FakeClock } from "./testing/fake-clock.ts";
 
 function status(state: TaskStatus["state"]): TaskStatus {
   const at = 0 as InstantMs;
@@ -37,4 +39,47 @@ test("a status put between hello and welcome is sent when the session opens", ()
   reports.stored(["t"]);
   for (const fire of timers.splice(0)) fire();
   expect(sent.at(-1)?.status.state).toBe("shutdown");
+});
+
+test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly string[]]>([
+  [
+    "a quick start is one report",
+    [
+      [0, "preparing"],
+      [20, "starting"],
+      [40, "running"],
+    ],
+    ["running at 42"],
+  ],
+  [
+    "a step that lasts is reported",
+    [
+      [0, "accepted"],
+      [1, "preparing"],
+      [900, "running"],
+    ],
+    ["preparing at 500", "running at 902"],
+  ],
+  [
+    "a failure does not wait",
+    [
+      [0, "preparing"],
+      [10, "rejected"],
+    ],
+    ["rejected at 12"],
+  ],
+])("%s", async (_name, steps, expected) => {
+  const clock = new FakeClock();
+  const sent: string[] = [];
+  const began = clock.now();
+  const reports = new StatusReports(clock, (updates) => {
+    for (const update of updates) sent.push(`${update.status.state} at ${clock.now() - began}`);
+  });
+  for (const [atMs, state] of steps) {
+    clock.wakeAt(after(began, atMs), () =>
+      reports.put("t", status(state), isBefore(state, "running")),
+    );
+  }
+  await clock.pass(1_000);
+  expect(sent).toEqual(expected);
 });

@@ -3,6 +3,7 @@ import { after, type Clock } from "../lib/clock.ts";
 import type { TaskStatus } from "../model/task.ts";
 import type { StatusReport } from "../wire/session.ts";
 import {
+  passingStatusMs,
   statusBatchMs,
   statusesPerMessageMax,
   statusResendMs,
@@ -23,7 +24,10 @@ export class StatusReports {
   readonly #send: (updates: readonly StatusReport[]) => void;
   readonly #entries = new Map<string, Entry>();
   readonly #due = new Set<string>();
+  /** Tasks whose newest status will probably be replaced before it is sent. */
+  readonly #passing = new Set<string>();
   #cancelFlush: (() => void) | null = null;
+  #cancelPassing: (() => void) | null = null;
   #cancelResend: (() => void) | null = null;
   #resendMs = statusResendMs;
 
@@ -35,6 +39,7 @@ export class StatusReports {
   /** Every status that is held: what a hello carries. They count as sent. */
   all(): readonly StatusReport[] {
     this.#due.clear();
+    this.#passing.clear();
     for (const entry of this.#entries.values()) entry.told = entry.status;
     return [...this.#entries].map(([taskId, entry]) => ({ taskId, status: entry.status }));
   }
@@ -48,10 +53,16 @@ export class StatusReports {
     this.#entries.set(taskId, { status, inFlight: 0, stored: false, told: null });
   }
 
-  put(taskId: string, status: TaskStatus): void {
+  /** `isPassing`: a step on the way to running. It is sent only if it lasts, as each status is a write on every manager. */
+  put(taskId: string, status: TaskStatus, isPassing = false): void {
     const known = this.#entries.get(taskId);
     const { inFlight, told } = known ?? { inFlight: 0, told: null };
     this.#entries.set(taskId, { status, inFlight, stored: false, told });
+    if (isPassing) {
+      this.#sendIfLasting(taskId);
+      return;
+    }
+    this.#passing.delete(taskId);
     this.#due.add(taskId);
     this.#cancelFlush ??= this.#clock.wakeAt(after(this.#clock.now(), statusBatchMs), () => {
       this.#cancelFlush = null;
@@ -77,18 +88,30 @@ export class StatusReports {
       const entry = this.#entries.get(taskId);
       if (entry === undefined || entry.inFlight === 0) continue;
       entry.inFlight--;
-      if (entry.inFlight === 0 && !this.#due.has(taskId)) entry.stored = true;
+      const isUnsent = this.#due.has(taskId) || this.#passing.has(taskId);
+      if (entry.inFlight === 0 && !isUnsent) entry.stored = true;
     }
   }
 
   forget(taskId: string): void {
     this.#entries.delete(taskId);
     this.#due.delete(taskId);
+    this.#passing.delete(taskId);
   }
 
   stop(): void {
     this.#cancelFlush?.();
+    this.#cancelPassing?.();
     this.#cancelResend?.();
+  }
+
+  #sendIfLasting(taskId: string): void {
+    this.#passing.add(taskId);
+    this.#cancelPassing ??= this.#clock.wakeAt(after(this.#clock.now(), passingStatusMs), () => {
+      this.#cancelPassing = null;
+      for (const id of this.#passing) this.#due.add(id);
+      if (this.#due.size > 0) this.#flush();
+    });
   }
 
   #flush(): void {
@@ -97,6 +120,7 @@ export class StatusReports {
       const entry = this.#entries.get(taskId);
       if (entry === undefined) continue;
       entry.inFlight++;
+      this.#passing.delete(taskId);
       updates.push({ taskId, status: entry.status });
     }
     this.#due.clear();
