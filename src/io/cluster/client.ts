@@ -309,6 +309,8 @@ export async function answers(address: string): Promise<boolean> {
 
 function clientOptions(identity: TlsIdentity, role: "manager" | null) {
   return {
+    secureContext: contextOf(identity),
+    // An agent tells its connections apart by these three.
     ca: identity.caPem,
     cert: identity.certificatePem,
     key: identity.keyPem,

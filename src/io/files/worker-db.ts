@@ -42,6 +42,13 @@ interface Change {
   readonly value: unknown;
 }
 
+/** Changes that are written together; the last value of a key counts. */
+interface Batch {
+  readonly values: Map<string, unknown>;
+  sync: boolean;
+  readonly done: Promise<void>;
+}
+
 class LevelWorkerDb implements WorkerDb {
   readonly #directory: string;
   #opened: Level<string, string> | null = null;
@@ -50,6 +57,8 @@ class LevelWorkerDb implements WorkerDb {
   #sum: Buffer = Buffer.alloc(sumBytes);
   #sequence = 0;
   #last: Promise<void> = Promise.resolve();
+  /** The batch that has not begun yet. */
+  #next: Batch | null = null;
   /** There was room when it was last looked, and that still counts until then (performance.now()). */
   #roomUntil = 0;
 
@@ -156,37 +165,50 @@ class LevelWorkerDb implements WorkerDb {
 
   #mark: Awaited<ReturnType<typeof open>> | null = null;
 
+  /** Writes that come while a batch is under way share the next one. */
   #write(changes: readonly Change[], sync: boolean): Promise<void> {
-    const done = this.#last.then(async () => {
-      await this.#requireRoom("writing to");
-      const before = new Map(changes.map(({ key }) => [key, this.#records.get(key)]));
-      const sum = this.#sum;
-      const operations = changes.map(({ key, value }) => {
-        const text = value === null ? undefined : JSON.stringify(value);
-        this.#setRecord(key, text);
-        return text === undefined
-          ? ({ type: "del", key } as const)
-          : ({ type: "put", key, value: `${shortSum(key, text)}${text}` } as const);
-      });
-      const head = `${this.#sequence + 1} ${this.#sum.toString("hex")}`;
-      try {
-        await this.#level.batch([...operations, { type: "put", key: headKey, value: head }], {
-          sync,
-        });
-      } catch (error) {
-        for (const [key, text] of [...before].reverse()) this.#setRecord(key, text);
-        this.#sum = sum;
-        throw failure(
-          "internal",
-          `writing to ${this.#directory}: ${messageOf(error)}; is its disk full?`,
-          error,
-        );
-      }
-      this.#sequence++;
-      await this.#writeMark(false);
+    if (this.#next === null) {
+      const batch: Batch = {
+        values: new Map(),
+        sync: false,
+        done: this.#last.then(() => {
+          this.#next = null;
+          return this.#writeBatch(batch);
+        }),
+      };
+      this.#next = batch;
+      this.#last = batch.done.catch(() => {});
+    }
+    for (const { key, value } of changes) this.#next.values.set(key, value);
+    this.#next.sync ||= sync;
+    return this.#next.done;
+  }
+
+  async #writeBatch({ values, sync }: Batch): Promise<void> {
+    await this.#requireRoom("writing to");
+    const before = [...values.keys()].map((key) => [key, this.#records.get(key)] as const);
+    const operations = [...values].map(([key, value]) => {
+      const text = value === null ? undefined : JSON.stringify(value);
+      this.#setRecord(key, text);
+      return text === undefined
+        ? ({ type: "del", key } as const)
+        : ({ type: "put", key, value: `${shortSum(key, text)}${text}` } as const);
     });
-    this.#last = done.catch(() => {});
-    return done;
+    const head = `${this.#sequence + 1} ${this.#sum.toString("hex")}`;
+    try {
+      await this.#level.batch([...operations, { type: "put", key: headKey, value: head }], {
+        sync,
+      });
+    } catch (error) {
+      for (const [key, text] of before) this.#setRecord(key, text);
+      throw failure(
+        "internal",
+        `writing to ${this.#directory}: ${messageOf(error)}; is its disk full?`,
+        error,
+      );
+    }
+    this.#sequence++;
+    await this.#writeMark(false);
   }
 
   /** Sets or removes a record, and the sum with it: the sum is the XOR of every record's own. */

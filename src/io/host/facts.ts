@@ -1,5 +1,6 @@
 /** Facts of the host that containers depend on: its resolver, its paths, its processes. */
 import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { access, mkdir, readdir, readFile, realpath } from "node:fs/promises";
 import { hostname } from "node:os";
 import { promisify } from "node:util";
@@ -36,10 +37,14 @@ export function createHostFacts(apiSocket: string | null): HostFacts {
   };
 }
 
+/** Looked for once, as dockerd does: it is one question to the kernel for each processor. */
+let heatPaths: Promise<readonly string[]> | null = null;
+
+/** Small files that each container's start needs are read at once: four trips to the thread pool cost more than the read. */
 export const hostFacts: HostFacts = {
   async resolvConf() {
     try {
-      return parseResolvConf(await readFile("/etc/resolv.conf", "utf8"));
+      return parseResolvConf(readFileSync("/etc/resolv.conf", "utf8"));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
       return { nameservers: [], search: [], options: [] };
@@ -60,11 +65,14 @@ export const hostFacts: HostFacts = {
   },
   bindSource: (path) => Promise.resolve(path),
   async openFilesMax() {
-    const limits = await readFile("/proc/self/limits", "utf8");
+    const limits = readFileSync("/proc/self/limits", "utf8");
     const hard = /^Max open files\s+\S+\s+(\S+)/m.exec(limits)?.[1] ?? "";
     return /^\d+$/.test(hard) ? Number(hard) : openFilesUnlimited;
   },
-  heatPaths: () => heatPathsBelow(processorsDirectory),
+  heatPaths() {
+    heatPaths ??= heatPathsBelow(processorsDirectory);
+    return heatPaths;
+  },
   devices: devicesAt,
   deviceFiles: () => deviceFiles(),
   realPath: (path) => realpath(path),
