@@ -92,7 +92,7 @@ try {
   const after = await Promise.all(machines.map((machine) => machine.cost()));
   const line = (what: string, [ours = Number.NaN, theirs = Number.NaN]: readonly number[]) =>
     process.stdout.write(compared(what, ours, theirs));
-  process.stdout.write(`load ${load()}\n\n${heading}`);
+  process.stdout.write(`load ${load()}\n\n${heading()}`);
   line("docker run --rm busybox true (s)", runs.map(median));
   const idle = `${idleContainers} idle containers`;
   line(

@@ -8,11 +8,16 @@ export interface Engine {
   readonly command: string;
 }
 
+/** The daemon of the built checkout in `folder`. */
+export function shoalIn(folder: string, name: string): Engine {
+  return {
+    name,
+    command: `exec ${join(folder, "bin/shoald")} --data-root $DIR/data --exec-root /run/shoal -H unix://$DIR/docker.sock --cgroup-parent /shbench/$N --node-name $N`,
+  };
+}
+
 export const engines: readonly Engine[] = [
-  {
-    name: "shoal",
-    command: `exec ${join(checkout, "bin/shoald")} --data-root $DIR/data --exec-root /run/shoal -H unix://$DIR/docker.sock --cgroup-parent /shbench/$N --node-name $N`,
-  },
+  shoalIn(checkout, "shoal"),
   {
     name: "dockerd",
     command:
@@ -45,7 +50,9 @@ export function compared(what: string, ours: number, theirs: number): string {
   return `${what.padEnd(48)} ${show(ours)} ${show(theirs)} ${show(ours / theirs)}\n`;
 }
 
-export const heading: string = `${"medians".padEnd(48)} ${"shoal".padStart(9)} ${"dockerd".padStart(9)} ${"ratio".padStart(9)}\n`;
+export function heading(peer = "dockerd"): string {
+  return `${"medians".padEnd(48)} ${"shoal".padStart(9)} ${peer.padStart(9)} ${"ratio".padStart(9)}\n`;
+}
 
 /** Removes cgroups that the engines left under names of the benches. */
 export async function sweep(): Promise<void> {

@@ -1,12 +1,13 @@
 /**
- * Ours and Debian's dockerd, measured in one run by one driver: time to running, CPU a task, failover, rescheduling.
+ * Ours and Debian's dockerd or an earlier commit, measured in one run by one driver: time to running, CPU a task, failover, rescheduling.
  * Mutations go through the docker command; observation is polling of the Engine API. Rounds of the two engines alternate.
  */
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { request } from "node:http";
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
-import { must, run, until } from "../cluster-tests/lib/command.ts";
+import { checkout, must, run, until } from "../cluster-tests/lib/command.ts";
+import { dockerArchive } from "../cluster-tests/lib/images.ts";
 import { busyboxTar } from "../cluster-tests/lib/swarm.ts";
 import {
   compared,
@@ -15,6 +16,7 @@ import {
   heading,
   median,
   nodeScript,
+  shoalIn,
   socketOf,
   sweep,
 } from "./peer.ts";
@@ -100,7 +102,7 @@ class Cluster {
         const token = await this.docker(first, "swarm", "join-token", "-q", role);
         await this.docker(name, "swarm", "join", "--token", token, "10.66.0.1:2377");
       }
-      await this.docker(name, "import", imageTar, "busybox:latest");
+      await this.docker(name, "load", "--input", imageTar);
     }
     await until("all nodes ready", async () => {
       const nodes = await this.api<Node[]>(first, "/nodes");
@@ -318,7 +320,12 @@ let benchFolder = "";
 
 async function main(): Promise<void> {
   const only = process.env["ONLY"];
-  const measured = engines.filter((engine) => only === undefined || engine.name === only);
+  const [peerName, peerFolder] = process.argv.slice(2);
+  const pair =
+    peerName === undefined || peerFolder === undefined
+      ? engines
+      : [shoalIn(checkout, "shoal"), shoalIn(peerFolder, peerName)];
+  const measured = pair.filter((engine) => only === undefined || engine.name === only);
   const samples = new Map<string, Map<string, number[]>>();
   const units = new Map<string, string>();
   process.stdout.write(
@@ -327,7 +334,8 @@ async function main(): Promise<void> {
   await mkdir("/var/tmp", { recursive: true });
   const root = await mkdtemp("/var/tmp/shoal-bench-");
   try {
-    const tar = await busyboxTar(root);
+    // One archive for all nodes: an import on each would make five images, and Shoal would copy the newest to the others.
+    const tar = await dockerArchive(root, await busyboxTar(root), "busybox:latest");
     for (let round = 0; round < rounds; round += 1) {
       for (const engine of measured) {
         benchFolder = join(root, `${engine.name}-${round}`);
@@ -352,9 +360,9 @@ async function main(): Promise<void> {
     await rm(root, { recursive: true, force: true }).catch(() => {});
     await sweep();
   }
-  process.stdout.write(`\n${heading}`);
+  process.stdout.write(`\n${heading(peerName)}`);
   for (const [what, byEngine] of samples) {
-    const [ours, theirs] = engines.map(({ name }) => median(byEngine.get(name) ?? []));
+    const [ours, theirs] = pair.map(({ name }) => median(byEngine.get(name) ?? []));
     const label = `${what} (${units.get(what)})`;
     process.stdout.write(compared(label, ours ?? Number.NaN, theirs ?? Number.NaN));
   }

@@ -14,3 +14,16 @@ build_core() {
   (cd native && cargo build --release --locked --quiet -p shoal-core) >&2 || die "cargo build failed"
   touch $core
 }
+
+# Builds an earlier COMMIT once, and sets $earlier to its folder.
+build_earlier() {
+  local commit
+  commit=$(git rev-parse --quiet --verify "$1^{commit}") || die "building $1: this checkout has no such commit; fetch its whole history"
+  earlier=${XDG_CACHE_HOME:-$HOME/.cache}/shoal/releases/$commit
+  if [ -e "$earlier/.built" ]; then return; fi
+  say "building ${commit:0:7} in $earlier, where it stays for the next run"
+  mkdir -p "$earlier"
+  git archive "$commit" | tar -x -C "$earlier"
+  "$earlier/script/setup"
+  touch "$earlier/.built"
+}
