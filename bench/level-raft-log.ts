@@ -4,9 +4,9 @@
  */
 import { Level } from "level";
 import { getNumber, putNumber, viewOf } from "../src/io/raft-log/bytes.ts";
-import { bytesOf, groupOf, type SaveChange } from "../src/io/raft-log/group.ts";
 import { GROUP_BYTES_MAX, WAITING_MAX } from "../src/io/raft-log/segmented-log.ts";
 import { encodeSnapshot, openSnapshot, snapshotFrame } from "../src/io/raft-log/snapshot.ts";
+import { bytesOf, groupOf, type SaveChange } from "../src/io/raft-log/sync/group.ts";
 import { assert } from "../src/lib/assert.ts";
 import { crc32c } from "../src/lib/crc32c.ts";
 import { failure, messageOf, type ShoalError } from "../src/lib/errors.ts";

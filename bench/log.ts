@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { nodeKeyFile } from "../src/io/cluster/node-key-file.ts";
 import { openDataKeyCipher } from "../src/io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../src/io/raft-log/raft-log.ts";
-import { startSyncThread } from "../src/io/raft-log/sync-thread.ts";
+import { startSyncThread } from "../src/io/raft-log/sync/sync-thread.ts";
 import { silentLog } from "../src/lib/log.ts";
 import type { Entry, Storage } from "../src/raft/types.ts";
 import { openLevelRaftLog } from "./level-raft-log.ts";

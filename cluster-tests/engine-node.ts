@@ -9,7 +9,7 @@ import { noNetworks } from "../src/engine/no-networks.ts";
 import type { ImageStore } from "../src/image/image-store.ts";
 import { createCommit } from "../src/io/containers/commit.ts";
 import { createContainerFiles } from "../src/io/containers/files.ts";
-import { jsonFileLogs } from "../src/io/containers/json-file-log.ts";
+import { jsonFileLogs } from "../src/io/containers/logs/json-file-log.ts";
 import { createContainerRecords } from "../src/io/containers/records.ts";
 import { readSmallFile } from "../src/io/containers/small-file.ts";
 import { createVolumeStore } from "../src/io/containers/volume-store.ts";

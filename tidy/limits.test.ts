@@ -6,7 +6,7 @@ import { longFunctions } from "./long-functions.ts";
 
 const linesMax = 600;
 const functionLinesMax = 120;
-/** Source files of a folder of src/io; tests count apart. */
+/** Files of a folder of src/io, with their tests. */
 const filesMax = 15;
 const roots = ["src", "sim", "cluster-tests", "bench", "conformance"];
 const files = roots.flatMap((root) =>
@@ -38,7 +38,7 @@ test("functions are measured without the groups of tests in them", () => {
 test("a folder of src/io holds one subject", () => {
   const counts = new Map<string, number>();
   for (const file of files) {
-    if (!file.startsWith("src/io/") || file.endsWith(".test.ts")) continue;
+    if (!file.startsWith("src/io/")) continue;
     counts.set(dirname(file), (counts.get(dirname(file)) ?? 0) + 1);
   }
   expect(counts.size).toBeGreaterThan(5);

@@ -60,7 +60,7 @@ export async function speed({
     await docker(node, "build", "--quiet", join(folder, "cached"));
   const runs: (readonly [Times, Times])[] = [];
   while (runs.length < rounds) runs.push([await round(ours, folder), await round(dockerd, folder)]);
-  process.stdout.write(heading);
+  process.stdout.write(heading());
   const row = (name: keyof Times, title: string) => {
     const seconds = median(runs.map(([times]) => times[name]));
     const theirs = median(runs.map(([, times]) => times[name]));

@@ -1,4 +1,4 @@
-/** Logs of containers as the engine reads them; io/containers/json-file-log.ts reads docker's json-file. */
+/** Logs of containers as the engine reads them; io/containers/logs/json-file-log.ts reads docker's json-file. */
 
 export interface ContainerLogLine {
   readonly stream: "stdout" | "stderr";

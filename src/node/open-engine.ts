@@ -10,7 +10,7 @@ import { patientCore } from "../engine/patient-core.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import { createCommit } from "../io/containers/commit.ts";
 import { createContainerFiles } from "../io/containers/files.ts";
-import { jsonFileLogs } from "../io/containers/json-file-log.ts";
+import { jsonFileLogs } from "../io/containers/logs/json-file-log.ts";
 import { createContainerRecords } from "../io/containers/records.ts";
 import { readSmallFile } from "../io/containers/small-file.ts";
 import { createVolumeStore } from "../io/containers/volume-store.ts";

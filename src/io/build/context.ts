@@ -7,9 +7,9 @@ import type { NativeCore } from "../../engine/native-core.ts";
 import { compressionOf } from "../../image/compression.ts";
 import { failure } from "../../lib/errors.ts";
 import { peeked } from "../content/archive-spool.ts";
-import { indexedArchive } from "../content/tar-entries.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
 import { unpackStream } from "../native/archives.ts";
+import { indexedArchive } from "../tar/tar-entries.ts";
 
 /** Largest Dockerfile or `.dockerignore`, in bytes. */
 export const textBytesMax: number = 4 * 1024 * 1024;

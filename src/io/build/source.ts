@@ -4,7 +4,7 @@ import type { BuildClient, BuildRequest } from "../../api/build-backend.ts";
 import { sourceText } from "../../build/source-text.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { failure } from "../../lib/errors.ts";
-import { fileArchive } from "../content/tar-files.ts";
+import { fileArchive } from "../tar/tar-files.ts";
 import {
   type BuildContext,
   dockerfileOf,

@@ -4,7 +4,7 @@ import type { ImageStore } from "../../image/image-store.ts";
 import { parseOciManifest } from "../../image/manifest.ts";
 import type { BlobSource } from "../../image/registry.ts";
 import type { Image } from "../../model/image.ts";
-import { readBytes } from "../registry/read.ts";
+import { readBytes } from "../registry/http/read.ts";
 
 /** Largest manifest, in bytes. */
 const manifestBytesMax: number = 4 * 1024 * 1024;

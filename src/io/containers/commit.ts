@@ -8,8 +8,8 @@ import type { ImageStore } from "../../image/image-store.ts";
 import { familiar, parseReference, withDefaultTag } from "../../image/reference.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
-import { tarWith } from "../content/tar-filter.ts";
 import { packed } from "../native/archives.ts";
+import { tarWith } from "../tar/tar-filter.ts";
 import { mountTargets } from "./files.ts";
 
 export interface CommitContext {

@@ -10,11 +10,11 @@ import type { ImageStore } from "../../image/image-store.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { webStream } from "../content/archive-spool.ts";
-import { rootedPath } from "../content/tar-filter.ts";
-import { firstEntry } from "../content/tar-header.ts";
 import { bytesBelow } from "../files/bytes-below.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
 import { packed, unpackStream } from "../native/archives.ts";
+import { rootedPath } from "../tar/tar-filter.ts";
+import { firstEntry } from "../tar/tar-header.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
 import { writeRefusal } from "./write-refusal.ts";
 

@@ -8,7 +8,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { NamedImage } from "../../wire/session.ts";
 import { getBlob } from "../cluster/client.ts";
 import type { TlsIdentity } from "../cluster/listener.ts";
-import { readBytes } from "../registry/read.ts";
+import { readBytes } from "../registry/http/read.ts";
 import { abortable } from "./abortable.ts";
 import { digestOf } from "./content-store.ts";
 import { SourceBusy } from "./persist.ts";

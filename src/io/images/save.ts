@@ -6,7 +6,7 @@ import { type ContentStore, type Digest, hexOf } from "../../image/content-store
 import { canonicalName, familiarName, parseReference } from "../../image/reference.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import { digestOf } from "../content/content-store.ts";
-import { tarEnd, tarFile } from "../content/tar-entry.ts";
+import { tarEnd, tarFile } from "../tar/tar-entry.ts";
 import type { ImageRecord, LayerRecord } from "./records.ts";
 
 export interface SavedImage {

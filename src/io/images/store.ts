@@ -46,10 +46,10 @@ import type { Hold } from "./holds.ts";
 import { CatalogWork } from "./image-work.ts";
 import { referenceOrNull } from "./names.ts";
 import { makeImage, type NewImage } from "./new-image.ts";
-import { pullImage } from "./pull.ts";
-import { pushImage, tagsToPush } from "./push.ts";
 import { type SavedImage, saveImages } from "./save.ts";
 import { sharedBlobs } from "./shared-blobs.ts";
+import { pullImage } from "./transfer/pull.ts";
+import { pushImage, tagsToPush } from "./transfer/push.ts";
 
 /** Files of images that are kept in memory: every start of a container reads who its users are. */
 const filesKeptMax = 128;

@@ -3,7 +3,7 @@ import { close, fsync, open, writeSync } from "node:fs";
 import { mkdir, open as openHandle, readdir, readFile, rename, rm, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { type SyncThread, startSyncThread } from "./sync-thread.ts";
+import { type SyncThread, startSyncThread } from "./sync/sync-thread.ts";
 
 /** An open file that is written at given places. */
 export interface LogFile {

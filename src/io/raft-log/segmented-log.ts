@@ -15,12 +15,12 @@ import {
   SEGMENT_HEADER_BYTES,
   type SnapshotMark,
 } from "./format.ts";
-import { bytesOf, groupOf, type SaveChange } from "./group.ts";
 import type { LogDisk, LogFile } from "./log-disk.ts";
 import { pruneOldSnapshots, retireSnapshot } from "./old-snapshots.ts";
 import type { RaftLog } from "./raft-log.ts";
 import { type Recovered, type Segment, SPARE_NAME, segmentName, snapshotName } from "./recovery.ts";
 import { encodingSnapshot } from "./snapshot.ts";
+import { bytesOf, groupOf, type SaveChange } from "./sync/group.ts";
 
 /** Saves and compactions that may wait for their turn; the driver bounds them by bytes long before. */
 export const WAITING_MAX = 1024;

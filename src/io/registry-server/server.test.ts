@@ -15,7 +15,7 @@ import { silentLog } from "../../lib/log.ts";
 import { certificateAuthority, createNodeKey } from "../cluster/certificates.ts";
 import { openImageStore } from "../images/store.ts";
 import type { EndpointTls } from "../registry/endpoints.ts";
-import { Transport } from "../registry/transport.ts";
+import { Transport } from "../registry/http/transport.ts";
 import { HubCopies } from "./hub-copies.ts";
 import { keptMs } from "./limits.ts";
 import { Passwords } from "./passwords.ts";

@@ -3,12 +3,12 @@ import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import { type Access, Authorizations } from "./authorization.ts";
-import { parseChallenges } from "./challenge.ts";
 import { type Endpoint, endpointsOf, type RegistrySettings } from "./endpoints.ts";
+import { type Access, Authorizations } from "./http/authorization.ts";
+import { parseChallenges } from "./http/challenge.ts";
+import { type Answer, type Body, type Method, Transport } from "./http/transport.ts";
 import { attemptsMax, awayMs, retryChanceMs } from "./limits.ts";
 import { retryAfterMs } from "./refusal.ts";
-import { type Answer, type Body, type Method, Transport } from "./transport.ts";
 
 export interface RegistryClientOptions {
   readonly settings: RegistrySettings;

@@ -3,8 +3,8 @@ import { recordOf, stringOr } from "../../image/json.ts";
 import { parseIndex, parseOciManifest } from "../../image/manifest.ts";
 import type { BlobSource } from "../../image/registry.ts";
 import type { Distribution, Platform } from "../../model/registry.ts";
+import { readText } from "./http/read.ts";
 import { isIndexType } from "./media-type.ts";
-import { readText } from "./read.ts";
 
 /** Largest configuration of an image, in bytes. */
 const configBytesMax: number = 8 * 1024 * 1024;

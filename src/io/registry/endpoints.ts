@@ -4,7 +4,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import { isWithin } from "./proxy.ts";
+import { isWithin } from "./http/proxy.ts";
 
 export interface RegistrySettings {
   /** URLs that are asked before Docker Hub, in order. */

@@ -3,13 +3,13 @@ import type { Reference } from "../../image/reference.ts";
 import type { ImageTarget, Upload } from "../../image/registry.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
-import { parseChallenges } from "./challenge.ts";
 import type { Answered, Question, RegistryClient } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
+import { parseChallenges } from "./http/challenge.ts";
+import { readText } from "./http/read.ts";
+import { type Answer, shown } from "./http/transport.ts";
 import { answerBytesMax } from "./limits.ts";
-import { readText } from "./read.ts";
 import { pushRefusalOf } from "./refusal.ts";
-import { type Answer, shown } from "./transport.ts";
 
 /** The address of an upload's next request. */
 interface Place {

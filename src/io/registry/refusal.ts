@@ -1,6 +1,6 @@
 /** Refusals of registries in docker's words (distribution registry/client/errors.go, moby distribution/errors.go). */
 import { type ErrorCode, failure, type ShoalError } from "../../lib/errors.ts";
-import type { Challenge } from "./challenge.ts";
+import type { Challenge } from "./http/challenge.ts";
 import { retryAfterMsMax } from "./limits.ts";
 
 /** The requested image or repository, as users write it. */

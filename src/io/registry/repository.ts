@@ -6,14 +6,14 @@ import { familiar, familiarName, type Reference } from "../../image/reference.ts
 import type { BlobSource } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
-import { parseChallenges } from "./challenge.ts";
 import type { Answered, Question, RegistryClient } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
+import { parseChallenges } from "./http/challenge.ts";
+import { readBytes, readText } from "./http/read.ts";
+import { type Answer, unreachable } from "./http/transport.ts";
 import { answerBytesMax, manifestBytesMax, tagsMax } from "./limits.ts";
 import { manifestTypes, mediaTypeOf } from "./media-type.ts";
-import { readBytes, readText } from "./read.ts";
 import { refusalOf } from "./refusal.ts";
-import { type Answer, unreachable } from "./transport.ts";
 
 interface Manifest {
   readonly descriptor: Descriptor;

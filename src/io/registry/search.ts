@@ -4,8 +4,8 @@ import { failure } from "../../lib/errors.ts";
 import type { RegistryCredentials, SearchResult } from "../../model/registry.ts";
 import type { RegistryClient } from "./client.ts";
 import { hubDomain } from "./endpoints.ts";
+import { readText } from "./http/read.ts";
 import { answerBytesMax } from "./limits.ts";
-import { readText } from "./read.ts";
 
 /** Docker Hub answers searches at another host than pulls. */
 const searchHost = "index.docker.io";

@@ -1,7 +1,7 @@
 /** Goal: what strangers write is read as docker reads it. How: tables for challenges, proxies and refusals. */
 import { describe, expect, test } from "vitest";
-import { parseChallenges } from "./challenge.ts";
-import { isWithin, proxyFor } from "./proxy.ts";
+import { parseChallenges } from "./http/challenge.ts";
+import { isWithin, proxyFor } from "./http/proxy.ts";
 import { refusalOf, retryAfterMs } from "./refusal.ts";
 
 describe("challenges", () => {

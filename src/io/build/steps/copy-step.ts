@@ -6,9 +6,9 @@ import { pathFrom } from "../../../build/configure.ts";
 import { ignoring } from "../../../build/ignore.ts";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { failure } from "../../../lib/errors.ts";
-import { archiveKey, changedArchive } from "../../content/tar-entries.ts";
 import { resolveWithin } from "../../files/link-free-path.ts";
 import { packed, unpackStream } from "../../native/archives.ts";
+import { archiveKey, changedArchive } from "../../tar/tar-entries.ts";
 import type { CopySource } from "./copy-sources.ts";
 
 export interface Owner {

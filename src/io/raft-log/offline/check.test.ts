@@ -1,14 +1,14 @@
 /** Goal: check says of every log what a manager's start would, file and byte, and repair never loses what was acknowledged. */
 import { describe, expect, test } from "vitest";
-import { silentLog } from "../../lib/log.ts";
-import type { SavedState } from "../../raft/types.ts";
-import { MemoryKeyFile } from "../testing/memory-key-file.ts";
-import { MemoryLogDisk } from "../testing/memory-log-disk.ts";
+import { silentLog } from "../../../lib/log.ts";
+import type { SavedState } from "../../../raft/types.ts";
+import { MemoryKeyFile } from "../../testing/memory-key-file.ts";
+import { MemoryLogDisk } from "../../testing/memory-log-disk.ts";
+import type { LogCipher } from "../cipher.ts";
+import { openDataKeyCipher } from "../data-key-cipher.ts";
+import { openLogOn } from "../raft-log.ts";
+import { segmentName, snapshotName, usedBytes } from "../recovery.ts";
 import { checkLog } from "./check.ts";
-import type { LogCipher } from "./cipher.ts";
-import { openDataKeyCipher } from "./data-key-cipher.ts";
-import { openLogOn } from "./raft-log.ts";
-import { segmentName, snapshotName, usedBytes } from "./recovery.ts";
 import { planRepair, repairLog } from "./repair.ts";
 
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };

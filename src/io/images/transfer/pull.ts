@@ -1,22 +1,22 @@
 /** An image from a registry or another node: from its name to its manifest, then configuration and layers side by side, told in docker's words. */
-import { type ConfigFile, parseConfig } from "../../image/config.ts";
-import { type Digest, hexOf } from "../../image/content-store.ts";
+import { type ConfigFile, parseConfig } from "../../../image/config.ts";
+import { type Digest, hexOf } from "../../../image/content-store.ts";
 import {
   checkImageTypes,
   indexDepthMax,
   manifestKind,
   parseIndex,
   parseOciManifest,
-} from "../../image/manifest.ts";
-import { bestFor, type Platform, platformName } from "../../image/platform.ts";
-import type { Reference } from "../../image/reference.ts";
-import type { BlobSource, Descriptor, PullProgress } from "../../image/registry.ts";
-import type { Clock } from "../../lib/clock.ts";
-import { failure } from "../../lib/errors.ts";
-import type { FetchState } from "../content/blob-fetch.ts";
-import { digestOf } from "../content/content-store.ts";
-import type { ImageCatalog } from "./catalog.ts";
-import type { Hold } from "./holds.ts";
+} from "../../../image/manifest.ts";
+import { bestFor, type Platform, platformName } from "../../../image/platform.ts";
+import type { Reference } from "../../../image/reference.ts";
+import type { BlobSource, Descriptor, PullProgress } from "../../../image/registry.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { FetchState } from "../../content/blob-fetch.ts";
+import { digestOf } from "../../content/content-store.ts";
+import type { ImageCatalog } from "../catalog.ts";
+import type { Hold } from "../holds.ts";
 import { ProgressLines } from "./progress-lines.ts";
 
 /** Largest manifest or index that a registry may send, in bytes. */

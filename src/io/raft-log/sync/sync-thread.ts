@@ -7,8 +7,8 @@
 import { fdatasyncSync } from "node:fs";
 import { getSystemErrorMap } from "node:util";
 import { Worker } from "node:worker_threads";
-import { assert, present } from "../../lib/assert.ts";
-import { failure } from "../../lib/errors.ts";
+import { assert, present } from "../../../lib/assert.ts";
+import { failure } from "../../../lib/errors.ts";
 import { createSyncPace } from "./sync-pace.ts";
 
 export interface SyncThread {

@@ -1,5 +1,5 @@
 /** Reading answers whose length is limited. */
-import { failure } from "../../lib/errors.ts";
+import { failure } from "../../../lib/errors.ts";
 
 /** All bytes of `body`. Throws naming `what` when there are more than `bytesMax`. */
 export async function readBytes(

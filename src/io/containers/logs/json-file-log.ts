@@ -9,9 +9,9 @@ import type {
   ContainerLogLine,
   ContainerLogQuery,
   ContainerLogs,
-} from "../../engine/container-logs.ts";
-import { instantNs } from "../../engine/rfc3339.ts";
-import { failure } from "../../lib/errors.ts";
+} from "../../../engine/container-logs.ts";
+import { instantNs } from "../../../engine/rfc3339.ts";
+import { failure } from "../../../lib/errors.ts";
 import { startOfLog } from "./log-start.ts";
 
 /** Bytes read from a file at once. */

@@ -7,12 +7,12 @@ import { Readable } from "node:stream";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { packTar } from "modern-tar";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { ImageStore } from "../../image/image-store.ts";
-import type { BlobSource, Descriptor, PullProgress } from "../../image/registry.ts";
-import { failure } from "../../lib/errors.ts";
-import { silentLog } from "../../lib/log.ts";
-import { systemClock } from "../host/system-clock.ts";
-import { openImageStore } from "./store.ts";
+import type { ImageStore } from "../../../image/image-store.ts";
+import type { BlobSource, Descriptor, PullProgress } from "../../../image/registry.ts";
+import { failure } from "../../../lib/errors.ts";
+import { silentLog } from "../../../lib/log.ts";
+import { systemClock } from "../../host/system-clock.ts";
+import { openImageStore } from "../store.ts";
 
 let root: string;
 let store: ImageStore;

@@ -10,9 +10,9 @@ import {
   type SecureContext,
 } from "node:tls";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
-import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
-import type { EndpointTls } from "./endpoints.ts";
-import { connectMs, droppedBytesMax, redirectsMax, silenceMs, uploadSilenceMs } from "./limits.ts";
+import { failure, messageOf, type ShoalError } from "../../../lib/errors.ts";
+import type { EndpointTls } from "../endpoints.ts";
+import { connectMs, droppedBytesMax, redirectsMax, silenceMs, uploadSilenceMs } from "../limits.ts";
 import { proxyFor } from "./proxy.ts";
 
 export type Method = "GET" | "HEAD" | "POST" | "PUT";

@@ -2,7 +2,7 @@
  * When the event loop may do a sync itself. Told of how long each sync took, it trusts a device that is steadily quick
  * and lets go of one that is not, for as long as its worst costs at most a known share of the loop's time. Pure.
  */
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 
 /** A sync that ends before this is quick, in ms: some ten times what an SSD takes that nobody else keeps busy. */
 export const quickSyncMs = 1;

@@ -1,7 +1,7 @@
 /** Goal: a group of saves leaves what the same saves leave one by one. Method: random saves against the plain rule. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Entry, HardState } from "../../raft/types.ts";
+import type { Entry, HardState } from "../../../raft/types.ts";
 import { groupOf, type SaveChange } from "./group.ts";
 
 /** How far back a save goes, how many entries it brings, and how much it raises the term. */

@@ -8,21 +8,21 @@ import { Readable } from "node:stream";
 import { gunzipSync } from "node:zlib";
 import { packTar } from "modern-tar";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import type { ImageStore } from "../../image/image-store.ts";
-import { parseReference } from "../../image/reference.ts";
-import { after, type Clock } from "../../lib/clock.ts";
-import { silentLog } from "../../lib/log.ts";
-import { systemClock } from "../host/system-clock.ts";
-import { systemRandom } from "../host/system-random.ts";
-import { RegistryClient } from "../registry/client.ts";
-import { PushTarget } from "../registry/push-target.ts";
-import { Repository } from "../registry/repository.ts";
+import type { ImageStore } from "../../../image/image-store.ts";
+import { parseReference } from "../../../image/reference.ts";
+import { after, type Clock } from "../../../lib/clock.ts";
+import { silentLog } from "../../../lib/log.ts";
+import { systemClock } from "../../host/system-clock.ts";
+import { systemRandom } from "../../host/system-random.ts";
+import { RegistryClient } from "../../registry/client.ts";
+import { PushTarget } from "../../registry/push-target.ts";
+import { Repository } from "../../registry/repository.ts";
 import {
   type DebianRegistry,
   hasDebianRegistry,
   startDebianRegistry,
-} from "../registry/testing/debian-registry.ts";
-import { openImageStore } from "./store.ts";
+} from "../../registry/testing/debian-registry.ts";
+import { openImageStore } from "../store.ts";
 
 const { signal } = new AbortController();
 const digestOf = (bytes: Uint8Array | string) =>

@@ -1,6 +1,6 @@
 /** Progress of work that runs side by side as one sequence of lines, no faster than a reader wants it. */
-import type { PullProgress } from "../../image/registry.ts";
-import type { Clock } from "../../lib/clock.ts";
+import type { PullProgress } from "../../../image/registry.ts";
+import type { Clock } from "../../../lib/clock.ts";
 
 /** Shortest time between two lines of one layer that only count on. */
 const lineEveryMs = 100;

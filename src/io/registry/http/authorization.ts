@@ -1,13 +1,13 @@
 /** The Authorization header that a registry wants: name and password, or a token of the server that it names. */
 import { createHash } from "node:crypto";
-import type { Clock, InstantMs } from "../../lib/clock.ts";
-import { failure, ShoalError } from "../../lib/errors.ts";
-import type { RegistryCredentials } from "../../model/registry.ts";
+import type { Clock, InstantMs } from "../../../lib/clock.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import type { RegistryCredentials } from "../../../model/registry.ts";
+import type { Endpoint } from "../endpoints.ts";
+import { answerBytesMax, authorizationsMax, tokenSecondsMin } from "../limits.ts";
+import { loginRefusalOf } from "../refusal.ts";
 import type { Challenge } from "./challenge.ts";
-import type { Endpoint } from "./endpoints.ts";
-import { answerBytesMax, authorizationsMax, tokenSecondsMin } from "./limits.ts";
 import { readText } from "./read.ts";
-import { loginRefusalOf } from "./refusal.ts";
 import { shown, type Transport } from "./transport.ts";
 
 /** The account that asks an endpoint, and the scope: `repository:library/busybox:pull`, or "" for a login. */

@@ -2,25 +2,30 @@
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { createGzip } from "node:zlib";
-import { compressionOf } from "../../image/compression.ts";
-import { parseConfig } from "../../image/config.ts";
-import { type Digest, hexOf } from "../../image/content-store.ts";
-import { familiar, familiarName, parseReference, type Reference } from "../../image/reference.ts";
-import type { Descriptor, ImageTarget, PullProgress, Upload } from "../../image/registry.ts";
-import type { Clock } from "../../lib/clock.ts";
-import { failure } from "../../lib/errors.ts";
-import type { Random } from "../../lib/random.ts";
-import { Semaphore } from "../../lib/semaphore.ts";
-import type { PushedTag } from "../../model/registry.ts";
-import { spoolFile } from "../content/archive-spool.ts";
-import { digestOf } from "../content/content-store.ts";
-import { persist } from "../content/persist.ts";
-import { type Pack, withBlobs } from "../layers/layer-blobs.ts";
-import type { ImageCatalog } from "./catalog.ts";
-import { contentsOf } from "./contents.ts";
-import type { Hold } from "./holds.ts";
+import { compressionOf } from "../../../image/compression.ts";
+import { parseConfig } from "../../../image/config.ts";
+import { type Digest, hexOf } from "../../../image/content-store.ts";
+import {
+  familiar,
+  familiarName,
+  parseReference,
+  type Reference,
+} from "../../../image/reference.ts";
+import type { Descriptor, ImageTarget, PullProgress, Upload } from "../../../image/registry.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { Random } from "../../../lib/random.ts";
+import { Semaphore } from "../../../lib/semaphore.ts";
+import type { PushedTag } from "../../../model/registry.ts";
+import { spoolFile } from "../../content/archive-spool.ts";
+import { digestOf } from "../../content/content-store.ts";
+import { persist } from "../../content/persist.ts";
+import { type Pack, withBlobs } from "../../layers/layer-blobs.ts";
+import type { ImageCatalog } from "../catalog.ts";
+import { contentsOf } from "../contents.ts";
+import type { Hold } from "../holds.ts";
+import { headOf } from "../save.ts";
 import { ProgressLines } from "./progress-lines.ts";
-import { headOf } from "./save.ts";
 
 /** Layers of one image that are sent at the same time. */
 const uploadsMax = 5;

@@ -1,6 +1,6 @@
 /** Group commit: what saves that waited for one sync add up to. Pure. */
-import { assert } from "../../lib/assert.ts";
-import type { Entry, HardState, Ready } from "../../raft/types.ts";
+import { assert } from "../../../lib/assert.ts";
+import type { Entry, HardState, Ready } from "../../../raft/types.ts";
 
 export type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
 

@@ -1,9 +1,9 @@
 /** Repairing a Raft log that nobody uses: only what loses nothing that was acknowledged. */
-import { assert } from "../../lib/assert.ts";
-import { failure } from "../../lib/errors.ts";
+import { assert } from "../../../lib/assert.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { LogDisk } from "../log-disk.ts";
+import { lostLogRemedy, SPARE_NAME } from "../recovery.ts";
 import type { Checked, LogProblem } from "./check.ts";
-import type { LogDisk } from "./log-disk.ts";
-import { lostLogRemedy, SPARE_NAME } from "./recovery.ts";
 
 /** One thing that a repair does. */
 export interface RepairStep {

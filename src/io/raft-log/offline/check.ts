@@ -1,16 +1,16 @@
 /** Looking at a Raft log that nobody uses: what is in it, what is wrong with it, and what can be done. Changes nothing. */
-import { messageOf } from "../../lib/errors.ts";
-import { silentLog } from "../../lib/log.ts";
-import type { HardState, Membership } from "../../raft/types.ts";
-import { keyOf, type LogCipher } from "./cipher.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import { silentLog } from "../../../lib/log.ts";
+import type { HardState, Membership } from "../../../raft/types.ts";
+import { keyOf, type LogCipher } from "../cipher.ts";
 import {
   decodeFrame,
   decodeSegmentHeader,
   frameAt,
   RECORD_HEADER_BYTES,
   SEGMENT_HEADER_BYTES,
-} from "./format.ts";
-import type { LogDisk } from "./log-disk.ts";
+} from "../format.ts";
+import type { LogDisk } from "../log-disk.ts";
 import {
   changedText,
   findRecord,
@@ -22,8 +22,8 @@ import {
   SPARE_NAME,
   snapshotName,
   usedBytes,
-} from "./recovery.ts";
-import { openSnapshot, snapshotFrame } from "./snapshot.ts";
+} from "../recovery.ts";
+import { openSnapshot, snapshotFrame } from "../snapshot.ts";
 
 /** From one number to another, both in it. */
 export interface Range {
