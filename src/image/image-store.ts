@@ -40,6 +40,8 @@ export interface PullOptions {
   /** `linux/arm64`; null: this node's. */
   readonly platform: string | null;
   readonly signal: AbortSignal;
+  /** The source is a node that built or loaded it: the name gets no digest, as no registry would know that. */
+  readonly isOwn?: boolean;
 }
 /** An image as a registry or another node takes it. Its blobs stay here until `release`. */
 export interface ImageContents {

@@ -6,8 +6,11 @@ import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { RegistryClient } from "../io/registry/client.ts";
 import { sendJson, serveRegistry, type TestServer } from "../io/registry/testing/server.ts";
+import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
+import type { Image } from "../model/image.ts";
+import type { NamedImage } from "../wire/session.ts";
 import type { TaskImages } from "../worker/task-images.ts";
 import { createTaskImages } from "./task-images.ts";
 
@@ -16,9 +19,11 @@ const { signal } = new AbortController();
 let registry: TestServer;
 let client: RegistryClient;
 let here: Set<string>;
+/** Names here that a registry gave. */
+let pulled: Set<string>;
 let pulls: string[];
 let told: string[];
-let named: Map<string, { readonly id: string; readonly createdAt: number }>;
+let named: Map<string, NamedImage>;
 let peers: { readonly digest: string; readonly source: BlobSource }[];
 let images: TaskImages;
 
@@ -32,7 +37,7 @@ beforeEach(async () => {
     else sendJson(response, 404, { errors });
   });
   const settings = {
-    registryMirrors: [],
+    registryMirrors: [`http://${registry.host}`],
     insecureRegistries: [],
     certificatesDirectory: "/nonexistent",
   };
@@ -43,19 +48,27 @@ beforeEach(async () => {
     random: systemRandom,
   });
   here = new Set();
+  pulled = new Set();
   pulls = [];
   told = [];
   peers = [];
   named = new Map();
   const store: Pick<ImageStore, "find" | "pull" | "holds"> = {
-    find: (name) =>
-      here.has(name) ? ({ id: name, createdAt: 2 } as ReturnType<ImageStore["find"]>) : null,
+    find(name) {
+      const image: Partial<Image> = {
+        id: name,
+        createdAt: 2 as InstantMs,
+        digests: pulled.has(name) ? [digest] : [],
+      };
+      return here.has(name) ? (image as Image) : null;
+    },
     holds: () => false,
-    async *pull(name, source, { signal: ends }) {
+    async *pull(name, source, { signal: ends, isOwn }) {
       pulls.push(name);
       await source.manifest(name.includes("@") ? "1" : (name.split(":").at(-1) ?? ""), ends);
       yield { id: "1", status: "Pulling from x", current: null, total: null };
       here.add(name);
+      if (!isOwn) pulled.add(name);
     },
   };
   images = createTaskImages({
@@ -100,6 +113,26 @@ test("what is here does when the registry does not know it", async () => {
   await fetch(image);
   expect(pulls).toEqual([image]);
   expect(told).toEqual([]);
+});
+
+test.each([
+  ["app:1", "built", false],
+  ["app:1", "pulled", true],
+  ["ana/app:1", "built", true],
+])("for %s that was %s here, Docker Hub is asked: %s", async (image, how, isAsked) => {
+  here.add(image);
+  if (how === "pulled") pulled.add(image);
+  await fetch(image);
+  expect(pulls).toEqual(isAsked ? [image] : []);
+});
+
+test.each([true, false])("the copy of a manager's image is the swarm's own: %s", async (isOwn) => {
+  const manifest = { descriptor: { mediaType: "", digest, size: 0 }, bytes: new Uint8Array() };
+  const blob = () => Promise.reject(failure("unavailable", "gone"));
+  peers = [{ digest, source: { blob, manifest: async () => manifest } }];
+  named.set("app:1", { id: digest, createdAt: 1, isOwn });
+  await fetch("app:1");
+  expect([here.has("app:1"), pulled.has("app:1")]).toEqual([true, !isOwn]);
 });
 
 test("a registry that does not answer is asked once for what is here", async () => {

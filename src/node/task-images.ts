@@ -60,18 +60,14 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     const renew = async () => {
       if (own !== null) await fromNodes(reference, own, tell, signal);
     };
-    if (own !== null && client.isAway(reference.domain)) return await renew();
+    if (own !== null && (client.isAway(reference.domain) || isOnlyOurs(reference, own))) {
+      return await renew();
+    }
     const credentials = readRegistryAuth(container.registryAuth);
     const source = new Repository(client, reference, credentials, images);
     try {
-      await take(
-        options,
-        familiar(reference),
-        source,
-        own === null ? null : renewalMs,
-        tell,
-        signal,
-      );
+      const findMs = own === null ? null : renewalMs;
+      await take(options, familiar(reference), { source, findMs }, tell, signal);
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof ShoalError)) throw error;
@@ -102,13 +98,13 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     for await (const { digest, source } of peers(pin, signal)) {
       try {
         if (reference.digest !== null) {
-          await take(options, `${familiarName(reference)}@${digest}`, source, null, tell, signal);
+          await take(options, `${familiarName(reference)}@${digest}`, { source }, tell, signal);
         } else {
           const tagged: BlobSource = {
             manifest: (_tag, ends) => source.manifest(digest, ends),
             blob: (descriptor, offset, ends) => source.blob(descriptor, offset, ends),
           };
-          await take(options, name, tagged, null, tell, signal);
+          await take(options, name, { source: tagged, isOwn: found?.isOwn === true }, tell, signal);
         }
         return null;
       } catch (error) {
@@ -157,12 +153,22 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
   };
 }
 
-/** `findMs`: how long finding it may take; null: as long as the source is patient. */
+/** True for an image that was built or loaded under a name like `app`. Users cannot push to Docker Hub's `library`, so an image there is a stranger's. */
+function isOnlyOurs({ domain, path }: Reference, own: Image): boolean {
+  return domain === "docker.io" && path.startsWith("library/") && own.digests.length === 0;
+}
+
+interface Origin {
+  readonly source: BlobSource;
+  /** How long finding the image may take. Null or absent: as long as the source is patient. */
+  readonly findMs?: number | null;
+  readonly isOwn?: boolean;
+}
+
 async function take(
   { images, clock }: Pick<TaskImagesOptions, "images" | "clock">,
   reference: string,
-  source: BlobSource,
-  findMs: number | null,
+  { source, findMs = null, isOwn = false }: Origin,
   tell: Tell,
   signal: AbortSignal,
 ): Promise<void> {
@@ -173,7 +179,7 @@ async function take(
   const layers = new Map<string, boolean>();
   let toldAt = clock.now();
   try {
-    const options = { platform: null, signal: either };
+    const options = { platform: null, signal: either, isOwn };
     for await (const { id, status, current } of images.pull(reference, source, options)) {
       // The first line comes when the manifest is there.
       forget();

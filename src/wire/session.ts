@@ -162,6 +162,8 @@ export interface NamedImage {
   readonly id: string;
   /** Null: the image does not say. */
   readonly createdAt: number | null;
+  /** It was built or loaded in this swarm, and no registry has it. Absent: not so, or not told. */
+  readonly isOwn?: boolean;
 }
 
 export const clusterPaths = {

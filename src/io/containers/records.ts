@@ -80,8 +80,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     closeSharedMemory: (containerId) => shared.close(containerId),
     directoryOf,
     async freeBytes() {
-      await mkdir(root, { recursive: true, mode: 0o700 });
-      const { bavail, bsize } = await statfs(root);
+      const { bavail, bsize } = await withDirectory(root, () => statfs(root));
       return bavail * bsize;
     },
     async remove(containerId) {

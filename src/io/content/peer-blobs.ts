@@ -56,9 +56,10 @@ export class PeerBlobs {
   ): Promise<void> {
     const name = query.get("name");
     if (name !== null) {
-      const { id, createdAt } = await this.#images.get(name, query.get("platform"));
+      const { id, createdAt, digests } = await this.#images.get(name, query.get("platform"));
+      const isOwn = digests.length === 0;
       response.writeHead(200, { "content-type": "application/json" });
-      response.end(JSON.stringify({ id, createdAt } satisfies NamedImage));
+      response.end(JSON.stringify({ id, createdAt, isOwn } satisfies NamedImage));
       return;
     }
     const offset = Number(query.get("offset") ?? 0);

@@ -223,7 +223,9 @@ test("a name stands for the image that was made last, and is nothing where no no
     const store: Pick<ImageStore, "get"> = {
       async get(name, platform) {
         if (name !== "app:1" || platform !== "linux/arm64") throw failure("not-found", name);
-        return { id: has, createdAt } as Awaited<ReturnType<ImageStore["get"]>>;
+        return { id: has, createdAt, digests: [] as readonly string[] } as Awaited<
+          ReturnType<ImageStore["get"]>
+        >;
       },
     };
     return listen(store as PeerStore);
@@ -233,6 +235,7 @@ test("a name stands for the image that was made last, and is nothing where no no
   expect(await findNamed(options, "app:1", "linux/arm64", signal)).toEqual({
     id: "new",
     createdAt: 2,
+    isOwn: true,
   });
   expect(await findNamed(options, "app:1", "linux/amd64", signal)).toBeNull();
   expect(await findNamed(options, "app:2", "linux/arm64", signal)).toBeNull();

@@ -78,7 +78,7 @@ class DiskImageStore implements ImageStore {
   readonly #temporaryRoot: string;
   readonly #platform: Platform;
   /** By image and path; an image never changes. Null: it has no such file. */
-  readonly #files = new Map<string, Uint8Array | null>();
+  readonly #files = new Map<string, Promise<Uint8Array | null>>();
   #listener: (event: ImageEvent) => void = () => {};
   #pruning = false;
 
@@ -117,11 +117,19 @@ class DiskImageStore implements ImageStore {
   async readFile(image: Image, path: string): Promise<Uint8Array | null> {
     const key = `${image.id} ${path}`;
     const known = this.#files.get(key);
-    if (known !== undefined) return known;
-    const file = await readLayeredFile(this.layerDirectories(image), path);
+    if (known !== undefined) return await known;
+    // Kept while it is read, as the tasks of a service all ask at once.
+    const reading = readLayeredFile(this.layerDirectories(image), path);
     if (this.#files.size >= filesKeptMax) this.#files.clear();
-    if ((file?.byteLength ?? 0) <= fileKeptBytesMax) this.#files.set(key, file);
-    return file;
+    this.#files.set(key, reading);
+    try {
+      const file = await reading;
+      if ((file?.byteLength ?? 0) > fileKeptBytesMax) this.#files.delete(key);
+      return file;
+    } catch (error) {
+      this.#files.delete(key);
+      throw error;
+    }
   }
 
   layersBytes(): number {
@@ -184,7 +192,7 @@ class DiskImageStore implements ImageStore {
   async *pull(
     text: string,
     source: BlobSource,
-    { platform, signal }: PullOptions,
+    { platform, signal, isOwn = false }: PullOptions,
   ): AsyncGenerator<PullProgress> {
     const catalog = this.#catalog;
     const reference = withDefaultTag(parseReference(text));
@@ -209,7 +217,7 @@ class DiskImageStore implements ImageStore {
         const image = await catalog.keep(configBytes, config, { blobs, manifests, parent: null });
         // A pinned name gives no tag, as in docker.
         const tag = reference.digest === null ? reference.tag : null;
-        catalog.names.set({ ...reference, tag }, image, digest);
+        catalog.names.set({ ...reference, tag }, image, isOwn ? null : digest);
         await catalog.names.save();
         return { id: image, newer: before !== image };
       });
