@@ -3,6 +3,7 @@
  * How: Debian's Prometheus with the packaged configuration; the requests of Traefik, Portainer and lazydocker, with the fields that they read.
  */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { checkout, must, run, until } from "./lib/command.ts";
@@ -137,9 +138,10 @@ withPrometheus("prometheus has the kernel's figures, which docker stats shows, t
       };
     }>(manager, `/containers/${Status.ContainerStatus?.ContainerID}/stats?stream=0&one-shot=1`);
     const { usage, limit, stats: parts } = stats.memory_stats;
-    // An idle container's memory stays as it is but for a page or two.
+    // The kernel charges memory in batches of 256 KiB for each processor, and a scrape may be under way.
+    const slack = (availableParallelism() + 1) * 256 * 1024;
     const used = usage - (parts["total_inactive_file"] ?? parts["inactive_file"] ?? 0);
-    expect(Math.abs((memory.get(ID) ?? 0) - used)).toBeLessThan(256 * 1024);
+    expect(Math.abs((memory.get(ID) ?? 0) - used)).toBeLessThan(slack);
     expect(limit).toBe(32 * 2 ** 20);
     const seconds = stats.cpu_stats.cpu_usage.total_usage / 1e9;
     expect(cpu.get(ID)).toBeGreaterThan(0);
