@@ -9,6 +9,7 @@ import { type Placement, schedule } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller, Decision } from "../controller.ts";
+import { isLive } from "../orchestrator/slots.ts";
 import { nodeViews } from "./node-views.ts";
 import {
   hasPriorities,
@@ -52,6 +53,8 @@ function isOnlyTold(before: Task | null, after: Task): boolean {
 
 function freesSomething(before: Task, after: Task | null): boolean {
   if (occupies(before) && (after === null || !occupies(after))) return true;
+  // Room is also kept for a task that waits or will be replaced (priorities.ts), until it is no longer meant to run.
+  if (isLive(before) && (after === null || !isLive(after))) return true;
   return isActive(before) && (after === null || !isActive(after));
 }
 

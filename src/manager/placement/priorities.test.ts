@@ -92,6 +92,23 @@ describe("a task that no node has room for", () => {
   });
 });
 
+test("the room of a task that ended and is not started again goes to a lower one", async () => {
+  const world = emptyWorld("n1");
+  const spec = specOf("once", 1, 4, 10);
+  const restart = { ...spec.task.restart, condition: "none" } as const;
+  world.createService("once", { ...spec, task: { ...spec.task, restart } });
+  await world.clock.advance(settleMs);
+  expect(await create(world, "batch", 2, 1, 0)).toBe(0);
+  for (const { meta, ...row } of world.running("once")) {
+    const status = { ...row.status, state: "complete" } as const;
+    world.proposer.commit([
+      { table: "tasks", kind: "put", row: { ...row, status }, expect: meta.version },
+    ]);
+  }
+  await world.clock.advance(settleMs);
+  expect(counts(world, "once", "batch")).toEqual([0, 2]);
+});
+
 test("services of any priorities and sizes come to rest, and none pushes one that is not below it", async () => {
   const service = fc.record({
     replicas: fc.integer({ min: 1, max: 5 }),
