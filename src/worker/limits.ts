@@ -8,7 +8,7 @@ export const removedTasksMax = 1_000;
 export const retryMsMin = 50;
 export const retryMsMax = 2_000;
 /** How long statuses are gathered before they are sent. */
-export const statusBatchMs = 2;
+export const statusBatchMs = 1;
 /** How long a step on the way to running waits at most before it is sent: most tasks run by then. */
 export const passingStatusMs = 500;
 /** A status that is not known to be stored is sent again after so long; the wait doubles up to the maximum, as the leader may be busy. */

@@ -49,7 +49,7 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
       [20, "starting"],
       [40, "running"],
     ],
-    ["running at 42"],
+    ["running at 41"],
   ],
   [
     "a step that lasts is reported",
@@ -58,7 +58,7 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
       [1, "preparing"],
       [900, "running"],
     ],
-    ["preparing at 500", "running at 902"],
+    ["preparing at 500", "running at 901"],
   ],
   [
     "a failure does not wait",
@@ -66,7 +66,7 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
       [0, "preparing"],
       [10, "rejected"],
     ],
-    ["rejected at 12"],
+    ["rejected at 11"],
   ],
 ])("%s", async (_name, steps, expected) => {
   const clock = new FakeClock();
