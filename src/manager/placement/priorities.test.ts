@@ -95,7 +95,7 @@ describe("a task that no node has room for", () => {
 test("the room of a task that ended and is not started again goes to a lower one", async () => {
   const world = emptyWorld("n1");
   const spec = specOf("once", 1, 4, 10);
-  const restart = { ...spec.task.restart, condition: "none" } as const;
+  const restart = { condition: "none", delayNs: 0, maxAttempts: 0, windowNs: 0 } as const;
   world.createService("once", { ...spec, task: { ...spec.task, restart } });
   await world.clock.advance(settleMs);
   expect(await create(world, "batch", 2, 1, 0)).toBe(0);
