@@ -10,7 +10,7 @@ export const retryMsMax = 2_000;
 /** How long statuses are gathered before they are sent. */
 export const statusBatchMs = 1;
 /** How long a step on the way to running waits at most before it is sent: most tasks run by then. */
-export const passingStatusMs = 500;
+export const passingStatusMs = 1_000;
 /** A status that is not known to be stored is sent again after so long; the wait doubles up to the maximum, as the leader may be busy. */
 export const statusResendMs = 5_000;
 export const statusResendMsMax = 40_000;

@@ -56,9 +56,9 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
     [
       [0, "accepted"],
       [1, "preparing"],
-      [900, "running"],
+      [1_400, "running"],
     ],
-    ["preparing at 500", "running at 901"],
+    ["preparing at 1000", "running at 1401"],
   ],
   [
     "a failure does not wait",
@@ -80,6 +80,6 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
       reports.put("t", status(state), isBefore(state, "running")),
     );
   }
-  await clock.pass(1_000);
+  await clock.pass(1_500);
   expect(sent).toEqual(expected);
 });

@@ -21,11 +21,13 @@ export const helloTimeoutMs = 5_000;
 /** How long a node that has a session is listened to when another process says that it is that node: longer than its heartbeats are apart. */
 export const duplicateCheckMs = 1_500;
 /** Changes of assignments that come within this time of the first go out together. */
-export const assignWindowMs = 1;
+export const assignWindowMs = 2;
 /** How long a task that is to stop goes on at most, while nodes that do not answer may still lead clients to it. */
 export const leavingMsMax = 2_000;
-/** Statuses and node states that come within this time of the first are proposed together; under load more gather behind the proposals under way. */
-export const writeWindowMs = 1;
+/** Statuses and node states that come within this time of the first are proposed together. */
+export const writeWindowMs = 4;
+/** Time without a proposal after which the next write does not wait for that window. */
+export const writeQuietMs = 50;
 /** Rows of one proposal. */
 export const writesPerProposalMax = 1_000;
 /** Proposals of the dispatcher that may be under way; more would only conflict. */

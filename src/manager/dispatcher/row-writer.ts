@@ -4,7 +4,13 @@ import { after, type Clock } from "../../lib/clock.ts";
 import { messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Action, Proposer, Store, View } from "../../store/types.ts";
-import { writeRetryMs, writesInFlightMax, writesPerProposalMax, writeWindowMs } from "./limits.ts";
+import {
+  writeQuietMs,
+  writeRetryMs,
+  writesInFlightMax,
+  writesPerProposalMax,
+  writeWindowMs,
+} from "./limits.ts";
 
 /** A write of one row, decided when it is proposed; null: nothing is left to write. */
 export type Write = (view: View) => Action | null;
@@ -38,6 +44,8 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
   /** Rows of one proposal: halved when they do not fit an entry, until nothing waits any more. */
   let rowsMax = writesPerProposalMax;
   let cancelAlarm: (() => void) | null = null;
+  /** From then on a write is probably alone, and does not wait for others. */
+  let quietFrom = clock.now();
   let stopped = false;
 
   function flushIn(delayMs: number): void {
@@ -74,6 +82,7 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
 
   function send(batch: readonly Waiting[], actions: readonly Action[]): void {
     inFlight += 1;
+    quietFrom = after(clock.now(), writeQuietMs);
     for (const one of batch) underWay.set(one.key, one);
     proposer.propose(actions.map((action) => [action])).then(
       ({ results }) => {
@@ -111,7 +120,8 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
     write(key, write, done) {
       if (stopped) return;
       waiting.set(key, { key, write, done });
-      if (inFlight < writesInFlightMax) flushIn(writeWindowMs);
+      const isQuiet = clock.now() >= quietFrom;
+      if (inFlight < writesInFlightMax) flushIn(isQuiet ? 0 : writeWindowMs);
     },
     isPending: (key) => waiting.has(key) || underWay.has(key),
     stop() {
