@@ -4,6 +4,7 @@ import { channelOf } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { JoinRequest, RenewRequest, ToAgent, ToManager } from "../wire/session.ts";
+import type { ImageNameServer } from "./image-names.ts";
 import type { OpenedManager } from "./open-manager.ts";
 
 /** Handlers over whatever this node is when it is asked. */
@@ -14,6 +15,7 @@ export function clusterHandlers(parts: {
   readonly anyManager: () => string | null;
   readonly taskLogs: ClusterHandlers["logs"];
   readonly blobs: ClusterHandlers["blobs"];
+  readonly imageNames: ImageNameServer;
   readonly engine: ClusterHandlers["engine"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
 }): ClusterHandlers {
@@ -45,7 +47,7 @@ export function clusterHandlers(parts: {
       if (manager === undefined) {
         channel.send({ kind: "goodbye", reason: "not-leader", leader: parts.anyManager() });
         channel.close("not a manager");
-      } else manager.acceptSession(channel, peer, address);
+      } else manager.acceptSession(parts.imageNames.share(channel), peer, address);
     },
     raft(socket: Parameters<typeof channelOf>[0]) {
       const transport = parts.parts()?.transport;

@@ -3,7 +3,6 @@ import { createHash } from "node:crypto";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createApiServer } from "../api/server.ts";
-import type { ImageStore } from "../image/image-store.ts";
 import { normalized } from "../image/platform.ts";
 import { openBuilder } from "../io/build/builder.ts";
 import { answers } from "../io/cluster/client.ts";
@@ -19,7 +18,6 @@ import { RegistryClient } from "../io/registry/client.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
-import type { TaskImages } from "../worker/task-images.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
 import { createElsewhereBackend } from "./backend/elsewhere.ts";
@@ -30,12 +28,13 @@ import { createRegistryBackend } from "./backend/registry.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { type Config, version } from "./config.ts";
+import { ImageNameClient } from "./image-names.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, openEngine } from "./open-engine.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener } from "./open-worker.ts";
-import { managersAsPeers } from "./peers.ts";
+import { findOnManagers, managersAsPeers } from "./peers.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
 import { copiesAside, swarmFiles } from "./swarm-state.ts";
 import { createTaskImages } from "./task-images.ts";
@@ -69,8 +68,15 @@ export async function startDaemon(
   const peerBlobs = new PeerBlobs(images, clock);
   const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
+  const peers = managersAsPeers(() => swarm);
+  const imageNames = new ImageNameClient((...question) => findNamed(peers, ...question));
   const worker = createWorkerOpener({
-    images: findTaskImages(pulledImages, registries, () => swarm, host.architecture, log),
+    images: createTaskImages({
+      ...{ images: pulledImages, client: registries, clock, log },
+      // A service's image is pinned by a manager, which then has it.
+      peers: (digest, signal) => findPeers(peers, digest, signal),
+      named: (name, signal) => imageNames.find(name, `linux/${host.architecture}`, signal),
+    }),
     networks,
     engine: metrics?.timedEngine() ?? engine,
     ...{ clock, random, log },
@@ -83,9 +89,14 @@ export async function startDaemon(
     random,
     log,
     describe: (dataPathAddress) => describeNode(config, host, dataPathAddress, encryption),
-    openAgent: (options) => worker.openAgent(options),
+    openAgent: (options) =>
+      worker.openAgent({
+        ...options,
+        connect: async (...target) => imageNames.share(await options.connect(...target)),
+      }),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (digest, query, address, response) => peerBlobs.answer(digest, query, address, response),
+    findImage: findOnManagers(() => swarm, peerBlobs),
     engine: (connection) => api.takeManager(connection),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),
     beforeLeave: () => networks.leaveCluster(),
@@ -190,26 +201,6 @@ function registryClientOf(config: Config, swarm: () => SwarmNode | null): Regist
   const settings = { ...config, certificatesDirectory: "/etc/docker/certs.d", swarmRoot };
   return new RegistryClient({
     ...{ settings, environment: process.env, clock: systemClock, random: systemRandom },
-  });
-}
-
-/** Images of tasks: from a manager that has them, else from their registry. */
-function findTaskImages(
-  images: ImageStore,
-  client: RegistryClient,
-  swarm: () => SwarmNode,
-  architecture: string,
-  log: Log,
-): TaskImages {
-  // A service's image is pinned by a manager, which then has it.
-  const peers = managersAsPeers(swarm);
-  return createTaskImages({
-    images,
-    client,
-    peers: (digest, signal) => findPeers(peers, digest, signal),
-    named: (name, signal) => findNamed(peers, name, `linux/${architecture}`, signal),
-    clock: systemClock,
-    log,
   });
 }
 

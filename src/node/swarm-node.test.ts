@@ -71,6 +71,7 @@ function open(dataRoot: string): SwarmNode {
       };
     },
     taskLogs: async function* () {},
+    findImage: async () => null,
     blobs: async () => {},
     networkCheck: async () => ({}),
     engine: () => {},

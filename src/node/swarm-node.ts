@@ -27,6 +27,7 @@ import {
   workerText,
 } from "./docker-messages.ts";
 import { foundCluster, foundingState } from "./found-cluster.ts";
+import { type FindImage, ImageNameServer } from "./image-names.ts";
 import { firstManager, joinCluster } from "./join.ts";
 import { beginAlone, readManagerLog } from "./manager-log.ts";
 import { thisHost } from "./own-addresses.ts";
@@ -41,6 +42,8 @@ export interface SwarmNodeOptions
   readonly taskLogs: (query: URLSearchParams, signal: AbortSignal) => AsyncIterable<string>;
   /** This node's images for others. */
   readonly blobs: ClusterHandlers["blobs"];
+  /** Answers nodes that ask this one, their leader, for an image by its name. */
+  readonly findImage: FindImage;
   /** Another manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
@@ -100,6 +103,7 @@ class NodeInSwarm implements SwarmNode {
         },
         taskLogs: options.taskLogs,
         blobs: options.blobs,
+        imageNames: new ImageNameServer(options.findImage, options.log),
         engine: options.engine,
         networkCheck: options.networkCheck,
       }),

@@ -26,6 +26,13 @@ export type ToManager =
   | { readonly kind: "heartbeat"; readonly sequence: number; readonly load?: NodeLoad }
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
+  /** Asks for the image that the managers have by a name; only after a welcome with `findsImages`. */
+  | {
+      readonly kind: "find-image";
+      readonly sequence: number;
+      readonly name: string;
+      readonly platform: string;
+    }
   /** The assignments of this revision are in force here (networks, names and peers included). */
   | { readonly kind: "applied"; readonly revision: number };
 export interface StatusReport {
@@ -37,6 +44,8 @@ export type ToAgent =
       readonly kind: "welcome";
       readonly session: string;
       readonly heartbeatMs: number;
+      /** Absent from managers of earlier releases. */
+      readonly findsImages?: boolean;
     }
   /**
    * The factor by which a large cluster stretches the welcome's period and the waits between dials; it is answered with a
@@ -67,6 +76,8 @@ export type ToAgent =
       readonly remove: { readonly [K in keyof AssignmentSet]: readonly string[] };
     }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
+  /** `image` is null where no manager has one by that name. */
+  | { readonly kind: "image-found"; readonly sequence: number; readonly image: NamedImage | null }
   /** The statuses of these tasks are committed. */
   | { readonly kind: "status-stored"; readonly taskIds: readonly string[] }
   | {
@@ -156,7 +167,6 @@ export interface NetworkPeer {
   readonly named: boolean;
 }
 
-/** Manager to node, and joiner to manager: plain HTTPS on the same port, JSON bodies. Paths and bodies. */
 /** The image that a node has by a name. */
 export interface NamedImage {
   readonly id: string;
@@ -166,6 +176,7 @@ export interface NamedImage {
   readonly isOwn?: boolean;
 }
 
+/** Manager to node, and joiner to manager: plain HTTPS on the same port, JSON bodies. Paths and bodies. */
 export const clusterPaths = {
   /** GET, no certificate needed: {certificatePem}. The joiner pins it by the token's digest. */
   ca: "/shoal/v1/ca",

@@ -277,6 +277,7 @@ class WorkerAgent implements Agent {
       case "pace":
       case "heartbeat-reply":
       case "goodbye":
+      case "image-found":
         return;
       default:
         message satisfies never;

@@ -56,10 +56,9 @@ export class PeerBlobs {
   ): Promise<void> {
     const name = query.get("name");
     if (name !== null) {
-      const { id, createdAt, digests } = await this.#images.get(name, query.get("platform"));
-      const isOwn = digests.length === 0;
+      const image = await this.named(name, query.get("platform"));
       response.writeHead(200, { "content-type": "application/json" });
-      response.end(JSON.stringify({ id, createdAt, isOwn } satisfies NamedImage));
+      response.end(JSON.stringify(image));
       return;
     }
     const offset = Number(query.get("offset") ?? 0);
@@ -106,6 +105,12 @@ export class PeerBlobs {
       this.#sending--;
     }
     if (/^\d{1,5}$/.test(port)) this.#took(digest, asker, size);
+  }
+
+  /** The image that this node has by a name. Rejects not-found. */
+  async named(name: string, platform: string | null): Promise<NamedImage> {
+    const { id, createdAt, digests } = await this.#images.get(name, platform);
+    return { id, createdAt, isOwn: digests.length === 0 };
   }
 
   #took(digest: Digest, address: string, size: number): void {

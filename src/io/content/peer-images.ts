@@ -64,22 +64,26 @@ export async function findNamed(
   signal: AbortSignal,
 ): Promise<NamedImage | null> {
   const path = `?${new URLSearchParams({ name, platform })}`;
-  const ask = async (address: string): Promise<readonly NamedImage[]> => {
+  const ask = async (address: string): Promise<NamedImage | null> => {
     try {
       const answer = await getBlob(address, options.identity(), path, signal);
-      if (!("blob" in answer)) return [];
+      if (!("blob" in answer)) return null;
       const bytes = await readBytes(answer.blob, manifestBytesMax, `${name} of ${address}`);
-      return [JSON.parse(new TextDecoder().decode(bytes)) as NamedImage];
+      return JSON.parse(new TextDecoder().decode(bytes)) as NamedImage;
     } catch (error) {
       signal.throwIfAborted();
       // Another one may have it.
       if (!(error instanceof ShoalError)) throw error;
-      return [];
+      return null;
     }
   };
-  const found = (await Promise.all(options.addresses().map(ask))).flat();
-  const newestFirst = found.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0));
-  return newestFirst[0] ?? null;
+  return newestOf(await Promise.all(options.addresses().map(ask)));
+}
+
+/** The image that was made last; null where there is none. */
+export function newestOf(images: readonly (NamedImage | null)[]): NamedImage | null {
+  const found = images.filter((image) => image !== null);
+  return found.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0))[0] ?? null;
 }
 
 class PeerSource implements BlobSource {

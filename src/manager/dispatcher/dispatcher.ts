@@ -252,6 +252,9 @@ class LeaderDispatcher implements Dispatcher {
       case "hello":
         session.channel.close("hello is said once");
         return;
+      case "find-image":
+        // The node's image store answers it, before the dispatcher sees it.
+        return;
       default:
         // A newer agent may say more than this manager knows.
         message satisfies never;

@@ -83,6 +83,7 @@ export class WholeNodes {
         };
       },
       taskLogs: async function* () {},
+      findImage: async () => null,
       blobs: async () => {},
       networkCheck: async () => ({}),
       engine: () => {},
