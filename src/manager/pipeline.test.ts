@@ -12,7 +12,7 @@ import { createTestProposer } from "./testing/proposer.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testCluster, testNode, testService, testServiceSpec } from "./testing/rows.ts";
 
-test("50 tasks are assigned four commits after their service is asked for", async () => {
+test("50 tasks are without networks are assigned three commits after their service is asked for", async () => {
   const clock = createTestClock();
   const store = createStore();
   const proposer = createTestProposer(store, clock);
@@ -39,7 +39,7 @@ test("50 tasks are assigned four commits after their service is asked for", asyn
     (id) => tasks.filter(({ nodeId }) => nodeId === id).length,
   );
   expect(perNode).toEqual([10, 10, 10, 10, 10]);
-  expect(proposer.entries.length - before).toBe(4);
+  expect(proposer.entries.length - before).toBe(3);
   expect(loop.isIdle()).toBe(true);
   loop.stop();
 });

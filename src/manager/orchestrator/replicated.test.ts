@@ -65,7 +65,7 @@ describe("a replicated service", () => {
     world.createService("web", spec);
     await world.clock.advance(1_000);
     const [waiting] = world.tasks("web");
-    expect(waiting?.status.state).toBe("new");
+    expect(waiting?.status.state).toBe("pending");
     world.setNode("n1", { spec: { ...rest, availability } });
     world.updateService("web", { ...spec, task: testTaskSpec({ forceUpdate: 1 }) });
     await world.clock.advance(10_000);

@@ -40,6 +40,11 @@ export interface NewTask {
   readonly replaces?: string;
 }
 
+/** A task without networks and ports is pending from the start, which saves a write on every manager. */
+function needsAllocator({ spec }: Service): boolean {
+  return spec.task.networks.length > 0 || spec.ports.length > 0;
+}
+
 /** Creates a task from the service's spec as it is now. */
 export function createTask(
   service: Service,
@@ -63,8 +68,9 @@ export function createTask(
     ...(replaces === undefined ? {} : { replaces }),
     ...(pastFailures.length === 0 ? {} : { pastFailures }),
     status: {
-      state: "new",
-      message: "created",
+      ...(needsAllocator(service)
+        ? { state: "new", message: "created" }
+        : { state: "pending", message: "pending task scheduling" }),
       error: null,
       exitCode: null,
       containerId: null,

@@ -216,7 +216,8 @@ const testPlacement: Controller = {
   name: "test-placement",
   *keysForChange(changed) {
     if (changed.table === "nodes") yield "all";
-    if (changed.table === "tasks" && changed.after?.status.state === "new") yield "all";
+    if (changed.table === "tasks" && changed.after !== null && isUnplaced(changed.after))
+      yield "all";
   },
   *keysAtStart() {
     yield "all";
@@ -228,7 +229,7 @@ const testPlacement: Controller = {
     }
     const waiting: Task[] = [];
     for (const task of view.table("tasks").all()) {
-      if (task.status.state === "new" && !isTerminal(task.desired)) waiting.push(task);
+      if (isUnplaced(task) && !isTerminal(task.desired)) waiting.push(task);
       else if (task.nodeId !== null && !isTerminal(task.status.state)) {
         load.set(task.nodeId, (load.get(task.nodeId) ?? 0) + 1);
       }
@@ -246,6 +247,10 @@ const testPlacement: Controller = {
     return groups.length === 0 ? noChange : { groups, requeueAt: null };
   },
 };
+
+function isUnplaced({ status }: Task): boolean {
+  return status.state === "new" || status.state === "pending";
+}
 
 function takesTasks({ state, spec }: Node): boolean {
   return state === "ready" && spec.availability === "active";
