@@ -86,6 +86,20 @@ test("any manager looks into a task's container, wherever it runs", async () => 
   await swarm.docker(m2, "service", "rm", "far");
 });
 
+test("a worker gets an image by a name that only a follower knows", async () => {
+  const [m1 = ""] = swarm.managers;
+  const [, w2 = ""] = swarm.workers;
+  const leader = await until("a leader", () => swarm.leader(m1));
+  const [follower = ""] = swarm.managers.filter((machine) => machine !== leader);
+  await swarm.docker(follower, "tag", "busybox", "rare:1");
+  const there = ["--constraint", `node.hostname==${w2}`, "rare:1", "sleep", "1d"];
+  await swarm.docker(leader, ...create, "--name", "rare", ...there);
+  await swarm.converged(leader, "rare", 1);
+  const idOn = (machine: string) => swarm.docker(machine, "images", "-q", "rare:1");
+  expect(await idOn(w2)).toBe(await idOn(follower));
+  await swarm.docker(leader, "service", "rm", "rare");
+});
+
 test("the leader dies: another leads, writes go on, running tasks stay, and it comes back", async () => {
   const [m1 = ""] = swarm.managers;
   const leader = await until("a leader", () => swarm.leader(m1));

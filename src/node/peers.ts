@@ -3,6 +3,7 @@ import type { PeerBlobs } from "../io/content/peer-blobs.ts";
 import { findNamed, newestOf, type PeerOptions } from "../io/content/peer-images.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { ShoalError } from "../lib/errors.ts";
+import type { Node } from "../model/node.ts";
 import type { FindImage } from "./image-names.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
@@ -19,15 +20,11 @@ export function managersAsPeers(swarm: () => SwarmNode): PeerOptions {
   };
 }
 
-/** The leader's search, on itself and on the other managers. Those that are down are left out: their tasks must start elsewhere at once. */
+/** The leader's search, on itself and on the other managers. */
 export function findOnManagers(swarm: () => SwarmNode, own: PeerBlobs): FindImage {
   const peers = managersAsPeers(swarm);
   const addresses = () =>
-    [...swarm().manager().store.view().table("nodes").all()].flatMap(({ id, manager, state }) =>
-      manager === null || state === "down" || id === swarm().state()?.nodeId
-        ? []
-        : [manager.address],
-    );
+    managersToAsk(swarm().manager().store.view().table("nodes").all(), swarm().state()?.nodeId);
   return async (name, platform, signal) => {
     const here = own.named(name, platform).catch((error: unknown) => {
       if (!(error instanceof ShoalError)) throw error;
@@ -37,4 +34,11 @@ export function findOnManagers(swarm: () => SwarmNode, own: PeerBlobs): FindImag
       await Promise.all([here, findNamed({ ...peers, addresses }, name, platform, signal)]),
     );
   };
+}
+
+/** Addresses of the other managers. One that is down is left out: its tasks must not wait for it before they start elsewhere. */
+export function managersToAsk(nodes: Iterable<Node>, ownId: string | undefined): string[] {
+  return [...nodes].flatMap(({ id, manager, state }) =>
+    manager === null || state === "down" || id === ownId ? [] : [manager.address],
+  );
 }
