@@ -1,6 +1,7 @@
 /** Progress of work that runs side by side as one sequence of lines, no faster than a reader wants it. */
 import type { PullProgress } from "../../../image/registry.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
 
 /** Shortest time between two lines of one layer that only count on. */
 const lineEveryMs = 100;
@@ -30,6 +31,21 @@ export class ProgressLines {
     }
     this.#waiting.push(line);
     this.#wake();
+  }
+
+  /** The lines of jobs that `stop` ends. The first failure stops the others, and so does a reader that leaves; no job goes on afterwards. */
+  async *untilAll(
+    jobs: readonly Promise<void>[],
+    stop: AbortController,
+    what: "pull" | "push",
+  ): AsyncGenerator<PullProgress> {
+    const settled = Promise.all(jobs.map((job) => job.catch((error) => stop.abort(error))));
+    try {
+      yield* this.until(settled.then(() => stop.signal.throwIfAborted()));
+    } finally {
+      stop.abort(failure("unavailable", `the ${what} was cancelled`));
+      await settled;
+    }
   }
 
   /** The lines until `work` ends; its failure is thrown after them. */

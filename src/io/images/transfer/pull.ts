@@ -180,26 +180,9 @@ async function* pullLayers(
       say("Extracting", blob.size);
       say("Pull complete");
     };
-    work.push(
-      pull().catch((error: unknown) => {
-        stop.abort(error);
-        throw error;
-      }),
-    );
+    work.push(pull());
   }
-  const settled = Promise.allSettled(work);
-  try {
-    // The first failure ends the others, whose own reason is then that one.
-    const all = settled.then((results) => {
-      const failed = results.find((result) => result.status === "rejected");
-      if (failed !== undefined) throw stop.signal.reason ?? failed.reason;
-    });
-    yield* lines.until(all);
-  } finally {
-    // Also when the reader left: nothing may go on when the hold is released.
-    stop.abort(failure("unavailable", "the pull was cancelled"));
-    await settled;
-  }
+  yield* lines.untilAll(work, stop, "pull");
 }
 
 /** Docker's word for where a blob stands. */

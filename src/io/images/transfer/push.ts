@@ -148,6 +148,7 @@ class Sender {
         try {
           await this.send(await prepare(diffId, blob), say, signal);
         } catch (error) {
+          // Before its place is free, so that no layer that waits begins.
           stop.abort(error);
           throw error;
         } finally {
@@ -155,18 +156,8 @@ class Sender {
         }
       };
     });
-    const settled = Promise.allSettled(jobs.map((job) => job()));
-    try {
-      const all = settled.then((results) => {
-        const failed = results.find((result) => result.status === "rejected");
-        if (failed !== undefined) throw stop.signal.reason ?? failed.reason;
-      });
-      yield* lines.until(all);
-    } finally {
-      // Also when the reader left: nothing may be read any more when the hold is released.
-      stop.abort(failure("unavailable", "the push was cancelled"));
-      await settled;
-    }
+    const running = jobs.map((job) => job());
+    yield* lines.untilAll(running, stop, "push");
   }
 
   async send(
