@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createApiServer } from "../api/server.ts";
+import type { ImageStore } from "../image/image-store.ts";
 import { normalized } from "../image/platform.ts";
 import { openBuilder } from "../io/build/builder.ts";
 import { answers } from "../io/cluster/client.ts";
@@ -18,6 +19,8 @@ import { RegistryClient } from "../io/registry/client.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
+import type { TaskImages } from "../worker/task-images.ts";
+import type { AgentOptions } from "./agent-contract.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
 import { createElsewhereBackend } from "./backend/elsewhere.ts";
@@ -68,15 +71,9 @@ export async function startDaemon(
   const peerBlobs = new PeerBlobs(images, clock);
   const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
-  const peers = managersAsPeers(() => swarm);
-  const imageNames = new ImageNameClient((...question) => findNamed(peers, ...question));
+  const forTasks = findTaskImages(pulledImages, registries, () => swarm, host.architecture, log);
   const worker = createWorkerOpener({
-    images: createTaskImages({
-      ...{ images: pulledImages, client: registries, clock, log },
-      // A service's image is pinned by a manager, which then has it.
-      peers: (digest, signal) => findPeers(peers, digest, signal),
-      named: (name, signal) => imageNames.find(name, `linux/${host.architecture}`, signal),
-    }),
+    images: forTasks.images,
     networks,
     engine: metrics?.timedEngine() ?? engine,
     ...{ clock, random, log },
@@ -89,11 +86,7 @@ export async function startDaemon(
     random,
     log,
     describe: (dataPathAddress) => describeNode(config, host, dataPathAddress, encryption),
-    openAgent: (options) =>
-      worker.openAgent({
-        ...options,
-        connect: async (...target) => imageNames.share(await options.connect(...target)),
-      }),
+    openAgent: (options) => worker.openAgent(forTasks.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (digest, query, address, response) => peerBlobs.answer(digest, query, address, response),
     findImage: findOnManagers(() => swarm, peerBlobs),
@@ -202,6 +195,30 @@ function registryClientOf(config: Config, swarm: () => SwarmNode | null): Regist
   return new RegistryClient({
     ...{ settings, environment: process.env, clock: systemClock, random: systemRandom },
   });
+}
+
+/** Images of tasks: from a manager that has them, else from their registry. Names are asked for over the agent's session. */
+function findTaskImages(
+  store: ImageStore,
+  client: RegistryClient,
+  swarm: () => SwarmNode,
+  architecture: string,
+  log: Log,
+): { readonly images: TaskImages; sharingSession(options: AgentOptions): AgentOptions } {
+  // A service's image is pinned by a manager, which then has it.
+  const peers = managersAsPeers(swarm);
+  const names = new ImageNameClient((...question) => findNamed(peers, ...question));
+  return {
+    images: createTaskImages({
+      ...{ images: store, client, clock: systemClock, log },
+      peers: (digest, signal) => findPeers(peers, digest, signal),
+      named: (name, signal) => names.find(name, `linux/${architecture}`, signal),
+    }),
+    sharingSession: (options) => ({
+      ...options,
+      connect: async (...target) => names.share(await options.connect(...target)),
+    }),
+  };
 }
 
 /** The engine's own id, made once: docker shows it, and the ids of the predefined networks come from it. */

@@ -116,7 +116,7 @@ test("a search that fails is answered, and a malformed question ends the session
 });
 
 test("the leader asks the other managers that are not down", () => {
-  const manager = (id: string, state: Node["state"]): Node => ({
+  const manager = (id: string, state: Node["state"]) => ({
     ...testNode(id),
     state,
     manager: { raftId: id, address: `${id}:2377` },

@@ -37,7 +37,10 @@ export function findOnManagers(swarm: () => SwarmNode, own: PeerBlobs): FindImag
 }
 
 /** Addresses of the other managers. One that is down is left out: its tasks must not wait for it before they start elsewhere. */
-export function managersToAsk(nodes: Iterable<Node>, ownId: string | undefined): string[] {
+export function managersToAsk(
+  nodes: Iterable<Pick<Node, "id" | "manager" | "state">>,
+  ownId: string | undefined,
+): string[] {
   return [...nodes].flatMap(({ id, manager, state }) =>
     manager === null || state === "down" || id === ownId ? [] : [manager.address],
   );
