@@ -99,6 +99,8 @@ class OneDisk implements SimDisk {
       save: (change) => this.#later(process, "save", () => this.#write(change)),
       compact: (snapshot, keepFrom) =>
         this.#later(process, "compact", () => {
+          // A newer one came from the leader meanwhile.
+          if (snapshot.index <= (this.#durable.snapshot?.index ?? 0)) return;
           this.#durable.snapshot = snapshot;
           this.#durable.entries = this.#durable.entries.filter((entry) => entry.index >= keepFrom);
         }),

@@ -166,8 +166,7 @@ function serviceMissing(
   // One that takes over from a running task leaves nothing out while it waits.
   const missing = new Set(waiting.map(slotKey));
   for (const task of running) missing.delete(slotKey(task));
-  const places =
-    mode.kind === "global" ? eligible.length : eligible.length === 0 ? 0 : mode.replicas;
+  const places = mode.kind === "global" ? eligible.length : mode.replicas;
   const wanted = places - missing.size;
   const slots = new Set(running.map(slotKey));
   if (slots.size !== running.length) return "two tasks of one slot run";

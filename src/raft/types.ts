@@ -314,7 +314,7 @@ export interface Storage {
    * nothing was done, because it would take long or cannot be known not to; save() does it. Throws when save() would reject.
    */
   saveNow?(change: Pick<Ready, "hardState" | "entries" | "snapshot">): boolean;
-  /** Makes `snapshot` durable and forgets entries before `keepFrom`. */
+  /** Makes `snapshot` durable and forgets entries before `keepFrom`. Changes nothing where a newer snapshot is saved. */
   compact(snapshot: Snapshot, keepFrom: number): Promise<void>;
   close(): Promise<void>;
 }
