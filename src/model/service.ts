@@ -109,6 +109,7 @@ export interface Service extends Stored {
   /** Version of the write that last changed `spec`; tasks carry the one they were made from. A writer that changes `spec` puts specVersionOfThisWrite. */
   readonly specVersion: number;
   readonly previousSpec: ServiceSpec | null;
+  /** Only leaders of earlier releases read it, when they roll back. */
   readonly previousSpecVersion: number | null;
   readonly updateStatus: UpdateStatus | null;
   /** Absent: the service is no job. */

@@ -324,6 +324,19 @@ describe("a leader's clock that is set back by an hour", () => {
     expect([versions(world), state(world)]).toEqual([[1, 1, 1], "completed"]);
   });
 
+  test("lets a rollback replace every task of the update that failed", async () => {
+    const world = await worldOf(specOf(0));
+    world.updateService("web", specOf(1));
+    await world.clock.advance(20 * second);
+    world.clock.jump(-3_600 * second);
+    const { end } = failsAt(2, 2 * second);
+    world.plan = { ...healthy, end: (task) => (task.slot === 1 ? end(task) : null) };
+    const update = config({ failureAction: "rollback", parallelism: 0 });
+    world.updateService("web", specOf(2, { update }));
+    await world.clock.advance(60 * second);
+    expect([versions(world), state(world)]).toEqual([[1, 1, 1], "rollback_completed"]);
+  });
+
   test("does not lengthen a restart delay", async () => {
     const world = createWorld(orchestratorControllers);
     world.addNodes("n1");

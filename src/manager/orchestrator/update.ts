@@ -274,7 +274,8 @@ function verdictOf(
   }
   const action = updateRow("services", service, {
     spec: service.previousSpec,
-    specVersion: service.previousSpecVersion ?? specVersionOfThisWrite,
+    // With the old version, only clocks would tell this rollback's tasks from earlier ones.
+    specVersion: specVersionOfThisWrite,
     previousSpec: null,
     previousSpecVersion: null,
     updateStatus: {
