@@ -4,7 +4,7 @@ import type { ServiceMode, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import { explainTask } from "../placement/explain-task.ts";
-import { testServiceSpec } from "../testing/rows.ts";
+import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -79,6 +79,30 @@ test("tasks wait until a job has completed, also one that fails at first", async
   expect(reasons(world)[0]).toBe("waits for service migrate to complete");
   await world.clock.advance(20 * second);
   expect(world.running("web")).toHaveLength(2);
+});
+
+test("a service that ran once stays completed when a change leaves its task as it is", async () => {
+  const world = worldOf();
+  const completes = { afterMs: 500, state: "complete" } as const;
+  world.plan = { ...healthy, end: (task) => (task.serviceName === "migrate" ? completes : null) };
+  const restart = { condition: "none", delayNs: 0, maxAttempts: 0, windowNs: 0 } as const;
+  const once = testServiceSpec({ name: "migrate", task: testTaskSpec({ restart }) });
+  world.createService("migrate", once);
+  await world.clock.advance(2 * second);
+  world.updateService("migrate", { ...once, labels: { team: "data" } });
+  world.createService("web", waiting("migrate:completed"));
+  await world.clock.advance(2 * second);
+  expect(world.running("web")).toHaveLength(2);
+
+  // Back at the first spec it runs again, and the first run does not count for this one.
+  world.plan = healthy;
+  for (const forceUpdate of [1, 0]) {
+    world.updateService("migrate", { ...once, task: testTaskSpec({ restart, forceUpdate }) });
+    await world.clock.advance(2 * second);
+  }
+  world.createService("late", { ...waiting("migrate:completed"), name: "late" });
+  await world.clock.advance(2 * second);
+  expect([world.running("migrate").length, world.running("late").length]).toEqual([1, 0]);
 });
 
 test("what runs stays when the other service stops", async () => {

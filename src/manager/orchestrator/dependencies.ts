@@ -1,9 +1,10 @@
 /** Whether the services that a service depends on have come as far as it wants. */
 import { type Dependency, dependenciesOf } from "../../model/depends-on.ts";
 import { isJob, type Service } from "../../model/service.ts";
-import { slotKey } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
+import { isDirty } from "./dirty.ts";
+import { slotsOf } from "./slots.ts";
 
 /** Why the tasks of `service` are not to start yet; null: nothing holds them. */
 export function dependencyWait(service: Service, view: View): string | null {
@@ -46,12 +47,16 @@ function hasCompleted(service: Service, view: View): boolean {
   const { mode } = service.spec;
   const done = new Set<string>();
   const open = new Set<string>();
-  for (const task of view.table("tasks").by("service", service.id)) {
-    const isPresent = isJob(service.spec)
-      ? task.jobIteration === service.job?.iteration
-      : task.specVersion === service.specVersion;
-    if (!isPresent || task.desired === "remove") continue;
-    (task.status.state === "complete" ? done : open).add(slotKey(task));
+  for (const { key, tasks, newest } of slotsOf(view, service.id).values()) {
+    for (const task of tasks) {
+      // A change of labels or replicas makes a new version of the spec, and runs nothing again.
+      const isPresent = isJob(service.spec)
+        ? task.jobIteration === service.job?.iteration
+        : task.specVersion === service.specVersion ||
+          (task === newest && !isDirty(task, service, view));
+      if (!isPresent || task.desired === "remove") continue;
+      (task.status.state === "complete" ? done : open).add(key);
+    }
   }
   if (mode.kind === "replicated") return done.size >= mode.replicas;
   if (mode.kind === "replicated-job") return done.size >= mode.totalCompletions;
