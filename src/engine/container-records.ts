@@ -59,9 +59,12 @@ export interface HostFacts {
   hostsFile(): Promise<string>;
   hostname(): string;
   exists(path: string): Promise<boolean>;
-  /** Makes the directory and those above it; one that is there stays as it is. */
-  makeDirectory(path: string): Promise<void>;
-  /** The path that a bind's source stands for: itself, but where there is no dockerd, docker's socket is ours. */
+  /** Creates a directory with its parents, unless something of any type is at the path. */
+  createBindSource(path: string): Promise<void>;
+  /**
+   * Resolves the source of a bind mount. On a host without dockerd, its socket and data directories stand for this engine's.
+   * Throws "unavailable" for this engine's socket while the API does not listen yet.
+   */
   bindSource(path: string): Promise<string>;
   /** The most open files that a process may have here. */
   openFilesMax(): Promise<number>;

@@ -108,9 +108,6 @@ async function checkBinds(host: HostFacts, mounts: readonly Mount[]): Promise<vo
     if (kind !== "bind" || createSource) continue;
     const path = await host.bindSource(source ?? "");
     if (await host.exists(path)) continue;
-    if (path !== source) {
-      throw failure("unavailable", `waiting for this engine's own socket ${path}: it starts`);
-    }
     throw failure(
       "invalid",
       `invalid mount config for type "bind": bind source path does not exist: ${source}`,

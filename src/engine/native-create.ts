@@ -106,7 +106,7 @@ async function openMounts(
       opened.push({ ...mount, source: await volumes.attach(container.id, mount, layers) });
     } else if (mount.kind === "bind") {
       const source = await host.bindSource(mount.source ?? "");
-      if (mount.createSource) await host.makeDirectory(source);
+      if (mount.createSource) await host.createBindSource(source);
       opened.push({ ...mount, source });
     } else {
       opened.push(mount);

@@ -113,7 +113,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     volumes: createVolumeStore(dataRoot),
     logs: jsonFileLogs,
-    host: createHostFacts(apiSocket),
+    host: createHostFacts({ apiSocket, dataRoot }),
     networks: networks.containers,
     readFile: (id, path) => readSmallFile(files, id, path),
     clock,

@@ -158,7 +158,7 @@ function hostFacts(): HostFacts {
     hostsFile: async () => "",
     hostname: () => "node",
     exists: async () => true,
-    makeDirectory: async () => {},
+    createBindSource: async () => {},
     bindSource: async (path) => path,
     openFilesMax: async () => 1_024,
     heatPaths: async () => [],

@@ -1,12 +1,13 @@
 /** Facts of the host that containers depend on: its resolver, its paths, its processes. */
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { access, mkdir, readdir, readFile, realpath } from "node:fs/promises";
+import { access, readdir, readFile, realpath } from "node:fs/promises";
 import { hostname } from "node:os";
 import { promisify } from "node:util";
 import type { HostFacts } from "../../engine/container-records.ts";
 import { parseResolvConf } from "../../engine/etc-files.ts";
 import { failure } from "../../lib/errors.ts";
+import { createBindSource, type EnginePaths, resolveBindSource } from "./bind-sources.ts";
 import { deviceFiles } from "./device-files.ts";
 import { devicesAt } from "./devices.ts";
 
@@ -23,18 +24,8 @@ const processorsDirectory = "/sys/devices/system/cpu";
 
 const run = promisify(execFile);
 
-/** Where tools that manage a swarm from within expect the engine's API. */
-const dockerSockets = ["/var/run/docker.sock", "/run/docker.sock"];
-
-/** `apiSocket`: where this engine answers; null: on no unix socket. */
-export function createHostFacts(apiSocket: string | null): HostFacts {
-  return {
-    ...hostFacts,
-    async bindSource(path) {
-      const isOurs = apiSocket !== null && dockerSockets.includes(path);
-      return isOurs && !(await hostFacts.exists(path)) ? apiSocket : path;
-    },
-  };
+export function createHostFacts(engine: EnginePaths): HostFacts {
+  return { ...hostFacts, bindSource: (path) => resolveBindSource(engine, path) };
 }
 
 /** Looked for once, as dockerd does: it is one question to the kernel for each processor. */
@@ -60,9 +51,7 @@ export const hostFacts: HostFacts = {
       () => false,
     );
   },
-  async makeDirectory(path) {
-    await mkdir(path, { recursive: true });
-  },
+  createBindSource,
   bindSource: (path) => Promise.resolve(path),
   async openFilesMax() {
     const limits = readFileSync("/proc/self/limits", "utf8");
