@@ -485,7 +485,12 @@ export type NativeRequest = {
       readonly upper: string | null;
       readonly compression: NativePacking;
       /** Only what is at `path` of the one layer, which may be a running root; it is called `name`, empty: a directory's entries alone. */
-      readonly part?: { readonly path: string; readonly name: string };
+      readonly part?: {
+        readonly path: string;
+        readonly name: string;
+        /** Directories, relative to `path`, whose contents are left out. */
+        readonly unread?: readonly string[];
+      };
     }
   | { readonly call: "shutdown" }
 );

@@ -85,7 +85,7 @@ export function containerFileRoutes(app: FastifyInstance, context: ApiContext): 
 
 function pathOf(text: string): string {
   if (text === "") throw failure("invalid", "missing path: a path in the container must be given");
-  return text.startsWith("/") ? text : `/${text}`;
+  return text;
 }
 
 /** The type of a file: stat's bits, and those of Go's FileMode. */

@@ -11,7 +11,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { webStream } from "../content/archive-spool.ts";
 import { bytesBelow } from "../files/bytes-below.ts";
-import { resolveWithin } from "../files/link-free-path.ts";
+import { followWithin } from "../files/link-free-path.ts";
 import { packed, unpackStream } from "../native/archives.ts";
 import { rootedPath } from "../tar/tar-filter.ts";
 import { firstEntry } from "../tar/tar-header.ts";
@@ -20,6 +20,8 @@ import { writeRefusal } from "./write-refusal.ts";
 
 const whiteout = ".wh.";
 const opaque = ".wh..wh..opq";
+/** The kernel fills these while a container runs. A copy of the root has them empty. */
+const kernelDirectories = ["proc", "sys", "dev"];
 
 export interface ContainerFilesOptions {
   readonly native: NativeCore;
@@ -54,19 +56,23 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
 
   async function read(reference: string, path: string): Promise<CopiedFile> {
     const container = await get(reference);
-    // The kernel tells no sizes there, so that an archive would hold empty files.
-    if (/^\/(?:proc|sys)\//.test(posix.normalize(path))) throw notThere(path, reference);
+    const absolute = absolutePath(path);
+    const name = posix.basename(absolute) || "/";
     const root = await roots.open(container);
     try {
+      const parent = await pathInRoot(root.path, absolute.replace(/[^/]*$/, ""));
+      // The kernel reports no sizes in these file systems, so an archive would hold empty files.
+      if (/^\/(?:proc|sys)(?:\/|$)/.test(parent)) throw notThere(path, reference);
+      const target = await pathInRoot(root.path, absolute);
       const { archive } = await packed(native, "export", {
         layers: [root.path],
         upper: null,
         compression: "none",
-        part: { path, name: nameOf(path) },
+        part: { path: absolute, name, unread: target === "/" ? kernelDirectories : [] },
       });
       const { status, whole } = await firstEntry(archive);
       return {
-        status: { name: path.split("/").findLast((part) => part !== "") ?? "/", ...status },
+        status: { ...status, name, linkTarget: status.linkTarget === "" ? "" : target },
         archive: whole,
         async close() {
           await archive[Symbol.asyncIterator]().return?.(undefined);
@@ -75,7 +81,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       };
     } catch (error) {
       await root.close();
-      throw translated(error, path, reference);
+      throw translated(error, path, reference, `lstat ${path}: not a directory`);
     }
   }
 
@@ -90,8 +96,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       const container = await get(reference);
       const root = await roots.open(container);
       try {
-        const real = await resolveWithin(root.path, path);
-        const refusal = writeRefusal(container, `/${relative(root.path, real ?? root.path)}`);
+        const refusal = writeRefusal(container, await pathInRoot(root.path, path));
         if (refusal !== null) throw failure("forbidden", refusal);
         const place = { destination: root.path, into: path };
         await unpackStream(
@@ -100,7 +105,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
           archive,
         );
       } catch (error) {
-        throw translated(error, path, reference);
+        throw translated(error, path, reference, "extraction point is not a directory");
       } finally {
         await root.close();
       }
@@ -220,20 +225,31 @@ export function mountTargets({ mounts, spec }: Container): ReadonlySet<string> {
   ]);
 }
 
-/** Name of a copied path in its archive: the last part of the path; `.` stands for a directory's content. */
-function nameOf(path: string): string {
-  const name = path.replace(/\/+$/, "").split("/").at(-1) ?? "";
-  return name === "." ? "" : name;
+/** Cleans a path but keeps a final `/` or `/.`, which select the contents of a directory. Clients rename entries by that last part. */
+function absolutePath(path: string): string {
+  const clean = posix.resolve("/", path);
+  const suffix = `${/(?:^|\/)\.\/*$/.test(path) ? "/." : ""}${path.endsWith("/") ? "/" : ""}`;
+  return `${clean}${suffix}`.replace("//", "/");
+}
+
+/** Returns where `path` leads, as the container sees it. */
+async function pathInRoot(root: string, path: string): Promise<string> {
+  return `/${relative(root, (await followWithin(root, path)).resolved)}`;
 }
 
 /** In docker's words where it has some. */
-function translated(error: unknown, path: string, reference: string): unknown {
+function translated(
+  error: unknown,
+  path: string,
+  reference: string,
+  notDirectory: string,
+): unknown {
   if (!(error instanceof ShoalError)) return error;
   if (error.code === "not-found" || /No such file/.test(error.message)) {
     return notThere(path, reference);
   }
   if (/Not a directory/.test(error.message)) {
-    return failure("invalid", "extraction point is not a directory");
+    return failure("invalid", notDirectory);
   }
   return error;
 }

@@ -7,6 +7,15 @@ const linksMax = 40;
 
 /** The path, free of links, that `path` leads to below `root`; null when there is nothing. */
 export async function resolveWithin(root: string, path: string): Promise<string | null> {
+  const { resolved, exists } = await followWithin(root, path);
+  return exists ? resolved : null;
+}
+
+/** Follows the links of `path` below `root` as far as it exists, and appends the rest. */
+export async function followWithin(
+  root: string,
+  path: string,
+): Promise<{ readonly resolved: string; readonly exists: boolean }> {
   const open = partsOf(path);
   let found: string[] = [];
   let links = 0;
@@ -20,17 +29,18 @@ export async function resolveWithin(root: string, path: string): Promise<string 
       if (error.code === "ENOENT" || error.code === "ENOTDIR") return null;
       throw error;
     });
-    if (kind === null) return null;
+    if (kind === null || (kind.isSymbolicLink() && ++links > linksMax)) {
+      return { resolved: join(root, join("/", ...found, part, ...open)), exists: false };
+    }
     if (!kind.isSymbolicLink()) {
       found.push(part);
       continue;
     }
-    if (++links > linksMax) return null;
     const target = await readlink(next);
     if (target.startsWith("/")) found = [];
     open.unshift(...partsOf(target));
   }
-  return join(root, ...found);
+  return { resolved: join(root, ...found), exists: true };
 }
 
 function partsOf(path: string): string[] {

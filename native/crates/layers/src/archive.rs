@@ -35,6 +35,9 @@ struct Part {
     path: String,
     /// Its name in the archive; empty: a directory's entries stand for themselves.
     name: String,
+    /// Directories, relative to `path`, whose contents are left out.
+    #[serde(default)]
+    unread: Vec<String>,
 }
 
 /// Most layers of one root, as overlayfs takes them.
@@ -79,8 +82,9 @@ pub fn export(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Val
             return Err(Failure::invalid(doing, "a part is of one directory"));
         };
         let (path, name) = (part.path.as_bytes(), part.name.as_bytes());
+        let out = Late { ready, out };
         return open(root)
-            .and_then(|root| diff::write_part(root.as_fd(), path, name, Late { ready, out }))
+            .and_then(|root| diff::write_part(root.as_fd(), path, name, &part.unread, out))
             .map(|written| json!(written))
             .map_err(|error| {
                 error.into_failure(&format!("copying {:?} of a container", part.path))

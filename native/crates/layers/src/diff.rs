@@ -52,7 +52,9 @@ pub fn write(
 ) -> Result<Written, LayerError> {
     let tree = |out: &mut dyn Write| {
         let mut archive = Archive::new(out, alone);
-        walk::walk(layers, alone, &mut |path, found| archive.add(path, found))?;
+        walk::walk(layers, alone, &[], &mut |path, found| {
+            archive.add(path, found)
+        })?;
         archive.finish()
     };
     if packing == Packing::None {
@@ -72,6 +74,7 @@ pub fn write_part(
     root: BorrowedFd<'_>,
     path: &[u8],
     name: &[u8],
+    unread: &[String],
     out: impl Write,
 ) -> Result<Written, LayerError> {
     let failed = |error: io::Error| reading(path, error);
@@ -85,10 +88,11 @@ pub fn write_part(
     let mut archive = Archive::new(out, false);
     if status.st_mode & libc::S_IFMT == libc::S_IFDIR {
         let top = sys::open_child(parent.as_fd(), last, libc::O_DIRECTORY).map_err(failed)?;
-        walk::walk(vec![top], false, &mut |path, found| {
+        walk::walk(vec![top], false, unread, &mut |path, found| {
             let whole = match (name, path) {
                 (b"", path) => path.to_vec(),
                 (name, b"") => name.to_vec(),
+                (b"/", path) => [b"/", path].concat(),
                 (name, path) => [name, b"/", path].concat(),
             };
             archive.add(&whole, found)
@@ -188,6 +192,7 @@ impl<W: Write> Archive<W> {
         let mut entry = Entry {
             path: match (kind, path) {
                 (_, b"") => b"./".to_vec(),
+                (_, b"/") => b"/".to_vec(),
                 (Kind::Directory, path) => [path, b"/"].concat(),
                 (_, path) => path.to_vec(),
             },

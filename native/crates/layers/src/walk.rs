@@ -34,7 +34,13 @@ pub enum Found<'a> {
 pub type Visit<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<(), LayerError> + 'a;
 
 /// Walks directories that lie on each other, the uppermost first. `alone`: what the only one says of layers below is visited too.
-pub fn walk(layers: Vec<OwnedFd>, alone: bool, visit: &mut Visit<'_>) -> Result<(), LayerError> {
+/// The directories at the paths in `unread` are visited without their contents.
+pub fn walk(
+    layers: Vec<OwnedFd>,
+    alone: bool,
+    unread: &[String],
+    visit: &mut Visit<'_>,
+) -> Result<(), LayerError> {
     let Some(top) = layers.first() else {
         return Err(LayerError::Broken("there is no layer".into()));
     };
@@ -50,6 +56,7 @@ pub fn walk(layers: Vec<OwnedFd>, alone: bool, visit: &mut Visit<'_>) -> Result<
     visit(b"", root)?;
     let mut walker = Walker {
         alone,
+        unread,
         path: Vec::new(),
         visit,
     };
@@ -58,6 +65,7 @@ pub fn walk(layers: Vec<OwnedFd>, alone: bool, visit: &mut Visit<'_>) -> Result<
 
 struct Walker<'a, 'b> {
     alone: bool,
+    unread: &'a [String],
     path: Vec<u8>,
     visit: &'a mut Visit<'b>,
 }
@@ -116,7 +124,8 @@ impl Walker<'_, '_> {
             status,
         };
         (self.visit)(&self.path, found)?;
-        if status.st_mode & libc::S_IFMT != libc::S_IFDIR {
+        let is_unread = self.unread.iter().any(|path| path.as_bytes() == self.path);
+        if status.st_mode & libc::S_IFMT != libc::S_IFDIR || is_unread {
             return Ok(());
         }
         let mut merged = Vec::new();
