@@ -1,7 +1,8 @@
 /** Goal: `docker cp` puts each file where dockerd puts it, with the same owner. How: one node, a running and a stopped container. */
-import { mkdir, mkdtemp, readdir, readFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { must } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
 let node: LoneNode;
@@ -55,5 +56,45 @@ describe.each(["running", "stopped"])("out of a %s container", (name) => {
     const file = join(await scratch(), "file");
     await node.docker("cp", "-L", `${name}:/second`, file);
     expect(await readFile(file, "utf8")).toBe("a\n");
+  });
+});
+
+describe("into a container", () => {
+  test.each([
+    [["-a"], "nobody", "65534:65534"],
+    [["-a"], "7:8", "7:8"],
+    [["-a"], "", "1234:1235"],
+    [[], "nobody", "1234:1235"],
+  ])("cp %j with the user %j sets the owner %s", async (flags, user, owner) => {
+    const source = await scratch();
+    await writeFile(join(source, "file"), "");
+    await must("chown", ["-R", "1234:1235", source]);
+    await must("chmod", ["755", source]);
+    const look = ["busybox", "stat", "-c", "%u:%g", "/in", "/in/file"];
+    const id = await node.docker("create", "--network", "none", "--user", user, ...look);
+    await node.docker("cp", ...flags, source, `${id}:/in`);
+    expect(await node.docker("start", "-a", id)).toBe(`${owner}\n${owner}`);
+  });
+
+  test("a file replaces an empty directory unless the client forbids it", async () => {
+    const source = await scratch();
+    await writeFile(join(source, "sub"), "file");
+    await must("tar", ["-C", source, "-cf", join(source, "tar"), "sub"]);
+    const body = await readFile(join(source, "tar"));
+    const headers = { "Content-Type": "application/x-tar" };
+    const put = (query: string) =>
+      node.call("PUT", `/containers/running/archive?path=/app${query}`, body, { headers });
+    expect((await put("&noOverwriteDirNonDir=true")).message).toContain(
+      "cannot overwrite directory",
+    );
+    expect((await put("")).message).toMatch(/directory not empty/i);
+    await node.docker("exec", "running", "rm", "/app/sub/README");
+    expect((await put("")).status).toBe(200);
+    expect(await node.docker("exec", "running", "cat", "/app/sub")).toBe("file");
+  });
+
+  test("an empty body changes nothing", async () => {
+    const answer = await node.call("PUT", "/containers/running/archive?path=/app", "");
+    expect(answer).toMatchObject({ status: 200 });
   });
 });

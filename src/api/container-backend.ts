@@ -119,12 +119,23 @@ export interface FileChange {
   readonly path: string;
   readonly kind: "modified" | "added" | "deleted";
 }
+export interface ExtractOptions {
+  /** Gives the files to the container's user, if it has one, instead of the owners in the archive. */
+  readonly ownedByUser: boolean;
+  /** Allows a file to replace an empty directory, and a directory to replace a file. */
+  readonly replacesOtherTypes: boolean;
+}
 /** Files of a container, whether it runs or not. A link at the end of a path is not followed. */
 export interface ContainerFiles {
   status(reference: string, path: string): Promise<PathStatus>;
   read(reference: string, path: string): Promise<CopiedFile>;
   /** Unpacks a tar in the directory `path`. */
-  write(reference: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void>;
+  write(
+    reference: string,
+    path: string,
+    archive: AsyncIterable<Uint8Array>,
+    options: ExtractOptions,
+  ): Promise<void>;
   /** The whole root as a tar. */
   export(reference: string): Promise<AsyncIterable<Uint8Array>>;
   /** Bytes that it has written, and those of its whole root. */

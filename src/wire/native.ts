@@ -471,6 +471,13 @@ export type NativeRequest = {
       readonly devices: "refuse" | "skip" | "make";
       /** A directory below `destination`, which is there already: the entries join what it has. */
       readonly into?: string;
+      /** Applies only together with `into`. */
+      readonly merge?: {
+        /** Replaces the owners in the archive. */
+        readonly owner: { readonly uid: number; readonly gid: number } | null;
+        /** Allows a file to replace an empty directory, and a directory to replace a file. */
+        readonly replacesOtherTypes: boolean;
+      };
     }
   /** An upper directory as a layer. The only request of its connection, which then carries pieces behind u32 lengths, a length of 0, and a frame with the result. */
   | {

@@ -1,7 +1,5 @@
 /** Files of containers: `docker cp`, `diff` and `export`. */
 
-import { Readable } from "node:stream";
-import { createGunzip } from "node:zlib";
 import type { FastifyInstance } from "fastify";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -13,7 +11,8 @@ import { bodyStream, pathPart, queryOf } from "../request.ts";
 
 const statusHeader = "x-docker-container-path-stat";
 const kinds = { modified: 0, added: 1, deleted: 2 } as const;
-const gzipMagic = [0x1f, 0x8b];
+/** A tar archive without entries is two blocks of zeros. */
+const emptyArchiveBytes = 1024;
 
 export function containerFileRoutes(app: FastifyInstance, context: ApiContext): void {
   const { files } = context.backend.containers;
@@ -52,8 +51,12 @@ export function containerFileRoutes(app: FastifyInstance, context: ApiContext): 
   });
 
   app.put(archive, async (request, reply) => {
-    const path = pathOf(queryOf(request).get("path"));
-    await files.write(pathPart(request, "id"), path, plain(bodyStream(request)));
+    const query = queryOf(request);
+    const path = pathOf(query.get("path"));
+    await files.write(pathPart(request, "id"), path, orEmptyArchive(bodyStream(request)), {
+      ownedByUser: query.flag("copyUIDGID"),
+      replacesOtherTypes: !query.flag("noOverwriteDirNonDir"),
+    });
     return sendNothing(reply, 200);
   });
 
@@ -113,17 +116,12 @@ function writeStatus({ name, size, mode, modifiedMs, linkTarget }: PathStatus): 
   return Buffer.from(JSON.stringify(status)).toString("base64");
 }
 
-/** The archive without its compression. */
-async function* plain(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const chunks = body[Symbol.asyncIterator]();
-  const first = await chunks.next();
-  if (first.done === true) return;
-  async function* all(): AsyncGenerator<Uint8Array> {
-    yield first.value;
-    for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) {
-      yield next.value;
-    }
+/** Treats a request without a body as an archive without entries, as dockerd does. */
+async function* orEmptyArchive(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let isEmpty = true;
+  for await (const chunk of body) {
+    isEmpty = false;
+    yield chunk;
   }
-  const isGzip = gzipMagic.every((byte, index) => first.value[index] === byte);
-  yield* isGzip ? Readable.from(all()).pipe(createGunzip()) : all();
+  if (isEmpty) yield new Uint8Array(emptyArchiveBytes);
 }

@@ -6,6 +6,7 @@ import { createTarDecoder } from "modern-tar";
 import type { ContainerFiles, CopiedFile, FileChange } from "../../api/container-backend.ts";
 import type { ContainerRecords } from "../../engine/container-records.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
+import { findUser } from "../../engine/user.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -16,6 +17,7 @@ import { packed, unpackStream } from "../native/archives.ts";
 import { rootedPath } from "../tar/tar-filter.ts";
 import { firstEntry } from "../tar/tar-header.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
+import { readSmallFile } from "./small-file.ts";
 import { writeRefusal } from "./write-refusal.ts";
 
 const whiteout = ".wh.";
@@ -85,6 +87,14 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     }
   }
 
+  /** Looks the container's user up in the files that the container has now. */
+  async function findOwner({ id, user }: Container): Promise<{ uid: number; gid: number }> {
+    const passwd = await readSmallFile({ read }, id, "/etc/passwd");
+    const group = await readSmallFile({ read }, id, "/etc/group");
+    const { uid, gid } = findUser(user, [], { passwd, group });
+    return { uid, gid };
+  }
+
   return {
     read,
     async status(reference, path) {
@@ -92,13 +102,15 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       await copy.close();
       return copy.status;
     },
-    async write(reference, path, archive) {
+    async write(reference, path, archive, { ownedByUser, replacesOtherTypes }) {
       const container = await get(reference);
+      const owner = ownedByUser && container.user !== "" ? await findOwner(container) : null;
       const root = await roots.open(container);
       try {
         const refusal = writeRefusal(container, await pathInRoot(root.path, path));
         if (refusal !== null) throw failure("forbidden", refusal);
-        const place = { destination: root.path, into: path };
+        const merge = { owner, replacesOtherTypes };
+        const place = { destination: root.path, into: absolutePath(path), merge };
         await unpackStream(
           native,
           { digest: null, diffId: null, devices: "make", ...place },

@@ -49,8 +49,8 @@ export function createEngineBackend(parts: {
       files: {
         ...files,
         read: (reference, path) => told(reference, "archive-path", files.read(reference, path)),
-        write: (reference, path, archive) =>
-          told(reference, "extract-to-dir", files.write(reference, path, archive)),
+        write: (reference, ...rest) =>
+          told(reference, "extract-to-dir", files.write(reference, ...rest)),
         export: (reference) => told(reference, "export", files.export(reference)),
       },
       commit: parts.commit,

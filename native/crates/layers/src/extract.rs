@@ -11,7 +11,7 @@ use crate::sparse::Part;
 use crate::tar::{Entry, Kind, Tar, Time};
 use crate::writeback::{self, Progress};
 use crate::{Escaped, LayerError, sys};
-use rustix::fs::Stat;
+use rustix::fs::{AtFlags, Stat};
 use std::fs::{self, File};
 use std::io::{self, BufRead};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -30,6 +30,22 @@ pub enum Devices {
     Skip,
     /// They are made; which of them a container may open, its device rules say.
     Make,
+}
+
+/// Options for entries that are added to an existing directory.
+#[derive(Debug, Clone, Copy, Default, serde::Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Merge {
+    /// Replaces the owners in the archive.
+    owner: Option<Owner>,
+    /// Allows a file to replace an empty directory, and a directory to replace a file.
+    replaces_other_types: bool,
+}
+
+#[derive(Debug, Clone, Copy, serde::Deserialize)]
+struct Owner {
+    uid: u32,
+    gid: u32,
 }
 
 /// Unpacks all entries and tells how many there were. The stream is left right after the archive's end.
@@ -58,8 +74,11 @@ fn extract_all(
 ) -> Result<u64, LayerError> {
     let mut tar = Tar::new(source, open_end);
     let mut entries = 0;
-    while let Some(entry) = tar.next()? {
+    while let Some(mut entry) = tar.next()? {
         entries += 1;
+        if let Some(owner) = tree.merge.owner {
+            (entry.uid, entry.gid) = (owner.uid, owner.gid);
+        }
         if entries > ENTRIES_MAX {
             return Err(LayerError::Broken(format!(
                 "it has more than {ENTRIES_MAX} entries, the limit of one layer"
@@ -138,6 +157,7 @@ pub struct Tree {
     created: Created,
     /// It was there before, and its names are names: nothing is said of layers below.
     joins: bool,
+    merge: Merge,
 }
 
 /// Attributes that the kernel gives a new file without being asked, as far as they are known.
@@ -165,11 +185,12 @@ impl Tree {
             times: Vec::new(),
             created: Created { uid, gid, plain },
             joins: false,
+            merge: Merge::default(),
         })
     }
 
     /// A directory with whatever is in it: entries join it, and keep their own owners and modes.
-    pub fn joining(root: OwnedFd) -> Self {
+    pub fn joining(root: OwnedFd, merge: Merge) -> Self {
         sys::clear_thread_umask();
         let (uid, gid) = sys::effective_ids();
         Self {
@@ -181,6 +202,7 @@ impl Tree {
                 plain: false,
             },
             joins: true,
+            merge,
         }
     }
 
@@ -235,7 +257,7 @@ impl Tree {
         let failed = |error: io::Error| writing(entry, error);
         let parent = self.parents.of(entry, above)?;
         let parent = parent.as_fd();
-        if self.joins {
+        if self.joins && !self.merge.replaces_other_types {
             self.check_kind(entry, parent, name)?;
         }
         let permissions = entry.mode & 0o777;
@@ -298,6 +320,10 @@ impl Tree {
         // A link that others were resolved by may be gone.
         self.parents.forget();
         match sys::status(parent, name)? {
+            // An existing directory may hold a container's data or a mounted volume, so only an empty one is replaced.
+            Some(found) if is(&found, libc::S_IFDIR) && self.joins => {
+                Ok(rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR)?)
+            }
             Some(found) if is(&found, libc::S_IFDIR) => remove_tree(parent, name),
             Some(_) => sys::remove_file(parent, name),
             None => Ok(()),

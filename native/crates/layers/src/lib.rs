@@ -25,7 +25,7 @@ pub use archive::{diff, export};
 pub use limits::{ENTRIES_MAX, TAR_BYTES_MAX};
 
 use digest::is_digest;
-use extract::{Devices, Tree};
+use extract::{Devices, Merge, Tree};
 use pipeline::LayerDigests;
 use serde::Deserialize;
 use serde_json::Value;
@@ -54,6 +54,9 @@ struct Request {
     /// A directory below `destination`, which is there already, as the root of a running container: the entries join what it has.
     #[serde(default)]
     into: Option<String>,
+    /// Applies only together with `into`.
+    #[serde(default)]
+    merge: Merge,
 }
 
 /// Unpacks `{archive, digest, diffId, destination, devices}`: a tar, gzip or zstd (told from its bytes) into a directory that must not exist yet.
@@ -85,11 +88,12 @@ pub fn unpack_stream(
     let failed = |error: LayerError| error.into_failure(&doing);
     if let Some(into) = &request.into {
         let directory = open_within(&request.destination, into).map_err(failed)?;
+        let tree = || Tree::joining(directory, request.merge);
         ready();
         return pipeline::run(
             source,
             false,
-            |stream| extract::extract(Tree::joining(directory), stream, true, request.devices),
+            |stream| extract::extract(tree(), stream, true, request.devices),
             give_up,
         )
         .map(|(files, measures)| measures.answer(files))
