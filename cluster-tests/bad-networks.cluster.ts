@@ -135,7 +135,7 @@ test("requests of other API versions, to unknown paths and of another content ty
   const future = await raw("/v9.99/nodes");
   expect([future.status, future.message]).toEqual([
     400,
-    "client version 9.99 is too new. Maximum supported API version is 1.50",
+    "client version 9.99 is too new. Maximum supported API version is 1.52",
   ]);
   const past = await raw("/v1.10/nodes");
   expect([past.status, past.message]).toEqual([

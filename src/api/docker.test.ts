@@ -24,7 +24,7 @@ afterEach(() => served.close());
 const words: readonly (readonly [string, readonly (string | RegExp)[]])[] = [
   [
     "version",
-    [/Version:\s+0\.1\.0/, /API version:\s+1\.50 \(minimum version 1\.24\)/, "shoal-core"],
+    [/Version:\s+0\.1\.0/, /API version:\s+1\.52 \(minimum version 1\.24\)/, "shoal-core"],
   ],
   [
     "info",

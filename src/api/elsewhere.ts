@@ -1,4 +1,5 @@
 /** Hands requests for a task's container to the node that runs it, byte by byte: whoever ends a connection ends it on both sides. */
+
 import {
   type IncomingHttpHeaders,
   type IncomingMessage,
@@ -6,7 +7,8 @@ import {
   type ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
-import { failure, messageOf, ShoalError, statusOf } from "../lib/errors.ts";
+import { failure, ShoalError, statusOf } from "../lib/errors.ts";
+import { clientMessage } from "../lib/go-errors.ts";
 import type { ElsewhereBackend, PlaceOfContainer } from "./backend.ts";
 import { type TaskRequest, taskRequestOf, withReference } from "./task-requests.ts";
 
@@ -92,7 +94,7 @@ export class Elsewhere {
     const answer = new Promise<IncomingMessage>((resolve, reject) => {
       outgoing.once("response", resolve);
       outgoing.once("error", (error) =>
-        reject(failure("unavailable", `node ${node.name}: ${messageOf(error)}`, error)),
+        reject(failure("unavailable", `node ${node.name}: ${clientMessage(error)}`, error)),
       );
     });
     request.pipe(outgoing);
@@ -145,5 +147,5 @@ function join(client: Duplex, tunnel: Duplex): void {
 
 function refusalOf(error: unknown): { readonly status: number; readonly body: string } {
   const status = error instanceof ShoalError ? statusOf(error.code) : 500;
-  return { status, body: `${JSON.stringify({ message: messageOf(error) })}\n` };
+  return { status, body: `${JSON.stringify({ message: clientMessage(error) })}\n` };
 }

@@ -1,7 +1,9 @@
 /** The API as managers of the swarm may use it: for containers of tasks alone. */
+
 import { createServer, type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
-import { messageOf, ShoalError, statusOf } from "../lib/errors.ts";
+import { ShoalError, statusOf } from "../lib/errors.ts";
+import { clientMessage } from "../lib/go-errors.ts";
 import type { Backend } from "./backend.ts";
 import type { Upgrades } from "./streams.ts";
 import { refuseOthers } from "./task-requests.ts";
@@ -38,5 +40,5 @@ function responseOn(request: IncomingMessage, socket: Duplex): ServerResponse {
 function refuse(response: ServerResponse, error: unknown): void {
   const status = error instanceof ShoalError ? statusOf(error.code) : 500;
   response.writeHead(status, { "content-type": "application/json" });
-  response.end(`${JSON.stringify({ message: messageOf(error) })}\n`);
+  response.end(`${JSON.stringify({ message: clientMessage(error) })}\n`);
 }

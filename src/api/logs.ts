@@ -1,5 +1,7 @@
 /** Logs as docker streams them: frames of stdout and stderr, each line with its time and details in front (moby httputils/write_log_stream.go, stdcopy). */
-import { failure, messageOf } from "../lib/errors.ts";
+
+import { failure } from "../lib/errors.ts";
+import { clientMessage } from "../lib/go-errors.ts";
 import type { LogsQuery, TaskLogLine } from "./backend.ts";
 import { parseTimestamp, withNineDigits } from "./convert/time.ts";
 import type { OpenStream } from "./reply.ts";
@@ -56,7 +58,7 @@ export async function writeLogs(
     }
   } catch (error) {
     if (!stream.signal.aborted) {
-      const text = `Error grabbing logs: ${messageOf(error)}\n`;
+      const text = `Error grabbing logs: ${clientMessage(error)}\n`;
       await stream.write(framed(streamNumbers.systemError, Buffer.from(text)));
     }
   } finally {

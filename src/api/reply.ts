@@ -1,8 +1,10 @@
 /** How answers leave: JSON with docker's exact content type, and streams that flush at once and end with their client. */
+
 import { once } from "node:events";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { AssertionError } from "../lib/assert.ts";
-import { messageOf, ShoalError, statusOf } from "../lib/errors.ts";
+import { ShoalError, statusOf } from "../lib/errors.ts";
+import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 
 /** Exactly this: with a charset behind it, docker's command prints the raw JSON of an error. */
@@ -30,14 +32,14 @@ export function sendNothing(reply: FastifyReply, status: number): FastifyReply {
 /** Answers the failure in docker's form. What is no ShoalError is a bug here and is logged. */
 export function sendFailure(reply: FastifyReply, error: unknown, log: Log): FastifyReply {
   if (error instanceof ShoalError) {
-    return sendJson(reply, { message: error.message }, statusOf(error.code));
+    return sendJson(reply, { message: clientMessage(error) }, statusOf(error.code));
   }
   const status = error instanceof AssertionError ? 500 : clientStatusOf(error);
   // A client that goes in the middle of its request is the end of its body.
   const hasGone = error !== null && error === reply.request.raw.errored;
   if (status >= 500 && !hasGone)
     log.error({ error, url: reply.request.url }, "a request met a bug");
-  return sendJson(reply, { message: messageOf(error) }, status);
+  return sendJson(reply, { message: clientMessage(error) }, status);
 }
 
 /** fastify's own refusals (a malformed URL) carry their status. */

@@ -31,7 +31,7 @@ test("HEAD /_ping tells version, system and swarm, with no body", async () => {
   const { status, headers, text } = answerOf(bytes);
   expect({ status, text }).toEqual({ status: 200, text: "" });
   expect(Object.fromEntries(headers)).toMatchObject({
-    "api-version": "1.50",
+    "api-version": "1.52",
     ostype: "linux",
     "docker-experimental": "false",
     "builder-version": "2",
@@ -65,8 +65,8 @@ const versions = [
   ["/v1.24/version", 200, ""],
   ["/v1.50/version", 200, ""],
   ["/version", 200, ""],
-  ["/v1.51/version", 400, "client version 1.51 is too new. Maximum supported API version is 1.50"],
-  ["/v2.0/version", 400, "client version 2.0 is too new. Maximum supported API version is 1.50"],
+  ["/v1.53/version", 400, "client version 1.53 is too new. Maximum supported API version is 1.52"],
+  ["/v2.0/version", 400, "client version 2.0 is too new. Maximum supported API version is 1.52"],
   [
     "/v1.23/version",
     400,
@@ -437,7 +437,9 @@ test("import fetches from an address, and says why it cannot", async () => {
   } finally {
     files.close();
   }
-  expect((await load(`http://127.0.0.1:${port}/root.tar`)).text).toContain("ECONNREFUSED");
+  expect((await load(`http://127.0.0.1:${port}/root.tar`)).text).toContain(
+    "connect: connection refused",
+  );
 });
 
 test("images are saved, and pruned by docker's filters", async () => {

@@ -1,4 +1,5 @@
 /** The Engine API: one fastify application, answered on any number of sockets. */
+
 import { setMaxListeners } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
@@ -19,6 +20,7 @@ import { containerControlRoutes } from "./routes/container-control.ts";
 import { containerFileRoutes } from "./routes/container-files.ts";
 import { containerWatchRoutes } from "./routes/container-watch.ts";
 import { containerRoutes } from "./routes/containers.ts";
+import { diskUsageRoutes } from "./routes/disk-usage.ts";
 import { emptyListRoutes } from "./routes/empty-lists.ts";
 import { execRoutes } from "./routes/execs.ts";
 import { imageRoutes } from "./routes/images.ts";
@@ -172,6 +174,7 @@ function createApplication(context: ApiContext): FastifyInstance {
 
   for (const routes of [
     systemRoutes,
+    diskUsageRoutes,
     swarmRoutes,
     swarmRecoveryRoutes,
     joinTokenRoutes,

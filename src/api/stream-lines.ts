@@ -1,6 +1,8 @@
 /** Work that is told line by line: a failure before the first line has its own status, a later one is the last line. */
+
 import type { FastifyReply } from "fastify";
-import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { failure, ShoalError } from "../lib/errors.ts";
+import { clientMessage } from "../lib/go-errors.ts";
 import { openStream } from "./reply.ts";
 
 /** Streams `lines` as they come; `write` makes JSON of each, with its end. */
@@ -23,7 +25,7 @@ export async function sendLines<T>(
       next = await reader.next();
     }
   } catch (error) {
-    const message = messageOf(error);
+    const message = clientMessage(error);
     await stream.write(`${JSON.stringify({ errorDetail: { message }, error: message })}\n`);
   } finally {
     stream.end();

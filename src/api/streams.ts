@@ -2,6 +2,7 @@
  * Requests whose connection becomes a stream (docker's "hijack"). A client that sends `Upgrade: tcp` gets 101 and then raw bytes both ways;
  * node hands such requests out apart from all others. An older one gets the same output as the body of a usual answer.
  */
+
 import {
   type IncomingHttpHeaders,
   type IncomingMessage,
@@ -10,7 +11,8 @@ import {
 } from "node:http";
 import type { Duplex, Readable, Writable } from "node:stream";
 import type { FastifyInstance } from "fastify";
-import { failure, messageOf, ShoalError, statusOf } from "../lib/errors.ts";
+import { failure, ShoalError, statusOf } from "../lib/errors.ts";
+import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { ApiContext } from "./context.ts";
 import { filledHead, heldOutput, losesEarlyOutput } from "./held-output.ts";
@@ -163,7 +165,7 @@ export class Upgrades {
       if (!known) this.#log.error({ error, url }, "a request met a bug");
       // A refused handshake has its answer, which still has to leave.
       if (answered) return void (socket.writableEnded || socket.destroy());
-      const body = `${JSON.stringify({ message: messageOf(error) })}\n`;
+      const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;
       const length = Buffer.byteLength(body);
       answer(
         `${known ? statusOf(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close`,

@@ -1,7 +1,7 @@
 /** Which version of the Engine API a request speaks, by the prefix of its path (moby api/server/middleware/version.go). */
 import { failure } from "../lib/errors.ts";
 
-export const apiVersion = "1.50";
+export const apiVersion = "1.52";
 export const minApiVersion = "1.24";
 export const productVersion = "0.1.0";
 
@@ -41,4 +41,22 @@ export function compareVersions(a: string, b: string): number {
     if (difference !== 0) return difference;
   }
   return 0;
+}
+
+/** The parts of the API that one request uses. */
+export interface ClientVersion {
+  /** True if the client knows what was added in `version`. */
+  has(version: string): boolean;
+  /**
+   * True if the client still expects what was removed in `version`.
+   * A path without a version keeps removed fields, so that an upgrade of the daemon breaks no script.
+   */
+  keeps(version: string): boolean;
+}
+
+/** Reads the version from the original URL of a request. */
+export function clientVersion(url: string): ClientVersion {
+  const requested = versionOf(url);
+  const has = (version: string) => compareVersions(requested, version) >= 0;
+  return { has, keeps: (version) => !has(version) || !prefix.test(url) };
 }

@@ -56,5 +56,8 @@ export function statusOf(code: ErrorCode): number {
 
 /** The text of whatever was thrown. */
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  if (!(error instanceof Error)) return String(error);
+  // Node.js reports a failed connection to several addresses, and a failed fetch, without the reason.
+  if (error instanceof AggregateError && error.message === "") return messageOf(error.errors[0]);
+  return error.message === "fetch failed" && error.cause ? messageOf(error.cause) : error.message;
 }

@@ -39,3 +39,6 @@ export const defaultDataPathPort = 4789;
 
 /** Where a node keeps its persistent state. */
 export const defaultDataRoot = "/var/lib/shoal";
+
+/** The directories with CDI specifications. A later one overrides an earlier one. */
+export const cdiSpecDirectories: readonly string[] = ["/etc/cdi", "/var/run/cdi"];

@@ -196,3 +196,13 @@ test("help and version win over all else that is well formed", () => {
   expect(parseConfig(["--help"])).toBe("help");
   expect(parseConfig(["-v", "--config-file=/none"])).toBe("version");
 });
+
+test.each([["-H=tcp://127.0.0.1:2375"], ["-Htcp://127.0.0.1:2375"], ["-H=127.0.0.1:2375"]])(
+  "%s names a TCP address",
+  (flag) => {
+    expect(withFile("{}", flag, "--tls=false", "-D=false")).toMatchObject({
+      hosts: [{ kind: "tcp", host: "127.0.0.1", port: 2375 }],
+      logLevel: "info",
+    });
+  },
+);

@@ -304,7 +304,7 @@ function parseHost(text: string): ApiAddress {
   if (text === "fd://") return { kind: "fd" };
   const unix = /^unix:\/\/(\/.+)$/.exec(text)?.[1];
   if (unix !== undefined) return { kind: "unix", path: unix };
-  const tcp = /^tcp:\/\/([^:/]*):(\d{1,5})$/.exec(text);
+  const tcp = /^(?:tcp:\/\/)?([^:/]*):(\d{1,5})$/.exec(text);
   if (tcp === null || !isPort(tcp[2] ?? "")) {
     throw invalid("host", text, "unix:///PATH, tcp://ADDRESS:PORT or fd://");
   }

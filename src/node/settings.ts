@@ -152,7 +152,8 @@ export function readArguments(args: readonly string[]): Arguments {
     version: { type: "boolean", short: "v" },
   } as const;
   const { tokens } = parseArgs({
-    args: [...args],
+    // `-D=false` would be read as a group of short flags.
+    args: args.map((arg) => arg.replace(/^-D=/, "--debug=")),
     strict: false,
     tokens: true,
     options: {
@@ -171,11 +172,14 @@ export function readArguments(args: readonly string[]): Arguments {
   const values = new Map<string, Value>();
   let configFile: string | null = null;
   const asked = new Set<string>();
-  for (const token of tokens) {
-    if (token.kind === "option-terminator") continue;
-    if (token.kind === "positional") {
-      throw usageError(`shoald takes no arguments: "${token.value}"`);
+  for (const parsed of tokens) {
+    if (parsed.kind === "option-terminator") continue;
+    if (parsed.kind === "positional") {
+      throw usageError(`shoald takes no arguments: "${parsed.value}"`);
     }
+    // In `-H=ADDRESS`, parseArgs takes the equals sign for a part of the value.
+    const isShortInline = parsed.inlineValue === true && !parsed.rawName.startsWith("--");
+    const token = isShortInline ? { ...parsed, value: parsed.value.replace(/^=/, "") } : parsed;
     const setting = settings.find(({ flag }) => flag === token.name);
     if (setting === undefined && !(token.name in own)) {
       throw usageError(`unknown flag: ${token.rawName}`);

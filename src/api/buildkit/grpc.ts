@@ -1,4 +1,5 @@
 /** gRPC over connections that clients hand to us: we serve on one kind, and call on the other (grpc/doc/PROTOCOL-HTTP2.md). */
+
 import {
   type ClientHttp2Session,
   type ClientHttp2Stream,
@@ -11,7 +12,8 @@ import {
 } from "node:http2";
 import { Socket } from "node:net";
 import { Duplex } from "node:stream";
-import { type ErrorCode, messageOf, ShoalError } from "../../lib/errors.ts";
+import { type ErrorCode, ShoalError } from "../../lib/errors.ts";
+import { clientMessage } from "../../lib/go-errors.ts";
 import { type DecodedOf, decode, type EncodableOf, encode, type MessageName } from "./protobuf.ts";
 
 /** Longest message that is taken, in bytes (grpc's limit in BuildKit's clients). */
@@ -146,7 +148,7 @@ export function rpcErrorOf(error: unknown): RpcError {
   const known = error instanceof ShoalError && error.code === "not-found";
   return new RpcError(
     known ? (codeOf[error.code] ?? codes.unknown) : codes.unknown,
-    messageOf(error),
+    clientMessage(error),
   );
 }
 

@@ -1,6 +1,7 @@
 /** The steps of a build as BuildKit's clients draw them, for whoever asks for the status of the build. */
+
 import { createHash } from "node:crypto";
-import { messageOf } from "../../lib/errors.ts";
+import { clientMessage } from "../../lib/go-errors.ts";
 import type { BuildLine, BuildPlace, BuildStep } from "../build-backend.ts";
 import { type EncodableOf, encode } from "./protobuf.ts";
 
@@ -108,7 +109,7 @@ export class ExportReport {
       await tell("done");
       return result;
     } catch (error) {
-      await tell("failed", messageOf(error));
+      await tell("failed", clientMessage(error));
       throw error;
     }
   }

@@ -2,10 +2,10 @@
 import type { EngineEvent } from "../../model/event.ts";
 
 /** The line of an event, with its line end. Nanoseconds are more than a JSON number of ours can hold, so they are written as digits. */
-export function eventLine(event: EngineEvent): string {
+export function eventLine(event: EngineEvent, hasLegacyFields = true): string {
   const seconds = event.timeNs / 1_000_000_000n;
   const legacy =
-    event.type === "container" || event.type === "image"
+    hasLegacyFields && (event.type === "container" || event.type === "image")
       ? {
           status: event.action,
           id: event.actorId,

@@ -4,17 +4,17 @@ import type { HealthConfig } from "../../model/task.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 import { timeText } from "./time.ts";
 
-/** An image of a list. Without `usage` its counts are -1, as docker says "not calculated". */
-export function writeImageSummary(image: Image, usage: ImageUsage | null): object {
+/** An image of a list. A count that is not given is -1, which means "not calculated". */
+export function writeImageSummary(image: Image, usage: Partial<ImageUsage>): object {
   return {
-    Containers: usage?.containers ?? -1,
+    Containers: usage.containers ?? -1,
     Created: Math.floor((image.createdAt ?? 0) / 1000),
     Id: image.id,
     Labels: image.config.labels,
     ParentId: image.parentId ?? "",
     RepoDigests: image.digests,
     RepoTags: image.tags,
-    SharedSize: usage?.sharedBytes ?? -1,
+    SharedSize: usage.sharedBytes ?? -1,
     Size: image.sizeBytes,
     // Gone since API 1.44; older clients show it.
     VirtualSize: image.sizeBytes,

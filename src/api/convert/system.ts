@@ -1,5 +1,8 @@
 /** `docker version` and `docker info`. */
+
 import type { InstantMs } from "../../lib/clock.ts";
+import { inGoWords } from "../../lib/go-errors.ts";
+import { cdiSpecDirectories } from "../../model/defaults.ts";
 import type { LocalSwarm, SystemInfo } from "../backend.ts";
 import { apiVersion, minApiVersion } from "../version.ts";
 import { writeClusterInfo } from "./cluster.ts";
@@ -105,8 +108,6 @@ export function writeInfo(
     // Groups of version 2 have no such switch.
     OomKillDisable: info.cgroupVersion === "1",
     IPv4Forwarding: true,
-    BridgeNfIptables: true,
-    BridgeNfIp6tables: true,
     Debug: info.debug,
     NFd: -1,
     NGoroutines: 0,
@@ -142,7 +143,8 @@ export function writeInfo(
     RuncCommit: { ID: "" },
     InitCommit: { ID: "" },
     SecurityOptions: ["name=seccomp,profile=builtin", "name=cgroupns"],
-    CDISpecDirs: [],
+    FirewallBackend: { Driver: "nftables" },
+    CDISpecDirs: cdiSpecDirectories,
     Warnings: warnings,
   };
 }
@@ -173,7 +175,7 @@ function writeLocalSwarm(swarm: LocalSwarm): object {
     NodeAddr: swarm.nodeAddress,
     LocalNodeState: swarm.state,
     ControlAvailable: swarm.controlAvailable,
-    Error: swarm.error,
+    Error: inGoWords(swarm.error),
     RemoteManagers:
       swarm.managers.length === 0
         ? null

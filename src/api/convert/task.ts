@@ -1,4 +1,5 @@
 /** Tasks as docker's JSON tells them. */
+import { inGoWords } from "../../lib/go-errors.ts";
 import type { Network } from "../../model/network.ts";
 import { shownSlot, type Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
@@ -82,7 +83,7 @@ function writeTaskStatus({ status, madeRoomFor }: Task): object {
     Timestamp: timeText(status.at),
     State: status.state,
     Message: status.message,
-    Err: status.error || yielded,
+    Err: inGoWords(status.error ?? "") || yielded,
     ContainerStatus: container,
     PortStatus: omitEmpty({ Ports: status.ports?.map(writePort) }),
   });

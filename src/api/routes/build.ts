@@ -1,6 +1,8 @@
 /** `docker build` with the classic builder, and the cache that builds leave. */
+
 import type { FastifyInstance } from "fastify";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
+import { clientMessage } from "../../lib/go-errors.ts";
 import type { BuildLine, CachedStep } from "../build-backend.ts";
 import { type BuildkitConnections, openBuildkit } from "../buildkit/connections.ts";
 import type { ApiContext } from "../context.ts";
@@ -59,7 +61,7 @@ export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
       else if (isQuiet) await write(streamLine(`${outcome.imageId}\n`));
     } catch (error) {
       if (stream === null && held === "") throw error;
-      if (!signal.aborted) await fail(messageOf(error));
+      if (!signal.aborted) await fail(clientMessage(error));
     }
     (stream as OpenStream | null)?.end();
     return reply;

@@ -1,4 +1,5 @@
 /** Routes that control a container: stop, kill, pause, attach and the like. */
+
 import type { FastifyInstance } from "fastify";
 import { failure } from "../../lib/errors.ts";
 import type { StopRequest } from "../container-backend.ts";
@@ -12,6 +13,7 @@ import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, type Query, queryOf, readJson } from "../request.ts";
 import { type StreamRequest, streamRoute, webSocketRoute } from "../streams.ts";
 import { readTerminalSize } from "../terminal-size.ts";
+import { clientVersion } from "../version.ts";
 
 export function containerControlRoutes(app: FastifyInstance, context: ApiContext): void {
   const { backend, closing } = context;
@@ -25,7 +27,9 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
   app.post("/containers/create", async (request, reply) => {
     const query = queryOf(request);
     const platform = query.get("platform") || null;
-    const read = readCreateRequest(await readJson(request), await backend.system.info());
+    const body = await readJson(request);
+    if (!clientVersion(request.originalUrl).keeps("1.52")) refuseContainerMacAddress(body);
+    const read = readCreateRequest(body, await backend.system.info());
     // Docker's command pulls an image that is answered with 404 here.
     const { config } = await backend.images.get(read.request.spec.image, platform);
     const { host } = read.request;
@@ -115,4 +119,13 @@ function readStop(query: Query): StopRequest {
     signal: query.get("signal") || null,
     timeoutSeconds: text === "" ? null : Number(text),
   };
+}
+
+/** API 1.52 removed `Config.MacAddress`. */
+function refuseContainerMacAddress(body: unknown): void {
+  if (!(body as { readonly MacAddress?: unknown } | null)?.MacAddress) return;
+  throw failure(
+    "invalid",
+    "container-wide MAC address no longer supported; use endpoint-specific MAC address instead",
+  );
 }

@@ -1,11 +1,14 @@
 /** Routes that follow a container: wait for its end, and its use of the machine. */
+
 import type { FastifyInstance } from "fastify";
 import { failure } from "../../lib/errors.ts";
+import { inGoWords } from "../../lib/go-errors.ts";
 import type { ContainerUsage } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeUsage } from "../convert/usage.ts";
 import { clientSignal, openStream } from "../reply.ts";
 import { pathPart, queryOf } from "../request.ts";
+import { clientVersion } from "../version.ts";
 
 /** How long lies between two samples of a container's use, in milliseconds. */
 const sampleMs = 1_000;
@@ -25,7 +28,10 @@ export function containerWatchRoutes(app: FastifyInstance, { backend, closing }:
     const stream = openStream(reply, "application/json", signal);
     try {
       const { exitCode, error } = await ended;
-      const body = { StatusCode: exitCode, ...(error !== "" && { Error: { Message: error } }) };
+      const body = {
+        StatusCode: exitCode,
+        ...(error !== "" && { Error: { Message: inGoWords(error) } }),
+      };
       await stream.write(`${JSON.stringify(body)}\n`);
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -42,6 +48,7 @@ export function containerWatchRoutes(app: FastifyInstance, { backend, closing }:
     const { cgroupVersion } = await backend.system.info();
     const signal = clientSignal(request, reply, closing);
     const stream = openStream(reply, "application/json", signal);
+    const osType = clientVersion(request.originalUrl).has("1.52") && { os_type: "linux" };
     let before: ContainerUsage | null = null;
     try {
       for (;;) {
@@ -49,9 +56,8 @@ export function containerWatchRoutes(app: FastifyInstance, { backend, closing }:
         const isFirst = before === null && usage !== null && !query.flag("one-shot");
         // One answer alone has to hold both samples.
         if (follows || !isFirst) {
-          await stream.write(
-            `${JSON.stringify(writeUsage(container, usage, before, cgroupVersion))}\n`,
-          );
+          const stats = { ...writeUsage(container, usage, before, cgroupVersion), ...osType };
+          await stream.write(`${JSON.stringify(stats)}\n`);
           if (!follows) break;
         }
         before = usage;

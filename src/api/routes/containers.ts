@@ -10,11 +10,12 @@ import type { ApiContext } from "../context.ts";
 import { writeContainer, writeContainerSummary } from "../convert/container.ts";
 import type { NodeNetworkIds } from "../convert/container-networks.ts";
 import { isActive } from "../convert/container-state.ts";
+import { containerForVersion, containerSummaryForVersion } from "../convert/versioned.ts";
 import { readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
 import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { pathPart, queryOf } from "../request.ts";
-import { versionOf } from "../version.ts";
+import { clientVersion, versionOf } from "../version.ts";
 
 export function containerRoutes(app: FastifyInstance, context: ApiContext): void {
   const { backend, clock, closing, log } = context;
@@ -33,11 +34,13 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     const withSize = query.flag("size");
     const ids = await nodeNetworkIds(backend);
     const imageOf = currentImages(backend);
+    const version = clientVersion(request.originalUrl);
     const written = (limit > 0 ? shown.slice(0, limit) : shown).map(async (container) => {
       const one = await withCurrentImage(imageOf, container);
-      return withSize
+      const summary = withSize
         ? await summaryWithSizes(backend, one, now, ids)
         : writeContainerSummary(one, now, ids);
+      return containerSummaryForVersion(summary, one, version);
     });
     return sendJson(reply, await Promise.all(written));
   });
@@ -64,12 +67,13 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     const container = await backend.containers.get(pathPart(request, "id"));
     const { storageDriver } = await backend.system.info();
     const execIds = backend.containers.execs.idsOf(container.id);
-    const written = writeContainer(
+    const inspected = writeContainer(
       container,
       storageDriver,
       execIds,
       await nodeNetworkIds(backend),
     );
+    const written = containerForVersion(inspected, clientVersion(request.originalUrl));
     const withSize = queryOf(request).flag("size");
     return sendJson(reply, withSize ? await withSizes(backend, container, written) : written);
   });

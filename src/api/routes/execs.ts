@@ -1,6 +1,7 @@
 /** Further programs in running containers: `docker exec`. */
+
 import type { FastifyInstance } from "fastify";
-import { messageOf } from "../../lib/errors.ts";
+import { clientMessage } from "../../lib/go-errors.ts";
 import type { Exec, ExecRequest, TerminalSize } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
@@ -44,7 +45,7 @@ export function execRoutes(app: FastifyInstance, context: ApiContext): void {
       if (left) execs.detached(id);
     } catch (error) {
       // The answer has begun: docker's command prints what comes on the stream.
-      const text = Buffer.from(`${messageOf(error)}\r\n`);
+      const text = Buffer.from(`${clientMessage(error)}\r\n`);
       client.output.end(isRaw ? text : frame(1, text));
     }
   });

@@ -1,12 +1,16 @@
 /** Images of this node. */
+
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
-import type { Backend, RemovedImage } from "../backend.ts";
+import { clientMessage } from "../../lib/go-errors.ts";
+import type { RemovedImage } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeHistory, writeImage, writeImageSummary } from "../convert/image.ts";
+import { imageForVersion, imageSummaryForVersion } from "../convert/versioned.ts";
 import { matchingImages, pruneOptions } from "../image-filters.ts";
 import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
 import { bodyStream, pathPart, type Query, queryOf } from "../request.ts";
+import { clientVersion } from "../version.ts";
 import { pushRoute } from "./push.ts";
 import { pullRoute } from "./registry.ts";
 
@@ -16,11 +20,17 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
   app.get("/images/json", async (request, reply) => {
     const query = queryOf(request);
     const images = await matchingImages(context, query.get("filters"), query.flag("all"));
-    const usage = query.flag("shared-size") ? await backend.images.usage() : null;
-    return sendJson(
-      reply,
-      images.map((image) => writeImageSummary(image, usage?.get(image.id) ?? null)),
-    );
+    const version = clientVersion(request.originalUrl);
+    const usages = await backend.images.usage();
+    const summaries = images.map((image) => {
+      const { containers = 0, sharedBytes = 0 } = usages.get(image.id) ?? {};
+      const summary = writeImageSummary(image, {
+        ...(version.has("1.51") && { containers }),
+        ...(query.flag("shared-size") && { sharedBytes }),
+      });
+      return imageSummaryForVersion(summary, version);
+    });
+    return sendJson(reply, summaries);
   });
 
   app.post("/images/load", async (request, reply) => {
@@ -37,7 +47,7 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
         await stream.write(`${JSON.stringify({ stream: `${next.value}\n` })}\n`);
       }
     } catch (error) {
-      const message = messageOf(error);
+      const message = clientMessage(error);
       await stream.write(`${JSON.stringify({ errorDetail: { message }, error: message })}\n`);
     } finally {
       stream.end();
@@ -75,7 +85,11 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
   app.get("/images/*", async (request, reply) => {
     const { name, verb } = nameAndVerb(request);
     const platform = platformOf(queryOf(request));
-    if (verb === "json") return sendInspected(backend, name, platform, reply);
+    if (verb === "json") {
+      const image = await backend.images.get(name, platform);
+      const inspected = writeImage(image, (await backend.system.info()).storageDriver);
+      return sendJson(reply, imageForVersion(inspected, clientVersion(request.originalUrl)));
+    }
     if (verb === "history") {
       return sendJson(reply, writeHistory(await backend.images.history(name, platform)));
     }
@@ -152,17 +166,6 @@ function platformOf(query: Query): string | null {
   } catch (error) {
     throw failure("invalid", `invalid platform ${text}: ${messageOf(error)}`, error);
   }
-}
-
-async function sendInspected(
-  backend: Backend,
-  name: string,
-  platform: string | null,
-  reply: FastifyReply,
-) {
-  const image = await backend.images.get(name, platform);
-  const { storageDriver } = await backend.system.info();
-  return sendJson(reply, writeImage(image, storageDriver));
 }
 
 function nameAndVerb(request: FastifyRequest): { readonly name: string; readonly verb: string } {

@@ -1,14 +1,13 @@
-/** Ping, version, info, events, disk usage. */
+/** Ping, version, info, events. */
 import type { FastifyInstance, FastifyReply } from "fastify";
 import { failure } from "../../lib/errors.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import { isBuildCache } from "../../model/image.ts";
 import type { ApiContext } from "../context.ts";
 import { eventLine } from "../convert/event.ts";
-import { writeImageSummary } from "../convert/image.ts";
 import { swarmHeader, writeInfo, writeVersion } from "../convert/system.ts";
 import { parseTimestamp } from "../convert/time.ts";
-import { writeVolume } from "../convert/volume.ts";
+import { infoForVersion } from "../convert/versioned.ts";
 import {
   type Filters,
   matchesExactly,
@@ -18,8 +17,7 @@ import {
 } from "../filters.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { queryOf } from "../request.ts";
-import { writeCachedStep } from "./build.ts";
-import { nodeNetworkIds, summaryWithSizes } from "./containers.ts";
+import { clientVersion } from "../version.ts";
 
 /** Filters that name an object of their type, by id or name. */
 const objectFilters = [
@@ -38,8 +36,8 @@ const eventFilters = ["event", "label", "scope", "type", ...objectFilters];
 /** Events that say more behind a colon: `health_status: healthy`. */
 const detailedEvents = ["exec_create", "exec_start", "health_status"];
 
-/** The kinds of objects that disk usage can be asked for. */
-const usageTypes = ["build-cache", "container", "image", "volume"];
+/** The formats in which a client may request events with the Accept header. */
+const eventFormats = ["application/x-ndjson", "application/json-seq", "application/jsonl"];
 
 export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
   const { backend, clock } = context;
@@ -68,7 +66,7 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
     sendJson(reply, writeVersion(await backend.system.info())),
   );
 
-  app.get("/info", async (_request, reply) => {
+  app.get("/info", async (request, reply) => {
     const [info, containers, images] = await Promise.all([
       backend.system.info(),
       backend.containers.list(),
@@ -77,11 +75,13 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
     const active = containers.filter((container) => container.state === "running");
     const paused = active.filter((container) => container.paused).length;
     const counts = {
-      ...{ running: active.length - paused, paused },
+      running: active.length - paused,
+      paused,
       stopped: containers.length - active.length,
       images: images.filter((image) => !isBuildCache(image)).length,
     };
-    return sendJson(reply, writeInfo(info, backend.system.swarm(), counts, clock.now()));
+    const written = writeInfo(info, backend.system.swarm(), counts, clock.now());
+    return sendJson(reply, infoForVersion(written, clientVersion(request.originalUrl)));
   });
 
   app.get("/events", async (request, reply) => {
@@ -97,10 +97,22 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
       );
     }
     const events = backend.system.events({ sinceNs, untilNs, signal });
-    const stream = openStream(reply, "application/json", signal);
+    const version = clientVersion(request.originalUrl);
+    const accepted = (request.headers.accept ?? "")
+      .split(",")
+      .map((type) => type.split(";")[0]?.trim() ?? "");
+    const format =
+      accepted.find((type) => eventFormats.includes(type)) ??
+      (version.keeps("1.52") ? "application/json" : "application/x-ndjson");
+    // RFC 7464 puts a record separator before each JSON text.
+    const separator = format === "application/json-seq" ? "\x1e" : "";
+    const stream = openStream(reply, format, signal);
     try {
       for await (const event of events) {
-        if (eventMatches(event, filters)) await stream.write(eventLine(event));
+        const isKnown = version.has("1.46") || event.type !== "image" || event.action !== "create";
+        if (isKnown && eventMatches(event, filters)) {
+          await stream.write(separator + eventLine(event, version.keeps("1.52")));
+        }
         if (signal.aborted) break;
       }
     } catch (error) {
@@ -110,53 +122,6 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
     }
     return reply;
   });
-
-  app.get("/system/df", async (request, reply) => {
-    const types = queryOf(request).all("type");
-    for (const type of types) {
-      if (!usageTypes.includes(type)) throw failure("invalid", `unknown object type: ${type}`);
-    }
-    const isWanted = (type: string) => types.length === 0 || types.includes(type);
-    return sendJson(reply, {
-      LayersSize: isWanted("image") ? (await backend.system.diskUsage()).layersBytes : 0,
-      Images: isWanted("image") ? await imagesInUse() : null,
-      Containers: isWanted("container") ? await containersInUse() : null,
-      Volumes: isWanted("volume") ? await volumesInUse() : null,
-      BuildCache: isWanted("build-cache")
-        ? (await backend.builds.cache()).map(writeCachedStep)
-        : null,
-    });
-  });
-
-  async function imagesInUse(): Promise<readonly object[]> {
-    const [images, usage] = await Promise.all([backend.images.list(), backend.images.usage()]);
-    const own = images.filter((image) => !isBuildCache(image));
-    return own.map((image) => writeImageSummary(image, usage.get(image.id) ?? null));
-  }
-
-  async function containersInUse(): Promise<readonly object[]> {
-    const now = clock.now();
-    const ids = await nodeNetworkIds(backend);
-    const containers = await backend.containers.list();
-    return await Promise.all(containers.map((one) => summaryWithSizes(backend, one, now, ids)));
-  }
-
-  async function volumesInUse(): Promise<readonly object[]> {
-    const [volumes, containers] = await Promise.all([
-      backend.volumes.list(),
-      backend.containers.list(),
-    ]);
-    const written = volumes.map(async (volume) => ({
-      ...writeVolume(volume),
-      UsageData: {
-        Size: await backend.volumes.bytes(volume),
-        RefCount: containers.filter(({ mounts }) =>
-          mounts.some(({ kind, source }) => kind === "volume" && source === volume.name),
-        ).length,
-      },
-    }));
-    return await Promise.all(written);
-  }
 }
 
 /** A name with or without its tag means the image (moby daemon/events/filter.go). */

@@ -1,6 +1,8 @@
 /** Tells how a build goes, in the words of the classic builder and as the steps that BuildKit's clients draw. */
+
 import type { BuildLine, BuildPlace, BuildStep } from "../../api/build-backend.ts";
-import { messageOf, ShoalError } from "../../lib/errors.ts";
+import { ShoalError } from "../../lib/errors.ts";
+import { clientMessage } from "../../lib/go-errors.ts";
 
 /** Shortest time between two reports of one transfer, in milliseconds. */
 const reportEveryMs = 100;
@@ -76,7 +78,7 @@ export class BuildReport {
       await tell(this.#isCached ? "cached" : "done");
       return result;
     } catch (error) {
-      await tell("failed", error instanceof CommandFailure ? error.reason : messageOf(error));
+      await tell("failed", error instanceof CommandFailure ? error.reason : clientMessage(error));
       throw error;
     } finally {
       this.#current = before;

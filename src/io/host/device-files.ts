@@ -4,13 +4,11 @@ import { join } from "node:path";
 import { parse } from "yaml";
 import type { DeviceFile } from "../../engine/cdi.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
-
-/** Later ones cover earlier ones. */
-const directories = ["/etc/cdi", "/var/run/cdi"];
+import { cdiSpecDirectories } from "../../model/defaults.ts";
 
 /** Throws invalid naming a file that cannot be read. */
 export async function deviceFiles(
-  places: readonly string[] = directories,
+  places: readonly string[] = cdiSpecDirectories,
 ): Promise<readonly DeviceFile[]> {
   const files: DeviceFile[] = [];
   for (const directory of places) {

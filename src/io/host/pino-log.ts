@@ -1,10 +1,12 @@
 /** The log of a daemon: JSON lines on stderr by pino, written at once so that a crash loses none. */
-import { destination, type Logger, pino } from "pino";
+import { destination, type Logger, pino, stdSerializers } from "pino";
 import type { Log } from "../../lib/log.ts";
 
 /** A Log that writes to file descriptor 2 from `level` up. */
 export function createLog(level: "debug" | "info" | "warn" | "error"): Log {
-  return wrap(pino({ level, base: null }, destination({ fd: 2, sync: true })));
+  // JSON has no form for an Error: without a serializer it is logged as `{}`.
+  const serializers = { error: stdSerializers.err };
+  return wrap(pino({ level, base: null, serializers }, destination({ fd: 2, sync: true })));
 }
 
 function wrap(logger: Logger): Log {

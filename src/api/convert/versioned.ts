@@ -1,0 +1,84 @@
+/** Adapts responses to the API version of the client, as the Engine API's version history describes. */
+import type { Container } from "../../model/container.ts";
+import type { ClientVersion } from "../version.ts";
+import { omitEmpty } from "./omit-empty.ts";
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** The fields of NetworkSettings that API 1.52 removed. They repeated the endpoint on the default bridge. */
+const defaultEndpointFields = [
+  "Bridge",
+  "EndpointID",
+  "Gateway",
+  "GlobalIPv6Address",
+  "GlobalIPv6PrefixLen",
+  "HairpinMode",
+  "IPAddress",
+  "IPPrefixLen",
+  "IPv6Gateway",
+  "LinkLocalIPv6Address",
+  "LinkLocalIPv6PrefixLen",
+  "MacAddress",
+  "SecondaryIPAddresses",
+  "SecondaryIPv6Addresses",
+];
+
+/** Adapts the response of `GET /containers/{id}/json`. */
+export function containerForVersion(inspected: object, version: ClientVersion): object {
+  if (version.keeps("1.52")) return inspected;
+  const { Config, HostConfig, NetworkSettings } = inspected as Record<string, Fields>;
+  return {
+    ...inspected,
+    Config: without(Config, ["MacAddress", ...(Config?.["OnBuild"] ? [] : ["OnBuild"])]),
+    HostConfig: without(HostConfig, ["KernelMemoryTCP"]),
+    NetworkSettings: without(NetworkSettings, defaultEndpointFields),
+  };
+}
+
+/** Adapts an entry of `GET /containers/json`. */
+export function containerSummaryForVersion(
+  summary: object,
+  { health }: Container,
+  version: ClientVersion,
+): object {
+  const { HostConfig } = summary as Record<string, Fields>;
+  return {
+    ...summary,
+    ...(!version.has("1.46") && { HostConfig: without(HostConfig, ["Annotations"]) }),
+    ...(version.has("1.52") && {
+      Health: { Status: health?.status ?? "none", FailingStreak: health?.failingStreak ?? 0 },
+    }),
+  };
+}
+
+/** Adapts the response of `GET /images/{name}/json`. */
+export function imageForVersion(inspected: object, version: ClientVersion): object {
+  if (version.keeps("1.52")) return inspected;
+  const removed = ["Container", "ContainerConfig", "VirtualSize"];
+  const { Author, Comment, Config, DockerVersion, Parent, ...rest } = without(inspected, removed);
+  return {
+    ...rest,
+    ...omitEmpty({ Author, Comment, DockerVersion, Parent }),
+    Config: omitEmpty(Config as Fields),
+  };
+}
+
+/** Adapts an entry of `GET /images/json`. */
+export function imageSummaryForVersion(summary: object, version: ClientVersion): object {
+  return version.keeps("1.52") ? summary : without(summary, ["VirtualSize"]);
+}
+
+/** Adapts the response of `GET /info`. */
+export function infoForVersion(info: object, version: ClientVersion): object {
+  return {
+    ...without(info, [
+      ...(version.has("1.49") ? [] : ["FirewallBackend"]),
+      ...(version.has("1.50") ? [] : ["DiscoveredDevices"]),
+    ]),
+    ...(!version.has("1.50") && { BridgeNfIptables: false, BridgeNfIp6tables: false }),
+  };
+}
+
+function without(fields: object | undefined, names: readonly string[]): Fields {
+  return Object.fromEntries(Object.entries(fields ?? {}).filter(([name]) => !names.includes(name)));
+}

@@ -1,0 +1,131 @@
+/** `GET /system/df`: the disk space that images, containers, volumes and the build cache use. */
+import type { FastifyInstance } from "fastify";
+import { failure } from "../../lib/errors.ts";
+import { isBuildCache } from "../../model/image.ts";
+import type { ApiContext } from "../context.ts";
+import { isActive } from "../convert/container-state.ts";
+import { writeImageSummary } from "../convert/image.ts";
+import { omitEmpty } from "../convert/omit-empty.ts";
+import { writeVolume } from "../convert/volume.ts";
+import { sendJson } from "../reply.ts";
+import { queryOf } from "../request.ts";
+import { clientVersion } from "../version.ts";
+import { writeCachedStep } from "./build.ts";
+import { nodeNetworkIds, summaryWithSizes } from "./containers.ts";
+
+const objectTypes = ["build-cache", "container", "image", "volume"];
+
+interface Item {
+  readonly json: object;
+  readonly isActive: boolean;
+  readonly bytes: number;
+  /** The bytes that removing the object frees if it is not active. */
+  readonly ownBytes: number;
+}
+
+export function diskUsageRoutes(app: FastifyInstance, context: ApiContext): void {
+  app.get("/system/df", async (request, reply) => {
+    const query = queryOf(request);
+    const version = clientVersion(request.originalUrl);
+    const types = query.all("type");
+    for (const type of types) {
+      if (!objectTypes.includes(type)) throw failure("invalid", `unknown object type: ${type}`);
+    }
+    const measure = (type: string, list: (context: ApiContext) => Promise<readonly Item[]>) =>
+      types.length === 0 || types.includes(type) ? list(context) : null;
+    const [images, containers, volumes, cache] = await Promise.all([
+      measure("image", imageItems),
+      measure("container", containerItems),
+      measure("volume", volumeItems),
+      measure("build-cache", cacheItems),
+    ]);
+    const layersBytes = images ? (await context.backend.system.diskUsage()).layersBytes : 0;
+    const isVerbose = version.has("1.52") && query.flag("verbose");
+    return sendJson(reply, {
+      // A client that sends `verbose` knows API 1.52 and does not read the older fields.
+      ...(!isVerbose && {
+        LayersSize: layersBytes,
+        Images: jsonOf(images),
+        Containers: jsonOf(containers),
+        Volumes: jsonOf(volumes),
+        BuildCache: jsonOf(cache),
+      }),
+      ...(version.has("1.52") && {
+        ...(images && { ImageUsage: writeTotals(images, isVerbose, layersBytes) }),
+        ...(containers && { ContainerUsage: writeTotals(containers, isVerbose) }),
+        ...(volumes && { VolumeUsage: writeTotals(volumes, isVerbose) }),
+        ...(cache && { BuildCacheUsage: writeTotals(cache, isVerbose) }),
+      }),
+    });
+  });
+}
+
+function jsonOf(items: readonly Item[] | null): readonly object[] | null {
+  return items?.map(({ json }) => json) ?? null;
+}
+
+/** `totalBytes` is given for objects that share data, whose sizes do not add up. */
+function writeTotals(items: readonly Item[], isVerbose: boolean, totalBytes?: number): object {
+  const unused = items.filter((item) => !item.isActive);
+  return omitEmpty({
+    ActiveCount: items.length - unused.length,
+    TotalCount: items.length,
+    Reclaimable: unused.reduce((sum, { ownBytes }) => sum + ownBytes, 0),
+    TotalSize: totalBytes ?? items.reduce((sum, { bytes }) => sum + bytes, 0),
+    Items: isVerbose ? jsonOf(items) : null,
+  });
+}
+
+async function imageItems({ backend }: ApiContext): Promise<readonly Item[]> {
+  const [images, usages] = await Promise.all([backend.images.list(), backend.images.usage()]);
+  return images
+    .filter((image) => !isBuildCache(image))
+    .map((image) => {
+      const { containers = 0, sharedBytes = 0 } = usages.get(image.id) ?? {};
+      return {
+        json: writeImageSummary(image, { containers, sharedBytes }),
+        isActive: containers > 0,
+        bytes: image.sizeBytes,
+        ownBytes: image.sizeBytes - sharedBytes,
+      };
+    });
+}
+
+async function containerItems({ backend, clock }: ApiContext): Promise<readonly Item[]> {
+  const now = clock.now();
+  const ids = await nodeNetworkIds(backend);
+  const items = (await backend.containers.list()).map(async (container) => {
+    const json = await summaryWithSizes(backend, container, now, ids);
+    const bytes = "SizeRw" in json ? Number(json.SizeRw) : 0;
+    return { json, isActive: isActive(container), bytes, ownBytes: bytes };
+  });
+  return await Promise.all(items);
+}
+
+async function volumeItems({ backend }: ApiContext): Promise<readonly Item[]> {
+  const [volumes, containers] = await Promise.all([
+    backend.volumes.list(),
+    backend.containers.list(),
+  ]);
+  const items = volumes.map(async (volume) => {
+    const size = await backend.volumes.bytes(volume);
+    const users = containers.filter(({ mounts }) =>
+      mounts.some(({ kind, source }) => kind === "volume" && source === volume.name),
+    );
+    const json = { ...writeVolume(volume), UsageData: { Size: size, RefCount: users.length } };
+    // A size of -1 means that it is unknown.
+    const bytes = Math.max(size, 0);
+    return { json, isActive: users.length > 0, bytes, ownBytes: bytes };
+  });
+  return await Promise.all(items);
+}
+
+/** The layers of cached steps belong to images, so their bytes are reclaimable as those of images. */
+async function cacheItems({ backend }: ApiContext): Promise<readonly Item[]> {
+  return (await backend.builds.cache()).map((step) => ({
+    json: writeCachedStep(step),
+    isActive: step.inUse,
+    bytes: step.sizeBytes,
+    ownBytes: 0,
+  }));
+}
