@@ -17,8 +17,8 @@ async function fieldOf(url: string, path: string): Promise<unknown> {
 }
 
 test.each([
-  ["/containers/c1/json", "NetworkSettings.IPAddress"],
-  ["/containers/c1/json", "Config.OnBuild"],
+  ["/containers/69bb/json", "NetworkSettings.IPAddress"],
+  ["/containers/69bb/json", "Config.OnBuild"],
   ["/images/busybox/json", "DockerVersion"],
   ["/images/busybox/json", "Config.User"],
   ["/images/json", "0.VirtualSize"],
@@ -37,7 +37,7 @@ test.each([
   ["1.48", "1.49", "/info", "FirewallBackend"],
   ["1.50", "1.49", "/info", "BridgeNfIptables"],
   ["1.51", "1.52", "/containers/json?all=1", "0.Health.Status"],
-  ["1.51", "1.52", "/containers/c1/stats?stream=0&one-shot=1", "os_type"],
+  ["1.51", "1.52", "/containers/69bb/stats?stream=0&one-shot=1", "os_type"],
   ["1.51", "1.52", "/system/df", "ImageUsage.TotalCount"],
   ["1.51", "1.52", "/system/df?verbose=1", "ContainerUsage.Items.0.Id"],
   ["1.52", "1.51", "/system/df?verbose=1", "Images"],
