@@ -1,7 +1,9 @@
 /** Reading of requests: query parameters as Go reads them, and JSON bodies. */
+
 import type { IncomingHttpHeaders } from "node:http";
 import type { FastifyRequest } from "fastify";
 import { failure } from "../lib/errors.ts";
+import { jsonSyntaxError } from "./json-syntax.ts";
 import { jsonBodyBytesMax } from "./limits.ts";
 
 /** Query parameters; of a repeated one the first counts, as in Go. */
@@ -86,7 +88,7 @@ export async function readJsonBody(
   try {
     return JSON.parse(text) as unknown;
   } catch (error) {
-    throw failure("invalid", `invalid JSON: ${(error as SyntaxError).message}`, error);
+    throw failure("invalid", jsonSyntaxError(text), error);
   }
 }
 

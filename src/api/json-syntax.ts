@@ -1,0 +1,105 @@
+/** Describes a JSON syntax error in the words of Go's decoder, which clients of dockerd match. */
+
+/** What the scanner expects next, as Go's messages name it. */
+const contexts = {
+  value: "looking for beginning of value",
+  key: "looking for beginning of object key string",
+  colon: "after object key",
+  member: "after object key:value pair",
+  element: "after array element",
+} as const;
+type Expected = keyof typeof contexts;
+interface Problem {
+  readonly at: number;
+  readonly context: string;
+}
+
+const literals = ["true", "false", "null"];
+const whitespace = /[ \t\r\n]*/y;
+const number = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
+const escapeSequence = /\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/y;
+
+/** Returns the API's error message for a text that `JSON.parse` rejected. */
+export function jsonSyntaxError(text: string): string {
+  const problem = scan(text);
+  if (problem === null) return "unexpected content after JSON";
+  const character = text[problem.at];
+  if (character === undefined) return "invalid JSON: unexpected EOF";
+  const quoted = character === '"' ? character : JSON.stringify(character).slice(1, -1);
+  return `invalid JSON: invalid character '${quoted.replace("'", "\\'")}' ${problem.context}`;
+}
+
+/** Returns the first problem of the first value in the text, or null if that value is valid. */
+function scan(text: string): Problem | null {
+  const closers: string[] = [];
+  let expected: Expected = "value";
+  let mayClose = false;
+  let at = 0;
+  for (;;) {
+    at = matchEnd(whitespace, text, at) ?? at;
+    const character = text[at];
+    const unexpected = { at, context: contexts[expected] };
+    if (mayClose && character !== undefined && character === closers.at(-1)) {
+      closers.pop();
+      at++;
+    } else if (expected === "value" && (character === "{" || character === "[")) {
+      closers.push(character === "{" ? "}" : "]");
+      expected = character === "{" ? "key" : "value";
+      mayClose = true;
+      at++;
+      continue;
+    } else if (expected === "value" || expected === "key") {
+      if (expected === "key" && character !== '"') return unexpected;
+      const end = scanScalar(text, at);
+      if (typeof end !== "number") return end;
+      at = end;
+      if (expected === "key") {
+        expected = "colon";
+        mayClose = false;
+        continue;
+      }
+    } else {
+      if (character !== (expected === "colon" ? ":" : ",")) return unexpected;
+      expected = expected === "member" ? "key" : "value";
+      mayClose = false;
+      at++;
+      continue;
+    }
+    // A value has ended.
+    if (closers.length === 0) return null;
+    expected = closers.at(-1) === "}" ? "member" : "element";
+    mayClose = true;
+  }
+}
+
+/** Returns the end of the string, number or literal that starts at `start`. */
+function scanScalar(text: string, start: number): number | Problem {
+  if (text[start] === '"') return scanString(text, start);
+  const literal = literals.find((word) => word[0] === text[start]);
+  if (literal !== undefined) {
+    const wrong = [...literal].findIndex((letter, offset) => text[start + offset] !== letter);
+    if (wrong < 0) return start + literal.length;
+    return { at: start + wrong, context: `in literal ${literal} (expecting '${literal[wrong]}')` };
+  }
+  const end = matchEnd(number, text, start);
+  if (end !== null) return end;
+  return text[start] === "-"
+    ? { at: start + 1, context: "in numeric literal" }
+    : { at: start, context: contexts.value };
+}
+
+function scanString(text: string, start: number): number | Problem {
+  for (let at = start + 1; ; ) {
+    const character = text[at];
+    if (character === '"') return at + 1;
+    if (character === undefined || character < " ") return { at, context: "in string literal" };
+    const next = character === "\\" ? matchEnd(escapeSequence, text, at) : at + 1;
+    if (next === null) return { at: at + 1, context: "in string escape code" };
+    at = next;
+  }
+}
+
+function matchEnd(pattern: RegExp, text: string, at: number): number | null {
+  pattern.lastIndex = at;
+  return pattern.test(text) ? pattern.lastIndex : null;
+}
