@@ -18,7 +18,7 @@ const layers: Record<string, readonly string[]> = {
   engine: ["lib", "model", "overlay-net", "image", "wire", "api"],
   worker: ["lib", "model", "overlay-net", "wire", "engine", "image"],
   api: ["lib", "model"],
-  specs: ["lib", "model"],
+  specs: ["lib", "model", "image"],
   dashboard: ["lib", "model", "api", "specs"],
   metrics: ["lib", "model", "raft", "store", "api"],
   machine: ["lib", "model"],
@@ -53,7 +53,7 @@ const layers: Record<string, readonly string[]> = {
     "dashboard",
     "metrics",
   ],
-  cli: ["lib", "model", "specs", "machine", "node"],
+  cli: ["lib", "model", "image", "specs", "machine", "node"],
 };
 /** Paths whose code only decides: no node builtins, no packages, no clock, no chance. */
 const pure =

@@ -1,17 +1,23 @@
-/** Files of variables, as docker's --env-file has them. */
-import { readFileSync } from "node:fs";
-import { failure, messageOf } from "../lib/errors.ts";
+/** Reads files of environment variables as the Docker CLI's `--env-file` does. */
+import { isUtf8 } from "node:buffer";
+import { failure } from "../lib/errors.ts";
+import { readUserFile } from "./user-file.ts";
 
-/** Its lines, without comments. Throws `invalid` when it cannot be read. */
+/** Returns the `NAME=VALUE` and `NAME` lines. Throws `invalid` if the file is unreadable or malformed. */
 export function readEnvFile(path: string): string[] {
-  let text: string;
-  try {
-    text = readFileSync(path, "utf8");
-  } catch (error) {
-    throw failure("invalid", `open ${path}: ${messageOf(error)}`, error);
-  }
-  return text
-    .split("\n")
-    .map((line) => line.trimStart().replace(/\r$/, ""))
-    .filter((line) => line !== "" && !line.startsWith("#"));
+  const refusal = (problem: string) => failure("invalid", `invalid env file (${path}): ${problem}`);
+  const lines = readUserFile(path).toString("latin1").split("\n");
+  return lines.flatMap((raw, index) => {
+    const bytes = Buffer.from(raw, "latin1");
+    if (!isUtf8(bytes) || bytes.includes(0)) {
+      throw refusal(`invalid utf8 bytes at line ${index + 1}; save the file as UTF-8`);
+    }
+    // trimStart also removes a byte order mark.
+    const line = bytes.toString("utf8").trimStart().replace(/\r$/, "");
+    if (line === "" || line.startsWith("#")) return [];
+    const [name = ""] = line.split("=", 1);
+    if (name === "") throw refusal(`no variable name on line '${line}'`);
+    if (/[ \t]/.test(name)) throw refusal(`variable '${name}' contains whitespaces`);
+    return [line];
+  });
 }

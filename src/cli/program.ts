@@ -23,7 +23,7 @@ import { serviceGroup } from "./commands/service.ts";
 import { simulate } from "./commands/simulate.ts";
 import { swarmGroup } from "./commands/swarm.ts";
 import { systemCommands } from "./commands/system.ts";
-import type { FlagSpec } from "./flag.ts";
+import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { type HostOptions, resolveEndpoint } from "./host.ts";
 import { shoalVersion } from "./shoal-version.ts";
@@ -91,7 +91,7 @@ const globalFlags: readonly FlagSpec[] = [
   {
     name: "config",
     kind: "string",
-    help: "Location of client config files (accepted for docker's sake, not read)",
+    help: "Location of client config files, read for --with-registry-auth (DOCKER_CONFIG)",
   },
   { name: "debug", short: "D", kind: "bool", help: "Enable debug mode" },
   {
@@ -124,6 +124,10 @@ export async function runShoal(
   let engine: EngineClient | null = null;
   const cli: Cli = {
     ...terminal,
+    get env() {
+      const directory = new Flags(root.opts()).text("config");
+      return directory === null ? terminal.env : { ...terminal.env, DOCKER_CONFIG: directory };
+    },
     signal,
     engine: () => {
       engine ??= new EngineClient(resolveEndpoint(hostOptions(root.opts()), terminal.env));

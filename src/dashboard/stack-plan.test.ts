@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { readServiceSpec } from "../api/convert/service-spec.ts";
 import { readYaml } from "../io/files/yaml.ts";
 import { plainSpec } from "./page/differences.ts";
-import { planOf } from "./stack-plan.ts";
+import { planOf, readSource } from "./stack-plan.ts";
 
 const demo = readFileSync("cluster-tests/demo-stack.yml", "utf8");
 const files = {
@@ -111,9 +111,12 @@ describe("what is wrong is named", () => {
     ["services: {}", "services: the file has none"],
     ["services:\n  web: {}", "service web: no image specified"],
     [service("colour: red"), "services.web Additional property colour is not allowed"],
-    [service("ports: ['a:b']"), "services.web.ports.0: invalid containerPort: a:b"],
+    [
+      service("ports: ['a:b']"),
+      "services.web.ports.0 Does not match format 'ports': invalid containerPort: b",
+    ],
     [service("volumes: ['./here:/there']"), "./here: a path on the nodes begins with /"],
-    [service("stop_grace_period: soon"), 'services.web.stop_grace_period: "soon" is no duration'],
+    [service("stop_grace_period: soon"), "stop_grace_period Does not match format 'duration'"],
     [
       service("hostname: $HOST"),
       "services.web.hostname: $HOST is not known here: write the value itself",
@@ -123,10 +126,24 @@ describe("what is wrong is named", () => {
       `${service("")}secrets:\n  key: { file: ./other.key }`,
       "choose the file ./other.key together",
     ],
-    ["a: [", "the file is no YAML"],
+    ["a: [", "yaml: line 1: "],
   ])("%j", (text, message) => {
     expect(() => plan(text)).toThrow(message);
   });
+});
+
+test("an uploaded stack file is decoded from its bytes", () => {
+  const upload = (bytes: Buffer) =>
+    readSource(
+      JSON.stringify({
+        name: "a",
+        text: "",
+        stackFile: "s.yml",
+        files: { "s.yml": bytes.toString("base64") },
+      }),
+    );
+  expect(upload(Buffer.from("\ufeffa: ü", "utf16le")).text).toBe("a: ü");
+  expect(() => upload(Buffer.from("a: ü", "latin1"))).toThrow("s.yml: line 1: invalid UTF-8 bytes");
 });
 
 test("specs that mean the same are the same, whatever is written out", () => {

@@ -1,5 +1,6 @@
 /** A stack file as the requests that deploy it, for the page, whose user chose files and has no environment. */
 import { failure, messageOf } from "../lib/errors.ts";
+import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
 import { isDict, Part } from "../specs/stack/part.ts";
 import { fileBody, networkBody } from "../specs/stack/parts.ts";
@@ -31,14 +32,21 @@ export interface StackPlan {
   readonly services: readonly StackService[];
   /** Keys that a swarm has no use for, as docker passes over them. */
   readonly ignored: readonly string[];
+  readonly warnings: readonly string[];
 }
 
 /** Reads the page's request. Throws `invalid`. */
 export function readSource(body: string): StackSource {
   try {
-    const { name, text, files } = JSON.parse(body) as Record<string, unknown>;
+    const { name, text, files, stackFile } = JSON.parse(body) as Record<string, unknown>;
     if (typeof name === "string" && typeof text === "string" && isDict(files)) {
-      return { name, text, files: files as StackSource["files"] };
+      // An uploaded stack file arrives as bytes, because the browser would decode any file as UTF-8.
+      const upload = typeof stackFile === "string" ? files[stackFile] : undefined;
+      const source =
+        typeof upload === "string"
+          ? decodeYaml(Buffer.from(upload, "base64"), String(stackFile))
+          : text;
+      return { name, text: source, files: files as StackSource["files"] };
     }
   } catch (error) {
     throw failure("invalid", `reading the stack: ${messageOf(error)}`, error);
@@ -49,19 +57,19 @@ export function readSource(body: string): StackSource {
 /** Throws `invalid`, naming the key and what is wrong with it. */
 export function planOf(
   { name, text, files }: StackSource,
-  readYaml: (text: string) => unknown,
+  readYaml: (text: string, warn: (message: string) => void) => unknown,
 ): StackPlan {
   if (!/^[a-zA-Z0-9][\w-]*$/.test(name)) {
     throw failure("invalid", "the stack needs a name of letters, digits, - and _");
   }
-  const { file, ignored } = readStack([readYaml(text)], null);
-  const stack = stackOf(name, { file, path: pathOnNodes, environment: {} });
+  const yamlWarnings: string[] = [];
+  const document = readYaml(text, (message) => yamlWarnings.push(message));
+  const { file, ignored, warnings } = readStack([document], null, (path) => {
+    throw failure("invalid", `env_file ${path}: write the variables under environment`);
+  });
+  const stack = stackOf(name, { file, path: pathOnNodes });
   const services = new Part(file.services, "services").entries();
   if (services.length === 0) throw failure("invalid", "services: the file has none");
-  for (const [, service] of services) {
-    const given = service.at("env_file");
-    if (given.isSet) throw given.wrong(": write the variables under environment");
-  }
   const networks = new Set(services.flatMap(([, service]) => networkNames(service)));
   const parts = [
     ...made(stack, "networks", [...networks].sort(), (network, called) =>
@@ -74,7 +82,6 @@ export function planOf(
     ),
   ];
   const facts = {
-    fileEnvironment: [],
     secretIds: withoutIds(stack, "secrets"),
     configIds: withoutIds(stack, "configs"),
   };
@@ -85,6 +92,7 @@ export function planOf(
       spec: serviceSpec(stack, key, facts),
     })),
     ignored,
+    warnings: [...yamlWarnings, ...warnings],
   };
 }
 

@@ -57,7 +57,7 @@ test.each([
   ["name: c\nsubnet: 10.0.0.1/24", "c.yaml:2: subnet: invalid subnet"],
   ["name: c\nmanagers: 0", "c.yaml:2: managers is 0"],
   ["name: c\nmanagers: 1.5", "c.yaml:2: managers must be a number from 0 to 99"],
-  ["name: c\nworkers: many", "c.yaml:2: workers must have keys"],
+  ["name: c\nworkers: many", "c.yaml:2: workers must be a number without quotes"],
   ["name: c\nworkers:\n  count: -1", "c.yaml:3: workers.count must be a number"],
   ["name: c\nworkers:\n  memory: 1g", "c.yaml:3: workers.memory belongs to the qemu driver"],
   ["name: c\ndriver: qemu\nworkers: {memory: 1}", "c.yaml:3: workers.memory must be a word"],
@@ -67,6 +67,10 @@ test.each([
   ["name: c\ndriver: ssh\nmanagers: 1", "c.yaml:3: managers needs hosts"],
   ["name: c\nmanagers:\n  hosts: [a]", "c.yaml:3: managers.hosts belongs to the ssh driver"],
   ["name: c\nmanagers: &m 1\nworkers: *m", "c.yaml:3: aliases are not supported"],
+  [
+    'name: c\rmanagers: "3"\r',
+    'c.yaml:2: managers must be a number without quotes or a mapping, not the string "3"',
+  ],
   ["name: [", "c.yaml:1: "],
 ])("%j is refused with %s", (text, words) => {
   expect(() => read(text)).toThrow(words);

@@ -115,6 +115,11 @@ function readGroup(
       throw reader.refusal(entry, key, "needs hosts: the ssh driver makes none");
     return { ...none, count: reader.count(entry, key) };
   }
+  if (!(entry.value instanceof Map)) {
+    const given =
+      typeof entry.value === "string" ? `, not the string ${JSON.stringify(entry.value)}` : "";
+    throw reader.refusal(entry, key, `must be a number without quotes or a mapping${given}`);
+  }
   const group = reader.map(entry, key, ["count", "labels", "memory", "cpus", "hosts"]);
   const inGroup = (name: string): string => `${key}.${name}`;
   const hosts = reader.list(group, "hosts", /^[A-Za-z0-9][A-Za-z0-9.:-]*$/, "an address", key);
@@ -187,7 +192,8 @@ class Reader {
     ) {
       return value;
     }
-    throw this.refusal(at, key, `must be a number from 0 to ${groupCountMax}`);
+    const given = typeof value === "string" ? `, not the string ${JSON.stringify(value)}` : "";
+    throw this.refusal(at, key, `must be a number from 0 to ${groupCountMax}${given}`);
   }
 
   /** `form` is what each word must match, `shown` how errors say that. */

@@ -7,12 +7,12 @@ const stack = "com.docker.stack.namespace";
 
 test.each([
   ["", []],
-  ["db", [["db", "running"]]],
+  ["db", [["db", "started"]]],
   [
     "db:healthy, Cache:service_started migrate:completed,load:service_completed_successfully",
     [
       ["db", "running"],
-      ["Cache", "running"],
+      ["Cache", "started"],
       ["migrate", "completed"],
       ["load", "completed"],
     ],

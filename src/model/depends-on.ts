@@ -11,17 +11,21 @@ export interface Dependency {
   readonly name: string;
   /** The services that it can mean, in lower case, the first that is there: one of the same stack comes before others. */
   readonly serviceNames: readonly string[];
-  /** `running`: one of its tasks runs, and is healthy where it has a health check. `completed`: all of them ended with exit code 0. */
-  readonly condition: "running" | "completed";
+  /**
+   * `running`: one of its tasks runs, and is healthy if it has a health check.
+   * `started`: the same, or the service has finished or has no task to run.
+   * `completed`: all of its tasks exited with code 0.
+   */
+  readonly condition: "started" | "running" | "completed";
 }
 
 /** The words for each condition, those of stack files among them. */
 const conditions: ReadonlyMap<string, Dependency["condition"]> = new Map([
-  ["", "running"],
+  ["", "started"],
   ["running", "running"],
-  ["started", "running"],
+  ["started", "started"],
   ["healthy", "running"],
-  ["service_started", "running"],
+  ["service_started", "started"],
   ["service_healthy", "running"],
   ["completed", "completed"],
   ["service_completed_successfully", "completed"],

@@ -26,6 +26,7 @@ export interface MountJson {
   Source?: string;
   Target?: string;
   ReadOnly?: boolean;
+  Consistency?: string;
   BindOptions?: { Propagation?: string; NonRecursive?: boolean };
   VolumeOptions?: {
     NoCopy?: boolean;

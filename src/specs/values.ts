@@ -93,31 +93,36 @@ function formatSeconds(ms: number): string {
   return `${seconds}.${String(nanos).padStart(9, "0")}`;
 }
 
-/** Words of a shell-like line, for `--args` and `--entrypoint`: quotes and backslashes as in sh. */
+/**
+ * Splits a command line as the Docker CLI does. Unlike in a shell, a backslash within double quotes
+ * escapes any character. A word that begins with `#` starts a comment. Throws `invalid`.
+ */
 export function shellWords(line: string): string[] {
+  const refusal = (problem: string) => failure("invalid", `${JSON.stringify(line)}: ${problem}`);
   const words: string[] = [];
   let word: string | null = null;
   let quote = "";
   for (let at = 0; at < line.length; at += 1) {
     const char = line[at] ?? "";
-    if (quote !== "") {
+    if (char === "\\" && quote !== "'") {
+      at += 1;
+      if (at === line.length) throw refusal("EOF found after escape character");
+      word = (word ?? "") + line[at];
+    } else if (quote !== "") {
       if (char === quote) quote = "";
-      else if (char === "\\" && quote === '"' && '"\\$`'.includes(line[at + 1] ?? " ")) {
-        at += 1;
-        word = (word ?? "") + (line[at] ?? "");
-      } else word = (word ?? "") + char;
+      else word = (word ?? "") + char;
     } else if (char === "'" || char === '"') {
       quote = char;
-      word = word ?? "";
-    } else if (char === "\\" && at + 1 < line.length) {
-      at += 1;
-      word = (word ?? "") + (line[at] ?? "");
-    } else if (/\s/.test(char)) {
+      word ??= "";
+    } else if (char === "#" && word === null) {
+      at = line.indexOf("\n", at);
+      if (at < 0) break;
+    } else if (" \t\r\n".includes(char)) {
       if (word !== null) words.push(word);
       word = null;
     } else word = (word ?? "") + char;
   }
-  if (quote !== "") throw failure("invalid", `${JSON.stringify(line)}: a quote is not closed`);
+  if (quote !== "") throw refusal("EOF found when expecting closing quote");
   if (word !== null) words.push(word);
   return words;
 }

@@ -1,7 +1,8 @@
 /** `shoal machine cluster`: a whole swarm of machines in one command. */
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
+import { decodeYaml } from "../../lib/yaml-text.ts";
 import {
   type ClusterRequest,
   createCluster,
@@ -17,6 +18,7 @@ import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
 import type { Flags } from "../flag.ts";
 import { driverName, openMachines } from "../machines.ts";
 import { renderTable } from "../output/table.ts";
+import { readUserFile } from "../user-file.ts";
 import { confirmed, removeFlags } from "./machine.ts";
 import { engineFlags, engineSettings, machineFlags, sizeFlags } from "./machine-create.ts";
 
@@ -93,12 +95,7 @@ async function fromFile(
     const what = other === undefined ? `the name ${args[0]}` : `--${other.name}`;
     throw failure("invalid", `${what} belongs into ${file}, which describes the whole cluster`);
   }
-  let text: string;
-  try {
-    text = readFileSync(file, "utf8");
-  } catch (error) {
-    throw failure("invalid", messageOf(error), error);
-  }
+  const text = decodeYaml(readUserFile(file), file);
   const { readLocatedYaml } = await import("../../node/yaml.ts");
   return requestOf(readClusterPlan(readLocatedYaml(text, file), file), dirname(resolve(file)));
 }

@@ -13,6 +13,7 @@ import { type Cli, columnsOf, say, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
 import { readEnvFile } from "../env-file.ts";
+import type { Flags } from "../flag.ts";
 import { explainText } from "../output/explain.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
@@ -22,6 +23,7 @@ import { servicePretty } from "../output/service-pretty.ts";
 import { formatPorts, imageOf, taskTable } from "../output/tasks.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
+import { registryAuthHeader } from "../registry-auth.ts";
 import { refuseUnsupported, serviceCreateFlags, serviceUpdateFlags } from "../service-flags.ts";
 import { createSpec } from "../service-spec.ts";
 import { updateSpec } from "../service-update.ts";
@@ -59,7 +61,10 @@ const create: CommandSpec = {
     if (flags.on("dry-run")) return await showTrial(cli, spec);
     const created = await cli
       .engine()
-      .json<{ ID: string; Warnings?: string[] | null }>("POST", "/services/create", { body: spec });
+      .json<{ ID: string; Warnings?: string[] | null }>("POST", "/services/create", {
+        body: spec,
+        headers: authHeaders(cli, flags, spec),
+      });
     sayWarnings(cli, created.Warnings);
     say(cli, created.ID);
     if (!flags.on("detach")) await waitForService(cli, created.ID, flags.on("quiet"));
@@ -284,10 +289,16 @@ const update: CommandSpec = {
           networksRemoved: new Set(removed.map(({ Target }) => Target ?? "")),
           env: cli.env,
         });
-    await post(cli, service, spec, {
-      registryAuthFrom: flags.on("with-registry-auth") ? null : "spec",
-      rollback: flags.on("rollback") ? "previous" : null,
-    });
+    await post(
+      cli,
+      service,
+      spec,
+      {
+        registryAuthFrom: flags.on("with-registry-auth") ? null : "spec",
+        rollback: flags.on("rollback") ? "previous" : null,
+      },
+      authHeaders(cli, flags, spec),
+    );
     say(cli, reference);
     if (!flags.on("detach")) await waitForService(cli, service.ID, flags.on("quiet"));
     return 0;
@@ -425,14 +436,21 @@ async function post(
   service: ServiceJson,
   spec: ServiceJson["Spec"],
   query: Readonly<Record<string, string | null>>,
+  headers: Readonly<Record<string, string>> = {},
 ): Promise<void> {
   const answer = await cli
     .engine()
     .json<{ Warnings?: string[] | null } | null>("POST", `/services/${service.ID}/update`, {
       query: { ...query, version: String(service.Version.Index) },
       body: spec,
+      headers,
     });
   sayWarnings(cli, answer?.Warnings);
+}
+
+function authHeaders(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Record<string, string> {
+  if (!flags.on("with-registry-auth")) return {};
+  return registryAuthHeader(cli.env, spec.TaskTemplate.ContainerSpec?.Image ?? "");
 }
 
 function sayWarnings(cli: Cli, warnings: readonly string[] | null | undefined): void {

@@ -1,17 +1,20 @@
 /** `shoal stack`: deploy, rm. The other commands of stacks are docker's. */
-import { readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { text } from "node:stream/consumers";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { buffer } from "node:stream/consumers";
+import { failure } from "../../lib/errors.ts";
+import { decodeYaml } from "../../lib/yaml-text.ts";
 import { nsPerMs } from "../../model/defaults.ts";
 import { readYaml } from "../../node/yaml.ts";
-import { stackLabel, stackOf } from "../../specs/stack/stack.ts";
+import { type Stack, stackLabel, stackOf } from "../../specs/stack/stack.ts";
 import { readStack } from "../../specs/stack/stack-file.ts";
-import { type Cli, say } from "../cli.ts";
+import { type Cli, say, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
-import { deployStack, warnOfIgnored } from "../stack/deploy.ts";
+import { readEnvFile } from "../env-file.ts";
+import { deployStack } from "../stack/deploy.ts";
+import { resolveModes } from "../stack/images.ts";
 import { waitForStack } from "../stack/wait.ts";
+import { readUserFile } from "../user-file.ts";
 import { quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 
@@ -32,8 +35,21 @@ const deploy: CommandSpec = {
       shown: "strings",
       help: 'Path to a Compose file, or "-" to read from stdin',
     },
+    {
+      name: "detach",
+      short: "d",
+      kind: "bool",
+      help: "Exit immediately instead of waiting for the stack services to converge",
+      default: "true",
+    },
     { name: "prune", kind: "bool", help: "Prune services that are no longer referenced" },
     quietFlag("Suppress progress output"),
+    {
+      name: "resolve-image",
+      kind: "string",
+      help: 'Query the registry to resolve image digest and supported platforms ("always", "changed", "never")',
+      default: '"always"',
+    },
     {
       name: "timeout",
       kind: "duration",
@@ -41,27 +57,34 @@ const deploy: CommandSpec = {
       default: "10m0s",
     },
     { name: "wait", short: "w", kind: "bool", help: "Wait until all services run" },
+    {
+      name: "with-registry-auth",
+      kind: "bool",
+      help: "Send registry authentication details to Swarm agents",
+    },
   ],
   run: async ({ cli, args, flags }) => {
     const name = args[0] ?? "";
     if (!/^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/.test(name)) {
       throw failure("invalid", `invalid stack name: ${JSON.stringify(name)}`);
     }
-    const paths = flags.list("compose-file").flatMap((given) => given.split(","));
-    const [first] = paths;
-    if (first === undefined) {
-      throw failure("invalid", "Specify a Compose file (with --compose-file)");
+    const mode = flags.text("resolve-image") ?? "always";
+    const resolveImage = resolveModes.find((known) => known === mode);
+    if (resolveImage === undefined) {
+      throw failure("invalid", `Invalid option ${mode} for flag --resolve-image`);
     }
-    const documents: unknown[] = [];
-    for (const path of paths) documents.push(readYaml(await readText(cli, path)));
-    const { file, ignored } = readStack(documents, cli.env);
-    warnOfIgnored(cli, ignored);
-    const directory = first === "-" ? process.cwd() : dirname(resolve(first));
-    const path = (given: string) => resolve(directory, given.replace(/^~/, cli.env["HOME"] ?? "~"));
-    const stack = stackOf(name, { file, path, environment: cli.env });
-    await deployStack(cli, name, stack, { prune: flags.on("prune") });
     const timeoutNs = flags.ns("timeout");
-    if (!flags.on("wait") && timeoutNs === null) return 0;
+    const asksToWait = flags.on("wait") || timeoutNs !== null;
+    if (asksToWait && flags.on("detach")) {
+      throw failure("invalid", "--detach cannot be combined with --wait or --timeout");
+    }
+    const paths = flags.list("compose-file").flatMap((given) => given.split(","));
+    await deployStack(cli, name, await loadStack(cli, name, paths), {
+      prune: flags.on("prune"),
+      resolveImage,
+      withRegistryAuth: flags.on("with-registry-auth"),
+    });
+    if (!asksToWait && (!flags.has("detach") || flags.on("detach"))) return 0;
     const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
     await waitForStack(cli, name, timeoutMs, flags.on("quiet"));
     return 0;
@@ -102,11 +125,24 @@ interface StackRowJson {
 
 export const stackCommands: readonly CommandSpec[] = [deploy, rm];
 
-async function readText(cli: Cli, path: string): Promise<string> {
-  if (path === "-") return await text(cli.input());
-  try {
-    return readFileSync(path, "utf8");
-  } catch (error) {
-    throw failure("invalid", `open ${path}: ${messageOf(error)}`, error);
+/** Reads the stack files and prints their warnings. Relative paths start at the first file's directory. */
+async function loadStack(cli: Cli, name: string, paths: readonly string[]): Promise<Stack> {
+  const [first] = paths;
+  if (first === undefined) throw failure("invalid", "Specify a Compose file (with --compose-file)");
+  const documents: unknown[] = [];
+  for (const path of paths) {
+    const bytes = path === "-" ? await buffer(cli.input()) : readUserFile(path);
+    documents.push(readYaml(decodeYaml(bytes, path), (message) => warn(cli, message)));
   }
+  const directory = dirname(resolve(first));
+  const path = (given: string) => {
+    const expanded = given.replace(/^~/, () => cli.env["HOME"] ?? "~");
+    return expanded.startsWith("/") ? expanded : resolve(directory, expanded);
+  };
+  const { file, ignored, warnings } = readStack(documents, cli.env, (given) =>
+    readEnvFile(path(given)),
+  );
+  if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
+  for (const warning of warnings) warn(cli, warning);
+  return stackOf(name, { file, path });
 }

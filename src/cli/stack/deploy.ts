@@ -1,5 +1,4 @@
-/** Makes what a stack file describes, in docker's order: networks, secrets, configs, services. */
-import { readFileSync } from "node:fs";
+/** Creates what a stack file describes, in the Docker CLI's order: networks, secrets, configs, services. */
 import { failure, messageOf } from "../../lib/errors.ts";
 import type {
   NetworkJson,
@@ -7,15 +6,15 @@ import type {
   ServiceSpecJson,
   Version,
 } from "../../specs/engine-types.ts";
-import { compact } from "../../specs/service-values.ts";
 import { Part } from "../../specs/stack/part.ts";
 import { fileBody, networkBody } from "../../specs/stack/parts.ts";
 import { nameOf, networkNames, serviceSpec } from "../../specs/stack/services.ts";
 import { externalName, type Stack, stackLabel } from "../../specs/stack/stack.ts";
 import { type Cli, say, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
-import { readEnvFile } from "../env-file.ts";
-import { taggedImage } from "../service-spec.ts";
+import { registryAuthHeader } from "../registry-auth.ts";
+import { readUserFile } from "../user-file.ts";
+import { ImageResolver, type ResolveMode } from "./images.ts";
 
 interface FileRowJson {
   readonly ID: string;
@@ -23,40 +22,81 @@ interface FileRowJson {
   readonly Spec: { readonly Name: string };
 }
 
+export interface DeployOptions {
+  readonly prune: boolean;
+  readonly resolveImage: ResolveMode;
+  readonly withRegistryAuth: boolean;
+}
+
+/** The secrets or the configs of a stack. */
+interface FilePlan {
+  readonly kind: "secrets" | "configs";
+  /** Those that exist in the swarm. */
+  readonly rows: readonly FileRowJson[];
+  /** The request bodies of those that the stack creates or updates, by name. */
+  readonly bodies: ReadonlyMap<string, object>;
+}
+
 export async function deployStack(
   cli: Cli,
   name: string,
   stack: Stack,
-  options: { readonly prune: boolean },
+  options: DeployOptions,
 ): Promise<void> {
-  const services = new Part(stack.file.services, "services").entries();
+  const keys = Object.keys(stack.file.services);
   const filters = filterQuery({ label: { [`${stackLabel}=${name}`]: true } });
   const list = async <T>(path: string): Promise<T[]> =>
     await cli.engine().json<T[]>("GET", path, { query: { filters } });
+
+  // Everything is read and checked before the first change, so that a mistake in a file changes nothing.
   const present = await list<ServiceJson>("/services");
+  const secrets = await planFiles(cli, stack, "secrets");
+  const configs = await planFiles(cli, stack, "configs");
+  const expected = { secretIds: expectedIds(secrets), configIds: expectedIds(configs) };
+  const headers = keys.map((key) => {
+    const image = serviceSpec(stack, key, expected).TaskTemplate.ContainerSpec?.Image ?? "";
+    return options.withRegistryAuth ? registryAuthHeader(cli.env, image) : {};
+  });
+  const networks = await planNetworks(cli, stack, await list<NetworkJson>("/networks"));
+
   if (options.prune) {
-    const kept = new Set(services.map(([key]) => stack.scoped(key)));
+    const kept = new Set(keys.map((key) => stack.scoped(key)));
     for (const service of present.filter(({ Spec }) => !kept.has(Spec.Name ?? ""))) {
       say(cli, `Removing service ${service.Spec.Name}`);
       await cli.engine().json("DELETE", `/services/${service.ID}`);
     }
   }
-  await makeNetworks(cli, stack, services, await list<NetworkJson>("/networks"));
-  const secretIds = await makeFiles(cli, stack, "secrets");
-  const configIds = await makeFiles(cli, stack, "configs");
-  // All are read before the first is written: a mistake in the last one leaves nothing half deployed.
-  const specs = services.map(([key, service]) => {
-    const fileEnvironment = service
-      .at("env_file")
-      .texts()
-      .flatMap((path) => readEnvFile(stack.path(path)));
-    return serviceSpec(stack, key, { fileEnvironment, secretIds, configIds });
-  });
-  // Read again: those that use a secret or config with new content have followed it.
-  const now = await list<ServiceJson>("/services");
-  for (const spec of specs) {
-    const before = now.find(({ Spec }) => Spec.Name === spec.Name);
-    await writeService(cli, await withDigest(cli, spec), before);
+  for (const [network, body] of networks) {
+    say(cli, `Creating network ${network}`);
+    await attempt(
+      `create network ${network}`,
+      cli.engine().json("POST", "/networks/create", { body }),
+    );
+  }
+  const ids = {
+    secretIds: await writeFiles(cli, secrets),
+    configIds: await writeFiles(cli, configs),
+  };
+  const resolver = new ImageResolver(cli, options.resolveImage);
+  const specs = await Promise.all(
+    keys.map((key, index) => {
+      const deployed = present.find(({ Spec }) => Spec.Name === stack.scoped(key));
+      return resolver.pin(serviceSpec(stack, key, ids), deployed?.Spec, headers[index] ?? {});
+    }),
+  );
+  // A renewed secret or config has updated the services that use it, so their versions are read again.
+  const current = await list<ServiceJson>("/services");
+  for (const [index, spec] of specs.entries()) {
+    const before = current.find(({ Spec }) => Spec.Name === spec.Name);
+    await writeService(cli, spec, before, headers[index] ?? {});
+  }
+}
+
+async function attempt<T>(action: string, request: Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (error) {
+    throw failure("invalid", `failed to ${action}: ${messageOf(error)}`, error);
   }
 }
 
@@ -64,78 +104,49 @@ async function writeService(
   cli: Cli,
   spec: ServiceSpecJson,
   before: ServiceJson | undefined,
+  headers: Readonly<Record<string, string>>,
 ): Promise<void> {
-  const doing = before === undefined ? "create" : "update";
-  try {
-    if (before === undefined) {
-      say(cli, `Creating service ${spec.Name}`);
-      await cli.engine().json("POST", "/services/create", { body: spec });
-      return;
-    }
-    say(cli, `Updating service ${spec.Name} (id: ${before.ID})`);
-    // The file knows nothing of earlier uses of `service update --force`.
-    const { ForceUpdate } = before.Spec.TaskTemplate;
-    await cli.engine().json("POST", `/services/${before.ID}/update`, {
-      query: { version: String(before.Version.Index) },
-      body: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ForceUpdate } },
-    });
-  } catch (error) {
-    throw failure("invalid", `failed to ${doing} service ${spec.Name}: ${messageOf(error)}`, error);
-  }
-}
-
-/** The spec with the digest of its image, so that all nodes run the same one. */
-async function withDigest(cli: Cli, spec: ServiceSpecJson): Promise<ServiceSpecJson> {
-  const template = spec.TaskTemplate;
-  const image = taggedImage(template.ContainerSpec?.Image ?? "");
-  if (image.includes("@")) return spec;
-  try {
-    const found = await cli.engine().json<{
-      readonly Descriptor: { readonly digest: string };
-      readonly Platforms?: readonly { readonly architecture: string; readonly os: string }[] | null;
-    }>("GET", `/distribution/${image}/json`);
-    const platforms = (found.Platforms ?? []).map(({ architecture, os }) =>
-      compact({ Architecture: architecture, OS: os }),
+  let answer: { readonly Warnings?: readonly string[] | null } | null;
+  if (before === undefined) {
+    say(cli, `Creating service ${spec.Name}`);
+    answer = await attempt(
+      `create service ${spec.Name}`,
+      cli.engine().json("POST", "/services/create", { body: spec, headers }),
     );
-    return {
-      ...spec,
-      TaskTemplate: {
-        ...template,
-        ContainerSpec: { ...template.ContainerSpec, Image: `${image}@${found.Descriptor.digest}` },
-        Placement: {
-          ...template.Placement,
-          ...(platforms.length > 0 && { Platforms: platforms }),
-        },
-      },
-    };
-  } catch (error) {
-    // The managers know it, or say in the tasks why it cannot be had.
-    if (!(error instanceof DaemonError)) throw error;
-    return {
-      ...spec,
-      TaskTemplate: { ...template, ContainerSpec: { ...template.ContainerSpec, Image: image } },
-    };
+  } else {
+    say(cli, `Updating service ${spec.Name} (id: ${before.ID})`);
+    // Resetting the counter of `service update --force` would restart the tasks.
+    const { ForceUpdate } = before.Spec.TaskTemplate;
+    answer = await attempt(
+      `update service ${spec.Name}`,
+      cli.engine().json("POST", `/services/${before.ID}/update`, {
+        query: { version: String(before.Version.Index) },
+        body: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ForceUpdate } },
+        headers,
+      }),
+    );
   }
+  for (const warning of answer?.Warnings ?? []) warn(cli, warning);
 }
 
-async function makeNetworks(
+/** Checks the external networks, and returns the request bodies of the missing ones by name. */
+async function planNetworks(
   cli: Cli,
   stack: Stack,
-  services: readonly (readonly [string, Part])[],
   present: readonly NetworkJson[],
-): Promise<void> {
+): Promise<ReadonlyMap<string, object>> {
+  const services = new Part(stack.file.services, "services").entries();
   const used = new Set(services.flatMap(([, service]) => networkNames(service)));
+  const missing = new Map<string, object>();
   for (const key of [...used].sort()) {
     const network = new Part(stack.file.networks, "networks").at(key);
     const name = nameOf(stack, network, key);
     if (externalName(network, key) !== null) await requireNetwork(cli, name);
     else if (!present.some(({ Name }) => Name === name)) {
-      say(cli, `Creating network ${name}`);
-      await cli
-        .engine()
-        .json("POST", "/networks/create", { body: networkBody(stack, network, name) });
+      missing.set(name, networkBody(stack, network, name));
     }
   }
+  return missing;
 }
 
 async function requireNetwork(cli: Cli, name: string): Promise<void> {
@@ -165,48 +176,53 @@ async function requireNetwork(cli: Cli, name: string): Promise<void> {
   }
 }
 
-/** Makes the secrets or configs of the file that are not there. Answers the ids of all that are in the swarm, by name. */
-async function makeFiles(
-  cli: Cli,
-  stack: Stack,
-  kind: "secrets" | "configs",
-): Promise<ReadonlyMap<string, string>> {
+async function planFiles(cli: Cli, stack: Stack, kind: FilePlan["kind"]): Promise<FilePlan> {
   const defined = new Part(stack.file[kind], kind).entries();
-  if (defined.length === 0) return new Map();
-  const noun = kind.slice(0, -1);
-  const list = async () => await cli.engine().json<FileRowJson[]>("GET", `/${kind}`);
-  const rows = await list();
+  const bodies = new Map<string, object>();
   for (const [key, file] of defined) {
     if (externalName(file, key) !== null) continue;
     const name = nameOf(stack, file, key);
-    const body = fileBody(stack, file, name, readData(stack.path(file.at("file").text())));
+    const [path, driver] = [file.at("file").text(), file.at("driver").text()];
+    if (path === "" && driver === "") throw file.wrong(": specify a file, or set external to true");
+    const data = driver === "" ? readUserFile(stack.path(path)).toString("base64") : "";
+    bodies.set(name, fileBody(stack, file, name, data));
+  }
+  const rows =
+    defined.length === 0 ? [] : await cli.engine().json<FileRowJson[]>("GET", `/${kind}`);
+  return { kind, rows, bodies };
+}
+
+/** Returns the names that will exist after the plan is applied, with placeholders as IDs. */
+function expectedIds({ rows, bodies }: FilePlan): ReadonlyMap<string, string> {
+  return new Map(
+    [...rows.map(({ Spec }) => Spec.Name), ...bodies.keys()].map((name) => [name, ""]),
+  );
+}
+
+/** Applies the plan, and returns the IDs of the swarm's secrets or configs by name. */
+async function writeFiles(
+  cli: Cli,
+  { kind, rows, bodies }: FilePlan,
+): Promise<ReadonlyMap<string, string>> {
+  const noun = kind.slice(0, -1);
+  for (const [name, body] of bodies) {
     const row = rows.find(({ Spec }) => Spec.Name === name);
-    try {
-      if (row === undefined) {
-        say(cli, `Creating ${noun} ${name}`);
-        await cli.engine().json("POST", `/${kind}/create`, { body });
-      } else {
-        const query = { version: String(row.Version.Index) };
-        await cli.engine().json("POST", `/${kind}/${row.ID}/update`, { query, body });
-      }
-    } catch (error) {
-      const doing = row === undefined ? "create" : "update";
-      throw failure("invalid", `failed to ${doing} ${noun} ${name}: ${messageOf(error)}`, error);
+    if (row === undefined) {
+      say(cli, `Creating ${noun} ${name}`);
+      await attempt(
+        `create ${noun} ${name}`,
+        cli.engine().json("POST", `/${kind}/create`, { body }),
+      );
+    } else {
+      const query = { version: String(row.Version.Index) };
+      await attempt(
+        `update ${noun} ${name}`,
+        cli.engine().json("POST", `/${kind}/${row.ID}/update`, { query, body }),
+      );
     }
   }
-  // New content has an id of its own.
-  return new Map((await list()).map(({ ID, Spec }) => [Spec.Name, ID]));
-}
-
-function readData(path: string): string {
-  try {
-    return readFileSync(path).toString("base64");
-  } catch (error) {
-    throw failure("invalid", `open ${path}: ${messageOf(error)}`, error);
-  }
-}
-
-/** Says what of the file does nothing in a swarm. */
-export function warnOfIgnored(cli: Cli, ignored: readonly string[]): void {
-  if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
+  // Renewed content gets a new ID.
+  const current =
+    bodies.size === 0 ? rows : await cli.engine().json<FileRowJson[]>("GET", `/${kind}`);
+  return new Map(current.map(({ ID, Spec }) => [Spec.Name, ID]));
 }

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { readStack } from "../../specs/stack/stack-file.ts";
 import { FixtureEngine, type Routes } from "../testing/fixture-engine.ts";
+import { writesOf } from "../testing/stack-writes.ts";
 import { swarmRoutes } from "../testing/swarm-fixture.ts";
 
 const secret = { ID: "s1", Version: { Index: 5 }, Spec: { Name: "st_key", Labels: {} } };
@@ -135,37 +136,13 @@ describe.skipIf(!hasDocker)("beside docker 28 (skipped where it is not on PATH)"
       stdio: ["ignore", "ignore", "inherit"],
     });
     expect(await new Promise((resolve) => theirs.once("exit", resolve))).toBe(0);
-    const asked = written(engine);
+    const asked = writesOf(engine);
     const before = engine.asked.length;
     const ours = await engine.run("stack", "deploy", ...files, "st");
     expect(ours).toMatchObject({ code: 0 });
-    expect(written(engine, before)).toEqual(asked);
+    expect(writesOf(engine, before)).toEqual(asked);
   });
 });
-
-/** Every write by its path and name, without the fields that say nothing. */
-function written({ asked }: FixtureEngine, from = 0): Record<string, unknown> {
-  const writes = asked.slice(from).filter(({ method }) => method === "POST");
-  return Object.fromEntries(
-    writes.map(({ path, body }) => [`${path} ${(body as { Name: string }).Name}`, plain(body)]),
-  );
-}
-function byTarget(a: unknown, b: unknown): number {
-  const [left, right] = [a, b].map((one) => (one as { Target?: unknown } | null)?.Target);
-  return typeof left === "string" && typeof right === "string" ? left.localeCompare(right) : 0;
-}
-function plain(value: unknown): unknown {
-  if (typeof value !== "object" || value === null) return value;
-  // Docker's command orders mounts by their targets when it merges files.
-  if (Array.isArray(value)) return value.map(plain).sort(byTarget);
-  const kept = Object.entries(value)
-    .map(([key, one]): [string, unknown] => [key, plain(one)])
-    .filter(([, one]) => {
-      if (typeof one === "object" && one !== null) return Object.keys(one).length > 0;
-      return one !== null && one !== "" && one !== 0 && one !== false;
-    });
-  return Object.fromEntries(kept);
-}
 
 test.each([
   [{ services: { a: { bogus: 1 } } }, "services.a Additional property bogus is not allowed"],
@@ -180,7 +157,7 @@ test.each([
   ],
   [{ services: { a: { command: "${B" } } }, 'services.a.command: "${B"; you may need to escape'],
 ])("%j is refused", (document, words) => {
-  expect(() => readStack([document], {})).toThrow(words);
+  expect(() => readStack([document], {}, () => [])).toThrow(words);
 });
 
 test("depends_on becomes the label that the managers read", async () => {
@@ -195,13 +172,10 @@ test("depends_on becomes the label that the managers read", async () => {
   const labels = engine.asked
     .filter(({ path: asked }) => asked === "/services/create")
     .map(({ body }) => (body as { Labels: Record<string, string> }).Labels["shoal.depends_on"]);
+  // A service is created after its dependencies.
   expect(labels).toEqual([
-    "db:service_healthy,job:service_completed_successfully",
     undefined,
     "db",
+    "db:service_healthy,job:service_completed_successfully",
   ]);
-  writeFileSync(path, "services: {web: {image: a, depends_on: [nope]}}");
-  const refused = await engine.run("stack", "deploy", "-c", path, "st");
-  expect(refused).toMatchObject({ code: 1 });
-  expect(refused.err).toContain('services.web.depends_on: service "nope" is not defined');
 });

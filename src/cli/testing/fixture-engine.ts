@@ -24,6 +24,8 @@ export class FixtureEngine {
   readonly host: string;
   /** Everything that was asked but pings, in order. */
   readonly asked: readonly Asked[];
+  /** The path and the decoded `X-Registry-Auth` header of each request that had one. */
+  readonly registryAuth: [string, unknown][] = [];
   readonly #directory: string;
   readonly #server: Server;
 
@@ -57,6 +59,8 @@ export class FixtureEngine {
           return;
         }
         asked.push({ method, path, body });
+        const auth = Buffer.from(String(request.headers["x-registry-auth"] ?? ""), "base64url");
+        if (auth.length > 0) engine.registryAuth.push([path, JSON.parse(auth.toString())]);
         const route = routes[`${method} ${url.pathname}`];
         const answer: Answer =
           route === undefined

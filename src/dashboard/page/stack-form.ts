@@ -116,6 +116,7 @@ export async function deployed(
         ...parts.map((part) => h("li", null, `create ${part.kind.slice(0, -1)} ${part.name}`)),
         ...told.map((text) => h("li", null, text)),
       ]),
+      ...plan.warnings.map((warning) => h("p", { class: "why" }, warning)),
       plan.ignored.length > 0 &&
         h("p", { class: "why" }, `Passed over, as docker does: ${plan.ignored.join(", ")}`),
     ],
@@ -150,11 +151,17 @@ export class StackForm extends Component<Props, { error: string }> {
       .getAll("files")
       .filter((one) => one instanceof File && one.name !== "") as File[];
     const stackFile = chosen.find((one) => /\.ya?ml$/.test(one.name));
-    const text = String(values.get("text") ?? "").trim() || ((await stackFile?.text()) ?? "");
-    if (text === "") throw new Error("choose a stack file, or paste one");
+    const text = String(values.get("text") ?? "");
+    const isPasted = text.trim() !== "";
+    if (!isPasted && stackFile === undefined) throw new Error("choose a stack file, or paste one");
     const files: Record<string, string> = {};
     for (const one of chosen) files[one.name] = base64(new Uint8Array(await one.arrayBuffer()));
-    const body = JSON.stringify({ name, text, files });
+    const body = JSON.stringify({
+      name,
+      text,
+      files,
+      stackFile: isPasted ? null : stackFile?.name,
+    });
     const response = await fetch("/stack", { method: "POST", body });
     const answer: unknown = await response.json();
     if (!response.ok) throw new Error((answer as { message: string }).message);

@@ -2,11 +2,12 @@
 import { isMap, isScalar, isSeq, LineCounter, parseDocument } from "yaml";
 import { failure } from "../../lib/errors.ts";
 import type { Located } from "../../lib/located.ts";
+import { normalizeLineEndings } from "../../lib/yaml-text.ts";
 
 /** Throws `invalid` with file and line. Aliases are refused: few lines of them can stand for gigabytes. */
 export function readLocatedYaml(text: string, file: string): Located {
   const lines = new LineCounter();
-  const document = parseDocument(text, { lineCounter: lines });
+  const document = parseDocument(normalizeLineEndings(text), { lineCounter: lines });
   const lineAt = (offset: number | undefined): number => lines.linePos(offset ?? 0).line;
   const [error] = document.errors;
   if (error !== undefined) {

@@ -1,19 +1,157 @@
-/** YAML of users, as docker's stack files have it: merge keys, and numbers that begin with 0 are octal. */
-import { parse, type ScalarTag } from "yaml";
-import { failure, messageOf } from "../../lib/errors.ts";
+/** Parses a stack file's YAML into the values that the Docker CLI reads from it. */
+import {
+  isAlias,
+  isMap,
+  isScalar,
+  isSeq,
+  LineCounter,
+  type Node,
+  parseAllDocuments,
+  type Scalar,
+  type YAMLMap,
+} from "yaml";
+import { failure } from "../../lib/errors.ts";
+import { resolvePlainScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
+import { normalizeLineEndings } from "../../lib/yaml-text.ts";
+import { indentContinuationLines } from "./yaml-indentation.ts";
 
-const octal: ScalarTag = {
-  tag: "tag:yaml.org,2002:int",
-  default: true,
-  test: /^0[0-7]+$/,
-  resolve: (text) => Number.parseInt(text, 8),
-};
+/** Largest size of a document with all aliases expanded, in bytes. */
+const expandedBytesMax = 16 * 1024 * 1024;
+/** The size of a value in addition to its text, in bytes. */
+const valueBytes = 32;
+const standardTag = "tag:yaml.org,2002:";
 
-/** Throws ShoalError("invalid") with the line that is wrong. */
-export function readYaml(text: string): unknown {
-  try {
-    return parse(text, { merge: true, customTags: (tags) => [octal, ...tags] });
-  } catch (error) {
-    throw failure("invalid", `the file is no YAML: ${messageOf(error)}`, error);
+/**
+ * Returns the first document. Scalars have the types of lib/yaml-scalars.ts.
+ * Throws `invalid` with the line of the error.
+ */
+export function readYaml(text: string, warn: (message: string) => void = () => {}): unknown {
+  const source = indentContinuationLines(normalizeLineEndings(text));
+  const lines = new LineCounter();
+  const [document, ...others] = parseAllDocuments(source, {
+    schema: "failsafe",
+    resolveKnownTags: false,
+    uniqueKeys: false,
+    prettyErrors: false,
+    lineCounter: lines,
+  });
+  if (document === undefined) return null;
+  const reader = new DocumentReader(lines);
+  // The Docker CLI accepts a comment that directly follows a quote or a bracket.
+  const error = document.errors.find(({ message }) => !message.startsWith("Comments must be"));
+  if (error !== undefined) throw reader.refusal(error.pos[0], error.message);
+  if (others.some(({ contents }) => !isScalar(contents) || contents.value)) {
+    warn("Ignoring all YAML documents after the first; pass each one with its own --compose-file");
+  }
+  return reader.read(document.contents);
+}
+
+class DocumentReader {
+  readonly #lines: LineCounter;
+  /** The anchors seen so far. The entry is null while the anchor's own value is being read. */
+  readonly #anchors = new Map<string, { value: unknown; bytes: number } | null>();
+  #bytes = 0;
+
+  constructor(lines: LineCounter) {
+    this.#lines = lines;
+  }
+
+  refusal(at: unknown, problem: string): Error {
+    return failure("invalid", `yaml: line ${this.#lineOf(at)}: ${problem}`);
+  }
+
+  read(node: unknown): unknown {
+    if (isAlias(node)) {
+      const anchor = this.#anchors.get(node.source);
+      if (anchor === undefined)
+        throw this.refusal(node, `unknown anchor '${node.source}' referenced`);
+      if (anchor === null)
+        throw this.refusal(node, `anchor '${node.source}' value contains itself`);
+      this.#count(node, anchor.bytes);
+      return anchor.value;
+    }
+    if (!isScalar(node) && !isSeq(node) && !isMap(node)) return null;
+    const before = this.#bytes;
+    if (node.anchor !== undefined) this.#anchors.set(node.anchor, null);
+    this.#count(node, valueBytes + (isScalar(node) ? (node.source?.length ?? 0) : 0));
+    let value: unknown;
+    if (isScalar(node)) value = this.#scalar(node);
+    else value = isMap(node) ? this.#mapping(node) : node.items.map((item) => this.read(item));
+    if (node.anchor !== undefined) {
+      this.#anchors.set(node.anchor, { value, bytes: this.#bytes - before });
+    }
+    return value;
+  }
+
+  #lineOf(at: unknown): number {
+    return this.#lines.linePos(typeof at === "number" ? at : ((at as Node | null)?.range?.[0] ?? 0))
+      .line;
+  }
+
+  #count(node: Node, bytes: number): void {
+    this.#bytes += bytes;
+    if (this.#bytes <= expandedBytesMax) return;
+    throw this.refusal(
+      node,
+      `document contains excessive aliasing: it expands to more than ${expandedBytesMax / 2 ** 20} MiB`,
+    );
+  }
+
+  #scalar(node: Scalar): unknown {
+    const text = node.source ?? "";
+    if (node.tag === undefined || node.tag === "!") {
+      return node.type === "PLAIN" ? resolvePlainScalar(text) : text;
+    }
+    const tag = node.tag.replace(standardTag, "");
+    if (tag === "binary") return Buffer.from(text, "base64").toString("utf8");
+    const value = resolvePlainScalar(text);
+    const fits = new Map([
+      ["int", typeof value === "bigint"],
+      ["float", typeof value === "bigint" || typeof value === "number"],
+      ["bool", typeof value === "boolean"],
+      ["null", value === null],
+      ["timestamp", value instanceof YamlTimestamp],
+    ]).get(tag);
+    if (fits === undefined) return text;
+    if (!fits) throw this.refusal(node, `cannot decode \`${text}\` as a !!${tag}`);
+    return tag === "float" ? Number(value) : value;
+  }
+
+  #mapping(node: YAMLMap): object {
+    const entries = new Map<string, unknown>();
+    const keyNodes = new Map<string, unknown>();
+    let merged: unknown[] = [];
+    for (const { key: keyNode, value: valueNode } of node.items) {
+      const key = this.read(keyNode);
+      if (typeof key !== "string") {
+        const shown = isScalar(keyNode) ? ` ${keyNode.source}` : "";
+        throw this.refusal(
+          keyNode ?? node,
+          `mapping key${shown} is not a string; put it in quotes`,
+        );
+      }
+      if (keyNodes.has(key)) {
+        const line = this.#lineOf(keyNodes.get(key));
+        throw this.refusal(keyNode, `mapping key "${key}" already defined at line ${line}`);
+      }
+      keyNodes.set(key, keyNode);
+      const value = this.read(valueNode);
+      if (key === "<<" && isScalar(keyNode) && keyNode.type === "PLAIN") {
+        merged = isSeq(valueNode) ? (value as unknown[]) : [value];
+      } else entries.set(key, value);
+    }
+    // The mapping's own keys take precedence, then those of the earlier merged mapping.
+    for (const source of merged) {
+      if (source === null || Object.getPrototypeOf(source) !== Object.prototype) {
+        throw this.refusal(
+          keyNodes.get("<<"),
+          "map merge requires map or sequence of maps as the value",
+        );
+      }
+      for (const [key, value] of Object.entries(source as object)) {
+        if (!entries.has(key)) entries.set(key, value);
+      }
+    }
+    return Object.fromEntries(entries);
   }
 }

@@ -116,3 +116,36 @@ test("what runs stays when the other service stops", async () => {
   await world.clock.advance(10 * second);
   expect(world.running("web").map(({ id }) => id)).toEqual(before);
 });
+
+test.each([
+  ["db", "complete", 2],
+  ["db", "failed", 2],
+  ["db:healthy", "complete", 0],
+] as const)(
+  "%s on a service whose only task is %s starts %i tasks",
+  async (label, state, count) => {
+    const world = worldOf();
+    world.plan = {
+      ...healthy,
+      end: (task) => (task.serviceName === "db" ? { afterMs: 500, state } : null),
+    };
+    const restart = { condition: "none", delayNs: 0, maxAttempts: 0, windowNs: 0 } as const;
+    world.createService("db", testServiceSpec({ name: "db", task: testTaskSpec({ restart }) }));
+    await world.clock.advance(2 * second);
+    world.createService("web", waiting(label));
+    await world.clock.advance(2 * second);
+    expect(world.running("web")).toHaveLength(count);
+  },
+);
+
+test("a dependency without a condition is satisfied by a service with no replicas", async () => {
+  const world = worldOf();
+  world.createService("web", waiting("cron"));
+  await world.clock.advance(second);
+  world.createService(
+    "cron",
+    testServiceSpec({ name: "cron", mode: { ...replicated, replicas: 0 } }),
+  );
+  await world.clock.advance(second);
+  expect(world.running("web")).toHaveLength(2);
+});

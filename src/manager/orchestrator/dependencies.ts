@@ -1,5 +1,6 @@
 /** Whether the services that a service depends on have come as far as it wants. */
 import { type Dependency, dependenciesOf } from "../../model/depends-on.ts";
+import { scheduleLabel } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
@@ -14,18 +15,39 @@ export function dependencyWait(service: Service, view: View): string | null {
     const { name } = found.spec;
     if (dependency.condition === "completed") {
       if (!hasCompleted(found, view)) return `waits for service ${name} to complete`;
-    } else if (!hasRunning(found, view)) return `waits for service ${name} to run`;
+    } else if (!hasRunning(found, view)) {
+      if (dependency.condition === "started" && isIdle(found, view)) continue;
+      return `waits for service ${name} to run`;
+    }
   }
   return null;
 }
 
-/** Ids of the services that may go on because of this change of a task. */
+/** Returns the IDs of the services whose dependencies this change may satisfy. */
 export function* dependentsOf(change: Change, view: View): Iterable<string> {
-  if (change.table !== "tasks" || change.after === null) return;
-  const { serviceName, status } = change.after;
-  if (status.state === change.before?.status.state) return;
-  if (status.state !== "running" && !isTerminal(status.state)) return;
-  for (const { id } of view.table("services").by("dependency", serviceName.toLowerCase())) yield id;
+  let name: string;
+  if (change.table === "services" && change.after !== null) name = change.after.spec.name;
+  else if (change.table === "tasks" && change.after !== null) {
+    const { status, desired } = change.after;
+    if (status.state === change.before?.status.state && desired === change.before.desired) return;
+    if (status.state !== "running" && !isTerminal(status.state)) return;
+    name = change.after.serviceName;
+  } else return;
+  for (const { id } of view.table("services").by("dependency", name.toLowerCase())) yield id;
+}
+
+/** Whether a service has no task to wait for: it is scaled to zero, runs on a schedule, or has run and exited. */
+function isIdle({ id, spec: { mode, labels } }: Service, view: View): boolean {
+  if (mode.kind === "replicated" && mode.replicas === 0) return true;
+  if (mode.kind === "replicated-job" && mode.totalCompletions === 0) return true;
+  if (labels[scheduleLabel] !== undefined) return true;
+  const tasks = [...view.table("tasks").by("service", id)];
+  if (tasks.some(({ status }) => status.state === "complete")) return true;
+  // A failed task counts only when the restart policy does not replace it.
+  return (
+    tasks.some(({ status }) => status.state === "failed") &&
+    tasks.every(({ desired }) => desired === "shutdown")
+  );
 }
 
 function serviceOf({ serviceNames }: Dependency, view: View): Service | null {

@@ -15,12 +15,12 @@ export function* serviceKeysForChange(
   view: View,
   mode: ServiceMode["kind"],
 ): Iterable<string> {
+  for (const id of dependentsOf(change, view)) {
+    if (view.table("services").get(id)?.spec.mode.kind === mode) yield id;
+  }
   if (change.table === "services") {
     if (change.after?.spec.mode.kind === mode) yield change.after.id;
   } else if (change.table === "tasks") {
-    for (const id of dependentsOf(change, view)) {
-      if (view.table("services").get(id)?.spec.mode.kind === mode) yield id;
-    }
     const task = change.after ?? change.before;
     if (task === null || !matters(change.before, change.after, view)) return;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;

@@ -1,11 +1,13 @@
 /** A part of a stack file with the place where it stands, for messages in docker's words. */
 import { failure, type ShoalError } from "../../lib/errors.ts";
+import { formatScalar, type YamlScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
 import { goDurationNs, labelMap, ramBytes, shellWords } from "../values.ts";
 
 export type Dict = Readonly<Record<string, unknown>>;
 
 export function isDict(value: unknown): value is Dict {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
+  if (typeof value !== "object" || value === null) return false;
+  return !Array.isArray(value) && !(value instanceof YamlTimestamp);
 }
 
 /** Reads one value. What is not there reads as "", 0, false, or an empty list; what is of another kind throws `invalid`. */
@@ -24,7 +26,9 @@ export class Part {
   }
 
   at(key: string): Part {
-    return new Part(isDict(this.value) ? this.value[key] : undefined, `${this.where}.${key}`);
+    const { value } = this;
+    const inner = isDict(value) && Object.hasOwn(value, key) ? value[key] : undefined;
+    return new Part(inner, `${this.where}.${key}`);
   }
 
   wrong(why: string): ShoalError {
@@ -45,8 +49,8 @@ export class Part {
 
   text(): string {
     if (!this.isSet) return "";
-    if (typeof this.value === "object") throw this.wrong("must be a string");
-    return String(this.value);
+    if (isDict(this.value) || Array.isArray(this.value)) throw this.wrong("must be a string");
+    return formatScalar(this.value as NonNullable<YamlScalar>);
   }
 
   /** Null when it is not there. */
@@ -95,13 +99,5 @@ export class Part {
   map(): Record<string, string> {
     if (Array.isArray(this.value)) return labelMap(this.texts());
     return Object.fromEntries(this.entries().map(([key, one]) => [key, one.text()]));
-  }
-
-  /** Refuses keys that nobody knows; those that begin with x- are the user's own. */
-  allow(keys: ReadonlySet<string>): void {
-    for (const [key] of this.entries()) {
-      if (keys.has(key) || key.startsWith("x-")) continue;
-      throw this.wrong(`Additional property ${key} is not allowed`);
-    }
   }
 }

@@ -25,10 +25,12 @@ export function networkBody(stack: Stack, network: Part, name: string): object {
 /** A secret or config; `data` is its content in base64. */
 export function fileBody(stack: Stack, file: Part, name: string, data: string): object {
   const driver = file.at("template_driver").text();
+  const store = compact({ Name: file.at("driver").text(), Options: file.at("driver_opts").map() });
   return {
     Name: name,
     Labels: stack.labels(file.at("labels").map()),
     Data: data,
+    ...(store.Name !== undefined && { Driver: store }),
     ...(driver !== "" && { Templating: { Name: driver } }),
   };
 }

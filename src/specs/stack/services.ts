@@ -1,4 +1,5 @@
 /** Services of a stack file as the specs that the Engine API takes, in docker's way. */
+import { parseReference } from "../../image/reference.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { dependsOnLabel } from "../../model/depends-on.ts";
 import type {
@@ -9,7 +10,7 @@ import type {
   TaskTemplateJson,
   UpdateConfigJson,
 } from "../engine-types.ts";
-import { capabilities, compact, hostLine, parsePort, portJson } from "../service-values.ts";
+import { capabilities, compact } from "../service-values.ts";
 import { nanoCpus } from "../values.ts";
 import { mountOf } from "./mounts.ts";
 import { Part } from "./part.ts";
@@ -17,8 +18,6 @@ import { externalName, imageLabel, type Stack } from "./stack.ts";
 
 /** Facts of a service that are not in the stack file. */
 export interface ServiceFacts {
-  /** Variables of its env_file. */
-  readonly fileEnvironment: readonly string[];
   /** Ids of secrets and configs by name. */
   readonly secretIds: ReadonlyMap<string, string>;
   readonly configIds: ReadonlyMap<string, string>;
@@ -28,8 +27,7 @@ export interface ServiceFacts {
 export function serviceSpec(stack: Stack, name: string, facts: ServiceFacts): ServiceSpecJson {
   const service = new Part(stack.file.services, "services").at(name);
   const deploy = service.at("deploy");
-  const image = service.at("image").text();
-  if (image === "") throw failure("invalid", `service ${name}: no image specified`);
+  const image = imageOf(service, name);
   const placement = deploy.at("placement");
   const logging = service.at("logging");
   const restart = restartPolicy(service);
@@ -37,7 +35,7 @@ export function serviceSpec(stack: Stack, name: string, facts: ServiceFacts): Se
   return {
     Name: stack.scoped(name),
     Labels: {
-      ...dependencies(stack, service),
+      ...dependencies(service),
       ...stack.labels(deploy.at("labels").map()),
       [imageLabel]: image,
     },
@@ -72,6 +70,19 @@ export function serviceSpec(stack: Stack, name: string, facts: ServiceFacts): Se
   };
 }
 
+function imageOf(service: Part, name: string): string {
+  const image = service.at("image").text();
+  const refusal = (problem: string) =>
+    failure("invalid", `invalid image reference for service ${name}: ${problem}`);
+  if (image === "") throw refusal("no image specified");
+  try {
+    if (!/^[0-9a-f]{64}$/.test(image)) parseReference(image);
+  } catch (error) {
+    throw refusal(messageOf(error));
+  }
+  return image;
+}
+
 /** The networks that a service is on, by their names in the file. */
 export function networkNames(service: Part): readonly string[] {
   const names = service
@@ -87,15 +98,11 @@ export function nameOf(stack: Stack, defined: Part, key: string): string {
 }
 
 /** `depends_on` as the label that the managers read. A label of the user's own wins. */
-function dependencies(stack: Stack, service: Part): Record<string, string> {
-  const given = service.at("depends_on");
-  const entries = Array.isArray(given.value)
-    ? given.texts().map((name): [string, string] => [name, ""])
-    : given.entries().map(([name, one]): [string, string] => [name, one.at("condition").text()]);
-  for (const [name] of entries) {
-    if (Object.hasOwn(stack.file.services, name)) continue;
-    throw given.wrong(`: service ${JSON.stringify(name)} is not defined`);
-  }
+function dependencies(service: Part): Record<string, string> {
+  const entries = service
+    .at("depends_on")
+    .entries()
+    .map(([name, one]) => [name, one.at("condition").text()]);
   if (entries.length === 0) return {};
   const words = entries.map(([name, condition]) => (condition ? `${name}:${condition}` : name));
   return { [dependsOnLabel]: words.join(",") };
@@ -109,17 +116,22 @@ function containerSpec(stack: Stack, service: Part, facts: ServiceFacts): Contai
     Nameservers: service.at("dns").texts(),
     Search: service.at("dns_search").texts(),
   });
-  const hosts = service.at("extra_hosts");
-  const hostTexts = Array.isArray(hosts.value)
-    ? hosts.texts()
-    : Object.entries(hosts.map()).map(([host, address]) => `${host}:${address}`);
+  const credentialSpec = compact({
+    Config: service.at("credential_spec").at("config").text(),
+    File: service.at("credential_spec").at("file").text(),
+    Registry: service.at("credential_spec").at("registry").text(),
+  });
+  const [added = [], dropped = []] = ["cap_add", "cap_drop"].map((key) => {
+    const names = capabilities(service.at(key).texts());
+    return names.includes("ALL") ? ["ALL"] : names;
+  });
   return {
     ...compact({
       Labels: stack.labels(service.at("labels").map()),
       Command: service.at("entrypoint").words(),
       Args: service.at("command").words(),
       Hostname: service.at("hostname").text(),
-      Env: environment(stack, service, facts.fileEnvironment),
+      Env: environment(service),
       Dir: service.at("working_dir").text(),
       User: service.at("user").text(),
       StopSignal: service.at("stop_signal").text(),
@@ -130,14 +142,15 @@ function containerSpec(stack: Stack, service: Part, facts: ServiceFacts): Contai
         .at("volumes")
         .list()
         .map((volume) => mountOf(stack, volume)),
-      Hosts: hostTexts.map(hostLine),
+      Hosts: service.at("extra_hosts").texts(),
+      Privileges: compact({ CredentialSpec: credentialSpec }),
       DNSConfig: dns,
       Secrets: files(stack, service.at("secrets"), "secrets", facts.secretIds),
       Configs: files(stack, service.at("configs"), "configs", facts.configIds),
       Isolation: service.at("isolation").text(),
       Sysctls: service.at("sysctls").map(),
-      CapabilityAdd: capabilities(service.at("cap_add").texts()),
-      CapabilityDrop: capabilities(service.at("cap_drop").texts()),
+      CapabilityAdd: added,
+      CapabilityDrop: dropped.filter((name) => !added.includes(name)),
       Ulimits: ulimits(service.at("ulimits")),
       OomScoreAdj: service.at("oom_score_adj").numberOrNull() ?? 0,
     }),
@@ -147,21 +160,11 @@ function containerSpec(stack: Stack, service: Part, facts: ServiceFacts): Contai
   };
 }
 
-/** Those of files, then the service's own; one without a value takes the caller's. */
-function environment(stack: Stack, service: Part, fromFiles: readonly string[]): string[] {
-  const values = new Map<string, string | null>();
-  for (const entry of fromFiles) {
-    const at = entry.indexOf("=");
-    values.set(at < 0 ? entry : entry.slice(0, at), at < 0 ? null : entry.slice(at + 1));
-  }
-  for (const [name, value] of service.at("environment").entries()) {
-    values.set(name, value.isSet ? value.text() : null);
-  }
-  return [...values]
-    .map(([name, value]) => {
-      const known = value || (stack.environment[name] ?? value);
-      return known === null ? name : `${name}=${known}`;
-    })
+function environment(service: Part): string[] {
+  return service
+    .at("environment")
+    .entries()
+    .map(([name, value]) => (value.isSet ? `${name}=${value.text()}` : name))
     .sort();
 }
 
@@ -169,7 +172,8 @@ function healthcheck(check: Part): NonNullable<ContainerSpecJson["Healthcheck"]>
   if (!check.isSet) return null;
   const test = check.at("test");
   if (check.at("disable").flag()) {
-    if (test.isSet) throw check.wrong(": test and disable can't be set at the same time");
+    if (test.texts().length > 0)
+      throw check.wrong(": test and disable can't be set at the same time");
     return { Test: ["NONE"] };
   }
   return compact({
@@ -206,7 +210,9 @@ function files(
     return { name, reference: { File: file, [`${noun}ID`]: id, [`${noun}Name`]: name } };
   });
   // In one order, so that a file written anew restarts nothing.
-  return references.sort((a, b) => (a.name < b.name ? -1 : 1)).map(({ reference }) => reference);
+  return references
+    .sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name))
+    .map(({ reference }) => reference);
 }
 
 function ulimits(given: Part): NonNullable<ContainerSpecJson["Ulimits"]> {
@@ -224,7 +230,6 @@ function ulimits(given: Part): NonNullable<ContainerSpecJson["Ulimits"]> {
 }
 
 function resources(given: Part): NonNullable<TaskTemplateJson["Resources"]> {
-  const cpusOf = (one: Part) => (one.at("cpus").isSet ? nanoCpus(one.at("cpus").text()) : 0);
   const [limits, reservations] = [given.at("limits"), given.at("reservations")];
   return {
     ...(limits.isSet && {
@@ -251,6 +256,17 @@ function resources(given: Part): NonNullable<TaskTemplateJson["Resources"]> {
   };
 }
 
+function cpusOf(resources: Part): number {
+  const cpus = resources.at("cpus");
+  const text = cpus.text() || "0";
+  if (/^[-+]?(\d+\.?\d*|\.\d+)$/.test(text)) return nanoCpus(text);
+  const [, dividend, divisor = "1"] =
+    /^(\d+\.?\d*e[-+]?\d+|\d+(?=\/))(?:\/(\d+))?$/i.exec(text) ?? [];
+  const value = Number(dividend) / Number(divisor);
+  if (!Number.isFinite(value)) throw cpus.wrong(`: failed to parse ${text} as a rational number`);
+  return nanoCpus(value.toFixed(12));
+}
+
 /** `deploy.restart_policy`, or else what `restart` means. */
 function restartPolicy(service: Part): NonNullable<TaskTemplateJson["RestartPolicy"]> | null {
   const policy = service.at("deploy").at("restart_policy");
@@ -262,12 +278,15 @@ function restartPolicy(service: Part): NonNullable<TaskTemplateJson["RestartPoli
       Window: policy.at("window").duration(),
     });
   }
-  const [word = "", attempts] = service.at("restart").text().split(":");
-  if (word === "" || word === "no") return null;
+  const restart = service.at("restart");
+  const [word = "", attempts = ""] = restart.text().split(/:(.*)/s);
+  if (!/^\d*$/.test(attempts)) {
+    throw restart.wrong(": invalid restart policy format: maximum retry count must be an integer");
+  }
+  if (restart.text() === "" || word === "no") return null;
   if (word === "always" || word === "unless-stopped") return { Condition: "any" };
-  if (word !== "on-failure") throw service.at("restart").wrong(`: unknown policy '${word}'`);
-  const MaxAttempts = attempts === undefined ? null : Number(attempts);
-  return given({ Condition: "on-failure", MaxAttempts });
+  if (word !== "on-failure") throw restart.wrong(`: unknown restart policy: ${restart.text()}`);
+  return given({ Condition: "on-failure", MaxAttempts: attempts === "" ? null : Number(attempts) });
 }
 
 /** Without the fields that are null. */
@@ -299,7 +318,7 @@ function modeOf(deploy: Part): ServiceModeJson {
     const runs = replicas === null ? {} : { MaxConcurrent: replicas, TotalCompletions: replicas };
     return { ReplicatedJob: runs };
   }
-  if (mode !== "global" && mode !== "global-job") throw deploy.wrong(`: unknown mode: ${mode}`);
+  if (mode !== "global" && mode !== "global-job") throw deploy.wrong(`: Unknown mode: ${mode}`);
   if (replicas !== null) {
     throw deploy.wrong(": replicas can only be used with replicated or replicated-job mode");
   }
@@ -319,36 +338,27 @@ function networks(
       }
       const target = nameOf(stack, defined.at(key), key);
       const own = service.at("networks").at(key);
-      // Networks of the node itself know no names.
-      const aliases = ["host", "bridge", "none"].includes(target)
-        ? []
-        : [...own.at("aliases").texts(), name];
-      return { Target: target, ...compact({ Aliases: aliases }) };
+      // The predefined networks have no service discovery.
+      const isPredefined = ["host", "bridge", "none"].includes(target);
+      const aliases = [...own.at("aliases").texts(), ...(isPredefined ? [] : [name])];
+      return {
+        Target: target,
+        ...compact({ Aliases: aliases, DriverOpts: own.at("driver_opts").map() }),
+      };
     })
     .sort((a, b) => (a.Target < b.Target ? -1 : 1));
 }
 
 function ports(given: Part): PortConfig[] {
-  const all = given.list().flatMap((port): PortConfig[] => {
-    if (typeof port.value !== "object") {
-      // A swarm publishes on every address of its nodes.
-      const text = port.text().replace(/^(?:\d+(?:\.\d+){3}|\[[^\]]*\]):/, "");
-      try {
-        return parsePort(text).map(portJson);
-      } catch (error) {
-        // The message names the flag of docker's command.
-        throw port.wrong(messageOf(error).replace(/^.* flag(?=: )/, ""));
-      }
-    }
-    return [
+  return given
+    .list()
+    .map((port) =>
       compact({
         Protocol: port.at("protocol").text(),
         TargetPort: port.at("target").numberOrNull() ?? 0,
         PublishedPort: port.at("published").numberOrNull() ?? 0,
         PublishMode: port.at("mode").text(),
       }),
-    ];
-  });
-  const order = (port: PortConfig) => (port.PublishedPort ?? 0) * 65_536 + (port.TargetPort ?? 0);
-  return all.sort((a, b) => order(a) - order(b));
+    )
+    .sort((a, b) => (a.PublishedPort ?? 0) - (b.PublishedPort ?? 0));
 }

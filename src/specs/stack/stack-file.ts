@@ -1,25 +1,22 @@
-/** Stack files (Compose version 3) as `docker stack deploy` reads them: variables replaced, several files as one, keys checked. */
+/** Loads stack files (Compose file version 3) as `docker stack deploy` does: validates, normalizes and merges them. */
 import { failure } from "../../lib/errors.ts";
+import { orderServices } from "./dependencies.ts";
+import { mergeService } from "./merge.ts";
+import { expandVolume } from "./mounts.ts";
 import { type Dict, isDict, Part } from "./part.ts";
-import { type Environment, substitute } from "./substitute.ts";
+import { expandPort } from "./ports.ts";
+import { unsupportedKeys } from "./schema.ts";
+import { type Environment, lookUp } from "./substitute.ts";
+import { type ValidationContext, validateDocument, versionOf } from "./validate.ts";
 
 const sections = ["services", "networks", "volumes", "secrets", "configs"] as const;
-export type StackFile = { readonly [S in (typeof sections)[number]]: Dict };
+type Section = (typeof sections)[number];
+/** The merged files, with every value in the long syntax. */
+export type StackFile = { readonly [S in Section]: Dict };
 
-const serviceKeys = new Set(
-  (
-    "cap_add cap_drop command configs credential_spec depends_on deploy dns dns_search entrypoint env_file environment " +
-    "extra_hosts healthcheck hostname image init isolation labels logging networks oom_score_adj ports read_only restart " +
-    "secrets stdin_open stop_grace_period stop_signal sysctls tmpfs tty ulimits user volumes working_dir"
-  ).split(" "),
-);
-/** Keys of other programs, which do nothing in a swarm. */
-const ignoredKeys: ReadonlySet<string> = new Set(
-  (
-    "build cgroup_parent cgroupns_mode container_name devices domainname expose external_links ipc links mac_address " +
-    "network_mode pid privileged security_opt shm_size userns_mode"
-  ).split(" "),
-);
+/** Most ports in a stack after ranges are expanded: every TCP and UDP port. */
+const portsMax = 2 * 65_536;
+
 const forbiddenKeys: ReadonlyMap<string, string> = new Map([
   ["extends", "Support for `extends` is not implemented yet."],
   ["volume_driver", "Define a volume with its driver under the top-level `volumes`."],
@@ -28,115 +25,178 @@ const forbiddenKeys: ReadonlyMap<string, string> = new Map([
     (key): [string, string] => [key, "Set resource limits using deploy.resources"],
   ),
 ]);
-const deployKeys = new Set(
-  "endpoint_mode labels mode placement replicas resources restart_policy rollback_config update_config".split(
-    " ",
-  ),
-);
-/** Fields that may be written as a list of `key=value`, and are merged by key. */
-const mappings = ["environment", "labels", "sysctls"];
-/** Lists whose entries a later file replaces by this key. */
-const listKeys: Readonly<Record<string, string>> = {
-  configs: "source",
-  secrets: "source",
-  volumes: "target",
-};
-/** Lists that a later file replaces as a whole. */
-const replacedLists = new Set(["command", "entrypoint", "test"]);
 
 export interface ReadStack {
   readonly file: StackFile;
-  /** Names of keys that do nothing here. */
+  /** The keys that are valid but have no effect in a swarm. */
   readonly ignored: readonly string[];
+  readonly warnings: readonly string[];
 }
 
-/** Reads what the YAML of one or more files says, later ones over earlier ones. */
-export function readStack(documents: readonly unknown[], environment: Environment): ReadStack {
-  const ignored = new Set<string>();
-  const files = documents.map((document) => {
+interface Context extends ValidationContext {
+  readEnvFile(path: string): readonly string[];
+  ports: number;
+}
+
+/** Loads parsed YAML documents; later ones override earlier ones. Throws `invalid`. */
+export function readStack(
+  documents: readonly unknown[],
+  environment: Environment,
+  readEnvFile: (path: string) => readonly string[],
+): ReadStack {
+  const [ignored, warnings] = [new Set<string>(), new Set<string>()];
+  const context: Context = {
+    environment,
+    readEnvFile,
+    ports: 0,
+    ignore: (key) => void ignored.add(key),
+    warn: (message) => void warnings.add(message),
+  };
+  const merged = new Map(sections.map((section) => [section, new Map<string, unknown>()]));
+  let firstVersion: string | undefined;
+  for (const document of documents) {
     if (!isDict(document)) throw failure("invalid", "top-level object must be a mapping");
-    for (const key of Object.keys(document)) {
-      const isKnown = ["version", ...sections].includes(key) || key.startsWith("x-");
-      if (!isKnown) throw failure("invalid", `(root) Additional property ${key} is not allowed`);
+    const version = versionOf(document);
+    firstVersion ??= version;
+    if (version !== firstVersion) {
+      const versions = `${firstVersion} and ${version}`;
+      throw failure("invalid", `version mismatched between two composefiles : ${versions}`);
     }
-    return Object.fromEntries(
-      sections.map((name) => {
-        const section = substitute(document[name], environment, name);
-        const part = new Part(section, name);
-        const entries = part.entries();
-        if (name !== "services") return [name, section ?? {}];
-        return [
-          name,
-          Object.fromEntries(entries.map(([key, one]) => [key, readService(one, ignored)])),
-        ];
-      }),
-    ) as unknown as StackFile;
-  });
-  const file = files.reduce((base, next) => merge(base, next) as StackFile);
-  return { file, ignored: [...ignored].sort() };
+    refuseForbiddenKeys(document["services"]);
+    const valid = validateDocument(document, context);
+    for (const [section, definitions] of merged) {
+      for (const [name, definition] of new Part(valid[section], section).entries()) {
+        if (section === "services") {
+          const [base, service] = [definitions.get(name), normalizeService(definition, context)];
+          definitions.set(name, isDict(base) ? mergeService(base, service) : service);
+        } else {
+          checkDefinition(section.slice(0, -1), name, definition);
+          definitions.set(name, definition.value);
+        }
+      }
+    }
+  }
+  const file = Object.fromEntries(
+    [...merged].map(([section, definitions]) => [section, Object.fromEntries(definitions)]),
+  ) as StackFile;
+  const services = orderServices(file.services, context.warn);
+  return { file: { ...file, services }, ignored: [...ignored].sort(), warnings: [...warnings] };
 }
 
-/** Checks the keys of a service, and writes lists of `key=value` as mappings. */
-function readService(service: Part, ignored: Set<string>): Dict {
-  const forbidden = service.entries().filter(([key]) => forbiddenKeys.has(key));
-  if (forbidden.length > 0) {
-    const lines = forbidden.map(([key]) => `${key}: ${forbiddenKeys.get(key)}`).sort();
-    throw failure(
+function refuseForbiddenKeys(services: unknown): void {
+  const all = isDict(services) ? Object.values(services).filter(isDict) : [];
+  const lines = [...forbiddenKeys]
+    .filter(([key]) => all.some((service) => Object.hasOwn(service, key)))
+    .map(([key, advice]) => `${key}: ${advice}`);
+  if (lines.length === 0) return;
+  const list = lines.sort().join("\n\n");
+  throw failure("invalid", `Compose file contains unsupported options:\n\n${list}\n`);
+}
+
+/** Refuses conflicting keys of a network, volume, secret or config. */
+function checkDefinition(noun: string, name: string, definition: Part): void {
+  const has = (key: string) => Object.keys(definition.at(key).value ?? "").length > 0;
+  const conflict = (first: string, second: string, kept: string) =>
+    failure(
       "invalid",
-      `Compose file contains unsupported options:\n\n${lines.join("\n\n")}\n`,
+      `${noun} ${name}: ${noun}.${first} and ${noun}.${second} conflict; only use ${noun}.${kept}`,
     );
+  const external = definition.at("external");
+  if (!external.value) {
+    if (has("driver") && has("file")) throw conflict("driver", "file", "driver");
+    return;
   }
-  for (const [key] of service.entries()) if (ignoredKeys.has(key)) ignored.add(key);
-  service.allow(new Set([...serviceKeys, ...ignoredKeys]));
-  const deploy = service.at("deploy");
-  deploy.allow(deployKeys);
-  const networks = service.at("networks");
-  return {
-    ...(service.value as Dict),
-    ...asMappings(service),
-    ...(deploy.isSet && { deploy: { ...(deploy.value as Dict), ...asMappings(deploy) } }),
-    ...(Array.isArray(networks.value) && {
-      networks: Object.fromEntries(networks.texts().map((name) => [name, null])),
-    }),
-    ...Object.fromEntries(
-      ["configs", "secrets"].flatMap((key) => {
-        const list = service.at(key);
-        const entries = list
-          .list()
-          .map(({ value }) => (typeof value === "string" ? { source: value } : value));
-        return list.isSet ? [[key, entries]] : [];
-      }),
-    ),
-  };
+  const extra = ["driver", "driver_opts", "labels"].find(has);
+  if (noun === "volume" && extra !== undefined) {
+    const problem = `conflicting parameters "external" and "${extra}" specified for volume "${name}"`;
+    throw failure("invalid", problem);
+  }
+  if (external.at("name").text() !== "" && has("name"))
+    throw conflict("external.name", "name", "name");
 }
 
-function asMappings(part: Part): Dict {
+/** Rewrites the values that have several syntaxes in the long one, so that files can be merged. */
+function normalizeService(service: Part, context: Context): Dict {
+  for (const [key] of service.entries())
+    if (Object.hasOwn(unsupportedKeys, key)) context.ignore(key);
+  const byName = (part: Part) =>
+    Array.isArray(part.value)
+      ? Object.fromEntries(part.texts().map((name) => [name, null]))
+      : part.value;
+  const references = (part: Part) =>
+    part.list().map(({ value }) => (isDict(value) ? value : { source: value }));
+  const normalizers: Record<string, (part: Part) => unknown> = {
+    command: (part) => part.words(),
+    configs: references,
+    depends_on: byName,
+    deploy: (part) => ({ ...(part.value as Dict), labels: part.at("labels").map() }),
+    dns: (part) => part.texts(),
+    dns_search: (part) => part.texts(),
+    entrypoint: (part) => part.words(),
+    extra_hosts: (part) => hostLines(part, context),
+    labels: (part) => part.map(),
+    networks: byName,
+    ports: (part) => part.list().flatMap((port) => longPorts(port, context)),
+    secrets: references,
+    sysctls: (part) => part.map(),
+    volumes: (part) =>
+      part.list().map((one) => (isDict(one.value) ? one.value : expandVolume(one))),
+  };
+  const entries = service
+    .entries()
+    .map(([key, part]) => [key, normalizers[key]?.(part) ?? part.value]);
+  const normalized: Dict = Object.fromEntries(entries);
+  for (const [, network] of new Part(normalized["networks"], "").entries()) {
+    for (const key of ["ipv4_address", "ipv6_address"])
+      if (network.at(key).isSet) context.ignore(key);
+  }
+  return { ...normalized, environment: resolveEnvironment(service, context) };
+}
+
+function longPorts(port: Part, context: Context): Dict[] {
+  const ports = isDict(port.value) ? [port.value] : expandPort(port, context.warn);
+  context.ports += ports.length;
+  if (context.ports > portsMax) throw port.wrong(`: a stack can publish at most ${portsMax} ports`);
+  return ports;
+}
+
+/** Returns `extra_hosts` as lines of /etc/hosts. */
+function hostLines(hosts: Part, context: Context): string[] {
+  const entries = Array.isArray(hosts.value)
+    ? hosts.texts().map((text) => text.replace("=", ":"))
+    : hosts
+        .entries()
+        .map(([host, address]) => (address.isSet ? `${host}:${address.text()}` : host))
+        .sort();
+  return entries.flatMap((entry) => {
+    const [host, address = ""] = entry.split(/:(.*)/s);
+    if (address !== "") return [`${address.replace(/^\[(.+)\]$/, "$1")} ${host}`];
+    context.warn(`Ignoring ${JSON.stringify(entry)} in ${hosts.where}: it has no address`);
+    return [];
+  });
+}
+
+/** Returns the variables of `env_file`, overridden by `environment`. An empty one takes the caller's value. */
+function resolveEnvironment(service: Part, context: Context): Dict {
+  const given = service.at("environment");
+  const split = (entry: string): [string, string | null] => {
+    const [name = "", value = null] = entry.split(/=(.*)/s);
+    return [name, value];
+  };
+  const fromFiles = service
+    .at("env_file")
+    .texts()
+    .flatMap((path) => context.readEnvFile(path))
+    .map(split)
+    // A name without a value in an env file is dropped unless the caller has the variable.
+    .filter(([name, value]) => value !== null || lookUp(context.environment, name) !== undefined);
+  const own = Array.isArray(given.value)
+    ? given.texts().map(split)
+    : given.entries().map(([name, value]) => [name, value.isSet ? value.text() : null] as const);
   return Object.fromEntries(
-    mappings.flatMap((key) => {
-      const field = part.at(key);
-      if (!Array.isArray(field.value)) return [];
-      const entries = field.texts().map((text): [string, string | null] => {
-        const at = text.indexOf("=");
-        return at < 0 ? [text, null] : [text.slice(0, at), text.slice(at + 1)];
-      });
-      return [[key, Object.fromEntries(entries)]];
-    }),
+    [...fromFiles, ...own].map(([name, value]) => [
+      name,
+      value || (lookUp(context.environment, name) ?? value),
+    ]),
   );
-}
-
-function merge(base: unknown, next: unknown, key = ""): unknown {
-  if (next === undefined || next === null) return base;
-  if (isDict(base) && isDict(next)) {
-    const keys = new Set([...Object.keys(base), ...Object.keys(next)]);
-    return Object.fromEntries([...keys].map((one) => [one, merge(base[one], next[one], one)]));
-  }
-  if (!Array.isArray(base) || !Array.isArray(next) || replacedLists.has(key)) return next;
-  const identity = (entry: unknown): string => {
-    const by = listKeys[key];
-    if (by === undefined) return JSON.stringify(entry);
-    if (isDict(entry)) return String(entry[by]);
-    return by === "target" ? (String(entry).split(":")[1] ?? String(entry)) : String(entry);
-  };
-  const entries = new Map([...base, ...next].map((entry: unknown) => [identity(entry), entry]));
-  return [...entries.values()];
 }

@@ -9,12 +9,11 @@ export interface Stack {
   readonly file: StackFile;
   /** The path on this machine, or on a node, that a path of the file means. */
   readonly path: (given: string) => string;
-  readonly environment: Readonly<Record<string, string | undefined>>;
   scoped(name: string): string;
   labels(own: Readonly<Record<string, string>>): Record<string, string>;
 }
 
-export function stackOf(name: string, given: Pick<Stack, "file" | "path" | "environment">): Stack {
+export function stackOf(name: string, given: Pick<Stack, "file" | "path">): Stack {
   return {
     ...given,
     scoped: (one) => `${name}_${one}`,
@@ -25,7 +24,6 @@ export function stackOf(name: string, given: Pick<Stack, "file" | "path" | "envi
 /** The name of a volume, network, secret or config that is there already; null: the stack makes it. */
 export function externalName(defined: Part, key: string): string | null {
   const external = defined.at("external");
-  const older = external.at("name").text();
-  if (older === "" && (typeof external.value === "object" || !external.flag())) return null;
-  return older || defined.at("name").text() || key;
+  if (!external.value) return null;
+  return external.at("name").text() || defined.at("name").text() || key;
 }

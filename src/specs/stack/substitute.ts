@@ -1,60 +1,46 @@
-/** Variables in stack files: `$NAME`, `${NAME}`, with `:-`, `-`, `:?`, `?`, `:+` and `+`; `$$` is a dollar. */
+/** Interpolation in stack files: `$NAME` and `${NAME}`, with `:-`, `-`, `:?` and `?`. `$$` is a dollar sign. */
 import { failure } from "../../lib/errors.ts";
-import { isDict } from "./part.ts";
 
-/** Null: there is none, so a variable needs a value in the file. */
+/** Null means that there is no environment, so every variable needs a default in the file. */
 export type Environment = Readonly<Record<string, string | undefined>> | null;
 
-const name = "[_a-zA-Z][_a-zA-Z0-9]*";
-const variable = new RegExp(
-  `\\$(?:(\\$)|(${name})|\\{(${name})(?:(:?)([-?+])([^}]*))?\\}|([^]?))`,
-  "g",
-);
+const expression = "[_a-z][_a-z0-9]*(?::?[-?][^}]*)?";
+const variable = new RegExp(`\\$(?:(\\$)|(${expression})|\\{(${expression})\\}|)`, "gi");
 
-/** The value with every variable in its texts replaced. `where` names it in messages. */
-export function substitute(value: unknown, environment: Environment, where: string): unknown {
-  if (typeof value === "string") return substituteText(value, environment, where);
-  if (Array.isArray(value)) {
-    return value.map((one: unknown) => substitute(one, environment, `${where}.[]`));
-  }
-  if (!isDict(value)) return value;
-  const entries = Object.entries(value);
-  return Object.fromEntries(
-    entries.map(([key, one]) => [key, substitute(one, environment, `${where}.${key}`)]),
-  );
-}
-
-function substituteText(text: string, environment: Environment, where: string): string {
-  const wrong = (why: string) =>
+/** Returns the text with its variables replaced. `path` names the value in messages. Throws `invalid`. */
+export function substitute(
+  text: string,
+  environment: Environment,
+  path: string,
+  warn: (message: string) => void,
+): string {
+  const refusal = (problem: string) =>
     failure(
       "invalid",
-      `invalid interpolation format for ${where}: ${JSON.stringify(why)}; you may need to escape any $ with another $`,
+      `invalid interpolation format for ${path}: ${JSON.stringify(problem)}; you may need to escape any $ with another $`,
     );
-  return text.replace(
-    variable,
-    (
-      _whole,
-      dollar?: string,
-      plain?: string,
-      braced?: string,
-      colon = "",
-      operator = "",
-      rest = "",
-    ) => {
-      if (dollar !== undefined) return "$";
-      const key = plain ?? braced;
-      if (key === undefined) throw wrong(text);
-      const value = environment?.[key];
-      const isThere = value !== undefined && !(colon === ":" && value === "");
-      if (operator === "-") return isThere ? value : rest;
-      if (operator === "+") return isThere ? rest : "";
-      if (operator === "?" && !isThere) {
-        throw wrong(`required variable ${key} is missing a value${rest === "" ? "" : `: ${rest}`}`);
-      }
-      if (environment === null) {
-        throw failure("invalid", `${where}: $${key} is not known here: write the value itself`);
-      }
-      return value ?? "";
-    },
-  );
+  return text.replace(variable, (whole, dollar?: string, bare?: string, braced?: string) => {
+    if (dollar !== undefined) return "$";
+    const [, name, colon, operator, rest = ""] =
+      /^(\w+)(:?)([-?]?)(.*)$/s.exec(bare ?? braced ?? "") ?? [];
+    if (name === undefined) throw refusal(text);
+    if (bare !== undefined && operator !== "") {
+      warn(
+        `${path}: ${whole} is read as \${${bare}}; write \${${name}} to append text to the variable`,
+      );
+    }
+    const value = lookUp(environment, name);
+    if (value !== undefined && !(colon === ":" && value === "")) return value;
+    if (operator === "-") return rest;
+    if (operator === "?") throw refusal(`required variable ${name} is missing a value: ${rest}`);
+    if (environment === null) {
+      throw failure("invalid", `${path}: $${name} is not known here: write the value itself`);
+    }
+    return "";
+  });
+}
+
+/** Returns the value of a variable, or undefined if it is not set. */
+export function lookUp(environment: Environment, name: string): string | undefined {
+  return environment !== null && Object.hasOwn(environment, name) ? environment[name] : undefined;
 }

@@ -1,0 +1,88 @@
+/** Looks up the registry credentials that `docker login` stored. */
+import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import { parseReference } from "../image/reference.ts";
+import { failure, messageOf } from "../lib/errors.ts";
+import type { Terminal } from "./cli.ts";
+import { readUserFile } from "./user-file.ts";
+
+/** The key under which the Docker CLI stores the credentials of Docker Hub. */
+const hubAddress = "https://index.docker.io/v1/";
+/** How long a credential helper may take, including a passphrase prompt, in milliseconds. */
+const helperTimeoutMs = 120_000;
+
+interface Credentials {
+  readonly username?: string;
+  readonly password?: string;
+  readonly identitytoken?: string;
+}
+interface DockerConfig {
+  readonly auths?: Readonly<Record<string, Credentials & { readonly auth?: string }>>;
+  readonly credsStore?: string;
+  readonly credHelpers?: Readonly<Record<string, string>>;
+}
+
+/** Returns the `X-Registry-Auth` header for the registry of an image. Throws `invalid`. */
+export function registryAuthHeader(env: Terminal["env"], image: string): Record<string, string> {
+  if (/^(sha256:)?[0-9a-f]{64}$/.test(image)) return {};
+  const { domain } = parseReference(image);
+  const address = domain === "docker.io" ? hubAddress : domain;
+  const config = readConfig(env);
+  const helper = config.credHelpers?.[address] ?? config.credsStore;
+  const found = helper ? askHelper(env, helper, address) : storedCredentials(config, address);
+  const json = JSON.stringify(found === null ? {} : { ...found, serveraddress: address });
+  // Padded URL-safe base64, as Go decodes it.
+  const encoded = Buffer.from(json).toString("base64").replaceAll("+", "-").replaceAll("/", "_");
+  return { "x-registry-auth": encoded };
+}
+
+function readConfig(env: Terminal["env"]): DockerConfig {
+  const directory = env["DOCKER_CONFIG"] || join(env["HOME"] ?? homedir(), ".docker");
+  const path = join(directory, "config.json");
+  const text = existsSync(path) ? readUserFile(path).toString("utf8").trim() : "";
+  try {
+    return (JSON.parse(text || "{}") as DockerConfig | null) ?? {};
+  } catch (error) {
+    // The parser's message quotes the file, which contains passwords.
+    throw failure("invalid", `reading registry credentials: ${path} is not valid JSON`, error);
+  }
+}
+
+function storedCredentials({ auths }: DockerConfig, address: string): Credentials | null {
+  const hostOf = (key: string) => key.replace(/^https?:\/\//, "").split("/")[0];
+  const entry =
+    auths?.[address] ?? Object.entries(auths ?? {}).find(([key]) => hostOf(key) === address)?.[1];
+  if (entry === undefined) return null;
+  const { auth, ...rest } = entry;
+  if (!auth) return rest;
+  const [username = "", password = ""] = Buffer.from(auth, "base64").toString().split(/:(.*)/s);
+  return { ...rest, username, password };
+}
+
+function askHelper(env: Terminal["env"], helper: string, address: string): Credentials | null {
+  const program = `docker-credential-${helper}`;
+  const { error, status, stdout } = spawnSync(program, ["get"], {
+    input: address,
+    env,
+    encoding: "utf8",
+    timeout: helperTimeoutMs,
+    stdio: ["pipe", "pipe", "inherit"],
+  });
+  const refusal = (problem: string) =>
+    failure("invalid", `getting the credentials of ${address} from ${program}: ${problem}`);
+  if (status === null) throw refusal(messageOf(error ?? "it was ended by a signal"));
+  if (status !== 0) {
+    if (stdout.includes("credentials not found")) return null;
+    throw refusal(stdout.trim() || `exit status ${status}`);
+  }
+  try {
+    const { Username, Secret } = JSON.parse(stdout) as { Username: string; Secret: string };
+    return Username === "<token>"
+      ? { identitytoken: Secret }
+      : { username: Username, password: Secret };
+  } catch {
+    throw refusal("its output is not valid JSON");
+  }
+}

@@ -1,0 +1,22 @@
+/** Normalizes the requests of a stack deployment, so that two commands can be compared. */
+import type { FixtureEngine } from "./fixture-engine.ts";
+
+/** Returns the body of each POST request since request number `from`, by path and name, without empty fields. */
+export function writesOf({ asked }: FixtureEngine, from = 0): Record<string, unknown> {
+  const writes = asked.slice(from).filter(({ method }) => method === "POST");
+  return Object.fromEntries(
+    writes.map(({ path, body }) => [
+      `${path} ${(body as { Name: string }).Name}`,
+      withoutEmpty(body),
+    ]),
+  );
+}
+
+function withoutEmpty(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return value.map(withoutEmpty);
+  const kept = Object.entries(value)
+    .map(([key, one]): [string, unknown] => [key, withoutEmpty(one)])
+    .filter(([, one]) => (typeof one === "object" ? Object.keys(one ?? {}).length > 0 : one));
+  return Object.fromEntries(kept);
+}

@@ -1,0 +1,70 @@
+/**
+ * The Docker CLI accepts any indentation on the continuation lines of quoted strings and of `[...]` and
+ * `{...}`. The YAML specification and our parser do not, so those lines are indented before parsing.
+ */
+import { CST, Lexer } from "yaml";
+
+/** Most text that is scanned for one file, in characters. Each repair scans the file again. */
+const scannedMax = 4_000_000;
+/** Most that one repair may add, in characters. */
+const addedMax = 1_000_000;
+
+/** Returns an equivalent text with the same line numbers. What cannot be repaired is left to the parser. */
+export function indentContinuationLines(given: string): string {
+  let text = given;
+  let repaired = -1;
+  for (let scanned = 0; scanned < scannedMax; scanned += text.length) {
+    const start = findUnclosed(text);
+    const end = start > repaired ? findEnd(text, start) : -1;
+    if (end < 0) break;
+    const lines = text.slice(start, end).split("\n");
+    const width = start - text.lastIndexOf("\n", start);
+    if (lines.length * width > addedMax) break;
+    text = text.slice(0, start) + lines.join(`\n${" ".repeat(width)}`) + text.slice(end);
+    repaired = start;
+  }
+  return text;
+}
+
+/** Returns the offset of the first quoted string or flow collection that the lexer ends early, or -1. */
+function findUnclosed(text: string): number {
+  let [offset, start, depth] = [0, -1, 0];
+  let isPlain = false;
+  for (const token of new Lexer().lex(text)) {
+    const type: string | null = isPlain ? null : CST.tokenType(token);
+    isPlain = type === "scalar";
+    if (type === "flow-error-end") return start;
+    if (type === "scalar" || type === "doc-mode") continue;
+    if (depth === 0) start = offset;
+    if (type === "flow-seq-start" || type === "flow-map-start") depth += 1;
+    else if (type === "flow-seq-end" || type === "flow-map-end") depth = Math.max(0, depth - 1);
+    else if (type?.endsWith("quoted-scalar") && findEnd(token, 0) < 0) return start;
+    offset += token.length;
+  }
+  return -1;
+}
+
+/** Returns the offset after the quoted string or flow collection at `start`, or -1 if it is never closed. */
+function findEnd(text: string, start: number): number {
+  let depth = 0;
+  for (let at = start; at < text.length; at += 1) {
+    const char = text[at] ?? "";
+    const beginsToken = at === start || /[\s,:[{]/.test(text[at - 1] ?? "");
+    if (beginsToken && (char === '"' || char === "'")) at = closingQuote(text, at);
+    else if (beginsToken && char === "#") at = text.indexOf("\n", at);
+    else if (char === "[" || char === "{") depth += 1;
+    else if (char === "]" || char === "}") depth -= 1;
+    if (at < 0) return -1;
+    if (depth === 0) return at + 1;
+  }
+  return -1;
+}
+
+function closingQuote(text: string, start: number): number {
+  const quote = text[start];
+  for (let at = start + 1; at < text.length; at += 1) {
+    if (quote === '"' ? text[at] === "\\" : text.startsWith("''", at)) at += 1;
+    else if (text[at] === quote) return at;
+  }
+  return -1;
+}
