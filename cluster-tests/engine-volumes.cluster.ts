@@ -108,7 +108,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     expect(await run("fourth", "ls /etc", [empty])).toBe("hostname\nhosts\nresolv.conf\n");
     const nowhere = aVolume("data", "/d", { volume: { ...plain, subpath: "nope" } });
     await expect(create("fifth", "true", [nowhere])).rejects.toThrow(
-      "volume data has no path nope",
+      /cannot access path .*\/data\/_data\/nope: .*no such file or directory/,
     );
     for (const name of ["second", "third", "fourth"]) {
       await node.engine.remove(containerIdOf(name), false);
@@ -134,13 +134,14 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     expect(names().toSorted()).toEqual(mounts.map(({ source }) => source).toSorted());
     await node.engine.remove(containerIdOf("nameless"), false);
     expect(names()).toEqual([]);
-    // Left behind by a process that died between the container's end and the volume's.
+    // An anonymous volume that was restored without its container stays.
     const store = createVolumeStore(join(root, "data"));
     const left = { name: "left", labels: {}, options: {}, createdAt: 0 as InstantMs };
     await store.save({ ...left, mountpoint: store.mountpointOf("left"), containerId: "gone" });
     leave(node);
     node = await open(root);
-    expect(names()).toEqual([]);
+    expect(names()).toEqual(["left"]);
+    await node.engine.volumes.remove("left", false);
   });
 
   test("driver options are mounted for as long as a container has the volume", async () => {
@@ -222,7 +223,8 @@ describe.skipIf(process.getuid?.() !== 0)("filling a volume (needs: root)", () =
           containerId: null,
         };
         await store.save(volume);
-        await store.fill(volume, [low, high], path);
+        const directory = volume.mountpoint;
+        await store.fill(volume, { directory, layers: [low, high], path, when: "empty" });
         return volume.mountpoint;
       };
       for (const path of ["/srv/data", "/link/"]) {

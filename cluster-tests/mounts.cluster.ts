@@ -76,3 +76,58 @@ describe("-v", () => {
     await node.docker("rm", "-f", "proxy");
   });
 });
+
+describe("a volume", () => {
+  const subpath = (path: string, target = "/etc") => [
+    "--mount",
+    `type=volume,src=parts,dst=${target},volume-subpath=${path}`,
+  ];
+
+  beforeAll(async () => {
+    await seen(["-v", "parts:/v"], "mkdir /v/empty /v/sub; ln -s / /v/out; ln -s sub /v/link");
+  });
+
+  test("of type tmpfs keeps the owner of its options", async () => {
+    const options = ["type=tmpfs", "device=tmpfs", "o=size=10m,uid=1000"];
+    await node.docker("volume", "create", ...options.flatMap((one) => ["-o", one]), "scratch");
+    expect(await seen(["-v", "scratch:/www", "-u", "1000"], "touch /www/x; ls /www")).toBe("x");
+  });
+
+  test("is filled when a container is created, not when it starts again", async () => {
+    const script = ["sh", "-c", "stat -c %u /www; chown 7 /www"];
+    await node.docker(
+      "run",
+      "--network",
+      "none",
+      "--name",
+      "once",
+      "-v",
+      "/www",
+      "busybox",
+      ...script,
+    );
+    expect(await node.docker("start", "-a", "once")).toBe("7");
+    await node.docker("rm", "-v", "once");
+  });
+
+  test("has an empty subpath filled from the image", async () => {
+    expect(await seen(subpath("empty"), "ls /etc/passwd")).toBe("/etc/passwd");
+  });
+
+  test("may get its subpath between create and start, and cp sees that subpath", async () => {
+    const look = ["busybox", "cat", "/v/file"];
+    const id = await node.docker("create", "--network", "none", ...subpath("later", "/v"), ...look);
+    expect((await node.dockerRun("start", id)).err).toContain("cannot access path");
+    await seen(["-v", "parts:/v"], "mkdir /v/later");
+    await node.docker("cp", at("file"), `${id}:/v/file`);
+    expect(await node.docker("start", "-a", id)).toContain("hi");
+    await node.docker("rm", id);
+  });
+
+  test("refuses a subpath that leads out of it at the start", async () => {
+    expect(await seen(subpath("link", "/v"), "echo ok")).toBe("ok");
+    const id = await node.docker("create", ...subpath("out", "/v"), "busybox", "true");
+    expect((await node.dockerRun("start", id)).err).toContain("escapes the base directory");
+    await node.docker("rm", id);
+  });
+});

@@ -33,7 +33,7 @@ export class LoneNode {
   readonly address: string;
   /** On a real file system, because overlayfs needs one. */
   readonly folder: string;
-  readonly dataRoot: string;
+  dataRoot: string;
   readonly execRoot: string;
   readonly socket: string;
   /** Path of the daemon's program. */

@@ -1,5 +1,5 @@
 /** Sockets of the Engine API: a unix socket with its mode, or TCP, with mutual TLS or in the clear. */
-import { chmod, unlink } from "node:fs/promises";
+import { chmod, lstat, unlink } from "node:fs/promises";
 import { createServer, type RequestListener, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { connect, type Socket } from "node:net";
@@ -128,6 +128,13 @@ function listening(server: Server, address: string, log: Log, start: () => void)
 
 /** A file that a killed daemon left is removed; one that somebody answers on is not. */
 async function removeDeadSocket(path: string): Promise<void> {
+  const found = await lstat(path).catch(() => null);
+  if (found !== null && !found.isSocket() && !found.isSymbolicLink()) {
+    throw failure(
+      "unavailable",
+      `cannot listen on ${path} for the Engine API: the path exists and is not a socket; move it away or choose another -H`,
+    );
+  }
   if (await answers(path)) {
     throw failure(
       "unavailable",

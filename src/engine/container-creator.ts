@@ -128,8 +128,8 @@ export class ContainerCreator {
       }
       table.publish(container.id, "create", {});
     } catch (error) {
-      await context.records.remove(container.id);
       await volumes.detach(container, false);
+      await context.records.remove(container.id);
       table.drop(entry);
       throw withInvalid(error);
     }

@@ -24,6 +24,7 @@ import { createEventLog, type EventLog } from "./event-log.ts";
 import { execUser, type ReadContainerFile } from "./exec-user.ts";
 import { Execs } from "./execs.ts";
 import { KeyedQueue } from "./keyed-queue.ts";
+import { withCurrentPaths } from "./mount-points.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
 import { patientCore } from "./patient-core.ts";
 import { PendingAttachments } from "./pending-attachments.ts";
@@ -86,6 +87,8 @@ export interface Engine {
   /** Told each time the core is there and what it has is known. The returned function ends it. */
   onReady(listener: () => void): () => void;
   close(): void;
+  /** Warnings for `docker info`. */
+  warnings(): readonly string[];
   /** All that can be refused without making anything: image, platform, user, mounts, log driver. */
   check(request: ContainerRequest): Promise<void>;
   create(request: ContainerRequest): Promise<Container>;
@@ -128,6 +131,8 @@ class NativeEngine implements Engine {
   /** While we learn what a core that just connected has: nothing new is made before that is known. */
   #meeting: Promise<void> = Promise.resolve();
   #hasMet = false;
+  /** The process ids of running containers that the data root has no record of, by container id. */
+  readonly #unrecorded = new Map<string, number>();
   readonly #readyListeners = new Set<() => void>();
 
   constructor(options: EngineOptions) {
@@ -182,8 +187,10 @@ class NativeEngine implements Engine {
   }
 
   async open(): Promise<void> {
-    for (const container of await this.#options.records.load()) {
-      this.#table.add(container);
+    const { records, volumes } = this.#options;
+    for (const stored of await records.load()) {
+      const directory = records.directoryOf(stored.id);
+      this.#table.add(withCurrentPaths(stored, directory, volumes.mountpointOf));
     }
     await this.volumes.open();
     this.#options.images.setUses((imageId) =>
@@ -241,6 +248,15 @@ class NativeEngine implements Engine {
 
   close(): void {
     for (const forget of this.#forget) forget();
+  }
+
+  warnings(): readonly string[] {
+    return [...this.#unrecorded]
+      .filter(([id]) => this.#table.find(id) === undefined)
+      .map(
+        ([id, pid]) =>
+          `WARNING: container ${id} is running (process ${pid}), but the data root has no record of it.\n         Check that --data-root is correct and mounted, or end the process.`,
+      );
   }
 
   async check(request: ContainerRequest): Promise<void> {
@@ -356,15 +372,18 @@ class NativeEngine implements Engine {
     const idle = entries.filter((entry) => entry.busy === 0 && !users.includes(entry));
     const { containers } = await native.call("list", {});
     const there = new Map(containers.map((item) => [item.containerId, item]));
+    this.#unrecorded.clear();
     for (const item of containers) {
       const entry = this.#table.find(item.containerId);
       if (entry !== undefined) {
         if (entry.container.host === undefined) await this.#tasks.take(entry, item);
         continue;
       }
-      // Its record went first, or never came: nobody will ever ask for it.
-      log.warn({ containerId: item.containerId }, "removing a container without a record");
-      const { containerId } = item;
+      // Its record may be in another data root, or on a disk that is not mounted yet. Only one that never ran has no data.
+      const { containerId, status, pid } = item;
+      log.warn({ containerId, status }, "the core has a container without a record");
+      if (status === "running" || status === "paused") this.#unrecorded.set(containerId, pid);
+      if (item.startedAtMs !== null || this.#unrecorded.has(containerId)) continue;
       await native.call("delete", { containerId, force: true }).catch((error: unknown) => {
         if (!isNative(error, "not-found")) throw error;
       });
@@ -380,6 +399,7 @@ class NativeEngine implements Engine {
   }
 
   async #exited(id: string, exit: NativeExit): Promise<void> {
+    this.#unrecorded.delete(id);
     const entry = this.#table.find(id);
     if (entry === undefined) return;
     const { host } = entry.container;

@@ -1,6 +1,6 @@
 /** Mounts of a container: the requested ones, and a volume for each of its image's VOLUMEs. */
 import { createHash } from "node:crypto";
-import type { MountPoint } from "../model/container.ts";
+import type { Container, MountPoint } from "../model/container.ts";
 import type { Mount } from "../model/task.ts";
 
 /** Every mount of a container. Volumes have a name: one without is given its own, the same whenever it is asked again. */
@@ -18,6 +18,23 @@ export function mountPointsOf(
     const source = mount.source ?? own;
     return { ...mount, source, isAnonymous: mount.source === null, hostPath: hostPathOf(source) };
   });
+}
+
+/** Recomputes the paths of a stored container, because the data root may have moved since its record was written. */
+export function withCurrentPaths(
+  container: Container,
+  directory: string,
+  hostPathOf: (volume: string) => string,
+): Container {
+  return {
+    ...container,
+    logPath: container.logPath === "" ? "" : `${directory}/${container.id}-json.log`,
+    mounts: container.mounts.map((mount) =>
+      mount.kind === "volume" && mount.source !== null
+        ? { ...mount, hostPath: hostPathOf(mount.source) }
+        : mount,
+    ),
+  };
 }
 
 function imageVolume(target: string): Mount {

@@ -97,13 +97,13 @@ export async function prepareCreate(
 /** The mounts as the core takes them: every source is a path of the host that is there. */
 async function openMounts(
   { host, volumes }: Pick<CreateContext, "host" | "volumes">,
-  container: Pick<Container, "id" | "mounts">,
+  container: Pick<Container, "id" | "host" | "mounts">,
   layers: readonly string[],
 ): Promise<readonly Mount[]> {
   const opened: Mount[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {
-      opened.push({ ...mount, source: await volumes.attach(container.id, mount, layers) });
+      opened.push({ ...mount, source: await volumes.attach(container, mount, layers) });
     } else if (mount.kind === "bind") {
       const source = await host.bindSource(mount.source ?? "");
       if (mount.createSource) await host.createBindSource(source);

@@ -204,8 +204,8 @@ export class TaskContainers {
   ): Promise<void> {
     const { records, volumes, table } = this.#options;
     const { id } = entry.container;
-    await records.remove(id);
     await volumes.detach(entry.container, keepsVolumes);
+    await records.remove(id);
     if (event !== null) table.publish(id, event, {});
     table.drop(entry);
   }

@@ -275,12 +275,12 @@ export class UserContainers {
     try {
       await runs.delete(entry);
       await networks.release(id);
+      await volumes.detach(entry.container, keepsVolumes);
       await records.remove(id);
     } finally {
       entry.removing = false;
     }
     attachments.end(id);
-    await volumes.detach(entry.container, keepsVolumes);
     table.publish(id, "destroy", {});
     table.drop(entry);
     this.#lives.delete(id);

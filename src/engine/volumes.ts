@@ -1,7 +1,7 @@
 /** The volumes of one machine: made when they are asked for, mounted while a container has them, kept until they are removed. */
 import { randomBytes } from "node:crypto";
 import type { Clock } from "../lib/clock.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container, MountPoint } from "../model/container.ts";
 import {
@@ -14,7 +14,10 @@ import {
 } from "../model/volume.ts";
 import type { EventLog } from "./event-log.ts";
 import { KeyedQueue } from "./keyed-queue.ts";
-import type { VolumeStore } from "./volume-store.ts";
+import type { FillRequest, VolumeStore } from "./volume-store.ts";
+
+/** The id of a container that starts or runs, or a token for a copy. */
+type Holder = string | symbol;
 
 export interface VolumesOptions {
   readonly store: VolumeStore;
@@ -26,22 +29,28 @@ export interface VolumesOptions {
 }
 
 export class Volumes {
+  /** The entries of the volumes' directory that were not volumes when it was opened. */
+  foreignPaths: readonly string[] = [];
   readonly #options: VolumesOptions;
   readonly #volumes = new Map<string, Volume>();
   /** By volume: two containers that start together fill it once. */
   readonly #turns = new KeyedQueue();
+  /** By volume. A volume stays mounted while it has a holder. */
+  readonly #holders = new Map<string, Set<Holder>>();
 
   constructor(options: VolumesOptions) {
     this.#options = options;
   }
 
-  /** Call it when all containers are known: what one left behind when the process died goes now. */
+  /** Call it when all containers are known. */
   async open(): Promise<void> {
-    for (const volume of await this.#options.store.load()) {
-      const { name, containerId } = volume;
-      if (containerId === null || this.#users(name).length > 0) this.#volumes.set(name, volume);
-      else await this.#options.store.remove(volume);
+    const { volumes, foreign } = await this.#options.store.load();
+    for (const volume of volumes) {
+      // An anonymous volume without its container may have been restored from a backup. It stays until it is removed or pruned.
+      const containerId = this.#users(volume.name).length > 0 ? volume.containerId : null;
+      this.#volumes.set(volume.name, { ...volume, containerId });
     }
+    this.foreignPaths = foreign;
   }
 
   list(): readonly Volume[] {
@@ -91,8 +100,14 @@ export class Volumes {
       await this.#turns.take(name, async () => {
         const volume = this.#volumes.get(name);
         if (volume === undefined || this.#users(name).length > 0) return;
-        bytes += await this.#options.store.bytes(volume);
-        await this.#delete(volume);
+        const size = await this.#options.store.bytes(volume);
+        try {
+          await this.#delete(volume);
+        } catch (error) {
+          if (!(error instanceof ShoalError && error.code === "conflict")) throw error;
+          return this.#options.log.warn({ volume: name, error: error.message }, "not pruned");
+        }
+        bytes += size;
         removed.push(name);
       });
     }
@@ -103,31 +118,39 @@ export class Volumes {
     return this.#options.store.bytes(volume);
   }
 
-  /** Makes, mounts and fills the volume that a container's mount names; `layers` are its image's. Answers the path that is mounted. */
-  async prepare(
-    containerId: string,
-    mount: MountPoint,
-    layers: readonly string[],
-  ): Promise<string> {
-    const { store } = this.#options;
-    const { driver, spec } = volumeOfMount(mount.source ?? "", mount.volume);
-    return await this.#turns.take(spec.name, async () => {
-      if (!this.#volumes.has(spec.name)) validateMountedVolume(driver, spec);
-      const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
-      const volume = await this.#make({ ...spec, labels }, mount.isAnonymous ? containerId : null);
-      await store.mount(volume);
-      const { noCopy = false, subpath = "" } = mount.volume ?? {};
-      if (subpath !== "") return await store.pathWithin(volume, subpath);
-      if (!noCopy) await store.fill(volume, layers, mount.target);
-      return volume.mountpoint;
+  /** Creates the volume that a new container's mount names, and fills it from the image's `layers`. */
+  async prepare(containerId: string, mount: MountPoint, layers: readonly string[]): Promise<void> {
+    await this.#turns.take(mount.source ?? "", async () => {
+      const volume = await this.#makeFor(containerId, mount);
+      if (mount.volume?.noCopy) return;
+      const { store } = this.#options;
+      const { subpath = "" } = mount.volume ?? {};
+      try {
+        await store.mount(volume);
+        // A wrong subpath fails the start, not the creation: another container may create it in between.
+        const found = subpath === "" || (await store.pathWithin(volume, subpath).catch(() => null));
+        if (found !== null) await this.#open(volume, mount, layers, "empty");
+      } finally {
+        await this.#unmountIdle(volume, null);
+      }
     });
   }
 
-  /** As `prepare`, for a container that starts now. */
-  async attach(containerId: string, mount: MountPoint, layers: readonly string[]): Promise<string> {
-    const path = await this.prepare(containerId, mount, layers);
-    this.#publish("mount", mount.source ?? "", {
-      container: containerId,
+  /** Mounts a volume for a container that starts now, and returns the path to bind. A task's volume is created and filled here. */
+  async attach(
+    container: Pick<Container, "id" | "host">,
+    mount: MountPoint,
+    layers: readonly string[],
+  ): Promise<string> {
+    const name = mount.source ?? "";
+    const path = await this.#turns.take(name, async () => {
+      const volume = await this.#makeFor(container.id, mount);
+      this.#holdersOf(name).add(container.id);
+      const when = container.host === undefined ? "empty" : "interrupted";
+      return await this.#open(volume, mount, layers, when);
+    });
+    this.#publish("mount", name, {
+      container: container.id,
       destination: mount.target,
       propagation: "",
       "read/write": String(!mount.readOnly),
@@ -135,42 +158,93 @@ export class Volumes {
     return path;
   }
 
-  /** Mounts the volumes of a container that does not run, until the result is called. */
+  /** Mounts the volumes of a container that does not run, until the result is called. Throws when one cannot be mounted. */
   async hold(container: Container): Promise<() => Promise<void>> {
-    await this.#eachOf(container, (volume) => this.#options.store.mount(volume));
-    return () => this.#eachOf(container, (volume) => this.#unmountIdle(volume, container));
+    const holder = Symbol("copy");
+    const release = () => this.#eachOf(container, (volume) => this.#unmountIdle(volume, holder));
+    for (const { kind, source } of container.mounts) {
+      const volume = kind === "volume" ? this.#volumes.get(source ?? "") : undefined;
+      if (volume === undefined) continue;
+      this.#holdersOf(volume.name).add(holder);
+      try {
+        await this.#turns.take(volume.name, () => this.#options.store.mount(volume));
+      } catch (error) {
+        await release();
+        throw error;
+      }
+    }
+    return release;
   }
 
   /** After a run of a container that stays: its volumes are unmounted where no other container runs with them. */
   async rest(container: Container): Promise<void> {
     await this.#eachOf(container, async (volume) => {
       this.#publish("unmount", volume.name, { container: container.id });
-      await this.#unmountIdle(volume, container);
+      await this.#unmountIdle(volume, container.id);
     });
   }
 
-  /** Unmounts it unless another container than this one runs with it. */
-  async #unmountIdle(volume: Volume, container: Container): Promise<void> {
-    const others = this.#users(volume.name).filter(({ id }) => id !== container.id);
-    if (others.some(({ state }) => state === "running")) return;
-    await this.#options.store.unmount(volume);
-  }
-
-  /** After a container went: its volumes are unmounted where no other has them, and anonymous ones go with it unless they are kept. */
+  /** Call it before the container's record is removed. Its anonymous volumes are removed with it unless they are kept. */
   async detach(container: Container, keepsAnonymous: boolean): Promise<void> {
     await this.#eachOf(container, async (volume) => {
       const { name } = volume;
-      // One that a user made was unmounted at the end of its last run.
+      // A user's container published this event at the end of its last run.
       if (container.host === undefined) this.#publish("unmount", name, { container: container.id });
+      await this.#unmountIdle(volume, container.id);
+      if (volume.containerId !== container.id) return;
       const [heir] = this.#users(name).filter(({ id }) => id !== container.id);
-      const isOwner = volume.containerId === container.id;
-      if (heir === undefined && isOwner && !keepsAnonymous) return await this.#delete(volume);
-      if (heir === undefined) await this.#options.store.unmount(volume);
-      if (!isOwner) return;
+      if (heir === undefined && !keepsAnonymous) return await this.#delete(volume);
       const kept = { ...volume, containerId: keepsAnonymous ? null : (heir?.id ?? null) };
       await this.#options.store.save(kept);
       this.#volumes.set(name, kept);
     });
+  }
+
+  async #makeFor(containerId: string, mount: MountPoint): Promise<Volume> {
+    const { driver, spec } = volumeOfMount(mount.source ?? "", mount.volume);
+    if (!this.#volumes.has(spec.name)) validateMountedVolume(driver, spec);
+    const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
+    return await this.#make({ ...spec, labels }, mount.isAnonymous ? containerId : null);
+  }
+
+  /** Mounts and fills a volume, and returns the path that the mount selects in it. */
+  async #open(
+    volume: Volume,
+    mount: MountPoint,
+    layers: readonly string[],
+    when: FillRequest["when"],
+  ): Promise<string> {
+    const { store } = this.#options;
+    const { noCopy = false, subpath = "" } = mount.volume ?? {};
+    await store.mount(volume);
+    const directory = subpath === "" ? volume.mountpoint : await store.pathWithin(volume, subpath);
+    // A tmpfs starts empty, with the owner and mode of its options.
+    const copies = !noCopy && volume.options["type"] !== "tmpfs";
+    await store.fill(volume, {
+      directory,
+      layers,
+      path: mount.target,
+      when: copies ? when : "never",
+    });
+    return directory;
+  }
+
+  /** Ends the hold of `leaving`, and unmounts the volume unless another container or a copy uses it. */
+  async #unmountIdle(volume: Volume, leaving: Holder | null): Promise<void> {
+    const holders = this.#holdersOf(volume.name);
+    if (leaving !== null) holders.delete(leaving);
+    if (holders.size > 0) return;
+    this.#holders.delete(volume.name);
+    // A container that outlived the last daemon is not among the holders.
+    const users = this.#users(volume.name);
+    if (users.some(({ id, state }) => id !== leaving && state === "running")) return;
+    await this.#options.store.unmount(volume);
+  }
+
+  #holdersOf(name: string): Set<Holder> {
+    const holders = this.#holders.get(name) ?? new Set();
+    this.#holders.set(name, holders);
+    return holders;
   }
 
   async #eachOf(container: Container, act: (volume: Volume) => Promise<void>): Promise<void> {
@@ -185,7 +259,7 @@ export class Volumes {
           // The container has ended all the same; the volume is still listed, and can be removed later.
           this.#options.log.warn(
             { volume: source, error: messageOf(error) },
-            "letting a volume go",
+            "releasing a volume failed",
           );
         });
     }

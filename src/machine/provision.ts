@@ -223,6 +223,7 @@ export class Machines {
       }
       if (record === null) {
         if (!force && !(await this.store.names()).includes(name)) await this.store.get(name);
+        await this.store.refuseForeign(name);
       } else {
         try {
           await this.faults.heal([name]);

@@ -110,12 +110,29 @@ export class MachineStore {
   /** Durable when it returns: written beside, synced, renamed over, directory synced. */
   async save(record: MachineRecord): Promise<void> {
     const directory = this.directory(record.name);
+    await this.refuseForeign(record.name);
     await mkdir(directory, { recursive: true, mode: 0o711 });
     await saveAtomically(join(directory, "machine.json"), `${JSON.stringify(record, null, 2)}\n`);
   }
+  /** Throws `conflict` when the machine's directory has files but no trace of a record, as those of docker-machine have. */
+  async refuseForeign(name: string): Promise<void> {
+    const directory = this.directory(name);
+    const entries = await readdir(directory).catch((): string[] => []);
+    if (entries.length === 0 || entries.some((entry) => entry.startsWith("machine.json"))) return;
+    throw failure(
+      "conflict",
+      `machine ${name}: ${directory} has no machine.json, so Shoal cannot tell that it created these files; move or remove the directory yourself`,
+    );
+  }
   /** Forgets the machine and everything below its directory. Fine when it is not there. */
   async forget(name: string): Promise<void> {
-    await rm(this.directory(name), { recursive: true, force: true });
+    const directory = this.directory(name);
+    // The record goes last, so that an interrupted removal can be repeated.
+    for (const entry of await readdir(directory).catch((): string[] => [])) {
+      if (entry === "machine.json") continue;
+      await rm(join(directory, entry), { recursive: true, force: true });
+    }
+    await rm(directory, { recursive: true, force: true });
   }
 
   /** The shared network; null before the first machine. */

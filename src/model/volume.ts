@@ -33,6 +33,10 @@ const neededBy: Readonly<Record<string, readonly string[]>> = {
   o: ["device", "type"],
 };
 
+export function isVolumeName(name: string): boolean {
+  return name.length <= nameLengthMax && namePattern.test(name);
+}
+
 /** Throws ShoalError in docker's words: unknown drivers are "not-found", everything else "invalid". */
 export function validateVolume(driver: string, spec: VolumeSpec): void {
   if (spec.name.length < 2) {
@@ -52,7 +56,7 @@ export function validateMountedVolume(driver: string, { name, options }: VolumeS
       `create ${name}: error looking up volume plugin ${driver}: plugin "${driver}" not found`,
     );
   }
-  if (name.length > nameLengthMax || !namePattern.test(name)) {
+  if (!isVolumeName(name)) {
     throw failure(
       "invalid",
       `create ${name}: "${name}" includes invalid characters for a local volume name, only "[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, use absolute path`,

@@ -48,9 +48,15 @@ test("a living daemon keeps its socket, also behind a link", async () => {
   expect(readlinkSync(link())).toBe(other);
 });
 
-test("what nobody answers on is replaced: a link to nowhere, our own of before a crash", async () => {
+test("the operator's link to a daemon that is down stays", async () => {
+  symlinkSync(join(folder, "podman.sock"), link());
+  await (await linkDockerSocket(await listen("shoal.sock"), link(), silentLog))();
+  expect(readlinkSync(link())).toBe(join(folder, "podman.sock"));
+});
+
+test("a link that an earlier Shoal left is replaced", async () => {
   const ours = await listen("shoal.sock");
-  for (const before of [join(folder, "gone.sock"), ours]) {
+  for (const before of [join(folder, "gone/shoal.sock"), ours]) {
     symlinkSync(before, link());
     const remove = await linkDockerSocket(ours, link(), silentLog);
     expect(readlinkSync(link())).toBe(ours);

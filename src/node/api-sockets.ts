@@ -1,7 +1,7 @@
 /** Where the Engine API is served: its sockets with their group, and docker's usual path as a link to ours. */
 import { chown, lstat, mkdir, readFile, readlink, symlink, unlink } from "node:fs/promises";
 import { connect } from "node:net";
-import { dirname, resolve } from "node:path";
+import { basename, dirname, resolve } from "node:path";
 import type { ApiServer } from "../api/server.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -92,7 +92,9 @@ export async function linkDockerSocket(
     if (!(await isOurs())) {
       const present = await lstat(path).catch(() => null);
       if (present !== null) {
-        const isSocket = present.isSocket() || present.isSymbolicLink();
+        // A link to another program's socket was made by the operator, and stays while that program is down.
+        const linked = present.isSymbolicLink() ? basename(await readlink(path)) : null;
+        const isSocket = present.isSocket() || linked === "shoal.sock";
         if (!isSocket || (await answers(path))) {
           log.info({ path }, "another daemon's socket is left as it is");
           return async () => {};

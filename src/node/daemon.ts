@@ -1,6 +1,6 @@
 /** The composition root: opens every part of a node, hands each what it needs, and closes them in turn. */
 import { createHash } from "node:crypto";
-import { mkdir, rm, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createApiServer } from "../api/server.ts";
 import type { ImageStore } from "../image/image-store.ts";
@@ -101,8 +101,8 @@ export async function startDaemon(
   swarm.onManager((manager) => metrics?.follow(manager));
 
   const info = async () => {
-    const copies = await copiesAside(dataRoot);
-    return systemInfo({ engineId, config, host, native, startedAtMs, copies });
+    const [copies, warnings] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
+    return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings });
   };
   const registry = createRegistryBackend(registries, pulledImages, (name) => pinOf(swarm, name));
   const builds = await openBuilder({
@@ -151,7 +151,7 @@ export async function startDaemon(
   const closeRegistry = await openRegistry({
     ...{ config, repositories, images, client: registries, swarm, clock, log },
   });
-  if (config.pidFile !== null) await writeFile(config.pidFile, `${process.pid}\n`);
+  const removePidFile = await writePidFile(config.pidFile);
   log.info({ hosts: config.hosts, version }, "API listening");
   return {
     async stop() {
@@ -167,8 +167,18 @@ export async function startDaemon(
       native.close();
       supervisor.close();
       await unlock();
-      if (config.pidFile !== null) await rm(config.pidFile, { force: true });
+      await removePidFile();
     },
+  };
+}
+
+/** Returns a function that removes the file, unless another process has written it since. */
+async function writePidFile(path: string | null): Promise<() => Promise<void>> {
+  if (path === null) return async () => {};
+  const text = `${process.pid}\n`;
+  await writeFile(path, text);
+  return async () => {
+    if ((await readFile(path, "utf8").catch(() => null)) === text) await rm(path, { force: true });
   };
 }
 

@@ -31,6 +31,7 @@ import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { uplinkPrefix } from "../overlay-net/plan.ts";
 import { createNodeNetworks, type NodeNetworks } from "../worker/node-networks.ts";
 import { type Config, version } from "./config.ts";
+import { surveyDataRoot } from "./data-root-warnings.ts";
 import { defaultPools, openLocalNetwork } from "./local-network.ts";
 import { OwnNetworks } from "./own-networks.ts";
 import { placeManagers } from "./place-managers.ts";
@@ -63,6 +64,8 @@ export interface NodeEngine {
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
   readonly publish: EventLog["publish"];
+  /** Warnings for `docker info`. */
+  warnings(): Promise<readonly string[]>;
 }
 
 /** Starts the core, and opens all that containers need. */
@@ -124,6 +127,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     defaults: config.containerDefaults,
   });
   await engine.open();
+  const foreignFiles = await surveyDataRoot(dataRoot, engine.volumes.foreignPaths, log);
   const files = createContainerFiles({
     native: patient,
     images,
@@ -151,6 +155,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     files,
     commit,
     publish,
+    warnings: async () => [...engine.warnings(), ...(await foreignFiles())],
   };
 }
 

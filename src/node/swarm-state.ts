@@ -7,6 +7,8 @@ import { type LockableKeyFile, nodeKeyFile } from "../io/cluster/node-key-file.t
 import { removeDurably, writeFileAtomic } from "../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { copyDurably, partSuffix } from "../io/files/copy-durably.ts";
+import { ownEntries } from "../io/files/own-files.ts";
+import { removeIfEmpty } from "../io/files/remove-tree.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import type { NodeRole } from "../model/node.ts";
@@ -78,7 +80,7 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
     async removeOtherLogs(raftId) {
       // First the keys: what of the files is not overwritten on the device is unreadable then.
       if (raftId === null) await keyFile.saveDataKeys(null);
-      for (const name of await readdir(root).catch(() => [] as string[])) {
+      for (const name of await ownEntries(root, "swarm")) {
         if (name.startsWith("raft-") && name !== `raft-${raftId}`) {
           await removeDurably(join(root, name));
         }
@@ -114,7 +116,15 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
     async erase() {
       // The state goes first: without it the rest means nothing.
       await removeDurably(statePath);
-      await removeDurably(root);
+      for (const name of await ownEntries(certificates, "swarm/certificates")) {
+        await removeDurably(join(certificates, name));
+      }
+      for (const name of await ownEntries(root, "swarm")) {
+        if (name !== "certificates") await removeDurably(join(root, name));
+      }
+      // Files that the operator keeps here stay, and so does a disk that is mounted here.
+      await removeIfEmpty(certificates);
+      await removeIfEmpty(root);
       keyFile.forget();
     },
   };

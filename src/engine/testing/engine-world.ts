@@ -118,7 +118,7 @@ export class EngineWorld {
   #volumeStore(): VolumeStore {
     const { volumes } = this;
     return {
-      load: async () => [...volumes.values()],
+      load: async () => ({ volumes: [...volumes.values()], foreign: [] }),
       mountpointOf: (name) => `/volumes/${name}`,
       save: async (volume) => void volumes.set(volume.name, volume),
       remove: async ({ name }) => void volumes.delete(name),

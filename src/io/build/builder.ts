@@ -57,8 +57,9 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
 
 /** Containers of builds that a crash of the daemon ended. */
 async function removeLeftContainers({ containers, control, log }: BuilderOptions): Promise<void> {
-  for (const { id, labels } of await containers()) {
-    if (labels[buildLabel] === undefined) continue;
+  for (const { id, spec } of await containers()) {
+    // A label that a user's container inherits from its image does not count.
+    if (spec.labels[buildLabel] === undefined) continue;
     await control.remove(id, { force: true, volumes: true }).catch((error: unknown) => {
       log.warn({ id, error: messageOf(error) }, "removing the container of an ended build failed");
     });

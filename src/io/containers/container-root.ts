@@ -1,9 +1,11 @@
 /** The root of a container for somebody outside: of one that does not run it is mounted, with its volumes, for as long as that takes. */
-import { mkdir, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import type { Container } from "../../model/container.ts";
+import type { Container, MountPoint } from "../../model/container.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
 import { detachAllBelow, mountFileSystem } from "../files/mount.ts";
+import { removeIfEmpty } from "../files/remove-tree.ts";
+import { volumeSubpath } from "./volume-store.ts";
 
 export interface ContainerRoot {
   readonly path: string;
@@ -36,42 +38,46 @@ export class ContainerRoots {
     this.#cleaned ??= this.#clean();
     await this.#cleaned;
     const release = await this.#options.holdVolumes(container);
-    const target = await mkdtemp(join(this.#options.directory, "root-"));
-    const work = await this.#workOf(container);
+    let target: string | null = null;
+    let work: string | null = null;
     const close = async () => {
-      // After a client went in mid-archive the core may still be unpacking.
-      await detachAllBelow(target);
-      await rm(target, { recursive: true });
-      await rm(work, { recursive: true });
-      await release();
+      try {
+        if (target !== null) await removeMountPoint(target);
+        if (work !== null) await rm(work, { recursive: true, force: true });
+      } finally {
+        await release();
+      }
     };
     try {
+      target = await mkdtemp(join(this.#options.directory, "root-"));
+      work = await this.#workOf(container);
       await this.#mount(container, target, work);
+      return { path: target, close };
     } catch (error) {
       await close();
       throw error;
     }
-    return { path: target, close };
   }
 
   async #mount(container: Container, target: string, work: string): Promise<void> {
     const { layersOf, rootfsOf } = this.#options;
-    const escaped = (path: string) => path.replaceAll(/[\\:,]/g, (found) => `\\${found}`);
-    const options = [
-      `lowerdir=${layersOf(container).toReversed().map(escaped).join(":")}`,
-      `upperdir=${escaped(`${rootfsOf(container)}/upper`)}`,
-      `workdir=${escaped(work)}`,
-    ];
-    await mountFileSystem({ type: "overlay", source: "overlay", target, options });
+    // The names are short because all options must fit in one page.
+    const layers = layersOf(container).toReversed();
+    for (const [index, layer] of layers.entries()) await symlink(layer, join(work, String(index)));
+    await symlink(`${rootfsOf(container)}/upper`, join(work, "upper"));
+    await mkdir(join(work, "work"));
+    const lower = `lowerdir=${[...layers.keys()].join(":")}`;
+    const options = [lower, "upperdir=upper", "workdir=work", "private"];
+    await mountFileSystem({ type: "overlay", source: "overlay", target, options }, work);
     const mounts = container.mounts.toSorted((a, b) => a.target.length - b.target.length);
-    for (const { kind, source, hostPath, target: path } of mounts) {
-      const from = hostPath ?? source;
-      if (kind === "tmpfs" || from === null) continue;
-      const found = await stat(from).catch(() => null);
-      // A directory that its first start makes is not there yet.
-      if (found === null) continue;
-      const place = await placeOf(target, path, found.isDirectory());
-      await mountFileSystem({ type: "none", source: from, target: place, options: ["rbind"] });
+    for (const mount of mounts) {
+      const source = await sourceOf(mount);
+      const found = source === null ? null : await stat(source).catch(() => null);
+      // A source that the first start creates does not exist yet.
+      if (source === null || found === null) continue;
+      const place = await placeOf(target, mount.target, found.isDirectory());
+      const bind = [mount.nonRecursive ? "bind" : "rbind", "rprivate"];
+      await mountFileSystem({ type: "none", source, target: place, options: bind });
     }
   }
 
@@ -82,13 +88,27 @@ export class ContainerRoots {
     return await mkdtemp(join(dirname(rootfs), "work-"));
   }
 
-  /** A daemon that was killed left its mounts. */
+  /** Removes the mounts that a killed daemon left. */
   async #clean(): Promise<void> {
     const { directory } = this.#options;
-    await detachAllBelow(directory);
-    await rm(directory, { recursive: true, force: true });
     await mkdir(directory, { recursive: true, mode: 0o700 });
+    for (const name of await readdir(directory)) {
+      if (/^root-[A-Za-z0-9]{6}$/.test(name)) await removeMountPoint(join(directory, name));
+    }
   }
+}
+
+async function removeMountPoint(path: string): Promise<void> {
+  // After a client disconnects in the middle of an archive, the core may still be unpacking.
+  await detachAllBelow(path);
+  await removeIfEmpty(path);
+}
+
+/** The path on the host that a mount shows; null for a tmpfs. */
+async function sourceOf({ kind, source, hostPath, volume }: MountPoint): Promise<string | null> {
+  if (kind === "tmpfs") return null;
+  if (hostPath === null || !volume?.subpath) return hostPath ?? source;
+  return await volumeSubpath(hostPath, volume.subpath);
 }
 
 /** The place below `root` that `path` means; it is made where it is missing. */

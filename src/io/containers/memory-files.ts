@@ -1,8 +1,10 @@
 /** Files in memory, for containers' secrets and configs: on a file system of their own below EXEC_ROOT, which no disk holds. */
-import { chmod, chown, mkdir, readdir, rm, writeFile } from "node:fs/promises";
+import { chmod, chown, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerFile } from "../../engine/container-records.ts";
-import { isMounted, mountFileSystem } from "../files/mount.ts";
+import { mountAt, mountFileSystem } from "../files/mount.ts";
+import { ownEntries } from "../files/own-files.ts";
+import { removeTree } from "../files/remove-tree.ts";
 
 export interface MemoryFiles {
   /** Writes the files of a container anew; answers the path of each, in order. */
@@ -48,12 +50,8 @@ export function createMemoryFiles(directory: string): MemoryFiles {
       await rm(join(directory, containerId), { recursive: true, force: true });
     },
     async keepOnly(containerIds) {
-      const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
-        if (error.code === "ENOENT") return [];
-        throw error;
-      });
-      for (const name of names) {
-        if (!containerIds.has(name)) await rm(join(directory, name), { recursive: true });
+      for (const name of await ownEntries(directory, "containers")) {
+        if (!containerIds.has(name)) await removeTree(join(directory, name));
       }
     },
   };
@@ -61,7 +59,7 @@ export function createMemoryFiles(directory: string): MemoryFiles {
 
 async function mountUnlessThere(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
-  if (await isMounted(directory)) return;
+  if ((await mountAt(directory)) !== null) return;
   await mountFileSystem({
     type: "tmpfs",
     source: "tmpfs",

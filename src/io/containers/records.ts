@@ -1,5 +1,5 @@
 /** Container records under DATA_ROOT/containers/ID/config.json, with the container's own files beside. */
-import { mkdir, readdir, rename, rm, statfs, writeFile } from "node:fs/promises";
+import { lstat, mkdir, rename, rm, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerRecords } from "../../engine/container-records.ts";
 import { failure } from "../../lib/errors.ts";
@@ -12,11 +12,14 @@ import {
   writeChecked,
   writeCheckedQuickly,
 } from "../files/checked-json.ts";
+import { entriesOf, ownEntries } from "../files/own-files.ts";
+import { refuseIfMounted, removeTree } from "../files/remove-tree.ts";
 import { makeBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
 import { SharedMemory } from "./shared-memory.ts";
 
-const idPattern = /^[0-9a-f]{64}$/;
+/** A creation that a crash interrupted leaves only these files. A directory with any other file may hold data, and stays. */
+const generatedFile = /^(?:config\.json\.tmp-\d+|hosts|hostname|resolv\.conf)$/;
 
 /** Records in `dataRoot`; what may be on no disk is kept below `execRoot`. */
 export function createContainerRecords(dataRoot: string, execRoot: string): ContainerRecords {
@@ -45,11 +48,15 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       await mkdir(root, { recursive: true, mode: 0o700 });
       await makeBaseLayer(baseLayer);
       const found: Container[] = [];
-      for (const name of await readdir(root)) {
-        const record = idPattern.test(name) ? await readChecked(configOf(name)) : null;
-        // Without its record a directory is what is left of a container that was being made or removed.
-        if (record === null) await rm(join(root, name), { recursive: true, force: true });
-        else found.push(checkContainer(record, configOf(name)));
+      for (const name of await ownEntries(root, "containers")) {
+        const entries = await entriesOf(directoryOf(name));
+        const isRemoved = name.endsWith(".removing");
+        if (!isRemoved && entries.includes("config.json")) {
+          found.push(checkContainer(await readChecked(configOf(name)), configOf(name)));
+        } else if (isRemoved || entries.every((entry) => generatedFile.test(entry))) {
+          // A leftover that cannot be removed is reported by `docker info`; it must not stop the daemon.
+          await removeLeftover(directoryOf(name)).catch(() => {});
+        }
       }
       await memory.keepOnly(new Set(found.map(({ id }) => id)));
       return found;
@@ -84,9 +91,10 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       return bavail * bsize;
     },
     async remove(containerId) {
+      const directory = directoryOf(containerId);
+      await refuseIfMounted(directory);
       await memory.remove(containerId);
       await shared.close(containerId);
-      const directory = directoryOf(containerId);
       // Out of the way first, so that a crash in the middle leaves nothing that looks like a container.
       const gone = join(root, `${containerId}.removing`);
       await rm(gone, { recursive: true, force: true });
@@ -108,6 +116,10 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       inTurn(containerId, () => records.writeInMemory(containerId, files)),
     remove: (containerId) => inTurn(containerId, () => records.remove(containerId)),
   };
+}
+
+async function removeLeftover(path: string): Promise<void> {
+  if ((await lstat(path)).isDirectory()) await removeTree(path);
 }
 
 function checkContainer(value: unknown, path: string): Container {

@@ -1,7 +1,7 @@
 /** Blobs that come from a registry or a node: each once at a time, resumed after a cut or a cancelled pull, kept only when size and digest are right. */
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { type FileHandle, mkdir, open, readdir, rm, stat } from "node:fs/promises";
+import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { type ContentStore, type Digest, hexOf } from "../../image/content-store.ts";
 import type { BlobSource, Descriptor } from "../../image/registry.ts";
@@ -9,6 +9,7 @@ import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
+import { ownEntries } from "../files/own-files.ts";
 import { abortable } from "./abortable.ts";
 import { persist } from "./persist.ts";
 
@@ -68,7 +69,7 @@ export class BlobFetcher {
   /** Removes parts that nobody came back for. */
   async clean(beforeMs: number): Promise<void> {
     const { directory } = this.#options;
-    for (const name of await readdir(directory)) {
+    for (const name of await ownEntries(directory, "images/incoming")) {
       const path = join(directory, name);
       if ((await stat(path)).mtimeMs < beforeMs) await rm(path, { force: true });
     }

@@ -1,11 +1,12 @@
 /** Blobs on disk under their digest: ROOT/sha256/HEX, written atomically, checked when read. */
 import { createHash } from "node:crypto";
-import { mkdir, open, readdir, readFile, rename, rm, stat } from "node:fs/promises";
+import { mkdir, open, readFile, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContentStore, Digest } from "../../image/content-store.ts";
 import { hexOf, isDigest } from "../../image/content-store.ts";
 import { failure } from "../../lib/errors.ts";
 import { removeDurably, syncDirectory, writeFileAtomic } from "../files/atomic-files.ts";
+import { ownEntries } from "../files/own-files.ts";
 
 /** Bytes of a blob that are read at a time. */
 const readBytes = 512 * 1024;
@@ -16,9 +17,9 @@ export async function openContentStore(root: string): Promise<ContentStore> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const known = new Set<Digest>();
   const writing = new Map<Digest, Promise<void>>();
-  for (const name of await readdir(directory)) {
+  for (const name of await ownEntries(directory, "images/blobs/sha256")) {
     if (isDigest(`sha256:${name}`)) known.add(`sha256:${name}`);
-    else await rm(join(directory, name), { recursive: true, force: true });
+    else await rm(join(directory, name), { force: true });
   }
   const path = (digest: Digest) => join(directory, hexOf(digest));
   const missing = (digest: Digest, error: unknown) => {

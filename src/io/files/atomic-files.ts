@@ -2,6 +2,7 @@
 import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { failure } from "../../lib/errors.ts";
+import { removeTree } from "./remove-tree.ts";
 
 /** Makes `path` hold `content`, durably, with `mode`; parent directories are made. */
 export async function writeFileAtomic(
@@ -75,7 +76,7 @@ export async function readJson(path: string): Promise<unknown> {
 
 /** Removes a file or a tree, durably; nothing there is fine. */
 export async function removeDurably(path: string): Promise<void> {
-  await rm(path, { recursive: true, force: true });
+  await removeTree(path);
   await syncDirectory(dirname(path)).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== "ENOENT") throw error;
   });

@@ -1,6 +1,7 @@
 /** Mounts of the host, by the programs that every distribution has for them. */
 import { execFile } from "node:child_process";
 import { readFile, realpath } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { failure } from "../../lib/errors.ts";
 
@@ -38,40 +39,77 @@ export async function syncFileSystem(path: string): Promise<void> {
   await runProgram("sync", ["-f", path], syncTimeoutMs);
 }
 
-/** True when something is mounted at `path` itself. */
-export async function isMounted(path: string): Promise<boolean> {
-  return (await mountsBelow(path)).includes(await realpath(path));
+/** A line of /proc/self/mountinfo. */
+export interface MountEntry {
+  readonly id: string;
+  readonly point: string;
+  readonly type: string;
+  readonly source: string;
 }
 
-/** Unmounts all that is mounted at `path` and below it, so that what is removed there is not what was mounted. */
+/** Returns the uppermost mount at `path` itself; null when it is not a mount point. */
+export async function mountAt(path: string): Promise<MountEntry | null> {
+  const real = await realpath(path);
+  return (await mountsBelow(real)).findLast(({ point }) => point === real) ?? null;
+}
+
+/** Unmounts everything at `path` and below it. Use it only where Shoal alone mounts. */
 export async function unmountAllBelow(path: string): Promise<void> {
-  for (const mounted of (await mountsBelow(path)).toReversed()) await unmountFileSystem(mounted);
+  for (const point of await topMounts(path)) await unmountTree(point, "--recursive");
 }
 
-/** As `unmountAllBelow`, also while somebody still writes there: for him it stays until he is done. */
+/** As `unmountAllBelow`, but a file system that is in use is detached now and released later. */
 export async function detachAllBelow(path: string): Promise<void> {
-  for (const mounted of (await mountsBelow(path)).toReversed()) {
-    await runProgram("umount", ["-l", "--", mounted], mountTimeoutMs);
-  }
+  for (const point of await topMounts(path)) await unmountTree(point, "--lazy");
 }
 
-/** In the order in which it was mounted; none where there is no such path. */
-async function mountsBelow(path: string): Promise<readonly string[]> {
-  // The kernel's table knows paths without links.
-  const real = await realpath(path).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === "ENOENT") return null;
-    throw error;
-  });
-  if (real === null) return [];
-  const text = await readFile("/proc/self/mountinfo", "utf8");
-  return text
+/** Unmounts the uppermost mount at `point` with its submounts. */
+export async function unmountTree(point: string, how: "--recursive" | "--lazy"): Promise<void> {
+  // In a bind of a shared mount, unmounting a submount would also unmount its original on the host.
+  await runProgram("mount", ["--make-rprivate", "--", point], mountTimeoutMs);
+  await runProgram("umount", [how, "--", point], mountTimeoutMs);
+}
+
+/** The mount points at or below `path` that are not inside another of them. */
+async function topMounts(path: string): Promise<readonly string[]> {
+  const points = (await mountsBelow(path)).map(({ point }) => point);
+  return points.filter((point) => !points.some((other) => point.startsWith(`${other}/`)));
+}
+
+/** Lists the mounts at `path` and below it, oldest first. `followsLink` applies to the last part of the path. */
+export async function mountsBelow(
+  path: string,
+  { followsLink }: { readonly followsLink: boolean } = { followsLink: true },
+): Promise<readonly MountEntry[]> {
+  // The kernel lists paths without links.
+  const resolved = await realpath(followsLink ? path : dirname(path)).catch(
+    (error: NodeJS.ErrnoException) => {
+      if (error.code === "ENOENT") return null;
+      throw error;
+    },
+  );
+  if (resolved === null) return [];
+  const real = followsLink ? resolved : join(resolved, basename(path));
+  const table = parseMounts(await readFile("/proc/self/mountinfo", "utf8"), real);
+  return table.filter(({ point }) => point === real || point.startsWith(`${real}/`));
+}
+
+/** Parses the lines of a mount table that mention `path`. */
+function parseMounts(table: string, path: string): readonly MountEntry[] {
+  const encode = (character: string) => `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`;
+  const decode = (field = "") =>
+    field.replaceAll(/\\([0-7]{3})/g, (_, octal: string) =>
+      String.fromCharCode(Number.parseInt(octal, 8)),
+    );
+  const escaped = path.replaceAll(/[ \t\n\\]/g, encode);
+  return table
     .split("\n")
-    .map((line) =>
-      (line.split(" ")[4] ?? "").replaceAll(/\\([0-7]{3})/g, (_, octal: string) =>
-        String.fromCharCode(Number.parseInt(octal, 8)),
-      ),
-    )
-    .filter((mounted) => mounted === real || mounted.startsWith(`${real}/`));
+    .filter((line) => line.includes(escaped))
+    .map((line) => {
+      const fields = line.split(" ");
+      const [type = "", source] = fields.slice(fields.indexOf("-", 6) + 1);
+      return { id: fields[0] ?? "", point: decode(fields[4]), type, source: decode(source) };
+    });
 }
 
 /** The output of the program. Throws ShoalError("invalid") with its error text. */

@@ -1,11 +1,12 @@
 /** Records of images beside their blobs: DATA_ROOT/images/records/HEX.json, checked when read. */
-import { mkdir, readdir, rm } from "node:fs/promises";
+import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type Digest, hexOf, isDigest } from "../../image/content-store.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
 import { syncDirectory } from "../files/atomic-files.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
+import { ownEntries } from "../files/own-files.ts";
 
 export interface LayerRecord {
   readonly diffId: Digest;
@@ -35,7 +36,7 @@ export class ImageRecords {
   async open(): Promise<readonly ImageRecord[]> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     const records: ImageRecord[] = [];
-    for (const file of await readdir(this.#root)) {
+    for (const file of await ownEntries(this.#root, "images/records")) {
       const path = join(this.#root, file);
       if (file.endsWith(".json")) records.push(checkRecord(await readChecked(path), path));
       else await rm(path, { force: true });

@@ -235,7 +235,7 @@ describe("load", () => {
 
   test("what a crash left is gone after the next start", async () => {
     await load(await good());
-    await mkdir(join(root, "images", "tmp", "half"), { recursive: true });
+    await mkdir(join(root, "images", "tmp", "c".repeat(16)), { recursive: true });
     await mkdir(join(root, "layers", "sha256", "b".repeat(64)), { recursive: true });
     store = await openStore();
     await expectOnly(1, 1);

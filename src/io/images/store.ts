@@ -36,6 +36,8 @@ import type { PushedTag } from "../../model/registry.ts";
 import { spoolArchive } from "../content/archive-spool.ts";
 import { diskError, isDiskFull } from "../files/disk-full.ts";
 import { unmountAllBelow } from "../files/mount.ts";
+import { ownEntries } from "../files/own-files.ts";
+import { removeTree } from "../files/remove-tree.ts";
 import { systemRandom } from "../host/system-random.ts";
 import { type Pack, withBlobs } from "../layers/layer-blobs.ts";
 import { readLayeredFile } from "../layers/layered-files.ts";
@@ -65,8 +67,10 @@ export interface ImageStoreOptions extends CatalogOptions {
 export async function openImageStore(options: ImageStoreOptions): Promise<ImageStore> {
   const temporaryRoot = join(options.dataRoot, "images", "tmp");
   // Left by a build that a crash ended.
-  await unmountAllBelow(temporaryRoot);
-  await rm(temporaryRoot, { recursive: true, force: true });
+  for (const name of await ownEntries(temporaryRoot, "images/tmp")) {
+    await unmountAllBelow(join(temporaryRoot, name));
+    await removeTree(join(temporaryRoot, name));
+  }
   await mkdir(temporaryRoot, { recursive: true, mode: 0o700 });
   return new DiskImageStore(options, await openImageCatalog(options), temporaryRoot);
 }

@@ -7,6 +7,8 @@ import { messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { syncDirectory } from "../files/atomic-files.ts";
+import { ownEntries } from "../files/own-files.ts";
+import { removeTree } from "../files/remove-tree.ts";
 
 /** Unpacks a layer into `destination`, checking the digest of its tar and, unless it is null, that of the archive (the core's `unpack`). */
 export type Unpack = (
@@ -107,12 +109,12 @@ export class LayerCache {
 
   /** Removes the layers that are not `used`. */
   async clean(used: (diffId: Digest) => boolean): Promise<void> {
-    for (const name of await readdir(this.#root)) {
+    for (const name of await ownEntries(this.#root, "layers/sha256")) {
       const diffId = `sha256:${name}`;
       if (used(diffId) || this.#unpacking.has(diffId)) continue;
       this.#sizes.delete(diffId);
       try {
-        await rm(join(this.#root, name), { recursive: true, force: true });
+        await removeTree(join(this.#root, name));
       } catch (error) {
         // Space that is not freed now is freed at the next start; the images are right either way.
         this.#log.warn({ layer: name, error: messageOf(error) }, "removing a layer failed");
@@ -129,7 +131,7 @@ export class LayerCache {
         () => true,
         () => false,
       );
-      if (left) await rm(destination, { recursive: true, force: true });
+      if (left) await removeTree(destination);
       const { bytes } = await this.#unpack(archive, diffId, destination, digest);
       await syncDirectory(this.#root);
       this.#sizes.set(diffId, bytes);

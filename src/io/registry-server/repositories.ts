@@ -1,6 +1,6 @@
 /** The repositories of this node's registry, DATA_ROOT/images/repositories: a file each, whose blobs lie in the store of images. */
 import { createHash } from "node:crypto";
-import { mkdir, readdir, rm } from "node:fs/promises";
+import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Digest } from "../../image/content-store.ts";
 import type { SharedBlobs } from "../../image/image-store.ts";
@@ -18,6 +18,7 @@ import { failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { removeDurably } from "../files/atomic-files.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
+import { ownEntries } from "../files/own-files.ts";
 import { copyKeptMs } from "./limits.ts";
 
 type Change = (repository: HostedRepository) => HostedRepository;
@@ -36,7 +37,7 @@ export class Repositories {
   /** Reads all of them. Throws naming the file that is damaged. */
   async open(): Promise<void> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
-    for (const file of await readdir(this.#root)) {
+    for (const file of await ownEntries(this.#root, "images/repositories")) {
       const path = join(this.#root, file);
       if (file.endsWith(".json")) this.#set(read(await readChecked(path), path));
       else await rm(path, { force: true });

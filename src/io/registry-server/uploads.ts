@@ -1,9 +1,10 @@
 /** Blobs on their way to this node's registry, DATA_ROOT/images/uploads: each may come in pieces and goes on after a cut or a restart. */
 import { createHash, type Hash, randomBytes } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { type FileHandle, mkdir, open, readdir, rm, stat } from "node:fs/promises";
+import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Digest } from "../../image/content-store.ts";
+import { ownEntries } from "../files/own-files.ts";
 import { blobBytesMax, uploadsMax } from "./limits.ts";
 import { Refusal } from "./refusal.ts";
 import { sha512OfFile } from "./sha512.ts";
@@ -106,7 +107,7 @@ export class Uploads {
 
   /** Removes uploads that nobody went on with since `beforeMs`. */
   async clean(beforeMs: number): Promise<void> {
-    for (const id of await readdir(this.#root).catch(() => [])) {
+    for (const id of await ownEntries(this.#root, "images/uploads")) {
       const { mtimeMs } = await stat(this.#path(id));
       if (mtimeMs >= beforeMs || this.#open.get(id)?.writer) continue;
       this.#open.delete(id);

@@ -14,6 +14,8 @@ export interface SystemInfoParts {
   readonly startedAtMs: number;
   /** Folders with the state of swarms that a new cluster was made from. */
   readonly copies: readonly string[];
+  /** Warnings of the engine. */
+  readonly warnings: readonly string[];
 }
 
 /** As it is now: the host's name and the core may change. */
@@ -24,6 +26,7 @@ export function systemInfo({
   native,
   startedAtMs,
   copies,
+  warnings,
 }: SystemInfoParts): SystemInfo {
   return {
     id: engineId,
@@ -52,7 +55,7 @@ export function systemInfo({
     startedAtMs,
     // It says "shoal-core 0.1.0".
     coreVersion: native.identity?.binary.split(" ").at(-1) ?? null,
-    warnings: [...warningsOf(config), ...copies.map(copyText)],
+    warnings: [...warningsOf(config), ...copies.map(copyText), ...warnings],
   };
 }
 

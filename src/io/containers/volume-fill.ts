@@ -1,0 +1,53 @@
+/** Copies the files that an image has at a mount's target into an empty volume. */
+import { mkdir, mkdtemp, readdir, stat, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import type { FillRequest } from "../../engine/volume-store.ts";
+import { resolveWithin } from "../files/link-free-path.ts";
+import { mountFileSystem, runProgram, unmountAllBelow } from "../files/mount.ts";
+import { isPresent } from "../files/own-files.ts";
+import { removeIfEmpty, removeTree } from "../files/remove-tree.ts";
+
+/** How long the copy may take, in milliseconds. */
+const copyTimeoutMs = 600_000;
+/** The name of a directory in which an image is mounted for the copy. Volume names never begin with a dot. */
+export const imageMountName: RegExp = /^\.image-[A-Za-z0-9]{6}$/;
+
+/** `root` is the directory of all volumes. */
+export async function fillVolume(root: string, name: string, request: FillRequest): Promise<void> {
+  const { directory, layers, path, when } = request;
+  const destination = await stat(directory);
+  if (!destination.isDirectory()) return;
+  // The marker names the directory, so that an interrupted copy is never resumed onto a disk that was mounted there since.
+  const marker = join(root, name, `filling-${destination.ino}`);
+  // A container is about to write here, and a resumed copy would overwrite its files.
+  if (when === "never") return await removeIfEmpty(marker);
+  const isInterrupted = await isPresent(marker);
+  if (!isInterrupted && (when === "interrupted" || (await readdir(directory)).length > 0)) return;
+  const work = await mkdtemp(join(root, ".image-"));
+  try {
+    const source = await resolveWithin(await mountImage(layers, work), path);
+    if (source !== null && (await stat(source)).isDirectory()) {
+      await mkdir(marker, { recursive: true });
+      await runProgram("cp", ["-a", "--", `${source}/.`, `${directory}/`], copyTimeoutMs);
+    }
+    await removeIfEmpty(marker);
+  } finally {
+    await unmountAllBelow(work);
+    await removeTree(work);
+  }
+}
+
+/** Mounts the layers read-only below `work`, as a container would see them, and returns the mount point. */
+async function mountImage(layers: readonly string[], work: string): Promise<string> {
+  const merged = join(work, "merged");
+  await mkdir(merged);
+  // The names are short because all options must fit in one page. An overlay needs two layers, so the lowest is an empty one.
+  const names = ["merged"];
+  for (const [index, layer] of layers.entries()) {
+    await symlink(layer, join(work, String(index)));
+    names.unshift(String(index));
+  }
+  const options = ["ro", `lowerdir=${names.join(":")}`];
+  await mountFileSystem({ type: "overlay", source: "overlay", target: merged, options }, work);
+  return merged;
+}

@@ -1,0 +1,71 @@
+/** The file systems that the options of volumes describe: `type`, `device` and `o`. Any other mount belongs to the operator. */
+import { lookup } from "node:dns/promises";
+import { realpath, stat } from "node:fs/promises";
+import { failure, messageOf } from "../../lib/errors.ts";
+import type { Volume } from "../../model/volume.ts";
+import { type MountEntry, mountAt, mountFileSystem, unmountTree } from "../files/mount.ts";
+import { isPresent } from "../files/own-files.ts";
+
+export class VolumeMounts {
+  /** The ids of the mounts that this process made, by volume. */
+  readonly #made = new Map<string, string>();
+
+  async mount({ name, options, mountpoint }: Volume): Promise<void> {
+    const { type, device } = options;
+    if (!type || !device || (await mountAt(mountpoint)) !== null) return;
+    try {
+      await mountFileSystem({
+        type,
+        source: device,
+        target: mountpoint,
+        options: await withAddress(options["o"] ?? "", type),
+      });
+    } catch (error) {
+      throw failure(
+        "invalid",
+        `error while mounting volume '${mountpoint}': failed to mount local volume: mount ${device}:${mountpoint}: ${messageOf(error)}`,
+        error,
+      );
+    }
+    this.#made.set(name, (await mountAt(mountpoint))?.id ?? "");
+  }
+
+  /** Unmounts only what this process mounted, or what `mount` would mount again. */
+  async unmount(volume: Volume): Promise<void> {
+    const { name, options, mountpoint } = volume;
+    if (!options["type"] || !options["device"] || !(await isPresent(mountpoint))) return;
+    const mount = await mountAt(mountpoint);
+    if (mount === null) return;
+    if (mount.id !== this.#made.get(name) && !(await matchesOptions(mount, volume))) return;
+    await unmountTree(mount.point, "--lazy");
+    this.#made.delete(name);
+  }
+}
+
+/** Recognizes a mount that an earlier run of the daemon made. */
+async function matchesOptions(mount: MountEntry, { options }: Volume): Promise<boolean> {
+  const { type = "", device = "", o = "" } = options;
+  if (o.split(",").some((option) => option === "bind" || option === "rbind")) {
+    const [source, target] = await Promise.all(
+      [device, mount.point].map((path) => stat(path).catch(() => null)),
+    );
+    return source != null && source.dev === target?.dev && source.ino === target.ino;
+  }
+  // The kernel lists `nfs` as `nfs4`, and a link in /dev/disk as its device.
+  if (type !== "auto" && !mount.type.startsWith(type)) return false;
+  const trimmed = (path: string) => path.replace(/\/+$/, "");
+  if (trimmed(mount.source) === trimmed(device)) return true;
+  return mount.source === (await realpath(device).catch(() => null));
+}
+
+/** Replaces the name of a file server with its address, because the kernel does not resolve names (moby volume/local). */
+async function withAddress(text: string, type: string): Promise<readonly string[]> {
+  const options = text.split(",").filter((option) => option !== "");
+  if (!/^(nfs|cifs)/.test(type)) return options;
+  return await Promise.all(
+    options.map(async (option) => {
+      const name = /^addr=(.+)$/.exec(option)?.[1];
+      return name === undefined ? option : `addr=${(await lookup(name)).address}`;
+    }),
+  );
+}
