@@ -28,7 +28,10 @@ export async function startEngine(name: EngineName): Promise<LoneNode> {
   try {
     await node.inside("mount", "--make-rshared", "/");
     if (name === "shoal") await node.start("-H", tcpHost, "--tls=false");
-    else await startDockerd(node);
+    else {
+      await isolateRunDirectory(node);
+      await startDockerd(node, ["-H", tcpHost]);
+    }
     const tar = await withUsers(await busyboxTar(node.folder), node.folder);
     for (const image of imageNames) await node.docker("import", tar, image);
     return node;
@@ -38,20 +41,35 @@ export async function startEngine(name: EngineName): Promise<LoneNode> {
   }
 }
 
-async function startDockerd(node: LoneNode): Promise<void> {
+/** Gives the node an empty /run and /etc/docker, so that it cannot see an engine that runs on this machine. */
+export async function isolateRunDirectory(node: LoneNode): Promise<void> {
+  const script =
+    "mount -t tmpfs tmpfs /run && mkdir -p /run/docker /etc/docker && mount -t tmpfs tmpfs /etc/docker";
+  await node.inside("sh", "-c", script);
+}
+
+/** Starts dockerd on a node that `isolateRunDirectory` has prepared, and waits until it responds. */
+export async function startDockerd(node: LoneNode, extraFlags: readonly string[]): Promise<void> {
   const flags = [
     ...["--data-root", node.dataRoot, "--exec-root", "/run/docker", "--pidfile", "/run/docker.pid"],
-    ...["-H", `unix://${node.socket}`, "-H", tcpHost, "--storage-driver", "overlay2"],
+    ...["-H", `unix://${node.socket}`, "--storage-driver", "overlay2", ...extraFlags],
     ...["--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent", node.cgroupParent],
   ];
   const log = join(node.folder, "dockerd.log");
-  const place =
-    "mount -t tmpfs tmpfs /run && mkdir -p /run/docker /etc/docker && mount -t tmpfs tmpfs /etc/docker";
   // Services of images that are here need no registry.
   const command = `DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 exec setsid ${dockerd} ${flags.join(" ")}`;
-  await node.inside("sh", "-c", `${place}; (${command}) >${log} 2>&1 </dev/null &`);
+  await node.inside("sh", "-c", `(${command}) >>${log} 2>&1 </dev/null &`);
   await until("dockerd to answer", async () =>
     existsSync(node.socket) && (await node.call("GET", "/_ping")).status === 200 ? true : null,
+  );
+}
+
+/** Stops the node's dockerd and waits until its process has exited. */
+export async function stopDockerd(node: LoneNode): Promise<void> {
+  const pid = await node.inside("cat", "/run/docker.pid");
+  await node.inside("kill", pid);
+  await until("dockerd to exit", async () =>
+    (await node.tryInside("kill", "-0", pid)).code === 0 ? null : true,
   );
 }
 

@@ -1,0 +1,38 @@
+/** Compares the facts of one step on both engines, and separates intended differences from the others. */
+import type { Facts } from "./facts.ts";
+import { type Intended, intended } from "./intended.ts";
+import { absent, applies, type Difference } from "./rules.ts";
+
+export interface Comparison {
+  readonly unlisted: readonly Difference[];
+  readonly listed: readonly Intended[];
+  /** True if only one engine carried out the command, so that later steps cannot be compared. */
+  readonly diverged: boolean;
+}
+
+/** `history` holds the commands of the scenario so far. The last one produced the facts. */
+export function compare(history: readonly string[], shoal: Facts, dockerd: Facts): Comparison {
+  const sameExit = shoal.get("exit") === dockerd.get("exit");
+  // When the exit codes differ, the differences in output follow from that.
+  const keys = sameExit ? new Set([...shoal.keys(), ...dockerd.keys()]) : ["exit"];
+  const unlisted: Difference[] = [];
+  const listed: Intended[] = [];
+  for (const key of keys) {
+    const difference = {
+      key,
+      shoal: shoal.get(key) ?? absent,
+      dockerd: dockerd.get(key) ?? absent,
+    };
+    if (difference.shoal === difference.dockerd) continue;
+    const entry = intended.find(({ rules }) =>
+      rules.some((rule) => applies(rule, difference, history)),
+    );
+    if (entry === undefined) unlisted.push(difference);
+    else listed.push(entry);
+  }
+  return {
+    unlisted,
+    listed,
+    diverged: (shoal.get("exit") === "0") !== (dockerd.get("exit") === "0"),
+  };
+}

@@ -1,0 +1,125 @@
+/** Turns the output of a step into named values that can be compared between engines. */
+import { parseProbe } from "./probe.ts";
+import { commandOf, type Format, type Step } from "./scenario.ts";
+
+/** Values by key, such as `exit`, `HostConfig.Memory` or `mounts /data`. */
+export type Facts = ReadonlyMap<string, string>;
+
+/** Placeholders for the values that an engine generated: the ID of container `one` becomes `<one>`. */
+export type Placeholders = ReadonlyMap<string, string>;
+
+export interface Output {
+  readonly code: number;
+  readonly out: string;
+  readonly err: string;
+}
+
+/** Timestamps of this century. The zero time, which means "never", stays as it is. */
+const timestamp = /\b20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)/g;
+
+/** Replaces generated values and timestamps. An ID without a placeholder stays, and so shows up as a difference. */
+export function normalize(text: string, placeholders: Placeholders): string {
+  const timeless = text.replace(timestamp, "<time>");
+  if (placeholders.size === 0) return timeless;
+  const values = [...placeholders.keys()]
+    .toSorted((a, b) => b.length - a.length)
+    .map((value) => value.replace(/[^\w]/g, "\\$&"));
+  const pattern = new RegExp(`(?<![0-9A-Za-z])(?:${values.join("|")})(?![0-9A-Za-z])`, "g");
+  // A placeholder has no spaces, so that the columns of a line stay in place.
+  return timeless.replace(
+    pattern,
+    (value) => placeholders.get(value)?.replaceAll(" ", "-") ?? value,
+  );
+}
+
+/** Phrases that clients and scripts look for in an error. Docker rewords the rest between releases. */
+const errorPhrases = [
+  /no such (container|volume|image|object)/,
+  /is not running/,
+  /is paused/,
+  /is not paused/,
+  /already in use|volume is in use/,
+  /already exists/,
+  /port is already allocated/,
+  /is not connected/,
+  /duplicate mount point/,
+  /bind source path does not exist/,
+  /could not find the file/,
+  /executable file not found/,
+  /no such file or directory/,
+  /not a directory/,
+  /permission denied/,
+  /read-only/,
+  /unable to find (user|group)/,
+];
+
+const engineError = /^(docker: )?Error( response from daemon)?:|^OCI runtime /m;
+
+/** The docker command logs these lines if it is still packing files when a copy is refused. */
+const packingNoise = /^time="<time>" level=error msg="Can't (add file|close tar writer).*\n/gm;
+
+function streamFact(stream: string): string {
+  const text = stream.replace(packingNoise, "");
+  const start = text.search(engineError);
+  if (start < 0) return text;
+  const message = text.slice(start).toLowerCase();
+  const phrases = errorPhrases.flatMap((phrase) => phrase.exec(message)?.[0] ?? []);
+  return `${text.slice(0, start)}<error: ${phrases.join(", ")}>`;
+}
+
+/** Fields whose value is arbitrary. Only their presence is compared. */
+const arbitrary = /(^|\.)(Pid|EndpointID|SandboxID|SandboxKey|SecretID|ConfigID)$/;
+/** Fields that depend on how many health checks have run so far. */
+const timing = /^(ExecIDs|State\.Health\.FailingStreak|State\.Health\.Log\.[1-9].*)$/;
+
+function flatten(value: unknown, path: string, facts: Map<string, string>): void {
+  if (timing.test(path)) return;
+  const isObject = (item: unknown): item is Record<string, unknown> =>
+    typeof item === "object" && item !== null;
+  const entries = isObject(value) ? Object.entries(value) : [];
+  if (entries.length === 0 || (Array.isArray(value) && !value.some(isObject))) {
+    facts.set(path, arbitrary.test(path) && value ? "<set>" : JSON.stringify(value));
+    return;
+  }
+  for (const [key, item] of entries) {
+    // dockerd lists the mounts of a container in random order.
+    const name = path === "Mounts" && isObject(item) ? String(item["Destination"]) : key;
+    flatten(item, path === "" ? name : `${path}.${name}`, facts);
+  }
+}
+
+function outputFacts(format: Format, out: string): Map<string, string> {
+  if (format === "probe") return parseProbe(out);
+  if (format === "lines") {
+    const counts = new Map<string, number>();
+    for (const line of out.split("\n").filter(Boolean))
+      counts.set(line, (counts.get(line) ?? 0) + 1);
+    return new Map([...counts].map(([line, count]) => [`line ${line}`, `${count}`]));
+  }
+  if (format === "text") return new Map([["stdout", out]]);
+  const parsed: unknown = JSON.parse(out);
+  const facts = new Map<string, string>();
+  flatten(Array.isArray(parsed) ? parsed[0] : parsed, "", facts);
+  return facts;
+}
+
+/** The engine forgets the addresses of a container that has exited, so they are taken from its probe. */
+function withOwnAddresses(out: string, command: string): string {
+  const assigned = [...out.matchAll(/^(eth\d+) +inet ([\d.]+)\//gm)].filter(
+    ([, , address]) => !command.includes(`--ip ${address}`),
+  );
+  return normalize(out, new Map(assigned.map(([, name, address = ""]) => [address, `<${name}>`])));
+}
+
+export function factsOf(step: Step, output: Output, placeholders: Placeholders): Facts {
+  const { format } = step;
+  const known = normalize(output.out, placeholders);
+  const out = format === "probe" ? withOwnAddresses(known, commandOf(step)) : known;
+  // The docker command prints some errors of `exec` on standard output.
+  const failed = output.code !== 0 && (format === "json" || engineError.test(out));
+  return new Map([
+    ["exit", String(output.code)],
+    ["stderr", streamFact(normalize(output.err, placeholders))],
+    ...(failed ? [["stdout", streamFact(out)] as const] : outputFacts(format, out)),
+  ]);
+}

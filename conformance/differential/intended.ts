@@ -1,0 +1,220 @@
+/** The one list of intended differences between Shoal and dockerd 20.10. docs/dockerd.md shows it as a table. */
+import { absent, type Difference, type Rule } from "./rules.ts";
+
+export interface Intended {
+  readonly difference: string;
+  readonly reason: string;
+  readonly rules: readonly Rule[];
+}
+
+const asDocker28 = "Docker 28 does the same.";
+const inService = /docker service create/;
+const endpoint = (field: string): RegExp =>
+  new RegExp(`^NetworkSettings\\.Networks\\.\\w+\\.(${field})$`);
+
+/** Returns whether the scenario asked for slave propagation on the mount that differs. */
+function asksForSlave({ key }: Difference, history: string): boolean {
+  return new RegExp(`[:=]${key.replace("mounts ", "")}/?[:,]\\S*slave`).test(history);
+}
+
+/** Behavior that Docker itself changed after 20.10. */
+const newerDocker: readonly Intended[] = [
+  {
+    difference:
+      "Responses have the fields of API 1.42 to 1.52, and lack those that these versions removed.",
+    reason: "dockerd 20.10 serves API 1.41.",
+    rules: [
+      { key: endpoint("GwPriority|DNSNames"), dockerd: absent },
+      { key: "EnableIPv4", shoal: "true", dockerd: absent },
+      { key: /^HostConfig\.KernelMemory(TCP)?$/, shoal: absent, dockerd: "0" },
+    ],
+  },
+  {
+    difference:
+      "`Aliases` of an endpoint holds only the aliases that were given. The short ID and the host name are in `DNSNames`.",
+    reason: asDocker28,
+    rules: [
+      {
+        key: endpoint("Aliases"),
+        equalWithout: /null|,?"(<[\w-]+-short>|box[\w.]*|renamed|web-node)"|[[\]]/g,
+      },
+    ],
+  },
+  {
+    difference:
+      "Inspect shows defaults by name: `NetworkMode` is `bridge`, a task's restart policy is `no`, and a subnet has its gateway.",
+    reason: asDocker28,
+    rules: [
+      { key: "HostConfig.NetworkMode", shoal: '"bridge"', dockerd: '"default"' },
+      { key: "HostConfig.RestartPolicy.Name", shoal: '"no"', dockerd: '""', history: inService },
+      { key: "IPAM.Config.0.Gateway", shoal: /\.1"$/, dockerd: absent },
+    ],
+  },
+  {
+    difference: "`/proc/interrupts` and `/sys/devices/virtual/powercap` are masked.",
+    reason: asDocker28,
+    rules: [
+      {
+        key: "HostConfig.MaskedPaths",
+        equalWithout: /,"(\/proc\/interrupts|\/sys\/devices\/virtual\/powercap)"/g,
+      },
+      { key: /^mounts (\/proc\/interrupts|\/sys\/devices\/virtual\/powercap)$/, dockerd: absent },
+    ],
+  },
+  {
+    difference: "`/etc/hosts` has `fe00::` and `ff00::` instead of `fe00::0` and `ff00::0`.",
+    reason: asDocker28,
+    rules: [{ key: /^hosts ip6-(localnet|mcastprefix)$/, equalWithout: /0$/ }],
+  },
+  {
+    difference: "A container on an internal network has no default route.",
+    reason: asDocker28,
+    rules: [
+      { key: "network route default", shoal: absent, history: /network create .*--internal/ },
+    ],
+  },
+  {
+    difference:
+      "A privileged container also gets `CAP_PERFMON`, `CAP_BPF` and `CAP_CHECKPOINT_RESTORE`.",
+    reason: asDocker28,
+    rules: [{ key: "process CapBnd", equalWithout: /^00000(1f|03)f/, command: /--privileged/ }],
+  },
+  {
+    difference: "An exec whose program does not exist exits with 127 instead of 126.",
+    reason: asDocker28,
+    rules: [{ key: "exit", shoal: "127", dockerd: "126", command: /^docker exec .* missing$/ }],
+  },
+  {
+    difference:
+      "The soft limit of open files is 1024 unless `--ulimit` or `default-ulimits` sets it.",
+    reason: "dockerd 20.10 passes on its own limit. Docker 29 also starts containers with 1024.",
+    rules: [
+      {
+        key: /^(limits|init) Max open files$/,
+        shoal: /^1024 /,
+        equalWithout: /^\d+/,
+        unless: (_, history) => /nofile=/.test(history),
+      },
+    ],
+  },
+];
+
+/** Consequences of Shoal's own runtime and storage. */
+const ownRuntime: readonly Intended[] = [
+  {
+    difference: "`Runtime` is `shoal-core`, and `GraphDriver` has other paths and no `LowerDir`.",
+    reason: "Shoal has its own runtime and data layout.",
+    rules: [
+      { key: "HostConfig.Runtime", shoal: '"shoal-core"', dockerd: '"runc"' },
+      { key: /^GraphDriver\.Data\.(Lower|Upper|Work|Merged)Dir$/ },
+    ],
+  },
+  {
+    difference:
+      "With cgroup v1, the cgroup namespace is private by default, and the `cpuset`, `blkio` and other optional hierarchies are mounted only if a limit needs them.",
+    reason: "The default matches cgroup v2, and each hierarchy adds to the start time.",
+    rules: [
+      {
+        key: "HostConfig.CgroupnsMode",
+        shoal: '"private"',
+        dockerd: '"host"',
+        unless: (_, history) =>
+          history.includes("--cgroupns host") && !/name side|container inspect side/.test(history),
+      },
+      {
+        key: /^mounts \/sys\/fs\/cgroup\/(cpuset|blkio|systemd|hugetlb|net_cls.*|perf_event|rdma|misc)$/,
+        shoal: absent,
+      },
+      {
+        key: "cgroup cpuset/cpuset.cpus",
+        shoal: absent,
+        unless: (_, history) =>
+          /(run|create).*--cpuset-cpus 0/.test(history) && !history.includes("name side"),
+      },
+    ],
+  },
+  {
+    difference:
+      "Masked paths and the directory `/sys/fs/cgroup` are read-only mounts with stricter flags.",
+    reason: "A container has no reason to write to them.",
+    rules: [
+      {
+        key: /^mounts \/(proc\/(acpi|asound|kcore|keys|latency_stats|sched_debug|scsi|timer_list|timer_stats)|sys\/firmware)$/,
+        shoal: /^(dev)?tmpfs ro,/,
+        dockerd: /^tmpfs /,
+      },
+      { key: "mounts /sys/fs/cgroup", shoal: /^tmpfs ro,/, equalWithout: /^tmpfs r[ow]/ },
+    ],
+  },
+  {
+    difference:
+      "The root file system, volumes and secrets are private mounts, not slaves of the host's mounts.",
+    reason: "Only a bind mount with a propagation option receives mounts from the host.",
+    rules: [{ key: /^mounts /, dockerd: / master/, equalWithout: / master/, unless: asksForSlave }],
+  },
+  {
+    difference: "`SecurityOpt` does not gain `label=disable` with `--privileged` or `--pid host`.",
+    reason: "Shoal sets no SELinux labels.",
+    rules: [
+      {
+        key: "HostConfig.SecurityOpt",
+        equalWithout: /null|,?"label=disable"|[[\]]/g,
+        history: /--privileged|--pid host/,
+      },
+    ],
+  },
+  {
+    difference:
+      "Inspect shows the paths of the log and of the files in `/etc`, and the IDs of networks, before the first start. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
+    reason:
+      "Shoal resolves them when it creates the container, and the sandbox is the running container's network namespace.",
+    rules: [
+      {
+        key: /^(ResolvConf|Hostname|Hosts|Log)Path$/,
+        shoal: /^"<data-root>\/containers\//,
+        dockerd: '""',
+      },
+      { key: endpoint("NetworkID"), shoal: /^"<network-/, dockerd: '""' },
+      { key: /^NetworkSettings\.Sandbox(ID|Key)$/ },
+    ],
+  },
+];
+
+/** Consequences of Shoal's own network stack. */
+const ownNetworks: readonly Intended[] = [
+  {
+    difference:
+      "A network's gateway address is not an address of the host, and `host-gateway` is 169.254.127.1.",
+    reason: "Known limitation: gateways are in a network namespace of their own.",
+    rules: [{ key: "hosts gw.test", shoal: "169.254.127.1", dockerd: "172.17.0.1" }],
+  },
+  {
+    difference: "A port is published on `::` only if the container has an IPv6 address.",
+    reason: "Shoal has no userland proxy that would translate IPv6 to IPv4.",
+    rules: [
+      { key: /^NetworkSettings\.Ports\.\d+\/\w+\.1\.Host(Ip|Port)$/, shoal: absent },
+      { key: /^line .* -> \[::\]:/, shoal: absent, command: /^docker port/ },
+    ],
+  },
+  {
+    difference:
+      "There is no `docker_gwbridge`. A task's default route is on its overlay network, or on `bridge` if it has only the ingress network.",
+    reason: "Overlay networks have their own gateway for egress.",
+    rules: [
+      {
+        key: /^network (route default|route 172\.1[78]\.0\.0\/16)$/,
+        history: /service .*(--network|-p |--publish)/,
+      },
+      { key: /^network eth\d$/, dockerd: / brd 172\.18\.255\.255$/, history: inService },
+      { key: /^NetworkSettings\.Networks\.(mesh|ingress)\.Gateway$/, dockerd: '""' },
+      {
+        key: /^NetworkSettings\.Networks\.bridge\./,
+        dockerd: absent,
+        history: /service .*(-p |--publish)/,
+      },
+      { key: "hosts <task-container-short>", shoal: "<task-container-on-bridge>", dockerd: absent },
+    ],
+  },
+];
+
+export const intended: readonly Intended[] = [...newerDocker, ...ownRuntime, ...ownNetworks];
