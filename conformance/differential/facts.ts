@@ -62,9 +62,12 @@ function streamFact(stream: string): string {
   const text = stream.replace(packingNoise, "");
   const start = text.search(engineError);
   if (start < 0) return text;
-  const message = text.slice(start).toLowerCase();
-  const phrases = errorPhrases.flatMap((phrase) => phrase.exec(message)?.[0] ?? []);
-  return `${text.slice(0, start)}<error: ${phrases.join(", ")}>`;
+  return `${text.slice(0, start)}${errorFact(text.slice(start))}`;
+}
+
+function errorFact(message: string): string {
+  const phrases = errorPhrases.flatMap((phrase) => phrase.exec(message.toLowerCase())?.[0] ?? []);
+  return `<error: ${phrases.join(", ")}>`;
 }
 
 /** Fields whose value is arbitrary. Only their presence is compared. */
@@ -74,6 +77,10 @@ const timing = /^(ExecIDs|State\.Health\.FailingStreak|State\.Health\.Log\.[1-9]
 
 function flatten(value: unknown, path: string, facts: Map<string, string>): void {
   if (timing.test(path)) return;
+  if (path === "State.Error" && value) {
+    facts.set(path, errorFact(String(value)));
+    return;
+  }
   const isObject = (item: unknown): item is Record<string, unknown> =>
     typeof item === "object" && item !== null;
   const entries = isObject(value) ? Object.entries(value) : [];

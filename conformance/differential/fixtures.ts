@@ -22,10 +22,10 @@ const files: Readonly<Record<string, string>> = {
 const appFiles = [
   "echo www-data:x:33:33::/home/web:/bin/sh >>/etc/passwd",
   "printf 'www-data:x:33:\\nstaff:x:50:www-data\\naudio:x:29:\\n' >>/etc/group",
-  "mkdir -p /home/web /app/sub /data /srv/store",
+  "mkdir -p /home/web /app/sub /data /srv/store /var/cache",
   "echo a >/app/a.txt; echo readme >/app/sub/README; ln -s a.txt /app/link; ln -s /app /current",
   "echo seed >/data/seed; echo row >/srv/store/table; echo default >/app/config",
-  "chown -R 33:33 /home/web /data /srv/store; chmod 750 /srv/store; chmod 600 /app/config",
+  "chown -R 33:33 /home/web /data /srv/store; chmod 750 /srv/store /var/cache; chmod 600 /app/config",
   `${dated} /app/a.txt /data/seed`,
 ].join("; ");
 

@@ -85,6 +85,42 @@ const newerDocker: readonly Intended[] = [
     rules: [{ key: "exit", shoal: "127", dockerd: "126", command: /^docker exec .* missing$/ }],
   },
   {
+    difference: "`docker cp -a` looks up the container's user in the container, not on the host.",
+    reason: asDocker28,
+    rules: [
+      {
+        key: "exit",
+        shoal: "0",
+        dockerd: "1",
+        command: /^docker cp (-a|--archive) .*\S one\w*:/,
+        history: /--name one .*(-u|--user)[ =](\S+:\S+|4321) /,
+      },
+    ],
+  },
+  {
+    difference: "Health checks run every 5 seconds during the start period.",
+    reason: asDocker28,
+    rules: [{ key: /^State\.Health\.Log/, history: /--health-start-period/ }],
+  },
+  {
+    difference: "The `mode` option of a tmpfs also applies if the directory already exists.",
+    reason: asDocker28,
+    rules: [
+      {
+        key: /^files \/(run|mnt\/a|mnt\/a\/b|opt\/x|var\/cache)$/,
+        shoal: /^directory (177[07]|755) /,
+        equalWithout: /^directory \d+/,
+        history: /tmpfs\S*( \S+)?mode=/,
+      },
+    ],
+  },
+  {
+    difference:
+      "An invalid `--ipc` mode or `--tmpfs` option is refused when the container is created, not when it starts.",
+    reason: "A refused request leaves no container behind. Docker 28 does the same for `--ipc`.",
+    rules: [{ key: "exit", shoal: "1", dockerd: "0", history: /--ipc bogus|--tmpfs \S+:bogus/ }],
+  },
+  {
     difference:
       "The soft limit of open files is 1024 unless `--ulimit` or `default-ulimits` sets it.",
     reason: "dockerd 20.10 passes on its own limit. Docker 29 also starts containers with 1024.",
@@ -153,9 +189,11 @@ const ownRuntime: readonly Intended[] = [
     rules: [{ key: /^mounts /, dockerd: / master/, equalWithout: / master/, unless: asksForSlave }],
   },
   {
-    difference: "`SecurityOpt` does not gain `label=disable` with `--privileged` or `--pid host`.",
-    reason: "Shoal sets no SELinux labels.",
+    difference:
+      "`SecurityOpt` does not gain `label=disable` with `--privileged` or `--pid host`, and `AppArmorProfile` is empty.",
+    reason: "Shoal sets no SELinux labels and no AppArmor profiles.",
     rules: [
+      { key: "AppArmorProfile", shoal: '""', dockerd: '"unconfined"' },
       {
         key: "HostConfig.SecurityOpt",
         equalWithout: /null|,?"label=disable"|[[\]]/g,
@@ -189,6 +227,31 @@ const ownNetworks: readonly Intended[] = [
     rules: [{ key: "hosts gw.test", shoal: "169.254.127.1", dockerd: "172.17.0.1" }],
   },
   {
+    difference: "A container on `none` can be connected to another network.",
+    reason: "dockerd requires a disconnect from `none` first, which also works.",
+    rules: [
+      {
+        key: "exit",
+        shoal: "0",
+        dockerd: "1",
+        command: /^docker network connect/,
+        history: /--net(work)?[ =]none/,
+      },
+    ],
+  },
+  {
+    difference:
+      "The interfaces of a container with several networks can be numbered in another order.",
+    reason: "Docker does not define the order.",
+    rules: [
+      {
+        key: /^network /,
+        equalWithout: /\beth\d/,
+        history: /network connect|service .*(-p |--publish)/,
+      },
+    ],
+  },
+  {
     difference: "A port is published on `::` only if the container has an IPv6 address.",
     reason: "Shoal has no userland proxy that would translate IPv6 to IPv4.",
     rules: [
@@ -205,7 +268,18 @@ const ownNetworks: readonly Intended[] = [
         key: /^network (route default|route 172\.1[78]\.0\.0\/16)$/,
         history: /service .*(--network|-p |--publish)/,
       },
-      { key: /^network eth\d$/, dockerd: / brd 172\.18\.255\.255$/, history: inService },
+      {
+        key: /^network address /,
+        shoal: absent,
+        dockerd: / brd 172\.18\.255\.255$/,
+        history: inService,
+      },
+      { key: /^network address <task-container-on-bridge>/, dockerd: absent },
+      {
+        key: /^NetworkSettings\.(EndpointID|Gateway|IPAddress|IPPrefixLen|MacAddress)$/,
+        dockerd: /^(""|0)$/,
+        history: /service .*(-p |--publish)/,
+      },
       { key: /^NetworkSettings\.Networks\.(mesh|ingress)\.Gateway$/, dockerd: '""' },
       {
         key: /^NetworkSettings\.Networks\.bridge\./,

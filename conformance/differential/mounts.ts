@@ -11,6 +11,8 @@ const directoryTargets = [
   "/opt/x/",
 ];
 const fileTargets = ["/etc/app/settings", "/app/config", "/mnt/file"];
+/** Scenarios copy no files at these paths. On dockerd, `docker cp` does not see a tmpfs mount. */
+const tmpfsTargets = ["/run", "/mnt/a", "/mnt/a/b", "/opt/x/", "/var/cache"];
 const socket = "/var/run/docker.sock";
 
 interface Bind {
@@ -74,7 +76,7 @@ function longTmpfs(draw: Draw): string {
     [50, "tmpfs-size=4m", "tmpfs-size=1048576"],
     [30, "tmpfs-mode=1770", "tmpfs-mode=0755"],
   ]);
-  return [mountFlag(draw, "tmpfs", null, draw.one("/tmp", ...directoryTargets)), ...more].join();
+  return [mountFlag(draw, "tmpfs", null, draw.one(...tmpfsTargets)), ...more].join();
 }
 
 function volumeFlag(draw: Draw): string {
@@ -105,7 +107,11 @@ function shortTmpfs(draw: Draw): string {
     ":ro",
     ":uid=33,gid=50,noatime",
   );
-  return `--tmpfs ${draw.one("/tmp", "/run", "/data", "/mnt/a")}${options}`;
+  return `--tmpfs ${draw.one(...tmpfsTargets)}${options}`;
+}
+
+function targetOf(mount: string): string | undefined {
+  return [...mount.matchAll(/[ =:](\/[^:,]+)/g)].at(-1)?.[1];
 }
 
 function several(draw: Draw, one: () => string): string[] {
@@ -115,7 +121,9 @@ function several(draw: Draw, one: () => string): string[] {
     [28, 2],
     [12, 3],
   ]);
-  return Array.from({ length: count }, one);
+  const mounts = Array.from({ length: count }, one);
+  // Two mounts at one target are an error. It is drawn with the other invalid options.
+  return [...new Map(mounts.map((mount) => [targetOf(mount), mount])).values()];
 }
 
 export function containerMounts(draw: Draw): string[] {

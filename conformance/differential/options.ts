@@ -160,6 +160,7 @@ export const invalidOptions: OptionTable = [
     "--cpus 999",
     "-v db:relative",
     "-v db:/",
+    "-v db:/twice -v cache:/twice",
     "-v 'bad name:/data'",
     "-v db:/data:bogus",
     "--tmpfs /tmp:bogus",

@@ -61,6 +61,14 @@ function parseResolver(line: string): readonly Entry[] {
   return line.startsWith("#") ? [] : splitBy(/^(\S+)(.*)$/)(line);
 }
 
+/** Addresses are keyed by their value, so that an interface with another name is one difference. */
+function parseNetwork(line: string): readonly Entry[] {
+  const [, name, address, rest] = /^(\S+) +inet (\S+)(.*)$/.exec(line) ?? [];
+  return name === undefined
+    ? splitBy(/^(route \S+)(.*)$/)(line)
+    : [[`address ${address}`, `${name}${rest}`]];
+}
+
 const cgroupFiles = [
   "memory/memory.limit_in_bytes memory/memory.soft_limit_in_bytes memory/memory.memsw.limit_in_bytes",
   "memory/memory.swappiness cpu/cpu.shares cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us",
@@ -100,10 +108,10 @@ const sections = {
   },
   network: {
     script: 'ip -o -4 addr | sed "s/^[0-9]*: //; s/ *scope.*//"; ip route | sed "s/^/route /"',
-    parse: splitBy(/^(route \S+|\S+)(.*)$/),
+    parse: parseNetwork,
   },
   files: {
-    script: listing("/app /data /srv /mnt /home /tmp /opt /run /var/run /etc/app"),
+    script: listing("/app /data /srv /mnt /home /tmp /opt /run /var /etc/app"),
     parse: parseFile,
   },
   scratch: { script: listing(". -mindepth 1"), parse: parseFile },
