@@ -26,7 +26,9 @@ export function startFailure(error: unknown): StartFailure {
   const reason = error instanceof NativeError ? error.reason : messageOf(error);
   const text = `failed to create task for container: OCI runtime create failed: ${reason}`;
   if (cannotBeRun(text)) {
-    return { exitCode: notExecutable, error: failure("invalid", text, error) };
+    // Older clients exit with 126 only if they find these words.
+    const words = /permission denied/i.test(text) ? "" : ": permission denied";
+    return { exitCode: notExecutable, error: failure("invalid", `${text}${words}`, error) };
   }
   if (/not a directory|ENOTDIR/i.test(text)) {
     const hint =

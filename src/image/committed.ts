@@ -10,7 +10,8 @@ export function containerRun(container: Container, image: ImageConfig): ImageCon
   const ownVolumes = mounts.filter(({ isAnonymous }) => isAnonymous).map(({ target }) => target);
   return {
     ...image,
-    env: withVariables(image.env, pairsOf(spec.env)),
+    // A name without a value is kept, because it unsets a variable of the base image.
+    env: container.env,
     entrypoint: container.entrypoint,
     command: container.args,
     workingDir: container.workingDir,

@@ -33,21 +33,21 @@ export function writeMount(mount: Mount): object {
       ReadOnlyNonRecursive: mount.writableBelow,
       CreateMountpoint: mount.createSource,
     }),
-    VolumeOptions:
-      volume &&
-      omitEmpty({
-        NoCopy: volume.noCopy,
-        Labels: volume.labels,
-        Subpath: volume.subpath,
-        DriverConfig:
-          volume.driver && omitEmpty({ Name: volume.driver.name, Options: volume.driver.options }),
-      }),
+    VolumeOptions: volume && writeVolumeOptions(volume),
     TmpfsOptions: omitEmpty({
       SizeBytes: mount.sizeBytes,
       Mode: mount.mode,
       Options: mount.tmpfsOptions?.map((option) => [option]),
     }),
   });
+}
+
+/** An empty `DriverConfig` is returned if the request had one, as the docker command sends it. */
+function writeVolumeOptions({ noCopy, labels, subpath, driver }: VolumeOptions): object {
+  return {
+    ...omitEmpty({ NoCopy: noCopy, Labels: labels, Subpath: subpath }),
+    ...(driver && { DriverConfig: omitEmpty({ Name: driver.name, Options: driver.options }) }),
+  };
 }
 
 export function readMount(mount: GoJsonReader): Mount {

@@ -1,9 +1,8 @@
 /** Files of containers from outside: copied out and in, exported whole, and compared with the image. */
-import type { Stats } from "node:fs";
-import { lstat, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import { createTarDecoder } from "modern-tar";
-import type { ContainerFiles, CopiedFile, FileChange } from "../../api/container-backend.ts";
+import type { ContainerFiles, CopiedFile } from "../../api/container-backend.ts";
 import type { ContainerRecords } from "../../engine/container-records.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { findUser } from "../../engine/user.ts";
@@ -13,6 +12,7 @@ import type { Container } from "../../model/container.ts";
 import { webStream } from "../content/archive-spool.ts";
 import { bytesBelow } from "../files/bytes-below.ts";
 import { followWithin } from "../files/link-free-path.ts";
+import { changesOf, type LayerEntry } from "../layers/layer-changes.ts";
 import { packed, unpackStream } from "../native/archives.ts";
 import { rootedPath } from "../tar/tar-filter.ts";
 import { firstEntry } from "../tar/tar-header.ts";
@@ -20,8 +20,6 @@ import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts"
 import { readSmallFile } from "./small-file.ts";
 import { writeRefusal } from "./write-refusal.ts";
 
-const whiteout = ".wh.";
-const opaque = ".wh..wh..opq";
 /** The kernel fills these while a container runs. A copy of the root has them empty. */
 const kernelDirectories = ["proc", "sys", "dev"];
 
@@ -145,7 +143,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         const { name, type, mode = 0, uid = 0, gid = 0 } = header;
         names.push({ path: rootedPath(name), isDirectory: type === "directory", mode, uid, gid });
       }
-      return await changesOf(names, layers, mountTargets(container));
+      return await changesOf(names, layers, engineMountPoints);
     },
   };
 }
@@ -156,83 +154,20 @@ async function upperOf(root: string): Promise<string | null> {
   return (await stat(upper).catch(() => null)) === null ? null : upper;
 }
 
-interface LayerEntry {
-  readonly path: string;
-  readonly isDirectory: boolean;
-  readonly mode: number;
-  readonly uid: number;
-  readonly gid: number;
-}
+/** Mount points that every container has. As in Docker, `diff` and `commit` leave out these and keep all others. */
+export const engineMountPoints: ReadonlySet<string> = new Set([
+  ...["resolv.conf", "hostname", "hosts"].map((name) => `/etc/${name}`),
+  ...kernelDirectories.map((name) => `/${name}`),
+]);
 
-/** Changes that the entries of a layer make, compared with the layers below. */
-async function changesOf(
-  entries: readonly LayerEntry[],
-  layers: readonly string[],
-  ignored: ReadonlySet<string>,
-): Promise<readonly FileChange[]> {
-  const found: FileChange[] = [];
-  const above = new Set<string>();
-  // Children come after their directories; those that only lead to a change are found from below.
-  for (const entry of entries.toReversed()) {
-    const { path, isDirectory } = entry;
-    const at = path.lastIndexOf("/") + 1;
-    const name = path.slice(at);
-    if (path === "/" || name === opaque || ignored.has(path)) continue;
-    const removed = name.startsWith(whiteout);
-    const real = removed ? path.slice(0, at) + name.slice(whiteout.length) : path;
-    const below = removed ? null : await statusBelow(layers, real);
-    const exists = below !== null;
-    if (exists && isDirectory && !above.has(path) && isSameDirectory(entry, below)) continue;
-    above.add(path.slice(0, at - 1));
-    found.push({ path: real, kind: removed ? "deleted" : exists ? "modified" : "added" });
-  }
-  return found.sort((a, b) => (a.path < b.path ? -1 : 1));
-}
-
-function isSameDirectory({ mode, uid, gid }: LayerEntry, below: Stats): boolean {
-  const permissions = 0o7777;
-  const same = (mode & permissions) === (below.mode & permissions);
-  return same && uid === below.uid && gid === below.gid;
-}
-
-/** The file as the layers show it; null when it is not there. */
-async function statusBelow(layers: readonly string[], path: string): Promise<Stats | null> {
-  for (const layer of layers.toReversed()) {
-    const found = await statusIn(layer, path.split("/").slice(1));
-    if (found !== null) return found === "removed" ? null : found;
-  }
-  return null;
-}
-
-/** Null: the layer says nothing. No link is followed. */
-async function statusIn(
-  layer: string,
-  parts: readonly string[],
-): Promise<Stats | "removed" | null> {
-  let path = layer;
-  let last: Stats | null = null;
-  for (const [index, part] of parts.entries()) {
-    path = `${path}/${part}`;
-    const found = await lstat(path).catch(() => null);
-    if (found === null) return null;
-    if (found.isCharacterDevice() && found.rdev === 0) return "removed";
-    if (index < parts.length - 1 && !found.isDirectory()) return "removed";
-    last = found;
-  }
-  return last;
-}
-
-/** Places that are made only to be mounted on. */
+/** Returns all mount points of a container. */
 export function mountTargets({ mounts, spec }: Container): ReadonlySet<string> {
-  const files = ["resolv.conf", "hostname", "hosts"].map((name) => `/etc/${name}`);
-  const secrets = spec.secrets.map(({ file }) => join("/run/secrets", file.name));
-  const configs = spec.configs.map(({ file }) => join("/", file.name));
-  const system = ["/proc", "/dev", "/sys", "/sbin/docker-init", "/run/secrets"];
   return new Set([
-    ...files,
-    ...system,
-    ...secrets,
-    ...configs,
+    ...engineMountPoints,
+    "/sbin/docker-init",
+    "/run/secrets",
+    ...spec.secrets.map(({ file }) => join("/run/secrets", file.name)),
+    ...spec.configs.map(({ file }) => join("/", file.name)),
     ...mounts.map(({ target }) => target.replace(/\/$/, "")),
   ]);
 }
