@@ -61,7 +61,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     await node.docker("cp", file, "again:/data/given");
     const once = await node.docker("start", "-a", "again");
     expect(await node.docker("start", "-a", "again")).toBe(`1\n${once}`);
-    expect(await node.docker("diff", "again")).toBe("A /given\nA /runs");
+    expect(await node.docker("diff", "again")).toBe("A /data\nA /given\nA /runs");
     const shared = ["run", "--rm", "--volumes-from", "again", "busybox", "cat", "/data/given"];
     expect(once).toContain(await node.docker(...shared));
   });
