@@ -55,7 +55,7 @@ pub fn add(
     inside.request(&route::default(here, inner))?;
     set_address(outside, outer, Cidr::single(here))?;
     outside.request(&route::direct(Cidr::single(there), outer))?;
-    Ok(outside.request(&route::via(address, there, outer))?)
+    Ok(route::add_unless_present(outside, address, there, outer)?)
 }
 
 /// The one of `addresses` that is of the bridge's network, once all that leads to it is there.

@@ -2,6 +2,7 @@
 
 pub mod encryption;
 mod error;
+pub mod interface;
 pub mod ipv6;
 pub mod link;
 pub mod macvlan;
@@ -14,6 +15,7 @@ pub mod operations;
 pub mod peer_run;
 pub mod peers;
 mod port;
+mod port_run;
 pub mod ports;
 pub mod ports_ipv6;
 pub mod probe;

@@ -20,6 +20,8 @@ pub struct Link {
     pub index: u32,
     pub name: String,
     pub up: bool,
+    /// The link is up and has a carrier.
+    pub running: bool,
     pub mtu: u32,
     pub mac: Option<Mac>,
     /// Index of the bridge that it is a port of.
@@ -190,10 +192,12 @@ fn parse(body: &[u8]) -> Option<Link> {
             port: data.be16(nl::IFLA_VXLAN_PORT)?,
         })
     });
+    let flags = u32::from_ne_bytes(fixed[8..12].try_into().ok()?);
     Some(Link {
         index: u32::from_ne_bytes(fixed[4..8].try_into().ok()?),
         name: attributes.string(nl::IFLA_IFNAME)?.to_owned(),
-        up: u32::from_ne_bytes(fixed[8..12].try_into().ok()?) & nl::IFF_UP != 0,
+        up: flags & nl::IFF_UP != 0,
+        running: flags & nl::IFF_RUNNING != 0,
         mtu: attributes.u32(nl::IFLA_MTU).unwrap_or(0),
         mac: attributes
             .get(nl::IFLA_ADDRESS)

@@ -3,14 +3,15 @@
 //! The kernel makes such an interface in the container's namespace and leaves nothing here, so the sandbox's packet filter remembers who has one.
 
 use crate::error::SandboxError;
+use crate::interface;
 use crate::link::{self, BRIDGE, Link, require};
-use crate::named_netns::NamedNetns;
+use crate::named_netns::{NamedNetns, SANDBOX_PREFIX};
 use crate::namespace::{self, ContainerNamespace};
 use crate::netfilter::transaction::Element;
 use crate::netlink::constants as nl;
 use crate::netlink::message::Message;
 use crate::netlink::socket::NetlinkSocket;
-use crate::operations::Macvlan;
+use crate::operations::{Macvlan, MacvlanMode};
 use crate::sandbox::{self, Endpoint};
 use crate::services::{self, CONTAINERS};
 use crate::uplink::Host;
@@ -40,7 +41,8 @@ pub fn add_endpoint(
         None => own_parent(&mut sandbox.socket)?,
     };
     let mut inner = namespace::inside(container, NetlinkSocket::open)?;
-    match link::find(&mut inner, endpoint.name)? {
+    let existing = link::find(&mut inner, endpoint.name)?;
+    match &existing {
         Some(there) if there.kind == KIND => {}
         Some(_) => return Err(sandbox::name_taken(endpoint.name)),
         None => {
@@ -61,7 +63,16 @@ pub fn add_endpoint(
         inner.request(&link::change(end.index).attribute(nl::IFLA_ADDRESS, &endpoint.mac.0))?;
     }
     let mtu = endpoint.mtu.min(parent.mtu);
-    sandbox::address_interface(container, &mut inner, endpoint, mtu)?;
+    if let Err(error) = interface::configure(container, &mut inner, endpoint, mtu) {
+        if existing.is_none() {
+            link::remove(&mut inner, end.index)?;
+        }
+        return Err(error);
+    }
+    // In passthru mode, setting the MAC address would change the parent interface.
+    if existing.is_none() && wanted.mode != MacvlanMode::Passthru {
+        interface::announce(&mut inner, endpoint)?;
+    }
     let address = endpoint.address.address;
     let note = format!("{} {container_id} {}", endpoint.port, endpoint.name);
     let same = |known: &Element| known.key.starts_with(&address.octets());
@@ -158,8 +169,15 @@ fn parent_on_host(host: &mut Host, sandbox: &str, name: &str) -> Result<Link, Sa
 
 /// The sandboxes that a VLAN device of ours was made for; None for any other device.
 fn users_of(link: &Link) -> Option<Vec<String>> {
-    let mut words = link.alias.as_deref()?.split(' ');
-    (link.kind == VLAN && words.next() == Some(MARK)).then(|| words.map(str::to_owned).collect())
+    let users = link
+        .alias
+        .as_deref()?
+        .strip_prefix(MARK)?
+        .strip_prefix(' ')?;
+    let users: Vec<String> = users.split(' ').map(str::to_owned).collect();
+    // An operator's own alias may also begin with the product's name.
+    let is_marked = users.iter().all(|user| user.starts_with(SANDBOX_PREFIX));
+    (link.kind == VLAN && is_marked).then_some(users)
 }
 
 fn mark(host: &mut Host, index: u32, users: &[String]) -> Result<(), SandboxError> {

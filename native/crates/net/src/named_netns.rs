@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 
 /// Longest name of a sandbox.
 pub const NAME_BYTES_MAX: usize = 64;
+/// Prefix of the sandboxes that the daemon creates (`sandboxPrefix` in src/overlay-net/plan.ts).
+pub const SANDBOX_PREFIX: &str = "ov-";
 
 /// The directory of pins.
 pub struct NamedNetnsDir {
@@ -44,7 +46,7 @@ impl NamedNetnsDir {
         mount_change(&directory, MountPropagationFlags::PRIVATE)?;
         let netns_dir = Self { directory };
         for name in netns_dir.entries()? {
-            if !is_pin(&netns_dir.path(&name))? {
+            if name.starts_with(SANDBOX_PREFIX) && !is_pin(&netns_dir.path(&name))? {
                 netns_dir.remove(&name)?;
             }
         }
@@ -113,7 +115,14 @@ impl NamedNetnsDir {
         while is_pin(&path)? {
             unmount(&path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
         }
-        ignore_missing(fs::remove_file(&path))
+        // The mount point of a pin is an empty file. Anything else was not created here.
+        ignore_missing(fs::symlink_metadata(&path).and_then(|file| {
+            if file.is_file() && file.len() == 0 {
+                fs::remove_file(&path)
+            } else {
+                Ok(())
+            }
+        }))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -127,7 +136,7 @@ impl NamedNetnsDir {
             // A name that is none of ours was put there by somebody else and is left alone.
             if let Ok(name) = entry.file_name().into_string()
                 && is_name(&name)
-                && !entry.file_type()?.is_dir()
+                && entry.file_type()?.is_file()
             {
                 names.push(name);
             }

@@ -9,7 +9,7 @@ use crate::named_netns::{self, NamedNetns};
 use crate::namespace::{self, ContainerNamespace};
 use crate::operations::{EndpointAdd, EndpointIpv6, Operation, VxlanAdd};
 use crate::peer_run;
-use crate::port::Port;
+use crate::port_run::{self, PortRun};
 use crate::ports::{PortSnapshot, Ports};
 use crate::ports_ipv6::PortsOfIpv6;
 use crate::sandbox::{self, Endpoint};
@@ -73,7 +73,17 @@ impl Networks {
         while failures.len() < operations.len() {
             let rest = &operations[failures.len()..];
             let run: Vec<&Operation> = peer_run::front(rest);
-            if run.is_empty() {
+            let ports = port_run::front(rest);
+            if !ports.is_empty() {
+                let mut batch = PortRun {
+                    host: &mut self.host,
+                    sandboxes: &mut self.sandboxes,
+                    ipv4: &mut self.ports,
+                    ipv6: &mut self.ports_of_ipv6,
+                    stale: &mut stale,
+                };
+                failures.append(&mut batch.apply(&ports));
+            } else if run.is_empty() {
                 let outcome = match &rest[0] {
                     Ok(operation) => self
                         .one(operation, container, &mut stale)
@@ -149,22 +159,8 @@ impl Networks {
         container: ContainerNamespace<'_>,
         stale: &mut Stale,
     ) -> Result<(), SandboxError> {
-        let (host, sandboxes) = (&mut self.host, &mut self.sandboxes);
-        let is_ipv6 = |address: &Option<String>| address.iter().any(|text| text.contains(':'));
+        let host = &mut self.host;
         match operation {
-            Operation::PortPut(put) if is_ipv6(&put.address) => {
-                let held = self.ports.has_all(put.protocol, put.port);
-                self.ports_of_ipv6.put(host, put, held)
-            }
-            Operation::PortPut(put) => self.ports.put(host, sandboxes, put, stale),
-            Operation::PortRemove(of) if is_ipv6(&of.address) => {
-                let port = Port::read(of.protocol, of.port, of.address.as_deref())?;
-                self.ports_of_ipv6.remove(host, port)
-            }
-            Operation::PortRemove(of) => {
-                let port = Port::read(of.protocol, of.port, of.address.as_deref())?;
-                self.ports.remove(host, sandboxes, port, stale)
-            }
             Operation::EncryptionPut(put) => self.encryption.put(host, Wanted::read(put)?),
             Operation::EncryptionRemove {} => self.encryption.remove(host),
             _ => self.in_sandbox(operation, container, stale),
@@ -258,7 +254,7 @@ impl Networks {
                 IpAddr::V4(address) => services::remove(sandbox, address),
                 IpAddr::V6(address) => services::remove(sandbox, address),
             },
-            _ => unreachable!("done above, or applied in a run of peers"),
+            _ => unreachable!("done above, or applied in a batch of peers or ports"),
         }
     }
 }
@@ -306,6 +302,11 @@ fn add_endpoint(
         isolated: add.isolated,
         ipv6,
         link_local: link_local.collect::<Result<_, _>>()?,
+        sysctls: add
+            .sysctls
+            .iter()
+            .map(|text| text.parse())
+            .collect::<Result<_, _>>()?,
     };
     let missing = || {
         SandboxError::Missing(format!(

@@ -148,6 +148,9 @@ pub struct EndpointAdd {
     /// Further IPv4 addresses, each with its prefix length.
     #[serde(default)]
     pub link_local: Vec<String>,
+    /// Sysctls of the interface, each as `net.ipv4.conf.IFNAME.forwarding=1`.
+    #[serde(default)]
+    pub sysctls: Vec<String>,
     /// None: its other end is a port of the sandbox's bridge.
     #[serde(default)]
     pub macvlan: Option<Macvlan>,

@@ -6,8 +6,9 @@ use crate::namespace;
 use crate::netfilter::transaction::{Data, Element, Transaction};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::NetlinkError;
-use crate::operations::{PortPut, Protocol, Target};
+use crate::operations::{PortPut, PortRemove, Protocol, Target};
 use crate::port::{Port, inner_key};
+use crate::port_run::BatchResult;
 use crate::reservation::{self, Reservation};
 use crate::sandboxes::Sandboxes;
 use crate::services::{self, KEPT, PORTS};
@@ -56,8 +57,8 @@ impl Ports {
     pub fn adopt(host: &mut Host) -> Self {
         let published = adopted(host).unwrap_or_default();
         let reserved = published
-            .into_iter()
-            .filter_map(|(port, _)| {
+            .into_keys()
+            .filter_map(|port| {
                 let reserved =
                     namespace::inside(&host.namespace, || reservation::reserve(port)).ok()?;
                 Some((port, reserved))
@@ -66,45 +67,58 @@ impl Ports {
         Self { reserved }
     }
 
-    /// Sends new connections to the port to the targets in turn; without any they are refused.
+    /// Balances new connections to each port over its targets. A port without targets refuses connections.
     pub fn put(
         &mut self,
         host: &mut Host,
         sandboxes: &mut Sandboxes,
-        wanted: &PortPut,
+        wanted: &[&PortPut],
         stale: &mut Stale,
-    ) -> Result<(), SandboxError> {
-        let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
-        if port.number == 0 {
-            return Err(SandboxError::Invalid("there is no port 0".into()));
+    ) -> BatchResult {
+        if wanted.is_empty() {
+            return Ok(Vec::new());
         }
-        let targets = wanted.targets.iter().map(Target::read::<Ipv4Addr>);
-        let targets = targets.collect::<Result<Vec<_>, _>>()?;
         let ways = uplink::all(host)?;
-        let way = way_to(&ways, wanted.sandbox.as_deref(), &targets)?;
-        self.reserve(host, port)?;
         let before = published(host)?;
-        let after = way.map(|way| {
-            let inner = inner_port(&before, port, way.address);
-            (way, SocketAddrV4::new(way.address, inner))
-        });
-        if let Some((way, inner)) = after {
-            let sandbox = sandboxes.require(&way.sandbox)?;
-            let at = (port.protocol, inner.port());
-            put_targets(sandbox, at, &targets, wanted.keeps_client)?;
-            if port.protocol == Protocol::Udp {
-                stale.port(&way.sandbox, inner, &targets);
+        let mut used = inner_ports(&before);
+        let mut changes = Vec::new();
+        let mut by_sandbox: BTreeMap<&str, Vec<SandboxPort>> = BTreeMap::new();
+        let mut plan = |wanted: &&PortPut| {
+            let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
+            if port.number == 0 {
+                return Err(SandboxError::Invalid("there is no port 0".into()));
             }
+            let targets = wanted.targets.iter().map(Target::read::<Ipv4Addr>);
+            let targets = targets.collect::<Result<Vec<_>, _>>()?;
+            let way = way_to(&ways, wanted.sandbox.as_deref(), &targets)?;
+            self.reserve(host, port)?;
+            let after = way.map(|way| {
+                let inner = inner_port(&before, &used, port, way.address);
+                let inner = SocketAddrV4::new(way.address, inner);
+                used.insert((port.protocol, inner));
+                if port.protocol == Protocol::Udp {
+                    stale.port(&way.sandbox, inner, &targets);
+                }
+                by_sandbox
+                    .entry(&way.sandbox)
+                    .or_default()
+                    .push(SandboxPort {
+                        protocol: port.protocol,
+                        number: inner.port(),
+                        targets,
+                        keeps_client: wanted.keeps_client,
+                    });
+                inner
+            });
+            changes.push(Change::new(&before, port, after));
+            Ok(())
+        };
+        let results = wanted.iter().map(&mut plan).collect();
+        for (name, ports) in by_sandbox {
+            put_targets(sandboxes.require(name)?, &ports)?;
         }
-        let after = after.map(|(_, inner)| inner);
-        let led = publish(host, &before, port, after)?;
-        if port.protocol == Protocol::Udp {
-            stale.published(port, after);
-        }
-        if led != after {
-            remove_targets(sandboxes, &ways, port.protocol, led)?;
-        }
-        Ok(())
+        switch(host, sandboxes, &ways, &changes, stale)?;
+        Ok(results)
     }
 
     /// Whether this port of every address is reserved.
@@ -121,7 +135,17 @@ impl Ports {
         if self.reserved.contains_key(&port) {
             return Ok(());
         }
-        if let Some(other) = self.reserved.keys().find(|other| other.overlaps(&port)) {
+        // Ports are sorted by protocol and number, and the wildcard address sorts first.
+        let first = Port {
+            address: None,
+            ..port
+        };
+        let last = Port {
+            address: Some(Ipv4Addr::BROADCAST),
+            ..port
+        };
+        let mut same_number = self.reserved.range(first..=last).map(|(other, _)| other);
+        if let Some(other) = same_number.find(|other| other.overlaps(&port)) {
             return Err(SandboxError::Conflict(format!(
                 "port {port} is taken: {other} is published already"
             )));
@@ -132,22 +156,27 @@ impl Ports {
         Ok(())
     }
 
-    /// Publishes the port no longer; nothing to do when it is not.
+    /// Unpublishes the ports. Ports that are not published are skipped.
     pub fn remove(
         &mut self,
         host: &mut Host,
         sandboxes: &mut Sandboxes,
-        port: Port,
+        wanted: &[&PortRemove],
         stale: &mut Stale,
-    ) -> Result<(), SandboxError> {
-        let before = published(host)?;
-        let led = publish(host, &before, port, None)?;
-        if port.protocol == Protocol::Udp {
-            stale.published(port, None);
+    ) -> BatchResult {
+        if wanted.is_empty() {
+            return Ok(Vec::new());
         }
-        remove_targets(sandboxes, &uplink::all(host)?, port.protocol, led)?;
-        self.reserved.remove(&port);
-        Ok(())
+        let (mut changes, results) = removals(&published(host)?, wanted);
+        // The flows of any other port belong to a process of the host.
+        changes
+            .retain(|change| change.before.is_some() || self.reserved.contains_key(&change.port));
+        let ways = uplink::all(host)?;
+        switch(host, sandboxes, &ways, &changes, stale)?;
+        for change in changes {
+            self.reserved.remove(&change.port);
+        }
+        Ok(results)
     }
 
     /// A sandbox goes away: connections to its ports are refused from now on.
@@ -214,16 +243,57 @@ impl Ports {
 }
 
 /// Ports that an earlier core published.
-fn adopted(host: &mut Host) -> Result<Vec<(Port, SocketAddrV4)>, NetlinkError> {
+fn adopted(host: &mut Host) -> Result<Published<Ipv4Addr>, NetlinkError> {
     if !host.filter.has_table()? {
-        return Ok(Vec::new());
+        return Ok(Published::new());
     }
     host.filter.prepare(uplink::structure)?;
     published(host)
 }
 
 /// Published ports, each with where it leads: to a sandbox, on IPv6 to a container.
-type Published<A> = Vec<(Port<A>, <A as Address>::Socket)>;
+pub type Published<A> = BTreeMap<Port<A>, <A as Address>::Socket>;
+
+/// A change of the destination of one host port.
+pub struct Change<A: Address> {
+    pub port: Port<A>,
+    before: Option<A::Socket>,
+    after: Option<A::Socket>,
+}
+
+impl<A: Address> Change<A> {
+    pub fn new(published: &Published<A>, port: Port<A>, after: Option<A::Socket>) -> Self {
+        let before = published.get(&port).copied();
+        Self {
+            port,
+            before,
+            after,
+        }
+    }
+}
+
+/// A published port inside its sandbox.
+struct SandboxPort {
+    protocol: Protocol,
+    number: u16,
+    targets: Vec<SocketAddrV4>,
+    keeps_client: bool,
+}
+
+/// Returns the changes that unpublish the valid ports, and a result for every port.
+pub fn removals<A: Address>(
+    published: &Published<A>,
+    wanted: &[&PortRemove],
+) -> (Vec<Change<A>>, Vec<Result<(), SandboxError>>) {
+    let mut changes = Vec::new();
+    let plan = |wanted: &&PortRemove| {
+        let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
+        changes.push(Change::new(published, port, None));
+        Ok(())
+    };
+    let results = wanted.iter().map(plan).collect();
+    (changes, results)
+}
 
 /// The published ports that lead somewhere.
 pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkError> {
@@ -234,19 +304,27 @@ pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkErr
 
 /// The number by which a sandbox knows a published port. Ports of one number on two addresses have two there: the one it has already, its own, or
 /// the highest that no other has.
-fn inner_port(published: &[(Port, SocketAddrV4)], port: Port, sandbox: Ipv4Addr) -> u16 {
-    let there = || published.iter().filter(|(_, inner)| *inner.ip() == sandbox);
-    if let Some((_, inner)) = there().find(|(other, _)| *other == port) {
+fn inner_port(
+    published: &Published<Ipv4Addr>,
+    used: &HashSet<(Protocol, SocketAddrV4)>,
+    port: Port,
+    sandbox: Ipv4Addr,
+) -> u16 {
+    if let Some(inner) = published.get(&port).filter(|inner| *inner.ip() == sandbox) {
         return inner.port();
     }
-    let used: HashSet<u16> = there()
-        .filter(|(other, _)| other.protocol == port.protocol)
-        .map(|(_, inner)| inner.port())
-        .collect();
     std::iter::once(port.number)
         .chain((1..=u16::MAX).rev())
-        .find(|number| !used.contains(number))
+        .find(|number| !used.contains(&(port.protocol, SocketAddrV4::new(sandbox, *number))))
         .unwrap_or(port.number)
+}
+
+/// Returns the sandbox ports that are in use.
+fn inner_ports(published: &Published<Ipv4Addr>) -> HashSet<(Protocol, SocketAddrV4)> {
+    published
+        .iter()
+        .map(|(port, inner)| (port.protocol, *inner))
+        .collect()
 }
 
 /// The sandbox that has all targets, the one of this name when it is given; None when there are no targets.
@@ -282,72 +360,106 @@ fn way_to<'a>(
     }
 }
 
-fn put_targets(
-    sandbox: &mut NamedNetns,
-    (protocol, inner): (Protocol, u16),
-    targets: &[SocketAddrV4],
-    keeps_client: bool,
-) -> Result<(), SandboxError> {
+fn put_targets(sandbox: &mut NamedNetns, ports: &[SandboxPort]) -> Result<(), SandboxError> {
     services::prepare(sandbox)?;
-    let chain = chain_of(protocol, inner);
-    let key = inner_key(protocol, inner);
-    let before = sandbox.filter.find(AF_INET, KEPT, &key)?;
-    let targets: Vec<_> = targets.iter().copied().map(target_bytes).collect();
+    let key_of = |port: &SandboxPort| inner_key(port.protocol, port.number);
+    let masqueraded = ports
+        .iter()
+        .filter(|port| !port.keeps_client)
+        .map(key_of)
+        .collect();
+    let no_longer_kept = find_all(sandbox, KEPT, &masqueraded)?;
     Ok(sandbox.filter.change(services::structure, |transaction| {
-        transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, |rule| rule.protocol(protocol));
-        transaction.put_jump(PORTS, &key, &chain);
-        if keeps_client {
-            transaction.put(KEPT, &[Element::new(key.clone(), Data::None)]);
-        } else {
-            transaction.remove(KEPT, &before);
+        for port in ports {
+            let chain = chain_of(port.protocol, port.number);
+            let targets: Vec<_> = port.targets.iter().copied().map(target_bytes).collect();
+            transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, |rule| {
+                rule.protocol(port.protocol)
+            });
+            transaction.put_jump(PORTS, &key_of(port), &chain);
+            if port.keeps_client {
+                transaction.put(KEPT, &[Element::new(key_of(port), Data::None)]);
+            }
         }
+        transaction.remove(KEPT, &no_longer_kept);
     })?)
 }
 
-/// Removes the targets of a port that a sandbox had at this address.
-fn remove_targets(
+/// Returns the elements of a sandbox's set that have one of these keys.
+fn find_all(
+    sandbox: &mut NamedNetns,
+    set: &str,
+    keys: &HashSet<Vec<u8>>,
+) -> Result<Vec<Element>, NetlinkError> {
+    let mut found = sandbox.filter.elements(AF_INET, set)?;
+    found.retain(|element| keys.contains(&element.key));
+    Ok(found)
+}
+
+/// Points the host ports at their new destinations, then removes the sandbox rules that became unused.
+fn switch(
+    host: &mut Host,
     sandboxes: &mut Sandboxes,
     ways: &[Way],
-    protocol: Protocol,
-    inner: Option<SocketAddrV4>,
+    changes: &[Change<Ipv4Addr>],
+    stale: &mut Stale,
 ) -> Result<(), SandboxError> {
-    let Some(inner) = inner else {
-        return Ok(());
-    };
-    let way = ways.iter().find(|way| way.address == *inner.ip());
-    let Some(sandbox) = way.map_or(Ok(None), |way| sandboxes.get(&way.sandbox))? else {
-        return Ok(());
-    };
-    let key = inner_key(protocol, inner.port());
-    let gone = sandbox.filter.find(AF_INET, PORTS, &key)?;
-    if gone.is_empty() {
-        return Ok(());
+    publish(host, changes)?;
+    let mut unused: BTreeMap<Ipv4Addr, HashSet<Vec<u8>>> = BTreeMap::new();
+    for Change {
+        port,
+        before,
+        after,
+    } in changes
+    {
+        if port.protocol == Protocol::Udp {
+            stale.published(*port, *after);
+        }
+        if let Some(inner) = before.filter(|_| before != after) {
+            let keys = unused.entry(*inner.ip()).or_default();
+            keys.insert(inner_key(port.protocol, inner.port()));
+        }
     }
-    let kept = sandbox.filter.find(AF_INET, KEPT, &key)?;
-    Ok(sandbox.filter.commit(AF_INET, |transaction| {
-        transaction.remove(KEPT, &kept);
-        transaction.remove(PORTS, &gone);
-        transaction.remove_chain(&chain_of(protocol, inner.port()));
-    })?)
+    for way in ways {
+        if let Some(keys) = unused.get(&way.address)
+            && let Some(sandbox) = sandboxes.get(&way.sandbox)?
+        {
+            remove_targets(sandbox, keys)?;
+        }
+    }
+    Ok(())
 }
 
-/// Has the port lead to a target, or nowhere; gives where it led before.
-pub fn publish<A: Address>(
-    host: &mut Host,
-    before: &Published<A>,
-    port: Port<A>,
-    to: Option<A::Socket>,
-) -> Result<Option<A::Socket>, SandboxError> {
-    let led = before.iter().find(|(other, _)| *other == port);
-    let led = led.map(|(_, inner)| *inner);
-    if led != to {
-        let element = |target| Element::new(port.key(), Data::Bytes(target_bytes(target)));
-        host.filter.commit(A::FAMILY, |transaction| {
-            transaction.remove(PUBLISHED, led.map(element).as_slice());
-            transaction.put(PUBLISHED, to.map(element).as_slice());
-        })?;
+/// Removes the rules of the sandbox ports with these keys.
+fn remove_targets(sandbox: &mut NamedNetns, keys: &HashSet<Vec<u8>>) -> Result<(), NetlinkError> {
+    let jumps = find_all(sandbox, PORTS, keys)?;
+    let kept = find_all(sandbox, KEPT, keys)?;
+    sandbox.filter.commit(AF_INET, |transaction| {
+        transaction.remove(KEPT, &kept);
+        transaction.remove(PORTS, &jumps);
+        for jump in &jumps {
+            if let Data::Chain(chain) = &jump.data {
+                transaction.remove_chain(chain);
+            }
+        }
+    })
+}
+
+/// Applies the changes to the host's map of published ports in one transaction.
+pub fn publish<A: Address>(host: &mut Host, changes: &[Change<A>]) -> Result<(), NetlinkError> {
+    let (mut old, mut new) = (Vec::new(), Vec::new());
+    for change in changes
+        .iter()
+        .filter(|change| change.before != change.after)
+    {
+        let element = |target| Element::new(change.port.key(), Data::Bytes(target_bytes(target)));
+        old.extend(change.before.map(element));
+        new.extend(change.after.map(element));
     }
-    Ok(led)
+    host.filter.commit(A::FAMILY, |transaction| {
+        transaction.remove(PUBLISHED, &old);
+        transaction.put(PUBLISHED, &new);
+    })
 }
 
 fn chain_of(protocol: Protocol, inner: u16) -> String {
@@ -391,10 +503,11 @@ mod tests {
     fn a_sandbox_knows_two_ports_of_one_number_by_two() {
         let (sandbox, other) = (Ipv4Addr::new(169, 254, 1, 1), Ipv4Addr::new(169, 254, 1, 2));
         let (one, two) = (port(Some("127.0.0.1"), 80), port(Some("10.0.0.1"), 80));
-        let published = [
+        let published = Published::from([
             (one, SocketAddrV4::new(sandbox, 80)),
             (port(None, 81), SocketAddrV4::new(sandbox, u16::MAX)),
-        ];
+        ]);
+        let used = inner_ports(&published);
         for (port, at, wanted) in [
             (one, sandbox, 80),
             (two, sandbox, u16::MAX - 1),
@@ -402,7 +515,11 @@ mod tests {
             (port(None, 81), sandbox, u16::MAX),
             (port(None, 82), sandbox, 82),
         ] {
-            assert_eq!(inner_port(&published, port, at), wanted, "{port} {at}");
+            assert_eq!(
+                inner_port(&published, &used, port, at),
+                wanted,
+                "{port} {at}"
+            );
         }
     }
 }

@@ -4,9 +4,12 @@ use crate::error::SandboxError;
 use crate::ipv6;
 use crate::namespace;
 use crate::netlink::constants::AF_INET6;
-use crate::operations::PortPut;
+use crate::operations::{PortPut, PortRemove};
 use crate::port::Port;
-use crate::ports::{PortSnapshot, TargetSnapshot, not_reserved, publish, published};
+use crate::port_run::BatchResult;
+use crate::ports::{
+    Change, PortSnapshot, Ports, TargetSnapshot, not_reserved, publish, published, removals,
+};
 use crate::reservation::{self, Reservation};
 use crate::uplink::Host;
 use std::collections::{BTreeMap, btree_map::Entry};
@@ -28,49 +31,61 @@ impl PortsOfIpv6 {
             let _ = host.filter.commit(AF_INET6, ipv6::on_host);
         }
         let reserved = found
-            .into_iter()
-            .map(|(port, _)| (port, reserve(host, port).ok()))
+            .into_keys()
+            .map(|port| (port, reserve(host, port).ok()))
             .collect();
         Self { reserved }
     }
 
-    /// Sends new connections to the port to its target; without one they are refused. `held`: this port of every IPv4 address is reserved.
-    pub fn put(
-        &mut self,
-        host: &mut Host,
-        wanted: &PortPut,
-        held: bool,
-    ) -> Result<(), SandboxError> {
-        let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
-        let targets = &wanted.targets[..];
-        let target = match targets {
-            [] => None,
-            [one] => Some(one.read::<Ipv6Addr>()?),
-            _ => {
-                return Err(SandboxError::Invalid(format!(
-                    "port {port} cannot lead to {} targets: on IPv6 it leads to one",
-                    targets.len()
-                )));
-            }
-        };
-        if let Entry::Vacant(place) = self.reserved.entry(port) {
-            place.insert(if held && port.address.is_none() {
-                None
-            } else {
-                Some(reserve(host, port)?)
-            });
+    /// Sends new connections to each port to its target. A port without a target refuses connections.
+    pub fn put(&mut self, host: &mut Host, wanted: &[&PortPut], ipv4: &Ports) -> BatchResult {
+        if wanted.is_empty() {
+            return Ok(Vec::new());
         }
-        host.filter.commit(AF_INET6, ipv6::on_host)?;
         let before = published(host)?;
-        publish(host, &before, port, target).map(drop)
+        let mut changes = Vec::new();
+        let plan = |wanted: &&PortPut| {
+            let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
+            let target = match &wanted.targets[..] {
+                [] => None,
+                [one] => Some(one.read::<Ipv6Addr>()?),
+                targets => {
+                    return Err(SandboxError::Invalid(format!(
+                        "port {port} cannot lead to {} targets: on IPv6 it leads to one",
+                        targets.len()
+                    )));
+                }
+            };
+            if let Entry::Vacant(place) = self.reserved.entry(port) {
+                let held = port.address.is_none() && ipv4.has_all(port.protocol, port.number);
+                place.insert(if held {
+                    None
+                } else {
+                    Some(reserve(host, port)?)
+                });
+            }
+            changes.push(Change::new(&before, port, target));
+            Ok(())
+        };
+        let results = wanted.iter().map(plan).collect();
+        if !changes.is_empty() {
+            host.filter.commit(AF_INET6, ipv6::on_host)?;
+            publish(host, &changes)?;
+        }
+        Ok(results)
     }
 
-    /// Publishes the port no longer; nothing to do when it is not.
-    pub fn remove(&mut self, host: &mut Host, port: Port<Ipv6Addr>) -> Result<(), SandboxError> {
-        let before = published(host)?;
-        publish(host, &before, port, None)?;
-        self.reserved.remove(&port);
-        Ok(())
+    /// Unpublishes the ports. Ports that are not published are skipped.
+    pub fn remove(&mut self, host: &mut Host, wanted: &[&PortRemove]) -> BatchResult {
+        if wanted.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (changes, results) = removals(&published(host)?, wanted);
+        publish(host, &changes)?;
+        for change in changes {
+            self.reserved.remove(&change.port);
+        }
+        Ok(results)
     }
 
     /// All published ports, sorted, as the kernel has them.

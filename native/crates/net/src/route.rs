@@ -3,7 +3,7 @@
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
 use crate::netlink::message::{Message, route_fixed};
-use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
 use crate::types::{Address, Cidr, octets};
 use std::net::Ipv4Addr;
 
@@ -16,19 +16,28 @@ pub struct Route {
 
 /// A request that makes the gateway the way to everywhere else.
 pub fn default<A: Address>(gateway: A, device: u32) -> Message {
-    via(Cidr::new(A::ANY, 0), gateway, device)
+    direct(Cidr::new(A::ANY, 0), device).attribute(nl::RTA_GATEWAY, &octets(gateway))
 }
 
-/// A request that makes the gateway the way to a network, whatever it was.
-pub fn via<A: Address>(to: Cidr<A>, gateway: A, device: u32) -> Message {
-    direct(to, device).attribute(nl::RTA_GATEWAY, &octets(gateway))
+/// Adds a route through a gateway. An existing route with the same destination and metric is kept, because it may be the operator's.
+pub fn add_unless_present<A: Address>(
+    socket: &mut NetlinkSocket,
+    to: Cidr<A>,
+    gateway: A,
+    device: u32,
+) -> Result<(), NetlinkError> {
+    let add = message(nl::NLM_F_EXCL, to, device).attribute(nl::RTA_GATEWAY, &octets(gateway));
+    ignore(libc::EEXIST, socket.request(&add))
 }
 
-/// As `via`, for a network right behind the device.
+/// A request that adds or replaces the route to a directly connected network.
 pub fn direct<A: Address>(to: Cidr<A>, device: u32) -> Message {
+    message(nl::NLM_F_REPLACE, to, device)
+}
+
+fn message<A: Address>(flags: u16, to: Cidr<A>, device: u32) -> Message {
     let fixed = route_fixed(A::FAMILY, to.prefix_length);
-    let put = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
-    Message::new(nl::RTM_NEWROUTE, put, &fixed)
+    Message::new(nl::RTM_NEWROUTE, nl::NLM_F_CREATE | flags, &fixed)
         .attribute(nl::RTA_DST, &octets(to.address))
         .u32(nl::RTA_OIF, device)
 }

@@ -4,21 +4,25 @@
 //! others are static entries of the VXLAN device, so a late frame or a forged one cannot redirect traffic.
 
 use crate::error::SandboxError;
+use crate::interface::{self, Sysctl};
 use crate::link::{self, BRIDGE, Link, VXLAN, Vxlan, require};
 use crate::named_netns::NamedNetns;
 use crate::namespace;
 use crate::netlink::constants as nl;
 use crate::netlink::message::{Message, link_fixed, neighbour_fixed};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
-use crate::route;
 use crate::services;
-use crate::settings;
 use crate::types::{Cidr, Mac};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
+use std::thread;
+use std::time::Duration;
 
 /// Hops that a packet between nodes may take.
 const VXLAN_TTL: u8 = 64;
+/// Limits the wait for a new bridge port to forward frames.
+const FORWARDING_POLLS_MAX: u32 = 50;
+const FORWARDING_POLL: Duration = Duration::from_millis(1);
 
 /// One container's place on a network.
 pub struct Endpoint<'a> {
@@ -34,6 +38,7 @@ pub struct Endpoint<'a> {
     /// Its IPv6 address and way to everywhere else.
     pub ipv6: Option<(Cidr<Ipv6Addr>, Option<Ipv6Addr>)>,
     pub link_local: Vec<Cidr>,
+    pub sysctls: Vec<Sysctl>,
 }
 
 /// Makes the bridge with this MAC and exactly this address, up.
@@ -119,7 +124,8 @@ pub fn add_endpoint(
             link::remove(&mut sandbox.socket, port.index)?;
         }
     }
-    if link::find(&mut sandbox.socket, endpoint.port)?.is_none() {
+    let is_new = link::find(&mut sandbox.socket, endpoint.port)?.is_none();
+    if is_new {
         if link::find(&mut inner, endpoint.name)?.is_some() {
             return Err(name_taken(endpoint.name));
         }
@@ -143,7 +149,17 @@ pub fn add_endpoint(
         )
         .attribute(nl::NDA_LLADDR, &endpoint.mac.0),
     )?;
-    address_interface(container, &mut inner, endpoint, endpoint.mtu)?;
+    if let Err(error) = interface::configure(container, &mut inner, endpoint, endpoint.mtu) {
+        // A port that stayed on the bridge would be reported as a complete endpoint.
+        if is_new {
+            link::remove(&mut sandbox.socket, port.index)?;
+        }
+        return Err(error);
+    }
+    if is_new {
+        wait_for_forwarding(&mut sandbox.socket, endpoint.port)?;
+        interface::announce(&mut inner, endpoint)?;
+    }
     if let Some((address, _)) = endpoint.ipv6 {
         services::add_container_ipv6(&mut sandbox.filter, address.address)?;
     }
@@ -156,43 +172,22 @@ pub fn add_endpoint(
     })?)
 }
 
+/// The bridge drops the frames of a port until the kernel has processed its carrier, which happens asynchronously.
+fn wait_for_forwarding(socket: &mut NetlinkSocket, port: &str) -> Result<(), SandboxError> {
+    for _ in 0..FORWARDING_POLLS_MAX {
+        if require(socket, port)?.running {
+            break;
+        }
+        thread::sleep(FORWARDING_POLL);
+    }
+    Ok(())
+}
+
 /// The refusal of an interface whose name a container has already.
 pub fn name_taken(name: &str) -> SandboxError {
     SandboxError::Conflict(format!(
         "the container already has another interface named {name}; remove that endpoint first"
     ))
-}
-
-/// Brings a container's interface up, with its addresses and its way to everywhere else. `inner` is of the container's namespace.
-pub fn address_interface(
-    container: &OwnedFd,
-    inner: &mut NetlinkSocket,
-    endpoint: &Endpoint<'_>,
-    mtu: u32,
-) -> Result<(), SandboxError> {
-    // Before the interface is up, so that it never has a link-local address.
-    namespace::inside(container, || match endpoint.ipv6 {
-        Some(_) => settings::of_ipv6(&[endpoint.name]),
-        None => namespace::disable_ipv6(endpoint.name),
-    })?;
-    let end = require(inner, endpoint.name)?;
-    if !end.up || end.mtu != mtu {
-        inner.request(&link::change(end.index).u32(nl::IFLA_MTU, mtu))?;
-    }
-    link::set_address(inner, end.index, endpoint.address)?;
-    for &cidr in &endpoint.link_local {
-        inner.request(&link::add_address(end.index, cidr, cidr.address))?;
-    }
-    if let Some(gateway) = endpoint.gateway {
-        inner.request(&route::default(gateway, end.index))?;
-    }
-    if let Some((address, gateway)) = endpoint.ipv6 {
-        link::set_address(inner, end.index, address)?;
-        if let Some(gateway) = gateway {
-            inner.request(&route::default(gateway, end.index))?;
-        }
-    }
-    Ok(())
 }
 
 /// Removes a port of the bridge, and with it the interface in the container; false when there is none.

@@ -88,12 +88,15 @@ pub fn route_ipv6() -> io::Result<()> {
     Ok(())
 }
 
+/// Keeps half-closed connections for an hour, unless the operator has changed the kernel's default.
 fn of_connections() -> io::Result<()> {
+    const CLOSE_WAIT: &str = "netfilter/nf_conntrack_tcp_timeout_close_wait";
+    const KERNEL_DEFAULT_SECONDS: &str = "60";
     const CLOSE_WAIT_SECONDS: &str = "3600";
-    set(
-        "netfilter/nf_conntrack_tcp_timeout_close_wait",
-        CLOSE_WAIT_SECONDS,
-    )?;
+    let current = fs::read_to_string(Path::new(DIRECTORY).join(CLOSE_WAIT));
+    if current.is_ok_and(|seconds| seconds.trim() == KERNEL_DEFAULT_SECONDS) {
+        set(CLOSE_WAIT, CLOSE_WAIT_SECONDS)?;
+    }
     Ok(())
 }
 

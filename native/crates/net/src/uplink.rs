@@ -5,7 +5,7 @@
 
 use crate::error::SandboxError;
 use crate::link::{self, GATEWAY, Link, require};
-use crate::named_netns::NamedNetns;
+use crate::named_netns::{NamedNetns, SANDBOX_PREFIX};
 use crate::namespace;
 use crate::netfilter::Filter;
 use crate::netfilter::constants::{NF_ACCEPT, NF_DROP};
@@ -162,8 +162,17 @@ fn ours(rule: Expressions, key: Meta) -> Expressions {
     }
 }
 
+/// A name alone proves nothing: an uplink has our device group or, from a release before that, the alias `SANDBOX SUBNET`.
 fn is_ours(link: &Link) -> bool {
-    link.kind == "veth" && (link.group == GROUP || link.name.starts_with(DEVICE_PREFIX))
+    let alias = link
+        .alias
+        .as_deref()
+        .and_then(|alias| alias.split_once(' '));
+    let has_alias = alias.is_some_and(|(sandbox, subnet)| {
+        sandbox.starts_with(SANDBOX_PREFIX) && subnet.parse::<Cidr>().is_ok()
+    });
+    link.kind == "veth"
+        && (link.group == GROUP || (link.name.starts_with(DEVICE_PREFIX) && has_alias))
 }
 
 /// Connects a sandbox with this machine.
@@ -221,7 +230,7 @@ pub fn add(
         route.to.prefix_length != 0 && route.device != outer && route.to.overlaps(subnet)
     });
     if !taken {
-        host.socket.request(&route::via(subnet, address, outer))?;
+        route::add_unless_present(&mut host.socket, subnet, address, outer)?;
     }
     // Last, as it tells that all is there.
     let alias = format!("{} {}", wanted.sandbox, subnet);

@@ -3,7 +3,6 @@
 use crate::error::SandboxError;
 use crate::link::VXLAN;
 use crate::link::{self, Vxlan};
-use crate::netlink::socket::NetlinkError;
 use crate::sandbox;
 use crate::sandboxes::Sandboxes;
 use crate::uplink::Host;
@@ -13,10 +12,8 @@ use std::time::{Duration, Instant};
 /// A VNI is busy until the kernel has taken down a namespace that ended; it is asked again for this long.
 const VNI_WAIT: Duration = Duration::from_secs(2);
 const VNI_RETRY: Duration = Duration::from_millis(10);
-/// VXLAN devices in the host's namespace whose names begin so are ours: left by a way of making them that could be cut off.
-const ORPHAN_PREFIX: &str = "shx";
 
-/// Adds the VXLAN device to a sandbox that is there; when the VNI is taken, finds by whom, and takes it back from an orphan.
+/// Adds the VXLAN device to a sandbox that is there. When the VNI is taken, the error names the device that has it.
 pub fn add_vxlan(
     host: &mut Host,
     sandboxes: &mut Sandboxes,
@@ -28,9 +25,6 @@ pub fn add_vxlan(
     loop {
         match sandbox::add_vxlan(&mut host.socket, sandboxes.require(name)?, wanted, mtu) {
             Err(SandboxError::Kernel(error)) if error.is(libc::EEXIST) => {
-                if remove_orphan(host, wanted)? {
-                    continue;
-                }
                 if let Some(holder) = holder(host, sandboxes, name, wanted)? {
                     return Err(SandboxError::Conflict(format!(
                         "VNI {} on port {} is taken by {holder}; remove that first",
@@ -50,18 +44,6 @@ pub fn add_vxlan(
             }
             other => return other,
         }
-    }
-}
-
-/// Removes a VXLAN device of ours in the host's namespace that holds the VNI.
-fn remove_orphan(host: &mut Host, wanted: Vxlan) -> Result<bool, NetlinkError> {
-    let links = link::all(&mut host.socket)?;
-    match links
-        .iter()
-        .find(|link| link.name.starts_with(ORPHAN_PREFIX) && holds(link.vxlan, wanted))
-    {
-        Some(orphan) => link::remove(&mut host.socket, orphan.index).map(|()| true),
-        None => Ok(false),
     }
 }
 

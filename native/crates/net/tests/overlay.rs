@@ -254,24 +254,16 @@ fn a_taken_vni_is_taken_back_or_its_holder_is_named() {
     };
     let wanted = network("10.77.0.1", &[], "10.77.0.2", &[]);
     add("shx1001");
-    apply_all(&one, wanted.clone());
-    assert!(
-        !run("ip", &["-n", &host, "-o", "link"]).contains("shx1001"),
-        "the orphan is gone"
-    );
-    apply_all(&one, json!([{"op": "sandbox-remove", "sandbox": "ov-1"}]));
-
-    add("other0");
     let failure = apply(&one, wanted.clone()).pop().unwrap();
     assert_eq!(failure["code"], "conflict");
     assert!(
         failure["message"]
             .as_str()
             .unwrap()
-            .contains("device other0 of the host"),
+            .contains("device shx1001 of the host"),
         "{failure}"
     );
-    run("ip", &["-n", &host, "link", "del", "other0"]);
+    run("ip", &["-n", &host, "link", "del", "shx1001"]);
     apply_all(&one, wanted);
 
     let failure = apply(

@@ -281,3 +281,35 @@ fn a_flow_of_udp_follows_its_port() {
         }
     }
 }
+
+#[test]
+fn a_port_range_is_published_and_removed_around_a_port_that_fails() {
+    if !can_run("a_port_range_is_published_and_removed_around_a_port_that_fails") {
+        return;
+    }
+    const TAKEN: u16 = 20_100;
+    let network = Network::new(false);
+    let (handler, [h1, h2]) = (&network.handlers[0], &network.hosts);
+    let _servers = [
+        (network.container(2), "c2", 80),
+        (h1.as_path(), "host", TAKEN),
+    ]
+    .map(|(namespace, name, port)| Server::start(namespace, name, port));
+    let range = 20_000..20_300_u16;
+    let puts = range.clone().map(|port| {
+        json!({"op": "port-put", "protocol": "tcp", "port": port, "targets": [{"address": "10.0.9.2", "port": 80}]})
+    });
+    let failures = range.clone().zip(apply(handler, puts.collect()));
+    let failed: Vec<u16> = failures
+        .filter(|(_, failure)| !failure.is_null())
+        .map(|(port, _)| port)
+        .collect();
+    assert_eq!(failed, [TAKEN]);
+    for (port, server) in [(20_000, "c2"), (TAKEN, "host"), (20_299, "c2")] {
+        let answer = ask(h2, &format!("10.77.0.1:{port}")).unwrap();
+        assert_eq!(answer, format!("{server} 10.77.0.2"));
+    }
+    let removals = range.map(|port| json!({"op": "port-remove", "protocol": "tcp", "port": port}));
+    apply_all(handler, removals.collect());
+    assert_eq!(handler.network_dump().unwrap()["ports"], json!([]));
+}

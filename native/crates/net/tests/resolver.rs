@@ -192,7 +192,7 @@ fn containers_are_answered_across_restarts() {
     assert_eq!(ask(&c1, "web", A), (0, false, web.clone()));
     assert_eq!(ask(&c1, "WEB.Front", A), (0, false, web.clone()));
     assert_eq!(ask(&c1, "web", AAAA), (0, false, vec![]));
-    assert_eq!(ask(&c1, "nobody", A), (3, false, vec![]));
+    assert_eq!(ask(&c1, "nobody", A), (2, false, vec![]));
     let (code, cut, some) = ask(&c1, "tasks.many", A);
     assert_eq!(
         (code, cut, (29..100).contains(&some.len())),
@@ -253,7 +253,7 @@ fn containers_are_answered_across_restarts() {
     handler
         .resolver(&json!({"zones": [], "clients": [], "removeZones": ["n1"], "removeClients": []}))
         .unwrap();
-    assert_eq!(ask(&c1, "web", A).0, 3);
+    assert_eq!(ask(&c1, "web", A).0, 2);
     let saved = std::fs::read_to_string(world.directory("h1-state").join("resolver.json")).unwrap();
     assert!(
         saved.contains("\"c1\"")
@@ -281,7 +281,7 @@ fn containers_are_answered_across_restarts() {
     // A wrong value keeps nobody from being answered.
     put(&handler, json!([]), client("c1", &["no address"]));
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 1)]);
-    assert_eq!(ask(&c1, "nobody", A).0, 3);
+    assert_eq!(ask(&c1, "nobody", A).0, 2);
     assert!(handler.resolver(&json!({"zones": []})).is_err());
 }
 

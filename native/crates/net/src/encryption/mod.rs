@@ -116,10 +116,17 @@ impl Encryption {
     /// Has the kernel drop every packet to the port that is not encrypted, from now on.
     pub fn guard(&mut self, host: &mut Host, port: u16) -> Result<(), SandboxError> {
         let socket = self.socket(host)?;
+        let own = policies(socket).map_err(explained)?;
         for direction in [Direction::Arriving, Direction::Leaving] {
-            socket
-                .request(&xfrm::put_policy(direction, port))
-                .map_err(explained)?;
+            let replace = own.contains(&(direction, port));
+            match socket.request(&xfrm::put_policy(direction, port, replace)) {
+                Err(error) if error.is(libc::EEXIST) => {
+                    return Err(SandboxError::Conflict(format!(
+                        "the host already has an IPsec policy for UDP port {port}; remove it, or use another --data-path-port"
+                    )));
+                }
+                other => other.map_err(explained)?,
+            }
         }
         host.filter
             .change(uplink::structure, |change| drop_plain(change, port))?;

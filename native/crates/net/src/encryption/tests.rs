@@ -60,7 +60,7 @@ fn messages_are_those_of_ip_xfrm() {
     );
     // ip xfrm policy add dir out proto udp dport 4790 priority 1 tmpl proto esp reqid 0x73686f61 mode transport
     assert_eq!(
-        written(&put_policy(Direction::Leaving, 4790)),
+        written(&put_policy(Direction::Leaving, 4790, true)),
         "[32]12b6ffff[4]02[3]11[11]ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff[64]01[7]01[7]44[1]05[21]32[23]616f6873[4]ffffffffffffffffffffffff"
     );
     assert_eq!(
@@ -68,7 +68,7 @@ fn messages_are_those_of_ip_xfrm() {
         Some(KnownState { state, sent: 0 })
     );
     for direction in [Direction::Arriving, Direction::Leaving] {
-        let there = body(&put_policy(direction, 4790));
+        let there = body(&put_policy(direction, 4790, true));
         assert_eq!(read_policy(&there), Some((direction, 4790)));
     }
 }

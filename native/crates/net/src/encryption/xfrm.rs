@@ -9,6 +9,7 @@ use std::net::Ipv4Addr;
 const XFRM_MSG_NEWSA: u16 = 0x10;
 const XFRM_MSG_DELSA: u16 = 0x11;
 const XFRM_MSG_GETSA: u16 = 0x12;
+const XFRM_MSG_NEWPOLICY: u16 = 0x13;
 const XFRM_MSG_DELPOLICY: u16 = 0x14;
 const XFRM_MSG_GETPOLICY: u16 = 0x15;
 /// Adds a policy, or takes the place of one for the same packets.
@@ -107,8 +108,8 @@ pub fn remove_state(state: &State) -> Message {
     Message::new(XFRM_MSG_DELSA, 0, &fixed.0).attribute(XFRMA_SRCADDR, &address(state.from))
 }
 
-/// Has UDP packets to a port pass only when they are encrypted, whoever sends them.
-pub fn put_policy(direction: Direction, port: u16) -> Message {
+/// Has UDP packets to a port pass only when they are encrypted, whoever sends them. Without `replace`, an existing policy is an error.
+pub fn put_policy(direction: Direction, port: u16, replace: bool) -> Message {
     const PRIORITY: u32 = 1;
     let fixed = Fixed::<POLICY_BYTES>::new()
         .put(0, &selector(port))
@@ -120,7 +121,12 @@ pub fn put_policy(direction: Direction, port: u16) -> Message {
         .put(44, &OWNER.to_ne_bytes())
         // Every algorithm.
         .put(52, &[0xff; 12]);
-    Message::new(XFRM_MSG_UPDPOLICY, 0, &fixed.0).attribute(XFRMA_TMPL, &template.0)
+    let kind = if replace {
+        XFRM_MSG_UPDPOLICY
+    } else {
+        XFRM_MSG_NEWPOLICY
+    };
+    Message::new(kind, 0, &fixed.0).attribute(XFRMA_TMPL, &template.0)
 }
 
 /// Removes the policy of a port.

@@ -29,6 +29,7 @@ pub const AF_BRIDGE: u8 = 7;
 pub const AF_INET6: u8 = 10;
 
 pub const IFF_UP: u32 = 1;
+pub const IFF_RUNNING: u32 = 0x40;
 
 pub const VETH_INFO_PEER: u16 = 1;
 pub const IFLA_MACVLAN_MODE: u16 = 1;

@@ -183,7 +183,8 @@ impl Zones {
             return reply(Code::NoError, addresses.into_iter().map(record).collect());
         }
         if client.upstreams.is_empty() {
-            reply(Code::NoSuchName, Vec::new())
+            // Without an upstream server, the resolver cannot know whether the name exists.
+            reply(Code::ServerFailure, Vec::new())
         } else {
             Answer::Forward(Upstreams {
                 servers: client.upstreams.clone(),
@@ -426,10 +427,10 @@ mod tests {
             ("a", "alias", 28, "NoError"),
             ("a", "db", 65, "NoError"),
             ("a", "empty", 1, "NoError"),
-            ("a", "db.front", 1, "NoSuchName"),
-            ("a", "nobody", 1, "NoSuchName"),
-            ("a", "front", 1, "NoSuchName"),
-            ("a", "", 2, "NoSuchName"),
+            ("a", "db.front", 1, "ServerFailure"),
+            ("a", "nobody", 1, "ServerFailure"),
+            ("a", "front", 1, "ServerFailure"),
+            ("a", "", 2, "ServerFailure"),
             (
                 "a",
                 "3.1.0.10.in-addr.arpa",
@@ -438,7 +439,7 @@ mod tests {
             ),
             ("a", "4.1.0.10.in-addr.arpa", 12, "NoError tasks.web.front"),
             ("a", "4.1.0.10.in-addr.arpa", 16, "NoError"),
-            ("a", "9.9.9.9.in-addr.arpa", 12, "NoSuchName"),
+            ("a", "9.9.9.9.in-addr.arpa", 12, "ServerFailure"),
             ("b", "web", 1, "NoError 10.0.2.2/5"),
             ("b", "tasks.web", 1, "forward 192.0.2.1:53 192.0.2.2:5353"),
             (

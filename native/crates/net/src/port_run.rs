@@ -1,0 +1,123 @@
+//! Applies consecutive operations on published ports as one batch, so that a large port range takes a few reads and transactions.
+
+use crate::error::SandboxError;
+use crate::operations::{Operation, PortPut, PortRemove};
+use crate::ports::Ports;
+use crate::ports_ipv6::PortsOfIpv6;
+use crate::sandboxes::Sandboxes;
+use crate::stale::Stale;
+use crate::types;
+use crate::uplink::Host;
+use shoal_protocol::Failure;
+use std::collections::HashSet;
+use std::mem::discriminant;
+use std::net::Ipv4Addr;
+
+/// Maximum number of ports in one nftables transaction.
+const BATCH_PORTS_MAX: usize = 1024;
+
+/// One result for each port of a batch. The outer error means that the batch failed as a whole.
+pub type BatchResult = Result<Vec<Result<(), SandboxError>>, SandboxError>;
+
+/// The state that a batch changes.
+pub struct PortRun<'a> {
+    pub host: &'a mut Host,
+    pub sandboxes: &'a mut Sandboxes,
+    pub ipv4: &'a mut Ports,
+    pub ipv6: &'a mut PortsOfIpv6,
+    pub stale: &'a mut Stale,
+}
+
+/// Returns the leading operations that all publish, or all remove, distinct ports.
+pub fn front(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
+    let mut kind = None;
+    let mut seen = HashSet::new();
+    let read = operations.iter().map_while(|read| read.as_ref().ok());
+    read.take(BATCH_PORTS_MAX)
+        .take_while(|next| {
+            let (Operation::PortPut(PortPut {
+                protocol,
+                port,
+                address,
+                ..
+            })
+            | Operation::PortRemove(PortRemove {
+                protocol,
+                port,
+                address,
+            })) = next
+            else {
+                return false;
+            };
+            let address = address
+                .as_deref()
+                .and_then(|text| types::address(text).ok());
+            let address = address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+            *kind.get_or_insert(discriminant(*next)) == discriminant(*next)
+                && seen.insert((*protocol, *port, address))
+        })
+        .collect()
+}
+
+impl PortRun<'_> {
+    /// Applies the operations that `front` returned, and returns the failure of each.
+    pub fn apply(&mut self, run: &[&Operation]) -> Vec<Option<Failure>> {
+        let results = match self.batch(run) {
+            Ok(results) => results,
+            Err(error) if run.len() == 1 => vec![Err(error)],
+            // One broken network must not fail the ports of the others.
+            Err(_) => return run.iter().flat_map(|one| self.apply(&[one])).collect(),
+        };
+        let failures = results.into_iter().zip(run);
+        failures
+            .map(|(result, operation)| result.err().map(|error| error.failure(operation.doing())))
+            .collect()
+    }
+
+    fn batch(&mut self, run: &[&Operation]) -> BatchResult {
+        // Both are indexed by address family: IPv4, then IPv6.
+        let mut puts = [Vec::new(), Vec::new()];
+        let mut removals = [Vec::new(), Vec::new()];
+        let mut families = Vec::with_capacity(run.len());
+        for operation in run {
+            let family = |address: &Option<String>| {
+                usize::from(address.as_ref().is_some_and(|text| text.contains(':')))
+            };
+            match operation {
+                Operation::PortPut(put) => {
+                    families.push(family(&put.address));
+                    puts[family(&put.address)].push(put);
+                }
+                Operation::PortRemove(removal) => {
+                    families.push(family(&removal.address));
+                    removals[family(&removal.address)].push(removal);
+                }
+                _ => unreachable!("a batch has only port operations"),
+            }
+        }
+        let Self {
+            host,
+            sandboxes,
+            ipv4,
+            ipv6,
+            stale,
+        } = self;
+        // IPv4 goes first, because its wildcard socket reserves the port for both families.
+        let results = if run[0].removes() {
+            [
+                ipv4.remove(host, sandboxes, &removals[0], stale)?,
+                ipv6.remove(host, &removals[1])?,
+            ]
+        } else {
+            [
+                ipv4.put(host, sandboxes, &puts[0], stale)?,
+                ipv6.put(host, &puts[1], ipv4)?,
+            ]
+        };
+        let mut results = results.map(Vec::into_iter);
+        Ok(families
+            .into_iter()
+            .filter_map(|family| results[family].next())
+            .collect())
+    }
+}

@@ -1,0 +1,91 @@
+//! The core never deletes or overwrites links, routes, sysctls and files of the host that it did not create.
+
+mod common;
+
+use common::network::Network;
+use common::{World, apply, apply_all, can_run, inside, run};
+use serde_json::{Value, json};
+use std::fs;
+
+fn uplink(device: &str) -> Value {
+    json!({"op": "uplink-add", "sandbox": "ov-1", "device": device, "address": "169.254.100.1", "subnet": "10.0.9.0/24", "masquerade": false})
+}
+
+fn remove_uplink(device: &str) -> Value {
+    json!({"op": "uplink-remove", "sandbox": "ov-1", "device": device})
+}
+
+/// Runs `ip` in the first host's namespace.
+fn ip(world: &World, arguments: &str) -> String {
+    let namespace = world.full_name("h1");
+    let words: Vec<&str> = ["-n", &namespace]
+        .into_iter()
+        .chain(arguments.split(' '))
+        .collect();
+    run("ip", &words)
+}
+
+#[test]
+fn a_foreign_veth_with_our_prefix_is_kept() {
+    if !can_run("a_foreign_veth_with_our_prefix_is_kept") {
+        return;
+    }
+    let network = Network::new(false);
+    ip(
+        &network.world,
+        "link add shoal-local type veth peer name theirs",
+    );
+    let operations = json!([remove_uplink("shoal-local"), uplink("shoal-local")]);
+    for failure in apply(&network.handlers[0], operations) {
+        assert_eq!(failure["code"], "conflict", "{failure}");
+    }
+    assert!(ip(&network.world, "-o link").contains("theirs@shoal-local"));
+}
+
+#[test]
+fn routes_and_timeouts_of_the_operator_are_kept() {
+    if !can_run("routes_and_timeouts_of_the_operator_are_kept") {
+        return;
+    }
+    const TIMEOUT: &str = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait";
+    let network = Network::new(false);
+    let (world, handler, host) = (&network.world, &network.handlers[0], &network.hosts[0]);
+    apply_all(handler, json!([remove_uplink("shoal001001")]));
+    inside(host, || fs::write(TIMEOUT, "15"));
+    ip(world, "route add blackhole 10.0.9.0/24");
+    ip(world, "-6 route add blackhole fd00:9::/64");
+    let routes = || ip(world, "route show 10.0.9.0/24") + &ip(world, "-6 route show fd00:9::/64");
+    let before = routes();
+    let ipv6 = json!({"op": "ipv6-add", "sandbox": "ov-1", "address": "fd00:9::1/64"});
+    apply_all(handler, json!([uplink("shoal001001"), ipv6]));
+    assert_eq!(routes(), before);
+    apply_all(
+        handler,
+        json!([{"op": "sandbox-remove", "sandbox": "ov-1"}]),
+    );
+    assert_eq!(routes(), before);
+    assert_eq!(inside(host, || fs::read_to_string(TIMEOUT)).trim(), "15");
+}
+
+#[test]
+fn foreign_files_in_the_namespace_directory_are_kept() {
+    if !can_run("foreign_files_in_the_namespace_directory_are_kept") {
+        return;
+    }
+    let mut world = World::new();
+    let (h1, _) = world.two_hosts();
+    let directory = world.directory("h1-netns");
+    fs::create_dir_all(&directory).unwrap();
+    let files = [("notes.txt", "text"), ("ov-notes", "text"), ("empty", "")];
+    for (name, content) in files {
+        fs::write(directory.join(name), content).unwrap();
+    }
+    let handler = world.handler(&h1, "h1");
+    apply_all(
+        &handler,
+        json!([{"op": "sandbox-remove", "sandbox": "ov-notes"}]),
+    );
+    for (name, content) in files {
+        assert_eq!(fs::read_to_string(directory.join(name)).unwrap(), content);
+    }
+}
