@@ -1,5 +1,7 @@
 /** The contract of the Engine API with the node behind it, in the model's words. node/ implements it over engine, worker and manager. */
+
 import type { Duplex } from "node:stream";
+import type { Ipv4 } from "../lib/ipv4.ts";
 import type { Cluster, ClusterSpec } from "../model/cluster.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { Image, ImageStep, ImageUsage } from "../model/image.ts";
@@ -372,6 +374,8 @@ export interface NetworkBackend {
     spec: NetworkSpec | LocalNetworkSpec,
   ): Promise<{ readonly id: string; readonly warning: string }>;
   remove(reference: string): Promise<void>;
+  /** Returns the IPv4 addresses that the swarm has allocated on a network. Null on a worker, and for a local network. */
+  usedAddresses(networkId: string): Promise<readonly Ipv4[] | null>;
   /** Checks of the ways between all nodes; asked of managers. `reference`: a network of the swarm; null: all. */
   examine(reference: string | null): Promise<readonly NetworkFinding[]>;
 }

@@ -1,6 +1,6 @@
 /** Describes a JSON syntax error in the words of Go's decoder, which clients of dockerd match. */
 
-/** What the scanner expects next, as Go's messages name it. */
+/** The scanner's states, as Go's messages describe them. */
 const contexts = {
   value: "looking for beginning of value",
   key: "looking for beginning of object key string",

@@ -141,8 +141,11 @@ test("a container is connected to a network by any name of it, and disconnected"
   expect(host.json()).toMatchObject({
     message: expect.stringContaining("must be created in host network mode"),
   });
-  const nowhere = await served.call("POST", "/networks/nowhere/connect", { Container: "web" });
-  expect(nowhere.status).toBe(404);
+  // The engine decides about an unknown network: a stopped container may name one that is created later.
+  await served.call("POST", "/networks/later/connect", { Container: "web" });
+  expect(served.world.calls.at(-1)).toMatchObject({
+    value: { value: { networkId: "", networkName: "later" } },
+  });
 });
 
 test("networks are pruned by docker's filters, but never the ingress network", async () => {

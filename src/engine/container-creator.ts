@@ -17,6 +17,7 @@ import type { ContainerTable } from "./container-table.ts";
 import { withInherited } from "./inherited-mounts.ts";
 import { withPossibleLimits } from "./kernel-limits.ts";
 import type { KeyedQueue } from "./keyed-queue.ts";
+import { resolveLinks } from "./links.ts";
 import type { Volumes } from "./volumes.ts";
 
 const idBytes = 32;
@@ -105,13 +106,13 @@ export class ContainerCreator {
   }> {
     const { context, table, networks } = this.#options;
     const joined = withJoinedIds(host, table.containers());
-    const endpoints = await networks.resolve(host.endpoints);
+    const endpoints = await networks.resolve(host.endpoints, { allowMissing: true });
     const containers = table.containers();
     const owner = containers.find(({ id }) => id === joinedId(joined.networkMode));
     const hostname = owner?.hostname ?? (host.utsMode === "host" ? context.host.hostname() : null);
     const { own, inherited } = withInherited(host.volumesFrom, spec.mounts, containers);
     return {
-      host: { ...joined, endpoints },
+      host: resolveLinks({ ...joined, endpoints }, containers),
       spec: { ...spec, mounts: own, hostname: hostname ?? spec.hostname },
       inherited,
     };

@@ -3,10 +3,11 @@ import type { NetworkName } from "../api/container-backend.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import { byGatewayPriority, type EndpointConfig, type HostConfig } from "../model/host-config.ts";
+import { aliasOf, legacyLinks, withLinkTargets } from "../model/links.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
 import type { KeyedQueue } from "./keyed-queue.ts";
-import { aliasOf, withLinks } from "./links.ts";
+import { withLinks } from "./links.ts";
 import { type CreateContext, writeEtcFiles } from "./native-create.ts";
 
 export interface EndpointsOptions {
@@ -35,14 +36,26 @@ export class ContainerEndpoints {
           "container sharing network namespace with another container or host cannot be connected to any other network",
         );
       }
-      const [endpoint = asked] = await this.#options.networks.resolve([asked]);
-      if (host.endpoints.some(({ networkId }) => networkId === endpoint.networkId)) {
+      const isRunning = entry.container.state === "running";
+      const [endpoint = asked] = await this.#options.networks.resolve([asked], {
+        allowMissing: !isRunning,
+      });
+      const network = { id: endpoint.networkId, name: endpoint.networkName };
+      const before = host.endpoints.find((one) => isEndpointOf(network, one));
+      if (before !== undefined && isRunning) {
         throw failure(
           "forbidden",
           `endpoint with name ${entry.container.name} already exists in network ${endpoint.networkName}`,
         );
       }
-      await this.#change(entry, host, byGatewayPriority([...host.endpoints, endpoint]));
+      // The new settings of a stopped container replace the old ones. Legacy links belong to the container, so they stay.
+      const kept = network.name === "bridge" ? (before?.links ?? []) : [];
+      const next = { ...endpoint, links: [...new Set([...kept, ...endpoint.links])] };
+      const endpoints =
+        before === undefined
+          ? [...host.endpoints, next]
+          : host.endpoints.map((one) => (one === before ? next : one));
+      await this.#change(entry, host, byGatewayPriority(endpoints));
     });
   }
 
@@ -50,7 +63,7 @@ export class ContainerEndpoints {
     await this.#options.turns.take(id, async () => {
       const entry = this.#options.table.require(id);
       const host = hostOf(entry.container);
-      const left = host.endpoints.filter(({ networkId }) => networkId !== network.id);
+      const left = host.endpoints.filter((endpoint) => !isEndpointOf(network, endpoint));
       if (left.length < host.endpoints.length) return await this.#change(entry, host, left);
       if (host.networkMode === network.name && network.name === "host") {
         throw failure(
@@ -86,8 +99,23 @@ export class ContainerEndpoints {
     });
   }
 
-  /** Its networks learn its new name. */
-  async renamed(id: string): Promise<void> {
+  /** Updates the container's name on its networks, and in the legacy links that lead to it. */
+  async renamed(id: string, oldName: string): Promise<void> {
+    const { table, turns, context } = this.#options;
+    const name = table.find(id)?.container.name ?? oldName;
+    for (const parent of table.containers()) {
+      if (!legacyLinks(parent).some(({ target }) => target === oldName)) continue;
+      await turns.take(parent.id, async () => {
+        const entry = table.find(parent.id);
+        if (!entry?.container.host) return;
+        table.change(entry, {
+          host: withLinkTargets(entry.container.host, (target) =>
+            target === oldName ? name : target,
+          ),
+        });
+        await context.records.save(entry.container, true);
+      });
+    }
     await this.#options.turns.take(id, async () => {
       const entry = this.#options.table.find(id);
       const host = entry?.container.host;
@@ -122,6 +150,11 @@ export class ContainerEndpoints {
     }
     await context.records.save(entry.container, true);
   }
+}
+
+/** An endpoint whose network has not been found yet is known by name only. */
+function isEndpointOf(network: NetworkName, { networkId, networkName }: EndpointConfig): boolean {
+  return networkId === "" ? networkName === network.name : networkId === network.id;
 }
 
 function hostOf({ id, host }: Container): HostConfig {

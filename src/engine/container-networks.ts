@@ -12,8 +12,11 @@ export interface Connection {
 
 /** Rejections are ShoalErrors in docker's words. */
 export interface ContainerNetworks {
-  /** Finds the networks that the endpoints name, and fills in their ids and names. Throws not-found: `network NAME not found`. */
-  resolve(endpoints: readonly EndpointConfig[]): Promise<readonly EndpointConfig[]>;
+  /** Finds the networks that the endpoints name, and fills in their ids and names. A missing network is a not-found error, unless `allowMissing` leaves its endpoint unchanged. */
+  resolve(
+    endpoints: readonly EndpointConfig[],
+    options?: { readonly allowMissing: boolean },
+  ): Promise<readonly EndpointConfig[]>;
   /** Takes over a container that ran before this process did. Before the kernel's networks are changed. */
   adopt(container: Container): void;
   /** Gives the container, by its `host.endpoints` and ports, addresses and numbers that are its own until `release`. Again after its endpoints have changed: what it has stays. */

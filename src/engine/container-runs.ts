@@ -39,6 +39,7 @@ export class ContainerRuns {
     const { id } = entry.container;
     const joins = joinsOf(entry.container, table.containers());
     const { image, user } = await this.#imageOf(entry.container);
+    await this.#resolveNetworks(entry).catch(notNetworked);
     const connection = await this.#despiteDeaths(() => networks.connect(entry.container)).catch(
       notNetworked,
     );
@@ -59,6 +60,22 @@ export class ContainerRuns {
     table.change(entry, { pid });
     await this.#despiteDeaths(() => this.openAttachments(id));
     await this.#despiteDeaths(() => networks.attach(id)).catch(notNetworked);
+  }
+
+  /** Finds the networks that did not exist yet when the container was created or connected. */
+  async #resolveNetworks(entry: Entry): Promise<void> {
+    const { networks, table } = this.#options;
+    const asked = entry.container.host?.endpoints ?? [];
+    if (asked.every(({ networkId }) => networkId !== "")) return;
+    const found = await Promise.all(
+      asked.map((endpoint) =>
+        endpoint.networkId === "" ? networks.resolve([endpoint]) : [endpoint],
+      ),
+    );
+    // A name and an id may turn out to be the same network.
+    const endpoints = [...new Map(found.flat().map((one) => [one.networkId, one])).values()];
+    const { host } = entry.container;
+    if (host !== undefined) table.change(entry, { host: { ...host, endpoints } });
   }
 
   /** Starts the program of a container that is prepared: once, however often the core dies. */

@@ -195,7 +195,7 @@ export class Controls implements ContainerControl {
     }
     await this.#change(entry, { name });
     this.#publish(entry, "rename", { oldName: `/${oldName}` });
-    await this.#options.endpoints.renamed(entry.container.id);
+    await this.#options.endpoints.renamed(entry.container.id, oldName);
   }
 
   async update(reference: string, asked: ResourceChange): Promise<readonly string[]> {

@@ -8,6 +8,14 @@ export const resolverAddress = "127.0.0.11";
 /** Docker's placeholder for the address of the node. */
 const hostGatewayWord = /^host-gateway(?=\s)/;
 
+const ipv6Hosts = [
+  "::1\tlocalhost ip6-localhost ip6-loopback",
+  "fe00::\tip6-localnet",
+  "ff00::\tip6-mcastprefix",
+  "ff02::1\tip6-allnodes",
+  "ff02::2\tip6-allrouters",
+];
+
 /** The names of a container in its /etc/hosts: the whole one, and its first part where there are several (moby libnetwork makeHostsRecs). */
 export function hostNames(hostname: string, domain: string): string {
   const whole = domain === "" ? hostname : `${hostname}.${domain}`;
@@ -21,14 +29,11 @@ export function hostsFile(
   addresses: readonly string[],
   extra: readonly string[],
   gateway: string,
+  hasIpv6 = true,
 ): string {
   return lines([
     "127.0.0.1\tlocalhost",
-    "::1\tlocalhost ip6-localhost ip6-loopback",
-    "fe00::\tip6-localnet",
-    "ff00::\tip6-mcastprefix",
-    "ff02::1\tip6-allnodes",
-    "ff02::2\tip6-allrouters",
+    ...(hasIpv6 ? ipv6Hosts : []),
     ...extra.map((line) => line.replace(hostGatewayWord, gateway).replace(/\s+/, "\t")),
     ...addresses.map((address) => `${address}\t${hostname}`),
   ]);

@@ -1,6 +1,8 @@
 /** Other containers that one reaches by names of its own (`--link`) on the default network: lines of its /etc/hosts, and docker's variables. */
-import { failure } from "../lib/errors.ts";
+import { failure, messageOf } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
+import type { HostConfig } from "../model/host-config.ts";
+import { withLinkTargets } from "../model/links.ts";
 import { findByReference } from "./container-lookup.ts";
 
 /** The container as it starts, with what its links add. Throws in docker's words when one of them leads nowhere. */
@@ -38,9 +40,30 @@ export function withLinks(container: Container, containers: readonly Container[]
   };
 }
 
-/** The name by which a link (`CONTAINER:ALIAS`) reaches the other container. */
-export function aliasOf(link: string): string {
-  return link.slice(link.indexOf(":") + 1);
+/** Returns the configuration with each legacy link leading to its container's name. Throws if a link cannot work. */
+export function resolveLinks(host: HostConfig, containers: readonly Container[]): HostConfig {
+  return withLinkTargets(host, (reference) => {
+    const target = findTarget(containers, reference);
+    if (target.hostNetwork) {
+      throw failure(
+        "invalid",
+        "conflicting options: host type networking can't be used with links. This would result in undefined behavior",
+      );
+    }
+    return target.name;
+  });
+}
+
+function findTarget(containers: readonly Container[], reference: string): Container {
+  try {
+    return findByReference(containers, reference);
+  } catch (error) {
+    throw failure(
+      "invalid",
+      `could not get container for ${reference}: ${messageOf(error)}`,
+      error,
+    );
+  }
 }
 
 /** Docker's variables for one link (moby daemon/links). */

@@ -2,6 +2,7 @@
 import type { ImageStore } from "../image/image-store.ts";
 import type { Container } from "../model/container.ts";
 import { hostGateway } from "../model/defaults.ts";
+import { disablesIpv6, withoutInterfaceSysctls } from "../model/endpoint-options.ts";
 import { plainHostConfig } from "../model/host-config.ts";
 import type { Image } from "../model/image.ts";
 import { logOptionsOf } from "../model/log-options.ts";
@@ -57,13 +58,14 @@ export async function prepareCreate(
   const filePaths = await records.writeInMemory(id, files);
   const layers = images.layerDirectories(image);
   const mounts = await openMounts(context, container, layers);
+  const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
   const log = logOptionsOf(container.logDriver);
   return {
     containerId: id,
     spec: ociSpec({
       containerId: id,
       image: image.config,
-      spec: { ...spec, mounts },
+      spec: { ...spec, mounts, sysctls: withoutInterfaceSysctls(spec.sysctls, interfaces) },
       limits,
       user,
       hostname,
@@ -144,13 +146,16 @@ export async function writeEtcFiles(
   const dns = mergeResolvConf(spec.dns, await host.resolvConf());
   // As docker: a container in the node's own namespace has the node's files, where nothing else is asked for.
   const isHosts = hostNetwork && spec.hosts.length === 0;
-  const addresses = networks.flatMap(({ address, ingress }) => (ingress ? [] : address));
+  const addresses = networks.flatMap(({ address, ingress, ipv6 }) =>
+    ingress ? [] : [address, ...(ipv6 ? [ipv6.address] : [])],
+  );
+  const hasIpv6 = !disablesIpv6(spec.sysctls);
   const isOnlyLocal = networks.every(({ networkName }) => networkName === "bridge");
   const names = hostNames(hostname, container.host?.domainname ?? "");
   const paths = await records.writeFiles(container.id, {
     hosts: isHosts
       ? await host.hostsFile()
-      : hostsFile(names, addresses, spec.hosts, hostNetwork ? "127.0.0.1" : hostGateway),
+      : hostsFile(names, addresses, spec.hosts, hostNetwork ? "127.0.0.1" : hostGateway, hasIpv6),
     hostname: hostnameFile(hostname),
     "resolv.conf": resolvConfFile(
       networks.length > 0 && !(isOnlyLocal && canAskItself(dns.nameservers)),

@@ -102,6 +102,7 @@ test("variables are shown and inherited as they were set, HOME and HOSTNAME too"
 test("docker rm --link takes away one name of another container", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
+  for (const name of ["db1", "db2"]) await world.create({}, { name });
   const links = ["db1:db", "db2:other"];
   const bridge = { networkId: "b", networkName: "bridge", aliases: [], driverOptions: {} };
   const endpoints = [{ ...bridge, links, address: null, mac: null }] as HostConfig["endpoints"];

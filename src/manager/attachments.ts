@@ -55,12 +55,20 @@ function checked(body: unknown): AttachmentRequest {
   if (kind === "find" && isText(network)) return { kind, network };
   if (kind === "detach" && areTexts(taskIds, detachedMax)) return { kind, taskIds };
   if (kind === "attach" && isText(network)) {
-    const { address, aliases, container, mac } = request as Partial<AttachRequest>;
+    const { address, aliases, container, ipv6Disabled, mac } = request as Partial<AttachRequest>;
     const { id, name, hostname } = container ?? {};
     const isOptional = (value: unknown): value is string | null => value === null || isText(value);
     if (isText(id) && isText(name) && isText(hostname) && areTexts(aliases, aliasesMax)) {
       if (isOptional(address) && isOptional(mac)) {
-        return { kind, network, container: { id, name, hostname }, aliases, address, mac };
+        return {
+          kind,
+          network,
+          container: { id, name, hostname },
+          aliases,
+          address,
+          mac,
+          ...(ipv6Disabled === true && { ipv6Disabled }),
+        };
       }
     }
   }

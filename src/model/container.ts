@@ -86,6 +86,10 @@ export interface Container {
     readonly ingress?: boolean;
     /** Name of its interface. Absent: `eth` and its place. */
     readonly interfaceName?: string;
+    /** Sysctls of its interface. Absent: none. */
+    readonly sysctls?: readonly string[];
+    /** A sysctl disables IPv6 on its interface. Absent: false. */
+    readonly ipv6Disabled?: true;
   }[];
   /** True: it runs in the node's own network namespace. Absent: false. */
   readonly hostNetwork?: boolean;

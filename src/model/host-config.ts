@@ -8,7 +8,7 @@ export interface ContainerRestart {
 }
 /** A network as a container asks for it. */
 export interface EndpointConfig {
-  /** Id of the network. */
+  /** Id of the network; empty until the network that `networkName` names has been found. */
   readonly networkId: string;
   readonly networkName: string;
   /** Names that answer on this network beside the container's own. */

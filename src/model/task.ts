@@ -134,7 +134,7 @@ export interface NetworkAttachmentSpec {
   /** Network id. */
   readonly target: string;
   readonly aliases: readonly string[];
-  /** Options that mean nothing to the overlay driver, kept for the tools that read them. Absent: none. */
+  /** See endpoint-options.ts. Absent: none. */
   readonly driverOptions?: Readonly<Record<string, string>>;
 }
 /** The spec of a task; copied from its service when the task is made. */
@@ -175,7 +175,7 @@ export interface Attachment {
   /** Dotted IPv4, without prefix length. */
   readonly address: string;
   readonly prefixLength: number;
-  /** 02:42 and the address (as Docker's overlay). */
+  /** On an overlay network, 02:42 followed by the address, unless the user chose another. */
   readonly mac: string;
   readonly aliases: readonly string[];
   /** Absent: none. */

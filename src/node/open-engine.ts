@@ -1,4 +1,5 @@
 /** This node's engine: its core, images, networks and containers. */
+
 import { arch, hostname as systemHostname } from "node:os";
 import { join } from "node:path";
 import type { ContainerBackend, ContainerFiles } from "../api/container-backend.ts";
@@ -15,7 +16,7 @@ import { createContainerRecords } from "../io/containers/records.ts";
 import { readSmallFile } from "../io/containers/small-file.ts";
 import { createVolumeStore } from "../io/containers/volume-store.ts";
 import { createHostFacts, hostFacts } from "../io/host/facts.ts";
-import { type HostInfo, interfaceNames, ipv4Routes, mtuOf } from "../io/host/info.ts";
+import { type HostInfo, ipv4Routes, mtuOf } from "../io/host/info.ts";
 import { openImageStore } from "../io/images/store.ts";
 import { packed } from "../io/native/archives.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
@@ -32,8 +33,8 @@ import { uplinkPrefix } from "../overlay-net/plan.ts";
 import { createNodeNetworks, type NodeNetworks } from "../worker/node-networks.ts";
 import { type Config, version } from "./config.ts";
 import { surveyDataRoot } from "./data-root-warnings.ts";
-import { defaultPools, openLocalNetwork } from "./local-network.ts";
-import { OwnNetworks } from "./own-networks.ts";
+import { openNetworks } from "./open-networks.ts";
+import type { OwnNetworks } from "./own-networks.ts";
 import { placeManagers } from "./place-managers.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
@@ -81,22 +82,14 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   await repositories.open();
   const images = await openImages(options, native, repositories);
   const apiSocket = config.hosts.find((host) => host.kind === "unix")?.path ?? null;
-  const bridge = await openLocalNetwork(
+  const pools = config.defaultAddressPools;
+  const { bridge, ownNetworks } = await openNetworks({
     dataRoot,
     engineId,
-    await ipv4Routes(uplinkPrefix),
-    config.defaultAddressPools,
-  );
-  const ownNetworks = await OwnNetworks.open({
-    dataRoot,
-    bridge,
-    pools: config.defaultAddressPools.length > 0 ? config.defaultAddressPools : defaultPools,
-    machine: async () => ({
-      routes: await ipv4Routes(uplinkPrefix),
-      interfaces: await interfaceNames(),
-    }),
+    pools,
     clock,
     random,
+    log,
   });
   const publish: EventLog["publish"] = (event) => engine.events.publish(event);
   const networks = createNodeNetworks({

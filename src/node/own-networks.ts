@@ -32,6 +32,13 @@ export interface OwnNetworksOptions {
   readonly random: Random;
 }
 
+const fileName = "own-networks.json";
+
+/** Reads the stored networks. */
+export async function readOwnNetworks(dataRoot: string): Promise<readonly OwnNetwork[]> {
+  return ((await readChecked(join(dataRoot, fileName))) as readonly OwnNetwork[] | null) ?? [];
+}
+
 export class OwnNetworks {
   readonly #options: OwnNetworksOptions;
   readonly #path: string;
@@ -45,9 +52,8 @@ export class OwnNetworks {
   }
 
   static async open(options: OwnNetworksOptions): Promise<OwnNetworks> {
-    const path = join(options.dataRoot, "own-networks.json");
-    const rows = (await readChecked(path)) as readonly OwnNetwork[] | null;
-    return new OwnNetworks(options, path, rows ?? []);
+    const { dataRoot } = options;
+    return new OwnNetworks(options, join(dataRoot, fileName), await readOwnNetworks(dataRoot));
   }
 
   /** Oldest first. */

@@ -16,6 +16,11 @@ export function macOf(address: Ipv4): string {
   return ["02", "42", ...octets.map((value) => value.toString(16).padStart(2, "0"))].join(":");
 }
 
+/** The inverse of `macOf`. Returns null for a MAC address that is not derived from an IP address. */
+export function addressOfMac(mac: string): Ipv4 | null {
+  return mac.startsWith("02:42:") ? Number.parseInt(mac.slice(6).replaceAll(":", ""), 16) : null;
+}
+
 /** The gateway of a subnet that asks for none: its first address behind the network's own. */
 export function defaultGateway(subnet: Cidr): Ipv4 {
   return subnet.base + 1;

@@ -1,9 +1,6 @@
 /** Networks that a node has for itself: docker's `bridge`, and those that users make. */
-import { assert } from "../lib/assert.ts";
-import { parseIpv4 } from "../lib/ipv4.ts";
 import type { Attachment } from "../model/task.ts";
 import type { NativeMacvlan } from "../wire/native.ts";
-import { macOf } from "./addresses.ts";
 import { type Ipv6Subnet, ipv6On } from "./ipv6.ts";
 
 export interface LocalNetwork {
@@ -41,16 +38,15 @@ export interface LocalNetwork {
 export function localAttachment(
   network: Pick<LocalNetwork, "id" | "subnet" | "ipv6">,
   address: string,
+  mac: string,
   ipv6Address?: string,
 ): Attachment {
-  const value = parseIpv4(address);
-  assert(value !== null, `${address} is an IPv4 address`);
   const ipv6 = ipv6On(network, address);
   return {
     networkId: network.id,
     address,
     prefixLength: Number(network.subnet.split("/")[1]),
-    mac: macOf(value),
+    mac,
     aliases: [],
     ...(ipv6 !== undefined && { ipv6: { ...ipv6, address: ipv6Address ?? ipv6.address } }),
   };

@@ -44,7 +44,8 @@ export function zoneOf(
   }
   for (const peer of peers) {
     if (!peer.named || peer.networkId !== network.id) continue;
-    for (const address of addressesOf({ ...peer, ipv6: ipv6On(network, peer.address) })) {
+    const ipv6 = peer.ipv6Disabled ? undefined : ipv6On(network, peer.address);
+    for (const address of addressesOf({ address: peer.address, ipv6 })) {
       containers.add(peer.containerName, address, taskTtlSeconds);
       for (const name of [peer.serviceName, ...peer.aliases]) {
         if (name === "") continue;

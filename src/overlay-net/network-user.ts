@@ -1,13 +1,13 @@
 /** Users of a node's networks: tasks and containers with their interfaces, and the way by which each gets out. */
+import type { InterfaceSettings } from "../model/endpoint-options.ts";
 import type { Network } from "../model/network.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { Attachment } from "../model/task.ts";
 import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 
-export interface UserAttachment extends Attachment {
-  /** Absent: `eth` and its place in the order. */
-  readonly interfaceName?: string;
+/** Without `interfaceName`, the interface is named `eth` followed by the attachment's index. */
+export interface UserAttachment extends Attachment, Partial<InterfaceSettings> {
   /** `CONTAINER:ALIAS`: its own names for others on the network. Absent: none. */
   readonly links?: readonly string[];
   /** Further addresses of its interface, from 169.254.0.0/16. Absent: none. */
@@ -23,6 +23,15 @@ export interface NetworkUser {
   readonly attachments: readonly UserAttachment[];
   /** Each with its number. */
   readonly hostPorts: readonly PublishedPort[];
+}
+
+/** Returns the attachment with the settings of its interface. */
+export function withInterface(
+  attachment: UserAttachment,
+  settings: InterfaceSettings | undefined,
+): UserAttachment {
+  const { ipv6: _, ...ipv4Only } = attachment;
+  return { ...(settings?.ipv6Disabled ? ipv4Only : attachment), ...settings };
 }
 
 /** Gateways of the networks that lead out, by network: those that are neither internal nor the ingress network. */
@@ -70,7 +79,7 @@ export function withIpv6(
     attachments: user.attachments.map((attachment) => {
       const network = dual.get(attachment.networkId);
       const ipv6 = network && ipv6On(network, attachment.address);
-      return ipv6 === undefined ? attachment : { ...attachment, ipv6 };
+      return ipv6 === undefined || attachment.ipv6Disabled ? attachment : { ...attachment, ipv6 };
     }),
   }));
 }
@@ -90,6 +99,14 @@ export function answerWay(
 ): WayOut | null {
   const attachment = user.attachments.find(({ networkId }) => networkId === ingressId);
   return attachment === undefined ? null : { attachment, gateway, isIngress: true };
+}
+
+/** Returns the first network with an IPv6 gateway on which the user has IPv6 enabled, or null. */
+export function ipv6WayOut(
+  { attachments }: Pick<NetworkUser, "attachments">,
+  gateways: ReadonlyMap<string, string>,
+): WayOut | null {
+  return wayOut({ attachments: attachments.filter(({ ipv6Disabled }) => !ipv6Disabled) }, gateways);
 }
 
 /** By the first network that leads out; null when none does. */

@@ -2,6 +2,12 @@
 import { failure, ShoalError } from "../lib/errors.ts";
 import { type Cidr, formatCidr, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import type { LocalNetworkSpec } from "../model/network.ts";
+import {
+  enableIpv4Option,
+  enableIpv6Option,
+  mtuOption,
+  parseBoolean,
+} from "../model/network-options.ts";
 import { firstFreeSubnet } from "./addresses.ts";
 import { planIpv6, subnetOfNumber } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
@@ -16,28 +22,26 @@ const mtuDefault = 1_500;
 const mtuMin = 68;
 const mtuMax = 65_535;
 
-const driver = "com.docker.network.driver";
 const bridge = "com.docker.network.bridge";
-const mtuOption = `${driver}.mtu`;
 const reachOption = `${bridge}.enable_icc`;
 const masqueradeOption = `${bridge}.enable_ip_masquerade`;
 const portAddressOption = `${bridge}.host_binding_ipv4`;
-const gatewayModeOption = `${bridge}.gateway_mode_ipv4`;
+const gatewayModeOptions = [`${bridge}.gateway_mode_ipv4`, `${bridge}.gateway_mode_ipv6`];
 const nameOption = `${bridge}.name`;
+const commonOptions = [mtuOption, enableIpv4Option, enableIpv6Option];
 const known: Readonly<Record<LocalNetworkSpec["driver"], readonly string[]>> = {
   bridge: [
-    ...[mtuOption, reachOption, masqueradeOption, portAddressOption, gatewayModeOption],
+    ...commonOptions,
+    ...gatewayModeOptions,
+    reachOption,
+    masqueradeOption,
+    portAddressOption,
     nameOption,
   ],
-  macvlan: [mtuOption],
+  macvlan: [...commonOptions, "parent", "macvlan_mode"],
 };
 /** Names of interfaces that a user may choose: `shoal` begins those that nobody has chosen. */
 const deviceNames = /^(?!shoal|\.{1,2}$)[\w.-]{1,15}$/;
-/** Go's strconv.ParseBool. */
-const booleans: Readonly<Record<string, boolean>> = {
-  ...{ "1": true, t: true, T: true, TRUE: true, true: true, True: true },
-  ...{ "0": false, f: false, F: false, FALSE: false, false: false, False: false },
-};
 
 /** Blocks of addresses, each cut into subnets with prefixes of `size` bits. */
 export interface SubnetPool {
@@ -130,6 +134,21 @@ export function localNetworkOf(
   };
 }
 
+/** Returns a warning for each driver option that is accepted but does less than on dockerd, or nothing. */
+export function optionWarnings(spec: LocalNetworkSpec): readonly string[] {
+  // The driver of a network that is created from this configuration may be another one.
+  if (spec.configOnly) return [];
+  return Object.entries(spec.driverOptions).flatMap(([name, value]) => {
+    if (!known[spec.driver].includes(name)) {
+      return `the driver option ${name} has no effect on a ${spec.driver} network`;
+    }
+    if (name !== nameOption) return [];
+    return spec.internal
+      ? `${name}=${value} has no effect: an internal network has no interface on the host`
+      : `${name}=${value} names the host's link to the network, not a bridge: it exists only while containers are connected, and it does not have the gateway address`;
+  });
+}
+
 function freeSubnet(
   taken: readonly UsedSubnet[],
   routes: readonly string[],
@@ -175,11 +194,11 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
   }
   for (const name of [reachOption, masqueradeOption]) {
     const text = options[name];
-    if (text !== undefined && booleans[text] === undefined) {
+    if (text !== undefined && parseBoolean(text) === null) {
       return unparsed(name, options, "true or false");
     }
   }
-  const routed = booleans[options[masqueradeOption] ?? "true"] === false;
+  const routed = parseBoolean(options[masqueradeOption] ?? "true") === false;
   if (routed && spec.ipv6 !== undefined) {
     return failure(
       "not-implemented",
@@ -194,18 +213,15 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
       "the name of an interface: 1 to 15 letters, digits, dots and dashes, not shoal and more",
     );
   }
-  const mode = options[gatewayModeOption] ?? "nat";
-  if (mode !== "nat") {
-    return failure(
-      "not-implemented",
-      `network create: ${gatewayModeOption}=${mode} is not supported`,
-    );
+  const mode = gatewayModeOptions.find((name) => (options[name] ?? "nat") !== "nat");
+  if (mode !== undefined) {
+    return failure("not-implemented", `network create: ${mode}=${options[mode]} is not supported`);
   }
   const address = options[portAddressOption] ?? "0.0.0.0";
   if (parseIpv4(address) === null) return unparsed(portAddressOption, options, "an IPv4 address");
   return {
     mtu,
-    isolated: booleans[options[reachOption] ?? "true"] === false,
+    isolated: parseBoolean(options[reachOption] ?? "true") === false,
     portAddress: address === "0.0.0.0" ? null : address,
     ...(deviceName !== undefined && { deviceName }),
     ...(routed && { routed }),

@@ -142,7 +142,7 @@ describe("plan", () => {
     expect(services([])).toEqual({ "10.0.1.200": [] });
   });
 
-  const bridge = localAttachment(local, "172.17.0.2");
+  const bridge = localAttachment(local, "172.17.0.2", "02:42:ac:11:00:02");
   test.each([
     [[on("net", "10.0.1.2")], ["10.0.1.1"]],
     [
@@ -369,7 +369,10 @@ describe("diff", () => {
     }),
     plan({ localAddress: "192.0.2.99" }),
     plan(everything),
-    plan({ ...everything, users: [task({ attachments: [localAttachment(local, "172.17.0.2")] })] }),
+    plan({
+      ...everything,
+      users: [task({ attachments: [localAttachment(local, "172.17.0.2", "02:42:ac:11:00:02")] })],
+    }),
     plan({ ...everything, peers: [{ ...ownIngress, address: "10.0.0.8" }] }),
     plan({ networks: [{ ...network, spec: internal.spec }] }),
     plan({ users: [task({ hostPorts: [{ ...published, mode: "host" }] })] }),
@@ -377,7 +380,9 @@ describe("diff", () => {
       (kind) =>
         plan({
           locals: [{ ...local, ...kind }],
-          users: [task({ attachments: [localAttachment(local, "172.17.0.2")] })],
+          users: [
+            task({ attachments: [localAttachment(local, "172.17.0.2", "02:42:ac:11:00:02")] }),
+          ],
         }),
     ),
   ];

@@ -14,6 +14,7 @@ import {
   answerWay,
   gatewaysOf,
   ipv6GatewaysOf,
+  ipv6WayOut,
   type NetworkUser,
   type WayOut,
   wayOut,
@@ -52,6 +53,7 @@ export interface WantedPort {
   /** Absent: it has IPv4 alone. */
   readonly ipv6?: { readonly address: string; readonly gateway: string | null };
   readonly linkLocal?: readonly string[];
+  readonly sysctls?: readonly string[];
   /** Absent: it is a port of the sandbox's bridge. */
   readonly macvlan?: NativeMacvlan;
 }
@@ -123,6 +125,11 @@ export function localSandboxName({ number }: Pick<LocalNetwork, "number">): stri
   return `${sandboxPrefix}${localName(number)}`;
 }
 
+/** Returns the default name of the host's link to a network of this node. The link exists while containers are connected. */
+export function localUplinkName({ number }: Pick<LocalNetwork, "number">): string {
+  return `${uplinkPrefix}-${localName(number)}`;
+}
+
 /** Name of a container's port in a sandbox. */
 export function portName(containerId: string): string {
   return `v${containerId.slice(0, portDigits)}`;
@@ -140,7 +147,7 @@ export function planNetworks(input: PlanInput): NetworkState {
   const isUsed = (id: string) =>
     input.users.some(({ attachments }) => attachments.some(({ networkId }) => networkId === id));
   const gateways6 = ipv6GatewaysOf(input.networks, input.locals);
-  const ways6 = new Map(users.map((user) => [user, wayOut(user, gateways6)]));
+  const ways6 = new Map(users.map((user) => [user, ipv6WayOut(user, gateways6)]));
   const macvlans = new Set(input.locals.filter(({ macvlan }) => macvlan).map(({ id }) => id));
   /** The machine cannot lead its ports to containers that stand beside its interfaces. */
   const reachable = (all: ReadonlyMap<NetworkUser, WayOut | null>) =>
@@ -268,7 +275,7 @@ function localSandbox(
   address: string,
   ports: readonly WantedPort[],
 ): WantedSandbox {
-  const { gateway, ipv6, mtu, number, routed, subnet } = network;
+  const { gateway, ipv6, mtu, routed, subnet } = network;
   const common = {
     sandbox: localSandboxName(network),
     networkId: network.id,
@@ -279,7 +286,7 @@ function localSandbox(
     services: new Map(),
   };
   if (network.macvlan !== undefined) return { ...common, bridge: null, uplink: null };
-  const device = network.deviceName ?? `${uplinkPrefix}-${localName(number)}`;
+  const device = network.deviceName ?? localUplinkName(network);
   const uplink = { device, address, subnet, masquerade: false, ...(routed && { routed }) };
   return {
     ...common,
@@ -325,7 +332,9 @@ function servicesOn(
   for (const { key, virtualAddresses } of endpoints) {
     for (const item of virtualAddresses) {
       if (item.networkId !== network.id) continue;
-      const backends = (serving.get(key) ?? []).map((peer) => bothOf(network, peer.address));
+      const backends = (serving.get(key) ?? []).map((peer) =>
+        peer.ipv6Disabled ? [peer.address] : bothOf(network, peer.address),
+      );
       for (const [at, address] of bothOf(network, item.address).entries()) {
         services.set(address, backends.flatMap((both) => both[at] ?? []).sort());
       }
@@ -354,6 +363,7 @@ function portOf(
       mtu,
       gateway: way?.attachment === attachment ? way.gateway : null,
       ...(attachment.linkLocal && { linkLocal: attachment.linkLocal.map((one) => `${one}/16`) }),
+      ...(attachment.sysctls && { sysctls: attachment.sysctls }),
       ...(attachment.ipv6 !== undefined && {
         ipv6: {
           address: `${attachment.ipv6.address}/${attachment.ipv6.prefixLength}`,

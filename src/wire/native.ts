@@ -247,6 +247,8 @@ export type NetworkOp =
       readonly ipv6?: { readonly address: string; readonly gateway: string | null };
       /** Further IPv4 addresses, each with its prefix length. Absent: none. */
       readonly linkLocal?: readonly string[];
+      /** Sysctls of the interface, each as `net.ipv4.conf.IFNAME.forwarding=1`. Absent: none. */
+      readonly sysctls?: readonly string[];
       /** Present: no veth pair, but an interface beside one of the machine's. The sandbox has no bridge then. */
       readonly macvlan?: NativeMacvlan;
     }

@@ -165,6 +165,8 @@ export interface NetworkPeer {
   readonly aliases: readonly string[];
   /** Running, so its names answer; before that only its path is programmed. */
   readonly named: boolean;
+  /** A sysctl disables IPv6 on its interface. Absent: false. */
+  readonly ipv6Disabled?: true;
 }
 
 /** The image that a node has by a name. */
@@ -282,6 +284,8 @@ export interface AttachRequest {
   readonly address: string | null;
   /** Null: the one that follows from the address. */
   readonly mac: string | null;
+  /** The container gets no IPv6 address. Absent: false. */
+  readonly ipv6Disabled?: true;
 }
 export interface AttachReply {
   /** The task that holds the place. */

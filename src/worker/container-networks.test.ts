@@ -20,7 +20,7 @@ const onBridge: EndpointConfig = {
 /** A container as far as networks look at it. */
 function container(id: string, host: Partial<HostConfig> = {}, over: Partial<Container> = {}) {
   const asked = { endpoints: [onBridge], ports: [], publishAll: false, exposedPorts: [], ...host };
-  const spec = { dns: null };
+  const spec = { dns: null, sysctls: {} };
   return {
     id,
     name: id,
@@ -55,7 +55,7 @@ test("outside of a swarm a container gets an address and its interface, and both
       address: "172.17.0.2",
       prefixLength: 16,
       gateway: "172.17.0.1",
-      mac: "02:42:ac:11:00:02",
+      mac: expect.stringMatching(/^[0-9a-f][26ae](:[0-9a-f]{2}){5}$/),
       interfaceName: "eth0",
     },
   ]);
@@ -181,7 +181,7 @@ test("on a network of its own a container is found by name, alias, short id and 
   const web = "web".repeat(32);
   expect(names(`links-${web}`)).toEqual(["data 10.1.0.9"]);
   expect(calls.at(-1)?.fields["clients"]).toMatchObject([
-    { containerId: web, networkIds: ["b1", `links-${web}`], upstreams: ["192.0.2.53"] },
+    { containerId: web, networkIds: ["b1", `links-${web}`], upstreams: ["fd00::53", "192.0.2.53"] },
   ]);
   node.stop();
 });

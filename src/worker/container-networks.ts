@@ -1,10 +1,11 @@
 /** Networks of the containers that users make. */
 import type { Connection, ContainerNetworks } from "../engine/container-networks.ts";
 import type { Clock } from "../lib/clock.ts";
-import { failure } from "../lib/errors.ts";
+import { failure, ShoalError } from "../lib/errors.ts";
 import { contains, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
+import { planInterfaces } from "../model/endpoint-options.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { EndpointConfig, HostConfig } from "../model/host-config.ts";
 import type { PublishedPort } from "../model/port.ts";
@@ -14,11 +15,14 @@ import { type LocalNetwork, localAttachment } from "../overlay-net/local-network
 import {
   gatewaysOf,
   ipv6GatewaysOf,
+  ipv6WayOut,
   type UserAttachment,
   wayOut,
+  withInterface,
 } from "../overlay-net/network-user.ts";
 import { isIpv6 } from "../overlay-net/published-ports.ts";
 import { ContainerPlaces, type PlaceManagers } from "./container-places.ts";
+import { generatedMac } from "./generated-mac.ts";
 import { noFailures } from "./network-failures.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 import type { NetworkUsers } from "./network-users.ts";
@@ -61,34 +65,44 @@ export class UserContainerNetworks implements ContainerNetworks {
     });
   }
 
-  async resolve(endpoints: readonly EndpointConfig[]): Promise<readonly EndpointConfig[]> {
-    const resolved = endpoints.map(async (endpoint) => {
-      const reference = endpoint.networkId || endpoint.networkName;
-      const network = this.#findLocal(reference);
-      if (network === undefined) {
-        if (endpoint.ipv6Address !== undefined) {
-          throw failure(
-            "not-implemented",
-            `network ${reference}: a fixed IPv6 address on a network of the cluster is not supported; leave out --ip6`,
-          );
-        }
-        const { id, name } = await this.#options.managers.find(reference);
-        return { ...endpoint, networkId: id, networkName: name };
-      }
-      const problem =
-        addressProblem(network, endpoint.address) ??
-        (endpoint.ipv6Address === undefined
-          ? null
-          : ipv6Problem(network.ipv6, endpoint.ipv6Address));
-      if (problem !== null) {
+  async resolve(
+    endpoints: readonly EndpointConfig[],
+    { allowMissing }: { readonly allowMissing: boolean } = { allowMissing: false },
+  ): Promise<readonly EndpointConfig[]> {
+    const resolved = endpoints.map((endpoint) =>
+      this.#resolveOne(endpoint).catch((error: unknown) => {
+        if (allowMissing && error instanceof ShoalError && error.code === "not-found")
+          return endpoint;
+        throw error;
+      }),
+    );
+    return await Promise.all(resolved);
+  }
+
+  async #resolveOne(endpoint: EndpointConfig): Promise<EndpointConfig> {
+    const { address, ipv6Address } = endpoint;
+    const reference = endpoint.networkId || endpoint.networkName;
+    const network = this.#findLocal(reference);
+    if (network === undefined) {
+      const { id, name } = await this.#options.managers.find(reference);
+      if (ipv6Address !== undefined) {
         throw failure(
-          "invalid",
-          `invalid config for network ${network.name}: invalid endpoint settings:\n${problem}`,
+          "not-implemented",
+          `network ${reference}: a fixed IPv6 address on a network of the cluster is not supported; leave out --ip6`,
         );
       }
-      return { ...endpoint, networkId: network.id, networkName: network.name };
-    });
-    return await Promise.all(resolved);
+      return { ...endpoint, networkId: id, networkName: name };
+    }
+    const problem =
+      addressProblem(network, address) ??
+      (ipv6Address === undefined ? null : ipv6Problem(network.ipv6, ipv6Address));
+    if (problem !== null) {
+      throw failure(
+        "invalid",
+        `invalid config for network ${network.name}: invalid endpoint settings:\n${problem}`,
+      );
+    }
+    return { ...endpoint, networkId: network.id, networkName: network.name };
   }
 
   adopt(container: Container): void {
@@ -118,7 +132,12 @@ export class UserContainerNetworks implements ContainerNetworks {
     const ids = (all: readonly { readonly networkId: string }[]) => all.map((one) => one.networkId);
     try {
       const given = await this.#join(container, host.endpoints);
-      const attachments = this.#attachments(id, host.endpoints, before?.attachments ?? [], given);
+      const attachments = this.#attachments(
+        container,
+        host.endpoints,
+        before?.attachments ?? [],
+        given,
+      );
       this.#put(container, attachments, { containerId, hostPorts });
       await this.#openPorts(container, host);
       const connection = this.#connectionOf(id);
@@ -221,7 +240,7 @@ export class UserContainerNetworks implements ContainerNetworks {
 
   /** One attachment for each endpoint; those that the container has already stay, and so do the names of their interfaces. */
   #attachments(
-    id: string,
+    { id, spec }: Container,
     endpoints: readonly EndpointConfig[],
     before: readonly UserAttachment[],
     given: ReadonlyMap<string, Attachment>,
@@ -230,24 +249,29 @@ export class UserContainerNetworks implements ContainerNetworks {
       ...attachment,
       interfaceName: attachment.interfaceName ?? `eth${at}`,
     }));
-    const taken = new Set(had.map(({ interfaceName }) => interfaceName));
+    const knownOf = (endpoint: EndpointConfig) =>
+      had.find(({ networkId }) => networkId === endpoint.networkId);
+    const added = endpoints.filter((endpoint) => knownOf(endpoint) === undefined);
+    const interfaces = planInterfaces(
+      added.map(({ driverOptions }) => driverOptions),
+      spec.sysctls,
+      had.map(({ interfaceName }) => interfaceName),
+    );
     return endpoints.map((endpoint) => {
-      const known = had.find(({ networkId }) => networkId === endpoint.networkId);
+      const known = knownOf(endpoint);
       if (known !== undefined) return known;
       const attachment = given.get(endpoint.networkId) ?? this.#takeLocal(id, endpoint);
-      let number = 0;
-      while (taken.has(`eth${number}`)) number++;
-      const interfaceName = `eth${number}`;
-      taken.add(interfaceName);
       const { aliases, linkLocal, links, mac } = endpoint;
-      return {
-        ...attachment,
-        mac: mac ?? attachment.mac,
-        aliases,
-        links,
-        interfaceName,
-        ...(linkLocal && { linkLocal }),
-      };
+      return withInterface(
+        {
+          ...attachment,
+          mac: mac ?? attachment.mac,
+          aliases,
+          links,
+          ...(linkLocal && { linkLocal }),
+        },
+        interfaces[added.indexOf(endpoint)],
+      );
     });
   }
 
@@ -255,7 +279,7 @@ export class UserContainerNetworks implements ContainerNetworks {
     const network = this.#findLocal(networkId);
     if (network === undefined) throw failure("not-found", `network ${networkId} not found`);
     const taken = this.#options.users.addressesOf(network).take(id, address, ipv6Address);
-    return localAttachment(network, taken, ipv6Address);
+    return localAttachment(network, taken, generatedMac(id, network.id), ipv6Address);
   }
 
   /** Ports are open before the container starts, or it does not start. One without a way out has none. */
@@ -274,7 +298,7 @@ export class UserContainerNetworks implements ContainerNetworks {
     const unreachable = asked.find(({ hostAddress = "" }) => isIpv6(hostAddress));
     if (
       unreachable !== undefined &&
-      wayOut(user, ipv6GatewaysOf(reconciler.assignment.networks, locals())) === null
+      ipv6WayOut(user, ipv6GatewaysOf(reconciler.assignment.networks, locals())) === null
     ) {
       throw failure(
         "invalid",
@@ -302,7 +326,9 @@ export class UserContainerNetworks implements ContainerNetworks {
       networks: user.attachments.map(({ ipv6: chosen, links: _, ...attachment }) => {
         const network = this.#known(attachment.networkId);
         const { gateway, ipv6: own, name } = network;
-        const ipv6 = chosen ?? ipv6On(network, attachment.address);
+        const ipv6 = attachment.ipv6Disabled
+          ? undefined
+          : (chosen ?? ipv6On(network, attachment.address));
         const six = ipv6 && { ipv6: { ...ipv6, gateway: own?.gateway ?? "" } };
         return { ...attachment, networkName: name, gateway, ...six };
       }),
@@ -352,11 +378,12 @@ function addressProblem(
 
 /** Exposed ports that no published one leads to yet. */
 function exposed({ exposedPorts, ports }: HostConfig): readonly PublishedPort[] {
+  const published = new Set(ports.map(({ protocol, target }) => `${target}/${protocol}`));
   return exposedPorts.flatMap((text) => {
     const [number = "", protocol = "tcp"] = text.split("/");
     const target = Number(number);
     if (protocol !== "tcp" && protocol !== "udp" && protocol !== "sctp") return [];
-    if (ports.some((port) => port.target === target && port.protocol === protocol)) return [];
+    if (published.has(`${target}/${protocol}`)) return [];
     return [{ name: "", protocol, target, published: 0, mode: "host" as const }];
   });
 }

@@ -18,7 +18,14 @@ const front: EndpointConfig = {
 
 function container(id: string, endpoints = [front], over: Partial<Container> = {}): Container {
   const host = { endpoints, ports: [], publishAll: false, exposedPorts: [] };
-  const known = { id, name: id, hostname: id, state: "created", networks: [], spec: { dns: null } };
+  const known = {
+    id,
+    name: id,
+    hostname: id,
+    state: "created",
+    networks: [],
+    spec: { dns: null, sysctls: {} },
+  };
   return { ...known, host, ...over } as unknown as Container;
 }
 

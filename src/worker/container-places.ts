@@ -3,6 +3,7 @@ import { after, type Clock } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
+import { type InterfaceSettings, planInterfaces } from "../model/endpoint-options.ts";
 import type { EndpointConfig } from "../model/host-config.ts";
 import type { Attachment } from "../model/task.ts";
 import type { AttachableNetwork, AttachReply, AttachRequest } from "../wire/session.ts";
@@ -51,7 +52,7 @@ export class ContainerPlaces {
   /** The container has run with this place since before this process did. */
   adopt(container: Container, { networkName, ...attachment }: Container["networks"][number]): void {
     const { address, aliases, mac, networkId } = attachment;
-    const request = requestOf(container, { address, aliases, mac, networkId });
+    const request = requestOf(container, { address, aliases, mac, networkId }, attachment);
     this.#places.set(keyOf(container.id, networkId), { request, networkName, isAsked: false });
   }
 
@@ -66,7 +67,8 @@ export class ContainerPlaces {
     const { networkId, networkName } = endpoint;
     const key = keyOf(container.id, networkId);
     const before = this.#places.get(key);
-    const request = requestOf(container, endpoint);
+    const [settings = {}] = planInterfaces([endpoint.driverOptions], container.spec.sysctls);
+    const request = requestOf(container, endpoint, settings);
     // Known before a manager says that it holds the place: what nobody here wants is given back.
     this.#places.set(key, { request, networkName, isAsked: true });
     try {
@@ -203,8 +205,16 @@ function requestOf(
     mac,
     networkId: network,
   }: Pick<EndpointConfig, "address" | "aliases" | "mac" | "networkId">,
+  { ipv6Disabled }: Partial<InterfaceSettings>,
 ): AttachRequest {
-  return { network, container: { id, name, hostname }, aliases, address, mac };
+  return {
+    network,
+    container: { id, name, hostname },
+    aliases,
+    address,
+    mac,
+    ...(ipv6Disabled && { ipv6Disabled }),
+  };
 }
 
 function keyOf(containerId: string, networkId: string): string {

@@ -13,6 +13,8 @@ export interface NetworkFailures {
   readonly endpoints: ReadonlyMap<string, string>;
   /** By container: an interface beside one that the machine may have lost. The swarm does not wait for it. */
   readonly macvlans: ReadonlyMap<string, string>;
+  /** By container: the kernel rejected its own settings, so a retry cannot succeed. The swarm does not wait for it. */
+  readonly rejected: ReadonlyMap<string, string>;
   /** Ports that a process of this machine has, by port key. */
   readonly taken: ReadonlyMap<string, string>;
   /** By port key: not open for another reason. */
@@ -29,6 +31,7 @@ export const noFailures: NetworkFailures = {
   encryption: new Map(),
   endpoints: new Map(),
   macvlans: new Map(),
+  rejected: new Map(),
   taken: new Map(),
   ports: new Map(),
   services: new Map(),
@@ -44,6 +47,7 @@ export function failuresOf(
   const encryption = new Map<string, string>();
   const endpoints = new Map<string, string>();
   const macvlans = new Map<string, string>();
+  const rejected = new Map<string, string>();
   const taken = new Map<string, string>();
   const ports = new Map<string, string>();
   const services = new Map<string, string>();
@@ -51,7 +55,9 @@ export function failuresOf(
     const why = `${failure.doing}: ${failure.message}`;
     switch (op.op) {
       case "endpoint-add":
-        (op.macvlan === undefined ? endpoints : macvlans).set(op.containerId, why);
+        if (failure.code === "invalid")
+          rejected.set(op.containerId, `configuring interface ${op.name}: ${failure.message}`);
+        else (op.macvlan === undefined ? endpoints : macvlans).set(op.containerId, why);
         break;
       case "port-put":
       case "port-remove":
@@ -69,7 +75,7 @@ export function failuresOf(
         sandboxes.set(op.sandbox, why);
     }
   }
-  return { sandboxes, encryption, endpoints, macvlans, taken, ports, services };
+  return { sandboxes, encryption, endpoints, macvlans, rejected, taken, ports, services };
 }
 
 /** All that keeps a revision from being in force. A port that a process of this machine has is not ours to open: nobody waits for it. */

@@ -63,7 +63,7 @@ test("a task's network is up before it is prepared, its names answer before it s
   expect(ops().at(-1)).toMatchObject({ op: "endpoint-add", containerId: id, name: "eth0" });
   expect(zones().at(-1)).toMatchObject({ networkId: "net" });
   expect(calls.at(-1)?.fields["clients"]).toEqual([
-    { containerId: id, networkIds: ["net"], upstreams: ["192.0.2.53"], inside: false },
+    { containerId: id, networkIds: ["net"], upstreams: ["fd00::53", "192.0.2.53"], inside: false },
   ]);
   const before = calls.length;
   networks.assign(assigned(8, [peer(3)]));
@@ -202,7 +202,7 @@ test("an address that a container has from before is not given again", async () 
   networks.assign(assigned(1, []));
   const { networks: given } = await networks.connect(anAssigned("b", { spec: before.spec }));
   expect(given[0]?.address).toBe("172.17.0.3");
-  expect((await networks.connect(before)).networks).toEqual([known]);
+  expect((await networks.connect(before)).networks).toEqual([{ ...known, interfaceName: "eth0" }]);
   node.stop();
 });
 

@@ -123,6 +123,9 @@ export class NetworkReconciler {
   /** Resolves when a pass that knows the user has made what it needs; ports are looked at by who asked for them. Rejects with the reason that keeps it waiting. */
   async applyFor(userId: string): Promise<NetworkFailures> {
     const outcome = await this.#nextPass();
+    const containerId = this.#options.users.get(userId)?.containerId ?? "";
+    const rejection = outcome.all === null ? outcome.failures.rejected.get(containerId) : undefined;
+    if (rejection !== undefined) throw failure("internal", rejection);
     const why = outcome.all ?? this.#why(userId, outcome.want, outcome.failures);
     if (why !== null) throw failure("unavailable", why);
     return outcome.all === null ? outcome.failures : noFailures;

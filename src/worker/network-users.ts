@@ -108,9 +108,7 @@ function chosen(
   asked: readonly PublishedPort[],
   ports: readonly PublishedPort[],
 ): readonly PublishedPort[] {
-  return ports.filter(
-    (port) =>
-      !asked.some((one) => portKey(one) === portKey(port)) &&
-      asked.some((one) => one.published === 0 && one.target === port.target),
-  );
+  const askedKeys = new Set(asked.map(portKey));
+  const unnumbered = new Set(asked.filter((one) => one.published === 0).map((one) => one.target));
+  return ports.filter((port) => !askedKeys.has(portKey(port)) && unnumbered.has(port.target));
 }

@@ -2,6 +2,7 @@
 import type { NativeArguments, NativeCore } from "../engine/native-core.ts";
 import { messageOf, ShoalError } from "../lib/errors.ts";
 import { parseIpv4 } from "../lib/ipv4.ts";
+import { parseIpv6 } from "../lib/ipv6.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { linkZoneOf, localZoneOf, zoneOf } from "../overlay-net/names.ts";
 import { gatewaysOf, wayOut } from "../overlay-net/network-user.ts";
@@ -169,7 +170,7 @@ function clientsOf(input: ResolverInput): readonly ResolverClient[] {
   });
 }
 
-/** The resolver asks by IPv4 alone: other servers are left out, as libc does with those that it does not understand. */
+/** Entries of the host's resolv.conf that are not plain IP addresses are skipped. */
 function isServer(text: string): boolean {
-  return parseIpv4(text) !== null;
+  return parseIpv4(text) !== null || parseIpv6(text) !== null;
 }

@@ -1,11 +1,13 @@
 /** Networks of a node's tasks: the attachments that the managers gave, and those that the node adds. */
-import { failure, messageOf } from "../lib/errors.ts";
+import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { planInterfaces } from "../model/endpoint-options.ts";
 import { type Attachment, taskName } from "../model/task.ts";
 import { ipv6On } from "../overlay-net/ipv6.ts";
 import { type LocalNetwork, localAttachment } from "../overlay-net/local-network.ts";
-import { gatewaysOf, wayOut } from "../overlay-net/network-user.ts";
+import { gatewaysOf, wayOut, withInterface } from "../overlay-net/network-user.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import { containerIdOf } from "./container-id.ts";
+import { generatedMac } from "./generated-mac.ts";
 import { type NetworkFailures, noFailures } from "./network-failures.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 import type { NetworkUsers } from "./network-users.ts";
@@ -33,7 +35,7 @@ export class TaskNetworks implements Networks {
     if (own !== undefined) this.#users.addressesOf(this.#bridge).hold(task.id, own.address);
     this.#put(task, [
       ...(container.host ? [] : task.attachments),
-      ...(own === undefined ? [] : [localAttachment(this.#bridge, own.address)]),
+      ...(own === undefined ? [] : [localAttachment(this.#bridge, own.address, own.mac)]),
     ]);
     this.#users.change(task.id, {
       containerId: container.running ? containerIdOf(task.id) : null,
@@ -107,6 +109,7 @@ export class TaskNetworks implements Networks {
     try {
       return await this.#reconciler.applyFor(task.id);
     } catch (error) {
+      if (error instanceof ShoalError && error.code !== "unavailable") throw error;
       throw failure("unavailable", `waiting for the task's networks: ${messageOf(error)}`, error);
     }
   }
@@ -116,8 +119,14 @@ export class TaskNetworks implements Networks {
     if (this.#users.get(task.id) === null) this.#put(task, this.#attachments(task));
   }
 
-  #put(task: AssignedTask, attachments: readonly Attachment[]): void {
-    const { dns } = task.spec.container;
+  #put(task: AssignedTask, given: readonly Attachment[]): void {
+    const { dns, sysctls } = task.spec.container;
+    const options = given.map(({ networkId }) => {
+      const name = networkId === this.#bridge.id ? this.#bridge.name : networkId;
+      return task.spec.networks.find(({ target }) => target === name)?.driverOptions ?? {};
+    });
+    const interfaces = planInterfaces(options, sysctls);
+    const attachments = given.map((attachment, at) => withInterface(attachment, interfaces[at]));
     this.#taskIds.add(task.id);
     this.#users.put({ id: task.id, containerId: null, attachments, hostPorts: [], dns, names: [] });
   }
@@ -129,7 +138,10 @@ export class TaskNetworks implements Networks {
     const asksForLocal = networks.some(({ target }) => target === this.#bridge.name);
     if (networks.length > 0 && !asksForLocal) return task.attachments;
     const address = this.#users.addressesOf(this.#bridge).take(task.id);
-    return [...task.attachments, localAttachment(this.#bridge, address)];
+    return [
+      ...task.attachments,
+      localAttachment(this.#bridge, address, generatedMac(task.id, this.#bridge.id)),
+    ];
   }
 
   /** Throws when ports are published that nobody could reach. */
@@ -153,7 +165,8 @@ export class TaskNetworks implements Networks {
         const isLocal = networkId === this.#bridge.id;
         const row = rows.get(networkId);
         const network = isLocal ? this.#bridge : row;
-        const ipv6 = network && ipv6On(network, attachment.address);
+        const { interfaceName, ipv6Disabled } = attachment;
+        const ipv6 = ipv6Disabled ? undefined : network && ipv6On(network, attachment.address);
         return {
           networkId,
           networkName: isLocal ? this.#bridge.name : (row?.spec.name ?? networkId),
@@ -162,6 +175,7 @@ export class TaskNetworks implements Networks {
           gateway: isLocal ? this.#bridge.gateway : (row?.gateway ?? ""),
           mac: attachment.mac,
           aliases: attachment.aliases,
+          ...(interfaceName !== undefined && { interfaceName }),
           ...(ipv6 && { ipv6: { ...ipv6, gateway: network?.ipv6?.gateway ?? "" } }),
           ...(row?.spec.ingress && { ingress: true }),
         };

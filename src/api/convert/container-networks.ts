@@ -1,5 +1,7 @@
 /** How a container is connected, as `docker ps` and `docker inspect` show it. */
+import { createHash } from "node:crypto";
 import type { Container } from "../../model/container.ts";
+import type { EndpointConfig } from "../../model/host-config.ts";
 import type { PublishedPort } from "../../model/port.ts";
 
 /** Docker's name for the network of containers that name none. */
@@ -15,6 +17,26 @@ export function networkMode({ host, hostNetwork, networks }: Container): string 
   return networks.every(({ networkName }) => networkName === defaultNetwork)
     ? defaultNetwork
     : "default";
+}
+
+/** Returns the id of a container's endpoint on one network. */
+export function endpointId(containerId: string, networkId: string): string {
+  return createHash("sha256").update(`${containerId}/${networkId}`).digest("hex");
+}
+
+/** Returns `host` or `none` for a container that is on that predefined network, and null otherwise. */
+export function predefinedNetworkOf(container: Container): "host" | "none" | null {
+  if (container.hostNetwork) return "host";
+  return container.host?.networkMode === "none" && connected(container).length === 0
+    ? "none"
+    : null;
+}
+
+/** `Config.MacAddress`: the address that the user chose for the container's main network. */
+export function configuredMac({ host }: Container): string | null {
+  const isMain = ({ networkId, networkName }: EndpointConfig) =>
+    [networkId, networkName].includes(host?.networkMode ?? "");
+  return host?.endpoints.find(isMain)?.mac ?? null;
 }
 
 /** The ports of a container in a list: first those that are published, then those that are only exposed. */
@@ -79,7 +101,7 @@ export function writeNetworkSettings(container: Container, ids: NodeNetworkIds):
     LinkLocalIPv6PrefixLen: 0,
     SecondaryIPAddresses: null,
     SecondaryIPv6Addresses: null,
-    EndpointID: own !== undefined && running ? container.id : "",
+    EndpointID: own !== undefined && running ? endpointId(container.id, own.networkId) : "",
     Gateway: own?.gateway ?? "",
     GlobalIPv6Address: "",
     GlobalIPv6PrefixLen: 0,
@@ -94,8 +116,13 @@ export function writeNetworkSettings(container: Container, ids: NodeNetworkIds):
 /** The networks of a container, with those that it joins when it starts; one that does not run has no addresses. */
 export function connected({ networks, state, host }: Container): Container["networks"] {
   const unset = { address: "", prefixLength: 0, gateway: "", mac: "" };
+  // A stopped container no longer has the networks of its last run that it was disconnected from.
+  const isConfigured = ({ networkId }: { readonly networkId: string }) =>
+    host?.endpoints.some((endpoint) => endpoint.networkId === networkId) ?? true;
   const there =
-    state === "running" ? networks : networks.map(({ ipv6: _, ...one }) => ({ ...one, ...unset }));
+    state === "running"
+      ? networks
+      : networks.filter(isConfigured).map(({ ipv6: _, ...one }) => ({ ...one, ...unset }));
   const ids = new Set(there.map(({ networkId }) => networkId));
   const later = (host?.endpoints ?? []).filter(({ networkId }) => !ids.has(networkId));
   return [
@@ -114,7 +141,10 @@ export function writeEndpoints(
   container: Container,
   ids: NodeNetworkIds,
 ): Readonly<Record<string, object>> {
-  const { id, host, hostNetwork } = container;
+  const endpointOn = (networkId: string) => ({
+    NetworkID: networkId,
+    EndpointID: container.state === "running" ? endpointId(container.id, networkId) : "",
+  });
   const unset = {
     IPAMConfig: null,
     Links: null,
@@ -123,7 +153,7 @@ export function writeEndpoints(
     DriverOpts: null,
     GwPriority: 0,
     NetworkID: "",
-    EndpointID: container.state === "running" ? id : "",
+    EndpointID: "",
     Gateway: "",
     IPAddress: "",
     IPPrefixLen: 0,
@@ -133,16 +163,15 @@ export function writeEndpoints(
     DNSNames: null,
   };
   const networks = connected(container);
-  const isOnNone = host?.networkMode === "none" && networks.length === 0;
-  const alone = hostNetwork ? "host" : isOnNone ? "none" : null;
-  if (alone !== null) return { [alone]: { ...unset, NetworkID: ids.get(alone) ?? "" } };
+  const alone = predefinedNetworkOf(container);
+  if (alone !== null) return { [alone]: { ...unset, ...endpointOn(ids.get(alone) ?? "") } };
   return Object.fromEntries(
     networks.map((network) => [
       network.networkName,
       {
         ...unset,
         ...writeAsked(container, network),
-        NetworkID: network.networkId,
+        ...endpointOn(network.networkId),
         Gateway: network.gateway,
         IPAddress: network.address,
         IPPrefixLen: network.prefixLength,
@@ -161,8 +190,10 @@ function writeAsked(
   { id, name, hostname, host }: Container,
   { networkId, networkName, mac, aliases }: Container["networks"][number],
 ): object {
-  const dnsNames = [...new Set([name, ...aliases, id.slice(0, 12), hostname])];
-  const asked = host?.endpoints.find((endpoint) => endpoint.networkId === networkId);
+  const asked = host?.endpoints.find(
+    (endpoint) => endpoint.networkId === networkId && endpoint.networkName === networkName,
+  );
+  const dnsNames = [...new Set([name, ...(asked?.aliases ?? aliases), id.slice(0, 12), hostname])];
   if (asked === undefined) {
     return { IPAMConfig: {}, Aliases: aliases, MacAddress: mac, DNSNames: dnsNames };
   }

@@ -3,6 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import {
+  configuredMac,
   type NodeNetworkIds,
   networkMode,
   writeEndpoints,
@@ -113,6 +114,7 @@ function writeConfig(container: Container): object {
     Volumes: volumes.length === 0 ? null : set(volumes.map(({ target }) => target)),
     WorkingDir: container.workingDir,
     Entrypoint: entrypoint.length === 0 ? null : entrypoint,
+    ...omitEmpty({ MacAddress: configuredMac(container) }),
     OnBuild: null,
     Labels: container.labels,
     ...omitEmpty({ StopSignal: stopSignal }),

@@ -2,6 +2,7 @@
 import { isIP } from "node:net";
 import { failure } from "../../lib/errors.ts";
 import { nsPerMs, nsPerSecond } from "../../model/defaults.ts";
+import { validateEtcEntries } from "../../model/etc-entries.ts";
 import type { ContainerSpec, HealthConfig, TaskSpec } from "../../model/task.ts";
 import { hostnameBytesMax, isCapability, ulimitNames } from "../../model/validate.ts";
 import type { CreateRequest } from "../container-backend.ts";
@@ -30,6 +31,7 @@ export function readCreateRequest(body: unknown, machine: Machine): ReadRequest 
   const host = config.object("HostConfig") ?? GoJsonReader.root(null, "container create", type);
   const read = readHostConfig(config, host, machine);
   const spec = readSpec(config, host, read.host.volumeDriver);
+  validateEtcEntries(spec, read.host.domainname);
   const logDriver = readLogConfig(host);
   const warnings = [...read.warnings, ...readLateWarnings(config, host)];
   // For Windows, for builds, or of the client itself: dockerd does nothing with them either.

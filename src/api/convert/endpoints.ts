@@ -1,8 +1,13 @@
 /** The networks that a user's container asks for, from docker's JSON (moby daemon/container_operations.go, runconfig). */
 import { isIPv4 } from "node:net";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import { formatIpv6, parseIpv6 } from "../../lib/ipv6.ts";
-import { byGatewayPriority, type EndpointConfig } from "../../model/host-config.ts";
+import { validateEndpointOptions } from "../../model/endpoint-options.ts";
+import {
+  byGatewayPriority,
+  type EndpointConfig,
+  type HostConfig,
+} from "../../model/host-config.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 import { refuseAny } from "./refusals.ts";
 
@@ -36,7 +41,7 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
     address: addresses?.textOrNull("IPv4Address") ?? null,
     ...(ipv6Address !== null && { ipv6Address: normalized(ipv6Address) }),
     ...(linkLocal.length > 0 && { linkLocal }),
-    mac: settings.textOrNull("MacAddress"),
+    mac: readMac(settings),
     links: settings.texts("Links").map(readLink),
     driverOptions: settings.textMap("DriverOpts"),
     ...(gatewayPriority !== 0 && { gatewayPriority }),
@@ -48,9 +53,10 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
   settings.done();
   try {
     requireEndpoint(endpoint);
+    validateEndpointOptions(endpoint.driverOptions);
   } catch (error) {
     throw failure(
-      "invalid",
+      error instanceof ShoalError ? error.code : "invalid",
       `invalid config for network ${networkName}: invalid endpoint settings:\n${messageOf(error)}`,
     );
   }
@@ -70,7 +76,7 @@ export function readEndpoints(
   });
   networking?.done();
   const links = host.texts("Links").map(readLink);
-  const mac = config.textOrNull("MacAddress");
+  const mac = readMac(config);
   if (["host", "none"].includes(mode) || isContainerMode(mode)) {
     const others = asked.some(({ name }) => name !== mode);
     refuseAny([
@@ -106,6 +112,13 @@ export function readEndpoints(
   return byGatewayPriority(endpoints);
 }
 
+/** Before API 1.44, a container is created on one network and connected to the others afterwards. */
+export function refuseMultipleEndpoints({ endpoints }: HostConfig): void {
+  if (endpoints.length <= 1) return;
+  const names = endpoints.map(({ networkName }) => networkName).join(", ");
+  throw failure("invalid", `Container cannot be created with multiple network endpoints: ${names}`);
+}
+
 function plainEndpoint(networkName: string): EndpointConfig {
   return {
     networkId: "",
@@ -118,6 +131,19 @@ function plainEndpoint(networkName: string): EndpointConfig {
   };
 }
 
+/** Reads `MacAddress` in any of its usual spellings, and returns it in lower case with colons. */
+function readMac(fields: GoJsonReader): string | null {
+  const text = fields.textOrNull("MacAddress");
+  if (text === null) return null;
+  if (!/^(?:[0-9a-f]{2}(?:[:-][0-9a-f]{2}){5}|[0-9a-f]{4}(?:\.[0-9a-f]{4}){2})$/i.test(text)) {
+    throw failure("invalid", `invalid MAC address ${text}`);
+  }
+  return text
+    .toLowerCase()
+    .replace(/[:.-]/g, "")
+    .replace(/..(?!$)/g, "$&:");
+}
+
 /** An IPv6 address in the one form that addresses are compared in; another text as it is. */
 function normalized(text: string): string {
   const address = parseIpv6(text);
@@ -125,7 +151,7 @@ function normalized(text: string): string {
 }
 
 function requireEndpoint(endpoint: EndpointConfig): void {
-  const { networkName, address, aliases, ipv6Address = null, mac } = endpoint;
+  const { networkName, address, aliases, ipv6Address = null } = endpoint;
   const isPredefined = networkName === defaultNetwork;
   const foreign = endpoint.linkLocal?.find((one) => !isIPv4(one) || !one.startsWith("169.254."));
   refuseAny([
@@ -143,10 +169,6 @@ function requireEndpoint(endpoint: EndpointConfig): void {
       ipv6Address !== null && parseIpv6(ipv6Address) === null,
       `invalid IPv6 address: ${ipv6Address}`,
     ],
-    [
-      mac !== null && !/^[0-9a-f]{2}(?:[:-][0-9a-f]{2}){5}$/i.test(mac),
-      `invalid MAC address ${mac}`,
-    ],
   ]);
 }
 
@@ -155,6 +177,13 @@ function readLink(text: string): string {
   const [name = "", alias = name, more] = text.split(":");
   if (name === "" || more !== undefined) {
     throw failure("invalid", `bad format for links: ${text}`);
+  }
+  // The alias becomes a word of /etc/hosts.
+  if (/[\s\p{Cc}]/u.test(text)) {
+    throw failure(
+      "invalid",
+      `bad format for links: ${JSON.stringify(text)} contains whitespace or a control character`,
+    );
   }
   return `${name.replace(/^\//, "")}:${alias.replace(/^.*\//, "")}`;
 }

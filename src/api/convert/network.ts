@@ -3,16 +3,21 @@ import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { encryptedOption } from "../../model/encryption.ts";
 import type { LocalNetworkSpec, Network, NetworkSpec } from "../../model/network.ts";
+import {
+  enableIpv4Option,
+  enableIpv6Option,
+  mtuOption,
+  parseBoolean,
+  vniOption,
+} from "../../model/network-options.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import type { LocalNetwork } from "../backend.ts";
+import { endpointId, predefinedNetworkOf } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { timeText } from "./time.ts";
-
-const vniOption = "com.docker.network.driver.overlay.vxlanid_list";
-const mtuOption = "com.docker.network.driver.mtu";
 
 /** Reads the body of `network create`. Throws ShoalError("invalid") on a wrong shape, ("not-implemented") on an option that does not exist yet. */
 export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
@@ -26,10 +31,12 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
       `scope ${scope} is not supported for ${driver} networks (${ownScope} is)`,
     );
   }
-  if (fields.flagOrNull("EnableIPv4") === false) {
-    throw fields.unsupported("networks without IPv4 are not supported yet");
+  if (readEnabled(fields, "EnableIPv4", enableIpv4Option) === false) {
+    throw driver === "overlay"
+      ? failure("invalid", "IPv4 cannot be disabled in a Swarm scoped network")
+      : fields.unsupported("networks without IPv4 are not supported yet");
   }
-  const hasIpv6 = fields.flag("EnableIPv6");
+  const hasIpv6 = readEnabled(fields, "EnableIPv6", enableIpv6Option) ?? false;
   if (driver === "overlay") {
     fields.refuse("ConfigOnly", "config-only networks of the cluster");
     fields.refuse("ConfigFrom", "networks of the cluster from a config-only network");
@@ -52,6 +59,16 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
   const configs = driver === "overlay" ? {} : readConfigs(fields, common);
   fields.done();
   return driver === "overlay" ? { ...common, driver, ingress } : { ...common, driver, ...configs };
+}
+
+/** Reads the field that enables an address family or, if it is unset, the driver option with the same meaning. */
+function readEnabled(fields: GoJsonReader, field: string, option: string): boolean | null {
+  const text = fields.textMap("Options")[option];
+  const enabled = text === undefined ? null : parseBoolean(text);
+  if (text !== undefined && enabled === null) {
+    throw failure("invalid", `driver-opt "${option}" is not a valid bool`);
+  }
+  return fields.flagOrNull(field) ?? enabled;
 }
 
 /** Settings that are kept for others, or taken from there, in docker's words (moby libnetwork). */
@@ -95,7 +112,9 @@ function readDriver(fields: GoJsonReader): "overlay" | "bridge" | "macvlan" {
 
 function requireKnownOptions(fields: GoJsonReader, options: NetworkSpec["driverOptions"]): void {
   for (const name of Object.keys(options)) {
-    if (![mtuOption, vniOption, encryptedOption].includes(name)) {
+    if (
+      ![mtuOption, vniOption, encryptedOption, enableIpv4Option, enableIpv6Option].includes(name)
+    ) {
       throw fields.unsupported(`the driver option ${name} is not supported yet`);
     }
   }
@@ -212,7 +231,7 @@ export function writeNetwork(network: Network, detail: NetworkDetail | null): ob
     Ingress: spec.ingress,
     ConfigFrom: { Network: "" },
     ConfigOnly: false,
-    Containers: detail === null ? {} : containersOn(network.id, detail.containers),
+    Containers: detail === null ? {} : containersOn(network.id, spec.name, detail.containers),
     Options: { ...spec.driverOptions, [vniOption]: String(network.vni) },
     Labels: spec.labels,
     ...(detail?.verbose && { Services: servicesOn(network, detail.verbose) }),
@@ -248,7 +267,7 @@ export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail |
     Ingress: false,
     ConfigFrom: { Network: asked?.configFrom ?? "" },
     ConfigOnly: asked?.configOnly ?? false,
-    Containers: detail === null ? {} : containersOn(network.id, detail.containers),
+    Containers: detail === null ? {} : containersOn(network.id, network.name, detail.containers),
     Options: asked?.driverOptions ?? network.driverOptions ?? {},
     Labels: asked?.labels ?? {},
   };
@@ -285,15 +304,25 @@ export function isSwarmNetwork(network: Network | LocalNetwork): network is Netw
   return "spec" in network;
 }
 
-function containersOn(networkId: string, containers: readonly Container[]): Record<string, object> {
+function containersOn(
+  networkId: string,
+  networkName: string,
+  containers: readonly Container[],
+): Record<string, object> {
   const found: Record<string, object> = {};
   for (const container of containers) {
     if (container.state !== "running") continue;
+    const identity = () => ({
+      Name: container.name,
+      EndpointID: endpointId(container.id, networkId),
+    });
+    if (predefinedNetworkOf(container) === networkName) {
+      found[container.id] = { ...identity(), MacAddress: "", IPv4Address: "", IPv6Address: "" };
+    }
     for (const endpoint of container.networks) {
       if (endpoint.networkId !== networkId) continue;
       found[container.id] = {
-        Name: container.name,
-        EndpointID: container.id,
+        ...identity(),
         MacAddress: endpoint.mac,
         IPv4Address: `${endpoint.address}/${endpoint.prefixLength}`,
         IPv6Address:
@@ -320,7 +349,7 @@ function servicesOn(
       return [
         {
           Name: taskName(task),
-          EndpointID: task.status.containerId ?? "",
+          EndpointID: endpointId(task.status.containerId ?? "", network.id),
           EndpointIP: attachment.address,
           Info: { "Host IP": nodes.get(task.nodeId ?? "") ?? "" },
         },

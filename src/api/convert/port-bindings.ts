@@ -21,10 +21,13 @@ export function readExposedPorts(config: GoJsonReader): readonly string[] {
 
 /** `PortBindings` of a host configuration. A port without a number is given a free one. */
 export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
-  return host.entries("PortBindings").flatMap(({ key, entry }) => {
+  return host.entries("PortBindings").flatMap(({ key, entry }): readonly PublishedPort[] => {
     const { first: target, last, protocol } = portRange(key);
     if (last !== target) throw wrongPort(key);
-    return entry.objects(key).map((binding): PublishedPort => {
+    const bindings = entry.objects(key);
+    // A port without bindings is published on a free host port.
+    if (bindings.length === 0) return [{ name: "", protocol, target, published: 0, mode: "host" }];
+    return bindings.map((binding): PublishedPort => {
       const address = binding.text("HostIp");
       const numbers = binding.text("HostPort");
       binding.done();

@@ -1,6 +1,7 @@
 /** Task specs, from docker's JSON and back. */
-import { failure } from "../../lib/errors.ts";
+import { failure, messageOf } from "../../lib/errors.ts";
 import { defaultRestart } from "../../model/defaults.ts";
+import { planInterfaces, validateEndpointOptions } from "../../model/endpoint-options.ts";
 import type { GenericReservation, Limits } from "../../model/resources.ts";
 import type {
   NetworkAttachmentSpec,
@@ -67,17 +68,22 @@ export function writeTaskSpec(spec: TaskSpec, defaults: boolean): Record<string,
 
 /** Reads `Networks` of a task or, as older clients send it, of a service. */
 export function readNetworks(fields: GoJsonReader): readonly NetworkAttachmentSpec[] {
-  return fields.objects("Networks").map((network) => {
+  const networks = fields.objects("Networks").map((network): NetworkAttachmentSpec => {
     const driverOptions = network.textMap("DriverOpts");
-    const names = Object.keys(driverOptions);
-    const effective = names.find((name) => name.startsWith("com.docker.network."));
-    if (effective !== undefined) {
-      throw network.unsupported(`driver options such as ${effective} are not supported yet`);
-    }
+    validateEndpointOptions(driverOptions);
     const attachment = { target: network.text("Target"), aliases: network.texts("Aliases") };
     network.done();
-    return names.length === 0 ? attachment : { ...attachment, driverOptions };
+    return Object.keys(driverOptions).length === 0 ? attachment : { ...attachment, driverOptions };
   });
+  try {
+    planInterfaces(
+      networks.map(({ driverOptions = {} }) => driverOptions),
+      {},
+    );
+  } catch (error) {
+    throw failure("invalid", messageOf(error), error);
+  }
+  return networks;
 }
 
 function readLimits(resources: GoJsonReader): Limits | null {

@@ -25,6 +25,7 @@ const defaultEndpointFields = [
 
 /** Adapts the response of `GET /containers/{id}/json`. */
 export function containerForVersion(inspected: object, version: ClientVersion): object {
+  if (!version.has("1.45")) return withImplicitAliases(inspected);
   if (version.keeps("1.52")) return inspected;
   const { Config, HostConfig, NetworkSettings } = inspected as Record<string, Fields>;
   return {
@@ -32,6 +33,26 @@ export function containerForVersion(inspected: object, version: ClientVersion): 
     Config: without(Config, ["MacAddress", ...(Config?.["OnBuild"] ? [] : ["OnBuild"])]),
     HostConfig: without(HostConfig, ["KernelMemoryTCP"]),
     NetworkSettings: without(NetworkSettings, defaultEndpointFields),
+  };
+}
+
+/** Before API 1.45, the aliases on a user-defined network included the short id and the hostname. */
+function withImplicitAliases(inspected: object): object {
+  const { Id, Config, NetworkSettings } = inspected as {
+    readonly Id: string;
+    readonly Config: { readonly Hostname: string };
+    readonly NetworkSettings: {
+      readonly Networks: Record<string, { readonly Aliases: string[] | null }>;
+    };
+  };
+  const networks = Object.entries(NetworkSettings.Networks).map(([name, endpoint]) => {
+    if (["bridge", "host", "none"].includes(name)) return [name, endpoint];
+    const aliases = new Set([...(endpoint.Aliases ?? []), Id.slice(0, 12), Config.Hostname]);
+    return [name, { ...endpoint, Aliases: [...aliases] }];
+  });
+  return {
+    ...inspected,
+    NetworkSettings: { ...NetworkSettings, Networks: Object.fromEntries(networks) },
   };
 }
 

@@ -5,6 +5,7 @@ import { failure } from "../../lib/errors.ts";
 import type { StopRequest } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
+import { refuseMultipleEndpoints } from "../convert/endpoints.ts";
 import { readResourceChange } from "../convert/resource-change.ts";
 import { parseDetachKeys } from "../detach-keys.ts";
 import { formatLine, frame, readContainerTail, readLogsQuery, streamNumbers } from "../logs.ts";
@@ -30,6 +31,7 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
     const body = await readJson(request);
     if (!clientVersion(request.originalUrl).keeps("1.52")) refuseContainerMacAddress(body);
     const read = readCreateRequest(body, await backend.system.info());
+    if (!clientVersion(request.originalUrl).has("1.44")) refuseMultipleEndpoints(read.request.host);
     // Docker's command pulls an image that is answered with 404 here.
     const { config } = await backend.images.get(read.request.spec.image, platform);
     const { host } = read.request;

@@ -1,8 +1,9 @@
 /** Containers of this node as they are looked at; routes/container-control.ts changes them. */
-import type { FastifyInstance } from "fastify";
+import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
+import { legacyLinks, linkNames } from "../../model/links.ts";
 import { logDetailsOf, logOptionsOf } from "../../model/log-options.ts";
 import type { Backend } from "../backend.ts";
 import { listFilters, matchingContainers, prunableContainers } from "../container-filters.ts";
@@ -35,12 +36,14 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     const ids = await nodeNetworkIds(backend);
     const imageOf = currentImages(backend);
     const version = clientVersion(request.originalUrl);
+    const links = linkNames(await backend.containers.list());
     const written = (limit > 0 ? shown.slice(0, limit) : shown).map(async (container) => {
       const one = await withCurrentImage(imageOf, container);
       const summary = withSize
         ? await summaryWithSizes(backend, one, now, ids)
         : writeContainerSummary(one, now, ids);
-      return containerSummaryForVersion(summary, one, version);
+      const Names = [`/${one.name}`, ...(links.get(one.name) ?? [])];
+      return containerSummaryForVersion({ ...summary, Names }, one, version);
     });
     return sendJson(reply, await Promise.all(written));
   });
@@ -63,8 +66,8 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     return sendJson(reply, { ContainersDeleted: removed, SpaceReclaimed: bytes });
   });
 
-  app.get("/containers/:id/json", async (request, reply) => {
-    const container = await backend.containers.get(pathPart(request, "id"));
+  const inspect = async (request: FastifyRequest, reply: FastifyReply, reference: string) => {
+    const container = await backend.containers.get(await followLink(backend, reference));
     const { storageDriver } = await backend.system.info();
     const execIds = backend.containers.execs.idsOf(container.id);
     const inspected = writeContainer(
@@ -76,7 +79,13 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     const written = containerForVersion(inspected, clientVersion(request.originalUrl));
     const withSize = queryOf(request).flag("size");
     return sendJson(reply, withSize ? await withSizes(backend, container, written) : written);
-  });
+  };
+  app.get("/containers/:id/json", (request, reply) =>
+    inspect(request, reply, pathPart(request, "id")),
+  );
+  app.get("/containers/:id/:alias/json", (request, reply) =>
+    inspect(request, reply, `${pathPart(request, "id")}/${pathPart(request, "alias")}`),
+  );
 
   app.get("/containers/:id/logs", async (request, reply) => {
     const signal = clientSignal(request, reply, closing);
@@ -107,6 +116,14 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     );
     return sendJson(reply, { Titles: titles, Processes: processes });
   });
+}
+
+/** Returns the container that the link name `PARENT/ALIAS` leads to, and any other reference unchanged. */
+async function followLink(backend: Backend, reference: string): Promise<string> {
+  const [, name, alias] = /^\/?([^/]+)\/([^/]+)$/.exec(reference) ?? [];
+  if (name === undefined) return reference;
+  const parent = (await backend.containers.list()).find((one) => one.name === name);
+  return legacyLinks(parent ?? {}).find((link) => link.alias === alias)?.target ?? reference;
 }
 
 /** Ids of the images that names mean now, each looked for once; null: none. */

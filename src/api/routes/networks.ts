@@ -2,6 +2,8 @@
 import type { FastifyInstance } from "fastify";
 import type { InstantMs } from "../../lib/clock.ts";
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
+import { parseIpv4 } from "../../lib/ipv4.ts";
+import type { Container } from "../../model/container.ts";
 import type { Network } from "../../model/network.ts";
 import type { Backend, LocalNetwork } from "../backend.ts";
 import type { NetworkName } from "../container-backend.ts";
@@ -15,6 +17,7 @@ import {
   writeNetwork,
   writeNodeNetwork,
 } from "../convert/network.ts";
+import { writeNetworkStatus } from "../convert/network-status.ts";
 import { parseTimestamp } from "../convert/time.ts";
 import {
   booleanFilter,
@@ -27,6 +30,7 @@ import {
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
+import { clientVersion } from "../version.ts";
 
 const networkFilters = ["driver", "id", "label", "name", "scope", "type", "dangling"];
 
@@ -34,7 +38,7 @@ const pruneFilters = ["until", "label", "label!"];
 /** Predefined networks that services may name. */
 const nodeNetworks = ["host", "bridge"];
 
-export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiContext): void {
+export function networkRoutes(app: FastifyInstance, { backend, clock, log }: ApiContext): void {
   app.get("/networks", async (request, reply) => {
     const filters = parseFilters(queryOf(request).get("filters"), networkFilters);
     requireValues(filters, "type", ["builtin", "custom"]);
@@ -67,7 +71,14 @@ export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiConte
       throw failure("not-found", `network ${reference} not found`);
     }
     const containers = await backend.containers.list();
-    if (!swarm) return sendJson(reply, writeLocalNetwork(network, { containers, verbose: null }));
+    const status = clientVersion(request.originalUrl).has("1.52")
+      ? await statusOf(backend, network, containers)
+      : {};
+    if (!swarm)
+      return sendJson(reply, {
+        ...writeLocalNetwork(network, { containers, verbose: null }),
+        ...status,
+      });
     const verbose =
       query.flag("verbose") && backend.system.swarm().controlAvailable
         ? {
@@ -76,7 +87,7 @@ export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiConte
             nodes: await backend.nodes.list(),
           }
         : null;
-    return sendJson(reply, writeNetwork(network, { containers, verbose }));
+    return sendJson(reply, { ...writeNetwork(network, { containers, verbose }), ...status });
   });
 
   app.get("/shoal/v1/networks/doctor", async (request, reply) => {
@@ -95,6 +106,8 @@ export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiConte
   app.post("/networks/create", async (request, reply) => {
     const spec = readNetworkSpec(await readJson(request));
     const { id, warning } = await backend.networks.create(spec);
+    // The docker command does not print the warnings of this route.
+    if (warning !== "") log.warn({ network: spec.name }, warning);
     return sendJson(reply, { Id: id, Warning: warning }, 201);
   });
 
@@ -107,7 +120,7 @@ export function networkRoutes(app: FastifyInstance, { backend, clock }: ApiConte
   app.post("/networks/:id/connect", async (request, reply) => {
     const fields = GoJsonReader.root(await readJson(request), "network connect", "ConnectRequest");
     const container = fields.text("Container");
-    const { id, name } = await namesToConnect(backend, pathPart(request, "id"));
+    const { id, name } = await namesToConnect(backend, pathPart(request, "id"), container);
     const settings = fields.object("EndpointConfig") ?? new GoJsonReader(null, noPlace);
     const endpoint = { ...readEndpoint(name, settings), networkId: id };
     fields.done();
@@ -153,21 +166,45 @@ function requireConnectable({ driver }: LocalNetwork): void {
   }
 }
 
-/** The network that a container is to join. A worker does not know those of the swarm that nothing on it uses: the managers are asked for them by their name. */
+/** Returns the `Status` field. A worker does not know the allocations on a swarm network, so it reports none. */
+async function statusOf(
+  backend: Backend,
+  network: Network | LocalNetwork,
+  containers: readonly Container[],
+): Promise<object> {
+  const allocated = isSwarmNetwork(network)
+    ? await backend.networks.usedAddresses(network.id)
+    : containers
+        .flatMap(({ networks, state }) => (state === "running" ? networks : []))
+        .flatMap(({ address, networkId }) =>
+          networkId === network.id ? (parseIpv4(address) ?? []) : [],
+        );
+  return allocated === null ? {} : { Status: writeNetworkStatus(network, allocated) };
+}
+
+/**
+ * Returns the network that a container is to join. The id is empty if this node does not know the network: the engine then asks
+ * the managers or, for a stopped container, looks for it again at the start.
+ */
 async function namesToConnect(
   backend: Backend,
   reference: string,
-): Promise<{ readonly id: string; readonly name: string }> {
-  const { controlAvailable, state } = backend.system.swarm();
-  const isWorker = state === "active" && !controlAvailable;
+  container: string,
+): Promise<NetworkName> {
   const network = await backend.networks.get(reference).catch((error: unknown) => {
-    if (isWorker && error instanceof ShoalError && error.code === "not-found") return null;
+    if (error instanceof ShoalError && error.code === "not-found") return null;
     throw error;
   });
   if (network === null) return { id: "", name: reference };
-  if (isSwarmNetwork(network)) return { id: network.id, name: network.spec.name };
-  requireConnectable(network);
-  return network;
+  if (!isSwarmNetwork(network)) {
+    requireConnectable(network);
+    return network;
+  }
+  const { name, networks, state } = await backend.containers.get(container);
+  if (state === "running" && networks.some(({ networkId }) => networkId === network.id)) {
+    throw failure("conflict", `${name} is already attached to network ${network.spec.name}`);
+  }
+  return { id: network.id, name: network.spec.name };
 }
 
 /** The network that a container is to leave; a worker may know it from the container alone. */

@@ -124,6 +124,7 @@ export function fakeCluster(
       remove: async (reference) => {
         did("networks.remove", reference);
       },
+      usedAddresses: async () => null,
       examine: async (reference) => {
         did("networks.examine", reference);
         const problem = { what: "lost", advice: "open it" };

@@ -7,7 +7,7 @@ import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { Network } from "../../model/network.ts";
 import type { Attachment, NetworkAttachmentSpec, Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { AddressPool, isHostAddress, macOf } from "../../overlay-net/addresses.ts";
+import { AddressPool, addressOfMac, isHostAddress, macOf } from "../../overlay-net/addresses.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 
@@ -140,9 +140,13 @@ function open(row: Network, used: Iterable<Ipv4>): OpenNetwork {
 }
 
 /** Addresses on the network of tasks that are not over, of services, and on the ingress network of nodes. */
-function* usedAddresses(view: View, { id, spec }: Network): Generator<Ipv4> {
+export function* usedAddresses(view: View, { id, spec }: Network): Generator<Ipv4> {
   for (const task of view.table("tasks").by("network", id)) {
-    if (!isTerminal(task.status.state)) yield* addressesOn(id, task.attachments);
+    if (isTerminal(task.status.state)) continue;
+    yield* addressesOn(id, task.attachments);
+    // A MAC address that a user chose also reserves the IP address from which it would be derived.
+    if (task.attached !== undefined)
+      yield* task.attachments.flatMap(({ mac }) => addressOfMac(mac) ?? []);
   }
   for (const { endpoint } of view.table("services").by("network", id)) {
     yield* addressesOn(id, endpoint?.virtualAddresses ?? []);

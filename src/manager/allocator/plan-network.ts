@@ -1,8 +1,10 @@
 /** The numbers of a new network: its VNI, its subnet and its gateway, none of which anything else in the cluster uses. */
 import { failure, ShoalError } from "../../lib/errors.ts";
-import { type Cidr, formatCidr, parseCidr } from "../../lib/ipv4.ts";
+import { type Cidr, formatCidr, overlaps, parseCidr } from "../../lib/ipv4.ts";
+import { overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
 import { defaultAddressPool, defaultSubnetSize } from "../../model/defaults.ts";
-import type { NetworkSpec } from "../../model/network.ts";
+import type { Network, NetworkSpec } from "../../model/network.ts";
+import { vniOption } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "../../overlay-net/addresses.ts";
 import { type Ipv6Subnet, planIpv6, subnetOfVni } from "../../overlay-net/ipv6.ts";
 import { checkSubnet, planGateway, type UsedSubnet } from "../../overlay-net/subnets.ts";
@@ -13,8 +15,6 @@ const vniMin = 4096;
 const vniMax: number = 2 ** 24 - 1;
 /** Longest prefix of an overlay subnet; it leaves five addresses for tasks. */
 export const prefixLengthMax = 29;
-/** docker's option that asks for a VNI. */
-const vniOption = "com.docker.network.driver.overlay.vxlanid_list";
 
 export interface NetworkNumbers {
   readonly vni: number;
@@ -31,6 +31,13 @@ export interface NetworkNumbers {
  * as "stale": plan it again from a fresh view.
  */
 export function planNetwork(view: View, spec: NetworkSpec): NetworkNumbers | ShoalError {
+  const removed = removedNetworkInTheWay(view, spec);
+  if (removed !== null) {
+    return failure(
+      "conflict",
+      `network ${spec.name}: its subnet or VNI is still in use by network ${removed.spec.name}, which is being removed; try again when the tasks of that network have stopped`,
+    );
+  }
   const vni = chooseVni(view, spec);
   if (vni instanceof ShoalError) return vni;
   const subnet = chooseSubnet(view, spec);
@@ -47,6 +54,21 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkNumbers | Sho
   const free = subnetOfVni(vni);
   const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, free, taken);
   return ipv6 instanceof ShoalError ? ipv6 : { ...numbers, ipv6 };
+}
+
+/** Returns a removed network that holds a subnet or VNI that the spec asks for until its last task has stopped, or null. */
+export function removedNetworkInTheWay(view: View, spec: NetworkSpec): Network | null {
+  const ipv4 = parseCidr(spec.subnet ?? "")?.block;
+  const ipv6 = parseCidr6(spec.ipv6?.subnet ?? "")?.block;
+  for (const network of view.table("networks").all()) {
+    if (!network.removed) continue;
+    const held4 = parseCidr(network.subnet)?.block;
+    const held6 = parseCidr6(network.ipv6?.subnet ?? "")?.block;
+    if (ipv4 && held4 && overlaps(ipv4, held4)) return network;
+    if (ipv6 && held6 && overlaps6(ipv6, held6)) return network;
+    if (spec.driverOptions[vniOption] === String(network.vni)) return network;
+  }
+  return null;
 }
 
 function chooseVni(view: View, spec: NetworkSpec): number | ShoalError {

@@ -24,7 +24,7 @@ export function findAttachable(view: View, reference: string): Network {
 export function attachContainer(
   view: View,
   nodeId: string,
-  { address, aliases, container, mac, network: reference }: AttachRequest,
+  { address, aliases, container, ipv6Disabled, mac, network: reference }: AttachRequest,
   random: Random,
   now: InstantMs,
 ): { readonly reply: AttachReply; readonly group: ActionGroup } {
@@ -51,11 +51,22 @@ export function attachContainer(
       : addresses.attachOne(network.id, address);
   if ("reason" in given) throw rpcError("failed-precondition", given.reason);
   const attachment = { ...given, aliases, ...(mac === null ? {} : { mac }) };
+  if (mac !== null && isMacInUse(view, network.id, mac, before)) {
+    throw rpcError(
+      "failed-precondition",
+      `MAC address ${mac} is already in use on network ${network.spec.name}; choose another one, or leave it out`,
+    );
+  }
+  const sysctls = ipv6Disabled ? { "net.ipv6.conf.all.disable_ipv6": "1" } : {};
   const id = random.id();
   const row: Omit<Task, "meta"> = {
     id,
     ...{ serviceId: "", serviceName: "", serviceLabels: {}, slot: 0, nodeId },
-    spec: { ...nothingToRun, networks: [{ target: network.id, aliases }] },
+    spec: {
+      ...nothingToRun,
+      container: { ...noContainer, sysctls },
+      networks: [{ target: network.id, aliases }],
+    },
     ...{ specVersion: 0, desired: "running", startNotBefore: null, waitsFor: null },
     status: {
       ...{ state: "running", message: "attached", error: null, exitCode: null },
@@ -83,6 +94,16 @@ export function detachContainers(
   const tasks = [...new Set(taskIds)].flatMap((id) => view.table("tasks").get(id) ?? []);
   const own = tasks.filter((task) => task.attached !== undefined && task.nodeId === nodeId);
   return { group: own.map((task) => removeRow("tasks", task)) };
+}
+
+/** VXLAN forwards by MAC address, so a duplicate would take the traffic of the endpoint that has it. */
+function isMacInUse(view: View, networkId: string, mac: string, own: readonly Task[]): boolean {
+  return [...view.table("tasks").by("network", networkId)].some(
+    (task) =>
+      !own.includes(task) &&
+      !isTerminal(task.status.state) &&
+      task.attachments.some((one) => one.networkId === networkId && one.mac === mac),
+  );
 }
 
 function findNetwork(view: View, reference: string): Network {

@@ -1,6 +1,7 @@
 /** The endpoints of networks and the services on them, as nodes are told of them. */
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
+import { planInterfaces } from "../../model/endpoint-options.ts";
 import { expandHostname } from "../../model/expand.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
@@ -34,7 +35,14 @@ export function peersOfTask(task: Task, view: View): readonly NetworkPeer[] {
   if (known?.node === node) return known.peers;
   const { id: taskId, nodeId, serviceId, serviceName } = task;
   const { containerName, hostname, names } = namesOf(task, node);
-  const peers = task.attachments.map(({ networkId, address, mac, aliases }) => ({
+  const interfaces = planInterfaces(
+    task.attachments.map(
+      ({ networkId }) =>
+        task.spec.networks.find(({ target }) => target === networkId)?.driverOptions ?? {},
+    ),
+    task.spec.container.sysctls,
+  );
+  const peers = task.attachments.map(({ networkId, address, mac, aliases }, at) => ({
     key: peerKey(networkId, taskId),
     networkId,
     taskId,
@@ -48,6 +56,7 @@ export function peersOfTask(task: Task, view: View): readonly NetworkPeer[] {
     containerName,
     aliases: [...aliases, ...names],
     named: isServing(task),
+    ...(interfaces[at]?.ipv6Disabled && { ipv6Disabled: true as const }),
   }));
   written.set(task, { node, peers });
   return peers;

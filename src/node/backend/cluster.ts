@@ -154,9 +154,17 @@ export function createClusterBackend(
   };
 
   const view = async () => (await current()).view;
-  const services = createServiceBackend({ swarm, clock, random, logs, change, view });
+  const services = createServiceBackend({
+    swarm,
+    localNetworks,
+    clock,
+    random,
+    logs,
+    change,
+    view,
+  });
   const placement = createPlacementBackend({ clock, random, change, view });
-  const networks = createNetworkBackend({ swarm, random, localNetworks, change, view });
+  const networks = createNetworkBackend({ swarm, clock, random, localNetworks, change, view });
   const files = createFileBackends({ clock, random, change, view });
   return { swarm: swarmBackend, nodes, services, placement, tasks, networks, ...files };
 }

@@ -4,7 +4,9 @@ import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import type { LocalNetworkSpec, Network } from "../../model/network.ts";
+import type { ServiceSpec } from "../../model/service.ts";
 import type { LocalNetwork as LocalSubnet } from "../../overlay-net/local-network.ts";
+import type { View } from "../../store/types.ts";
 import { localNetworkId } from "../local-network.ts";
 import type { OwnNetwork, OwnNetworks } from "../own-networks.ts";
 
@@ -81,6 +83,25 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
     },
     ofTasks: options.ofTasks,
   };
+}
+
+/** Throws if a service names a user-defined network of this node, for which "not found" would be misleading. */
+export function refuseLocalNetworks(
+  locals: LocalNetworks,
+  view: View,
+  { task }: ServiceSpec,
+): void {
+  for (const { target } of task.networks) {
+    const local = locals
+      .all()
+      .find(({ asked, id, name }) => asked !== undefined && (id === target || name === target));
+    const [swarmNetwork] = view.table("networks").by("name", target.toLowerCase());
+    if (local === undefined || swarmNetwork !== undefined) continue;
+    throw failure(
+      "forbidden",
+      `The network ${local.name} cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.`,
+    );
+  }
 }
 
 /** Tools read the MTU here, and make their own networks with it. */

@@ -1,15 +1,24 @@
 /** Networks of the Engine API: those of the cluster by its managers, and those of this node alone. */
 import type { LocalNetwork, NetworkBackend } from "../../api/backend.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { usedAddresses } from "../../manager/allocator/network-addresses.ts";
+import { removedNetworkInTheWay } from "../../manager/allocator/plan-network.ts";
 import { createNetwork, removeNetwork } from "../../manager/control/networks.ts";
-import type { Network } from "../../model/network.ts";
+import type { Network, NetworkSpec } from "../../model/network.ts";
+import { optionWarnings } from "../../overlay-net/plan-local.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 import type { LocalNetworks } from "./local-networks.ts";
 import { examineNetworks } from "./network-doctor.ts";
 
+/** How long `network create` waits for a removed network to release its subnet. */
+const removalWaitMs = 60_000;
+const removalPollMs = 100;
+
 export interface NetworkBackendOptions {
+  readonly clock: Clock;
   readonly swarm: SwarmNode;
   readonly random: Random;
   readonly localNetworks: LocalNetworks;
@@ -22,7 +31,17 @@ export interface NetworkBackendOptions {
 }
 
 export function createNetworkBackend(options: NetworkBackendOptions): NetworkBackend {
-  const { change, localNetworks, random, swarm, view } = options;
+  const { change, clock, localNetworks, random, swarm, view } = options;
+
+  /** `docker stack rm` returns while tasks are still stopping, and the next deploy asks for the same subnet. */
+  async function createOverlay(spec: NetworkSpec): Promise<string> {
+    for (let waited = 0; waited < removalWaitMs; waited += removalPollMs) {
+      const rows = swarm.managerOrNull()?.store.view();
+      if (rows === undefined || removedNetworkInTheWay(rows, spec) === null) break;
+      await sleep(clock, removalPollMs);
+    }
+    return (await change(spec.name, (rows) => createNetwork(rows, spec, random))).id;
+  }
 
   const backend: NetworkBackend = {
     async list() {
@@ -40,6 +59,12 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
     async create(spec) {
       const { name } = spec;
       if (name.trim() === "") throw failure("invalid", `invalid name: ${name}`);
+      if (/\p{Cc}/u.test(name)) {
+        throw failure(
+          "invalid",
+          `invalid name: ${JSON.stringify(name)} contains a control character`,
+        );
+      }
       const local = localNetworks.all().find((network) => network.name === name);
       if (local !== undefined && local.asked === undefined) {
         throw failure("forbidden", `operation is not permitted on predefined ${name} network`);
@@ -49,11 +74,13 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
       if (local !== undefined || others.some((network) => nameOf(network) === name)) {
         throw failure("conflict", `network with name ${name} already exists`);
       }
-      const id =
-        spec.driver === "overlay"
-          ? (await change(name, (rows) => createNetwork(rows, spec, random))).id
-          : await localNetworks.create(spec);
-      return { id, warning: "" };
+      if (spec.driver === "overlay") return { id: await createOverlay(spec), warning: "" };
+      return { id: await localNetworks.create(spec), warning: optionWarnings(spec).join("; ") };
+    },
+    async usedAddresses(networkId) {
+      const rows = swarm.managerOrNull()?.store.view();
+      const network = rows?.table("networks").get(networkId);
+      return rows === undefined || network === undefined ? null : [...usedAddresses(rows, network)];
     },
     async examine(reference) {
       const rows = await view();

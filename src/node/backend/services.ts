@@ -17,6 +17,7 @@ import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
+import { type LocalNetworks, refuseLocalNetworks } from "./local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
 
 export interface ServiceBackendOptions {
@@ -24,6 +25,7 @@ export interface ServiceBackendOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logs: SwarmLogs;
+  readonly localNetworks: LocalNetworks;
   /** This manager's rows with everything that is committed. */
   readonly view: () => Promise<View>;
   readonly change: <T extends { readonly group: ActionGroup }>(
@@ -43,15 +45,17 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       return new Map(serviceIds.map((id) => [id, countTasks(view, id)]));
     },
     async create(spec) {
-      const { id } = await change(spec.name, (view) =>
-        createService(view, withName(view, spec, random), random, clock.now()),
-      );
+      const { id } = await change(spec.name, (view) => {
+        refuseLocalNetworks(options.localNetworks, view, spec);
+        return createService(view, withName(view, spec, random), random, clock.now());
+      });
       return { id, warnings: [] };
     },
     async update(reference, version, spec, { rollback, registryAuthFrom }) {
       await change(reference, (view) => {
         if (rollback) return rollBackService(view, reference, version, clock.now());
         if (spec === null) throw failure("invalid", "service update: the spec is missing");
+        refuseLocalNetworks(options.localNetworks, view, spec);
         return updateService(view, reference, version, spec, clock.now(), registryAuthFrom);
       });
       return { warnings: [] };

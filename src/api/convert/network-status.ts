@@ -1,0 +1,34 @@
+/** `Status` of an inspected network: how many addresses of each subnet are in use and available. */
+import { contains, type Ipv4, lastOf, parseCidr, parseIpv4, sizeOf } from "../../lib/ipv4.ts";
+import type { Network } from "../../model/network.ts";
+import type { LocalNetwork } from "../backend.ts";
+import { isSwarmNetwork } from "./network.ts";
+
+/** `allocated` are the addresses of the network's endpoints. */
+export function writeNetworkStatus(
+  network: Network | LocalNetwork,
+  allocated: readonly Ipv4[],
+): object {
+  const { subnet, gateway, spec } = isSwarmNetwork(network)
+    ? network
+    : {
+        subnet: network.subnet?.block ?? "",
+        gateway: network.subnet?.gateway ?? "",
+        spec: network.asked,
+      };
+  const block = parseCidr(subnet)?.block;
+  if (block === undefined) return { IPAM: {} };
+  const range = parseCidr(spec?.addressRange ?? "")?.block ?? block;
+  const reserved = [gateway, ...Object.values(spec?.reservedAddresses ?? {})].flatMap(
+    (text) => parseIpv4(text) ?? [],
+  );
+  const endpoints = new Set(allocated.filter((address) => contains(block, address)));
+  const used = new Set([block.base, lastOf(block), ...reserved, ...endpoints]);
+  const available = sizeOf(range) - [...used].filter((address) => contains(range, address)).length;
+  const subnets = { [subnet]: { IPsInUse: used.size, DynamicIPsAvailable: available } };
+  if (network.ipv6 !== undefined) {
+    // The subnet's own address and the gateway are reserved. Every endpoint needs an IPv4 address too, so no more are available.
+    subnets[network.ipv6.subnet] = { IPsInUse: endpoints.size + 2, DynamicIPsAvailable: available };
+  }
+  return { IPAM: { Subnets: subnets } };
+}

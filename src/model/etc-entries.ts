@@ -1,0 +1,37 @@
+/** Checks the settings that are written into a container's /etc/hosts and /etc/resolv.conf. */
+import { failure } from "../lib/errors.ts";
+import type { ContainerSpec } from "./task.ts";
+
+/** Throws if a value would add a line of its own to one of the files, or names a server that cannot be queried. */
+export function validateEtcEntries(
+  { dns, hosts }: Pick<ContainerSpec, "dns" | "hosts">,
+  domainname = "",
+): void {
+  const fields = {
+    "domain name": [domainname],
+    "hosts entry": hosts,
+    "DNS search domain": dns?.search ?? [],
+    "DNS option": dns?.options ?? [],
+  };
+  for (const [field, values] of Object.entries(fields)) {
+    const wrong = values.find((value) => /(?!\t)\p{Cc}/u.test(value));
+    if (wrong === undefined) continue;
+    throw failure(
+      "invalid",
+      `invalid ${field} ${JSON.stringify(wrong)}: it contains a line break or another control character`,
+    );
+  }
+  if (/\s/.test(domainname)) {
+    throw failure(
+      "invalid",
+      `invalid domain name ${JSON.stringify(domainname)}: it contains whitespace`,
+    );
+  }
+  const scoped = dns?.nameservers.find((server) => server.includes("%"));
+  if (scoped !== undefined) {
+    throw failure(
+      "not-implemented",
+      `the DNS server ${scoped} has a zone, which is not supported; use an address without one`,
+    );
+  }
+}
