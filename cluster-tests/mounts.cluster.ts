@@ -131,3 +131,18 @@ describe("a volume", () => {
     await node.docker("rm", id);
   });
 });
+
+test.each([
+  ["rshared", true],
+  ["shared", true],
+  ["rslave", false],
+  ["rprivate", false],
+])("a mount below a bind with %s reaches the host: %s", async (mode, reaches) => {
+  const below = at(`propagation-${mode}/below`);
+  await node.inside("mkdir", "-p", below);
+  const before = await node.inside("cat", "/proc/self/mountinfo");
+  const bind = ["--privileged", "-v", `${at(`propagation-${mode}`)}:/h:${mode}`];
+  await seen(bind, "mount -t tmpfs inner /h/below");
+  expect((await node.tryInside("umount", below)).code === 0).toBe(reaches);
+  expect(await node.inside("cat", "/proc/self/mountinfo")).toBe(before);
+});

@@ -162,19 +162,6 @@ fn lower<'a>(rootfs: &'a Rootfs, empty: &'a str) -> Vec<&'a str> {
     }
 }
 
-/// Makes the mount that holds the root private: else the root would appear on the host too, and pivot_root(2) refuses it.
-pub fn separate_parent(calls: &dyn Syscall, source: &RootSource) -> Result<(), Failure> {
-    let mut separated = Ok(());
-    for path in mount_point(source).ancestors() {
-        separated = calls.mount("", path.to_str().unwrap_or("/"), "", libc::MS_PRIVATE, "");
-        // EINVAL means that it is no mount point: the one above is meant.
-        if !matches!(&separated, Err(error) if is(error, libc::EINVAL)) {
-            break;
-        }
-    }
-    separated.doing("separating the root from the host's")
-}
-
 /// Where the root is mounted.
 pub fn mount_point(source: &RootSource) -> &Path {
     match source {

@@ -66,14 +66,11 @@ impl<'a> Filesystem<'a> {
         sources: MountSources,
         given: Option<OwnedFd>,
     ) -> Result<Self, Failure> {
-        let propagation = plan.host_propagation();
-        if !plan.owns(libc::CLONE_NEWNS) {
-            // The mounts are the parent's, whose propagation is not ours to change.
-        } else if propagation == 0 {
-            root::separate_parent(calls, &plan.source)?;
-        } else {
+        let sources = plan.with_shared_sources(calls, sources)?;
+        // Without a mount namespace the mounts are the parent's, and their propagation must not change.
+        if plan.owns(libc::CLONE_NEWNS) {
             calls
-                .mount("", "/", "", propagation, "")
+                .mount("", "/", "", plan.host_propagation(), "")
                 .doing("separating the mounts from the host's")?;
         }
         let nodev = if context.nodev {
@@ -311,11 +308,6 @@ impl<'a> Filesystem<'a> {
 
     fn pivot(&self) -> io::Result<()> {
         self.calls.pivot_root()?;
-        if self.plan.host_propagation() == 0 {
-            // The host's mounts are still its peers: it must not see them go.
-            self.calls
-                .mount("", ".", "", libc::MS_SLAVE | libc::MS_REC, "")?;
-        }
         self.calls.unmount(c".", libc::MNT_DETACH)?;
         self.calls.change_dir_to_root()
     }
@@ -324,7 +316,7 @@ impl<'a> Filesystem<'a> {
         let act = || -> io::Result<()> {
             let host = self.calls.open("/", libc::O_PATH | libc::O_DIRECTORY)?;
             let place = std::fs::canonicalize(root::mount_point(&self.plan.source))?;
-            no_pivot::unmount(self.calls, &place, self.plan.host_propagation() == 0)?;
+            no_pivot::unmount(self.calls, &place)?;
             self.calls.move_mount(self.root.as_fd(), host.as_fd())?;
             self.calls.chroot()?;
             self.calls.change_dir_to_root()

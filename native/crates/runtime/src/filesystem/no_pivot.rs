@@ -14,24 +14,11 @@ use std::path::Path;
 /// Most mounts that are taken away, one a step; a namespace holds 100,000 (fs.mount-max), and few of them are of these kinds.
 const STEPS_MAX: usize = 10_000;
 
-/// Takes every procfs and sysfs away that is not in the container's root, `place` of the host. With `peers` the host would see it: its
-/// mounts are made to listen only, before.
-pub(super) fn unmount(calls: &dyn Syscall, place: &Path, peers: bool) -> io::Result<()> {
+/// Unmounts every procfs and sysfs that is outside the container's root, which is at `place` on the host.
+pub(super) fn unmount(calls: &dyn Syscall, place: &Path) -> io::Result<()> {
     // /proc itself is among what goes. A thread may have a namespace of its own.
     let table = file::open("/proc/thread-self/mountinfo", libc::O_RDONLY)?;
     let read = || file::read_again(table.as_fd()).map(|text| proc::mounts(&text));
-    if peers {
-        for mount in read()?
-            .iter()
-            .filter(|mount| !mount.point.starts_with(place))
-        {
-            match calls.mount("", &mount.point.to_string_lossy(), "", libc::MS_SLAVE, "") {
-                // A mount that cannot be reached yet is unmounted in a later round.
-                Err(error) if is(&error, libc::EINVAL) || is(&error, libc::ENOENT) => {}
-                other => other?,
-            }
-        }
-    }
     // A user namespace may not unmount what it has inherited.
     let mut locked = BTreeSet::new();
     for _ in 0..STEPS_MAX {

@@ -199,6 +199,31 @@ impl FilesystemPlan {
         })
     }
 
+    /// Clones the sources of shared binds while the namespace's mounts are still peers of the host's. Only these clones stay peers.
+    pub(super) fn with_shared_sources(
+        &self,
+        calls: &dyn Syscall,
+        sources: MountSources,
+    ) -> Result<MountSources, Failure> {
+        if !matches!(self.propagation, Some((libc::MS_SHARED, _))) {
+            return Ok(sources);
+        }
+        let root = root::mount_point(&self.source);
+        let mut given = sources.0.into_iter();
+        let tree = |planned: &PlannedMount| {
+            let options = &planned.options;
+            let is_shared = matches!(options.propagation.last(), Some((libc::MS_SHARED, _)));
+            match given.next().flatten() {
+                None if options.bind && is_shared && mounts::can_be_taken(planned, root) => {
+                    mounts::taken_tree(calls, planned).map(Some)
+                }
+                given => Ok(given),
+            }
+        };
+        let trees = self.mounts.iter().map(tree).collect::<Result<_, _>>()?;
+        Ok(MountSources(trees))
+    }
+
     /// Propagation that the host's mounts get in the container's namespace first of all.
     pub(super) fn host_propagation(&self) -> libc::c_ulong {
         let listens = self.mounts.iter().any(|planned| {
@@ -206,9 +231,7 @@ impl FilesystemPlan {
             planned.options.propagation.iter().any(of)
         });
         match self.propagation {
-            // A volume that tells the host of the container's mounts stays a peer of the host's.
-            Some((libc::MS_SHARED, _)) => 0,
-            Some((libc::MS_SLAVE, _)) => libc::MS_SLAVE | libc::MS_REC,
+            Some((libc::MS_SHARED | libc::MS_SLAVE, _)) => libc::MS_SLAVE | libc::MS_REC,
             _ if listens => libc::MS_SLAVE | libc::MS_REC,
             _ => libc::MS_PRIVATE | libc::MS_REC,
         }

@@ -407,8 +407,7 @@ fn volumes_that_listen_stay_slaves_and_a_shared_root_stays_a_peer() {
             "change copy(host:/x) recursive slave",
         ],
     );
-    let mut fake = image();
-    fake.refuse = vec![(r#"mount "" /r"#, libc::EINVAL)];
+    let fake = image();
     let lines = built(
         &fake,
         json!({"mounts": volume("rshared"), "linux": {"rootfsPropagation": "rshared"}}),
@@ -416,12 +415,10 @@ fn volumes_that_listen_stay_slaves_and_a_shared_root_stays_a_peer() {
     expect_order(
         &lines,
         &[
-            r#"!mount "" /r "" private """#,
-            r#"mount "" / "" private """#,
+            r#"mount "" / "" recursive,slave """#,
             "change / private",
             "change copy(host:/x) recursive shared",
             "pivot",
-            r#"mount "" . "" recursive,slave """#,
             "unmount .",
             r#"mount "" / "" recursive,shared """#,
         ],
