@@ -271,6 +271,8 @@ export interface TaskLogLine {
   readonly time: string;
   /** As written, with its line end. */
   readonly line: Uint8Array;
+  /** The tag, labels and variables that the log options select; absent: none. */
+  readonly attributes?: Readonly<Record<string, string>> | undefined;
 }
 export interface LogsQuery {
   readonly follow: boolean;

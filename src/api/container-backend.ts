@@ -16,6 +16,8 @@ export interface TerminalSize {
 export interface ProgramStream {
   readonly terminal: boolean;
   readonly stream: Duplex;
+  /** Call it after the output has ended. If the program has exited, it resolves once the exit is recorded. */
+  readonly untilRecorded?: () => Promise<void>;
 }
 export interface AttachRequest {
   readonly stdin: boolean;

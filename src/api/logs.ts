@@ -6,6 +6,7 @@ import type { LogsQuery, TaskLogLine } from "./backend.ts";
 import { parseTimestamp, withNineDigits } from "./convert/time.ts";
 import type { OpenStream } from "./reply.ts";
 import type { Query } from "./request.ts";
+import { WriteBatch } from "./write-batch.ts";
 
 /** Stream numbers of a frame's header. */
 export const streamNumbers = { stdout: 1, stderr: 2, systemError: 3 } as const;
@@ -51,12 +52,16 @@ export async function writeLogs(
 ): Promise<void> {
   const framed = (number: 1 | 2 | 3, bytes: Uint8Array) =>
     terminal ? bytes : frame(number, bytes);
+  const batch = new WriteBatch(stream);
   try {
     for await (const line of lines) {
-      await stream.write(framed(streamNumbers[line.stream], formatLine(line, format, detailsOf)));
+      batch.add(framed(streamNumbers[line.stream], formatLine(line, format, detailsOf)));
+      if (batch.isBlocked) await batch.flush();
       if (stream.signal.aborted) break;
     }
+    await batch.flush();
   } catch (error) {
+    await batch.flush();
     if (!stream.signal.aborted) {
       const text = `Error grabbing logs: ${clientMessage(error)}\n`;
       await stream.write(framed(streamNumbers.systemError, Buffer.from(text)));
@@ -72,6 +77,7 @@ export function swarmDetails(line: TaskLogLine): string {
     `com.docker.swarm.node.id=${encodeURIComponent(line.nodeId)}`,
     `com.docker.swarm.service.id=${encodeURIComponent(line.serviceId)}`,
     `com.docker.swarm.task.id=${encodeURIComponent(line.taskId)}`,
+    ...Object.entries(line.attributes ?? {}).map((pair) => pair.map(encodeURIComponent).join("=")),
   ].join(",");
 }
 

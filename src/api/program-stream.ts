@@ -51,7 +51,7 @@ export function withoutFrames(output: Writable): Writable {
 
 /** Carries bytes both ways until the program's output ends or the client goes; true when it left by its detach keys. The end of the client's input is the end of the program's, and no more than that. `framed`: output of a terminal is given docker's frames. */
 export async function joinProgram(
-  { terminal, stream }: ProgramStream,
+  { terminal, stream, untilRecorded }: ProgramStream,
   { input, output }: ClientStream,
   detachKeys: Uint8Array,
   framed = false,
@@ -72,14 +72,34 @@ export async function joinProgram(
         leave();
       }
     });
-    input.on("end", () => stream.end());
+    // Empty input can end while the program is still being started.
+    if (input.readableEnded) stream.end();
+    else input.on("end", () => stream.end());
   }
+  if (output.destroyed) leave();
   const source = framed ? pipeline(stream, framer(), () => {}) : stream;
-  source.pipe(output);
-  // A client that goes ends it, too, and nobody is there to be told.
-  await finished(source, { writable: false }).catch(() => {});
+  source.pipe(output, { end: false });
+  const isComplete = await finished(source, { writable: false }).then(
+    () => true,
+    // The client disconnected or detached.
+    () => false,
+  );
+  // Clients inspect the container as soon as the stream ends, and must find its exit code.
+  if (isComplete) await untilRecorded?.();
   output.off("close", leave);
   output.end();
   input?.resume();
   return left;
+}
+
+/** Resolves when `output` takes more data, or is closed. */
+export function untilDrained(output: Writable): Promise<void> {
+  return new Promise((resolve) => {
+    if (output.destroyed) return resolve();
+    const done = () => {
+      output.off("drain", done).off("close", done);
+      resolve();
+    };
+    output.on("drain", done).on("close", done);
+  });
 }

@@ -6,6 +6,8 @@ export interface ContainerLogLine {
   readonly time: string;
   /** As written, with its line end; a line longer than 16 KiB comes in parts. */
   readonly line: Uint8Array;
+  /** The tag, labels and variables that the log options select; absent: none. */
+  readonly attributes?: Readonly<Record<string, string>> | undefined;
 }
 export interface ContainerLogQuery {
   /** Null: what is there now. Otherwise new lines too, until this resolves (the container ended) or `signal`. */

@@ -28,6 +28,9 @@ import type { PendingAttachments } from "./pending-attachments.ts";
 import { resourceUpdateOf } from "./resource-update.ts";
 import type { UserContainers } from "./user-containers.ts";
 
+/** The longest that the end of an attached stream waits for the exit to be recorded, in milliseconds. */
+const exitRecordedMsMax = 30_000;
+
 export interface ControlsOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
@@ -275,7 +278,25 @@ export class Controls implements ContainerControl {
         ? this.#options.attachments.add(id, spec.tty, wanted)
         : await this.#attachNow(id, wanted);
     this.#publish(entry, "attach", {});
-    return program;
+    return { ...program, untilRecorded: () => this.#untilExitRecorded(entry) };
+  }
+
+  /** A stream also ends while the container runs, when its client's input ends or the client is too slow. */
+  async #untilExitRecorded(entry: Entry): Promise<void> {
+    const { native, table } = this.#options;
+    const containerId = entry.container.id;
+    const isRecorded = () => entry.container.state !== "running";
+    try {
+      if (isRecorded()) return;
+      // The cgroup is empty before the stream ends, whereas the core's status may lag behind it.
+      if ((await native.call("pids", { containerId })).pids.length > 0) return;
+    } catch (error) {
+      // The engine deletes a container from the core shortly before it publishes the exit.
+      if (!isNative(error, "not-found") && !isNative(error, "conflict")) return;
+    }
+    const timeout = AbortSignal.timeout(exitRecordedMsMax);
+    // The wait is rejected when the container is removed or the time is over; the stream ends either way.
+    await table.until(containerId, timeout, () => isRecorded() || null).catch(() => {});
   }
 
   detached(reference: string): void {

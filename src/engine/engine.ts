@@ -11,7 +11,7 @@ import type { NativeExit } from "../wire/native.ts";
 import { ContainerCreator } from "./container-creator.ts";
 import type { ContainerDefaults } from "./container-defaults.ts";
 import { ContainerEndpoints } from "./container-endpoints.ts";
-import type { ContainerLogs } from "./container-logs.ts";
+import type { ContainerLogLine, ContainerLogs } from "./container-logs.ts";
 import { findByReference } from "./container-lookup.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
 import type { ContainerRecords, HostFacts } from "./container-records.ts";
@@ -74,6 +74,7 @@ export interface EngineLogLine {
   readonly stream: "stdout" | "stderr";
   readonly time: string;
   readonly line: Uint8Array;
+  readonly attributes?: ContainerLogLine["attributes"];
 }
 
 /** Errors are ShoalErrors; "unavailable" while the core is away: the same call again is right. */
@@ -333,21 +334,22 @@ class NativeEngine implements Engine {
     query.signal.addEventListener("abort", stop, { once: true });
     if (query.signal.aborted) stop();
     const label = (key: string) => container.labels[`com.docker.swarm.${key}`] ?? "";
-    const ids = {
-      taskId: label("task.id"),
-      serviceId: label("service.id"),
-      nodeId: label("node.id"),
-    };
+    const [taskId, serviceId, nodeId] = [label("task.id"), label("service.id"), label("node.id")];
+    // A task is about to start, but a user's container may never be started.
+    const isIdle = container.host !== undefined && container.state === "created";
     try {
-      const follow = query.follow
-        ? this.wait(container.id, ended.signal).then(
-            () => {},
-            // Gone, or nobody listens any more: either way the log ends.
-            () => {},
-          )
-        : null;
+      const follow =
+        query.follow && !isIdle
+          ? this.wait(container.id, ended.signal).then(
+              () => {},
+              // Gone, or nobody listens any more: either way the log ends.
+              () => {},
+            )
+          : null;
       const lines = this.#options.logs.read(container.logPath, { ...query, follow });
-      for await (const line of lines) yield { ...ids, ...line };
+      for await (const { stream, time, line, attributes } of lines) {
+        yield { taskId, serviceId, nodeId, stream, time, line, attributes };
+      }
     } finally {
       query.signal.removeEventListener("abort", stop);
       stop();

@@ -1,13 +1,14 @@
 /** The core's request for a new container: its record turned into files, mounts and an OCI configuration. */
 import type { ImageStore } from "../image/image-store.ts";
+import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import { hostGateway } from "../model/defaults.ts";
 import { disablesIpv6, withoutInterfaceSysctls } from "../model/endpoint-options.ts";
 import { plainHostConfig } from "../model/host-config.ts";
 import type { Image } from "../model/image.ts";
-import { logOptionsOf } from "../model/log-options.ts";
+import { logDetailsOf, logOptionsOf } from "../model/log-options.ts";
 import type { Mount } from "../model/task.ts";
-import type { NativeCreate } from "../wire/native.ts";
+import type { NativeCreate, NativeLog } from "../wire/native.ts";
 import { joinedId } from "./container-joins.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./container-records.ts";
 import {
@@ -25,6 +26,9 @@ import type { Joins } from "./oci-namespaces.ts";
 import { type OciInput, ociSpec } from "./oci-spec.ts";
 import type { ContainerUser } from "./user.ts";
 import type { Volumes } from "./volumes.ts";
+
+/** The longest `attrs` of a log record, as JSON. */
+const logAttributesLengthMax: number = 16 * 1024;
 
 /** The engine's options that this needs, and its volumes. */
 export interface CreateContext {
@@ -88,12 +92,23 @@ export async function prepareCreate(
       directory: `${records.directoryOf(id)}/rootfs`,
       ...(options !== undefined && { keep: true }),
     },
-    log: log === null ? null : { path: container.logPath, ...log },
+    log: log === null ? null : { path: container.logPath, ...log, ...logAttributesOf(container) },
     stdin: !spec.openStdin ? "closed" : options?.stdinOnce === true ? "once" : "open",
     consoleSize: (spec.tty && options?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
     health: nativeHealthcheck(container.healthcheck),
   };
+}
+
+/** Log shippers read the tag, labels and variables from each line of the file. */
+function logAttributesOf(container: Container): Pick<NativeLog, "attributes"> {
+  const attributes = logDetailsOf(container.logDriver, container);
+  if (Object.keys(attributes).length === 0) return {};
+  if (JSON.stringify(attributes).length <= logAttributesLengthMax) return { attributes };
+  throw failure(
+    "invalid",
+    `the log options tag, labels and env add more than ${logAttributesLengthMax} characters to each line; select fewer or shorter ones`,
+  );
 }
 
 /** The mounts as the core takes them: every source is a path of the host that is there. */

@@ -30,6 +30,8 @@ export interface NativeLog {
   readonly maxBufferBytes: number;
   /** Rotated files become `PATH.N.gz`. */
   readonly compress: boolean;
+  /** Written into every record as `attrs`. */
+  readonly attributes?: Readonly<Record<string, string>>;
 }
 /** Character cells of a terminal. */
 export interface NativeConsoleSize {

@@ -9,7 +9,7 @@ import { refuseMultipleEndpoints } from "../convert/endpoints.ts";
 import { readResourceChange } from "../convert/resource-change.ts";
 import { parseDetachKeys } from "../detach-keys.ts";
 import { formatLine, frame, readContainerTail, readLogsQuery, streamNumbers } from "../logs.ts";
-import { joinProgram, streamContentType, withoutFrames } from "../program-stream.ts";
+import { joinProgram, streamContentType, untilDrained, withoutFrames } from "../program-stream.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, type Query, queryOf, readJson } from "../request.ts";
 import { type StreamRequest, streamRoute, webSocketRoute } from "../streams.ts";
@@ -104,7 +104,9 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
       const { logs, format } = readLogsQuery(query, closing, readContainerTail);
       for await (const line of backend.containers.logs(container.id, { ...logs, follow: false })) {
         const bytes = formatLine(line, format, () => "");
-        client.output.write(tty ? bytes : frame(streamNumbers[line.stream], bytes));
+        const piece = tty ? bytes : frame(streamNumbers[line.stream], bytes);
+        if (!client.output.write(piece)) await untilDrained(client.output);
+        if (client.output.destroyed) break;
       }
     }
     if (program === null) return void client.output.end();

@@ -85,8 +85,8 @@ export async function* taskLogLines(
     untilNs: bound("until"),
     signal,
   });
-  for await (const { stream, time, line } of lines) {
+  for await (const { stream, time, line, attributes } of lines) {
     const text = Buffer.from(line).toString("base64");
-    yield `${JSON.stringify({ stream, time, line: text })}\n`;
+    yield `${JSON.stringify({ stream, time, line: text, attributes })}\n`;
   }
 }

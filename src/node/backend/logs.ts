@@ -191,6 +191,7 @@ class MergedLogs {
         stream: record.stream,
         time: record.time,
         line: Buffer.from(record.line, "base64"),
+        attributes: record.attributes,
       });
       this.#wake();
       if (this.#waiting.length > linesWaitingMax) {
@@ -205,6 +206,7 @@ interface LogRecord {
   readonly stream: "stdout" | "stderr";
   readonly time: string;
   readonly line: string;
+  readonly attributes?: Readonly<Record<string, string>>;
   readonly error?: string;
 }
 

@@ -23,6 +23,7 @@ pub fn log_framing(bytes: &[u8]) {
     assert_eq!(whole.concat(), text);
     let end = ending(
         Stream::Stdout,
+        "",
         Timestamp {
             seconds: 1_700_000_000,
             nanoseconds: 5,

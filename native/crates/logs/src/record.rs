@@ -1,6 +1,7 @@
 //! One record of a json-file log, `{"log","stream","time"}`, byte for byte as docker writes it.
 
 use memchr::memchr;
+use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Bytes looked at in one step while nothing needs escaping; the compiler makes vector instructions of it.
@@ -90,12 +91,30 @@ fn civil(days: i64) -> (i64, i64, i64) {
 }
 
 /// The end of every record of one stream at one moment, after the text; made once for all pieces of a read.
-pub fn ending(stream: Stream, now: Timestamp) -> String {
+/// `attributes` is empty, or the result of `attributes()`.
+pub fn ending(stream: Stream, attributes: &str, now: Timestamp) -> String {
     format!(
-        "\",\"stream\":\"{}\",\"time\":\"{}\"}}\n",
+        "\",\"stream\":\"{}\",{attributes}\"time\":\"{}\"}}\n",
         stream.name(),
         now.rfc3339()
     )
+}
+
+/// The `attrs` field of a record with its trailing comma; empty when there are no attributes.
+pub fn attributes(pairs: &BTreeMap<String, String>) -> String {
+    if pairs.is_empty() {
+        return String::new();
+    }
+    let mut field = b"\"attrs\":".to_vec();
+    for (index, (name, value)) in pairs.iter().enumerate() {
+        field.extend_from_slice(if index == 0 { b"{\"" } else { b",\"" });
+        escape(&mut field, name.as_bytes());
+        field.extend_from_slice(b"\":\"");
+        escape(&mut field, value.as_bytes());
+        field.push(b'"');
+    }
+    field.extend_from_slice(b"},");
+    String::from_utf8_lossy(&field).into_owned()
 }
 
 /// Appends the record of one piece; `ending` is of `ending()`.

@@ -3,6 +3,7 @@
 use crate::Failure;
 use crate::oci::{Process, Resources, Spec};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The fields of every request; the rest of the frame is read by the call it names.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -148,6 +149,9 @@ pub struct Log {
     /// Rotated files become `PATH.N.gz`.
     #[serde(default)]
     pub compress: bool,
+    /// Written into every record as `attrs`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, String>,
 }
 
 /// Effect of a full log buffer: the program waits, or records are dropped and counted.

@@ -1,4 +1,4 @@
-import { renameSync, writeFileSync } from "node:fs";
+import { appendFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { appendFile, mkdtemp, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
@@ -204,4 +204,59 @@ test("a follower whose file was compressed meanwhile tells no line twice, and no
     if (number === 7) end();
   }
   expect(found).toEqual([1, 2, 3, 4, 5, 6, 7]);
+});
+
+/** Follows the log, applies `change` once the first lines were read, and returns the numbers of all lines. */
+async function followed(first: string, change: () => void): Promise<readonly number[]> {
+  await writeFile(path, first);
+  let end = () => {};
+  const follow = new Promise<void>((resolve) => {
+    end = resolve;
+  });
+  const found: number[] = [];
+  for await (const item of readJsonFileLog(path, query({ follow }))) {
+    found.push(Number(new TextDecoder().decode(item.line).slice(5)));
+    if (found.length !== first.split("\n").length - 1) continue;
+    change();
+    end();
+  }
+  return found;
+}
+const atOnce = (...numbers: number[]) =>
+  numbers.map((number) => line(1).replace("line 1", `line ${number}`)).join("");
+
+test.each([
+  ["a truncation", lines(1, 2), () => writeFileSync(path, lines(3, 3)), 3],
+  ["a truncation and a longer text", lines(1, 2), () => writeFileSync(path, lines(3, 9)), 9],
+  [
+    "a new only file",
+    lines(1, 2),
+    () => {
+      appendFileSync(path, line(3));
+      rmSync(path);
+      writeFileSync(path, line(4));
+    },
+    4,
+  ],
+  [
+    "a rotation between lines of one time",
+    atOnce(1, 2),
+    () => {
+      renameSync(path, `${path}.1`);
+      writeFileSync(path, atOnce(3, 4));
+    },
+    4,
+  ],
+  [
+    "a compression between lines of one time",
+    atOnce(1, 2),
+    () => {
+      rmSync(path);
+      writeFileSync(`${path}.1.gz`, gzipSync(atOnce(1, 2)));
+      writeFileSync(path, atOnce(3, 4));
+    },
+    4,
+  ],
+])("following reads each line once through %s", async (_name, first, change, last) => {
+  expect(await followed(first, change)).toEqual(Array.from({ length: last }, (_, at) => at + 1));
 });

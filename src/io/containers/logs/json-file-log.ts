@@ -16,6 +16,8 @@ import { startOfLog } from "./log-start.ts";
 
 /** Bytes read from a file at once. */
 const chunkBytes: number = 64 * 1024;
+/** Bytes that are read again to detect a truncation; the end of a record with its time fits in them. */
+const overlapBytes = 64;
 /** Longest line: a message of 16 KiB, every byte escaped, and the rest of the record. */
 const lineBytesMax: number = 256 * 1024;
 /** Most rotated files that are looked for. */
@@ -33,22 +35,17 @@ export async function* readJsonFileLog(
   query: ContainerLogQuery,
 ): AsyncIterable<ContainerLogLine> {
   const changes = query.follow === null ? null : watchChanges(path, query.signal);
-  /** The time of the last line, and, once our file is lost among compressed ones, until when lines are known. */
-  let last: bigint | null = null;
-  let known: bigint | null = null;
-  const decode = (bytes: Uint8Array) => {
-    const line = decodeLine(bytes, path);
-    if (query.follow === null || line === null) return wanted(line, query);
-    const at = instantNs(line.time);
-    if (at !== null && known !== null && at <= known) return null;
-    last = at ?? last;
-    return wanted(line, query);
+  const seen = new SeenLines();
+  const decode = (text: string) => {
+    const line = decodeLine(text, path);
+    return line === null || seen.isRepeated(line.time) ? null : wanted(line, query);
   };
   let position: Position | null = null;
   try {
     const files = await existingFiles(path);
     const open = async (file: string) => (await openAt(file, 0))?.handle ?? null;
-    const timeOf = (line: Uint8Array) => instantNs(decodeLine(line, path)?.time ?? "");
+    const timeOf = (line: Uint8Array) =>
+      instantNs(decodeLine(Buffer.from(line).toString(), path)?.time ?? "");
     const search = { files, open, timeOf, lineBytesMax };
     const start = await startOfLog(search, query.tail, query.sinceNs);
     for (const [at, file] of files.entries()) {
@@ -58,7 +55,7 @@ export async function* readJsonFileLog(
       if (position === null) continue;
       // Without following it ends where the log ends now, however fast that grows.
       if (query.follow === null) position.end = (await position.handle.stat()).size;
-      yield* readToEnd(position, decode, query.signal);
+      for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
     }
     if (changes === null || query.follow === null) return;
     let ended = false;
@@ -69,14 +66,14 @@ export async function* readJsonFileLog(
     while (!query.signal.aborted) {
       const over = ended;
       const mark = changes.mark();
-      if (position !== null) yield* readToEnd(position, decode, query.signal);
+      for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
       const next = await openNext(path, position);
       if (next !== null) {
         // Rotated, or there at last. What was written to the old file before the rename is read first.
-        if (position !== null) yield* readToEnd(position, decode, query.signal);
+        for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
         await position?.handle.close();
         position = next;
-        known = last;
+        if (next.mayRepeat) seen.rewind();
       } else if (over) {
         return;
       } else {
@@ -89,6 +86,31 @@ export async function* readJsonFileLog(
   }
 }
 
+/** Recognizes lines that are read a second time. Several lines can have the same time, so those of the last time are counted. */
+class SeenLines {
+  #time = "";
+  #count = 0;
+  #skipped: { readonly untilNs: bigint; remaining: number } | null = null;
+
+  /** The following lines may begin before the last one. */
+  rewind(): void {
+    const untilNs = instantNs(this.#time);
+    this.#skipped = untilNs === null ? null : { untilNs, remaining: this.#count };
+  }
+
+  isRepeated(time: string): boolean {
+    const skipped = this.#skipped;
+    if (skipped !== null) {
+      const at = instantNs(time) ?? skipped.untilNs;
+      if (at < skipped.untilNs || (at === skipped.untilNs && skipped.remaining-- > 0)) return true;
+      this.#skipped = null;
+    }
+    this.#count = time === this.#time ? this.#count + 1 : 1;
+    this.#time = time;
+    return false;
+  }
+}
+
 interface Position {
   readonly handle: FileHandle;
   readonly inode: number | null;
@@ -97,6 +119,10 @@ interface Position {
   end: number;
   /** The beginning of a line whose end is not there yet. */
   rest: Buffer;
+  /** The bytes before `offset`. When the file has others there, it was truncated and has been written again. */
+  before: Buffer;
+  /** True when the file may be older than the one that was read before it. */
+  mayRepeat: boolean;
 }
 
 async function openAt(path: string, offset: number): Promise<Position | null> {
@@ -111,7 +137,9 @@ async function openAt(path: string, offset: number): Promise<Position | null> {
   }
   // Of the file by its name: what was compressed is read from another one.
   const inode = path.endsWith(".gz") ? await inodeOf(path) : (await handle.stat()).ino;
-  return { handle, inode, offset, end: Infinity, rest: Buffer.alloc(0) };
+  const before = Buffer.alloc(Math.min(offset, overlapBytes));
+  if (offset > 0) await handle.read(before, 0, before.byteLength, offset - before.byteLength);
+  return { handle, inode, offset, end: Infinity, rest: Buffer.alloc(0), before, mayRepeat: false };
 }
 
 /** The lines of a compressed file, in one that is gone when it is closed: they are read from any place, and backwards. */
@@ -144,6 +172,8 @@ async function openNext(path: string, position: Position | null): Promise<Positi
     const [next, inode] = [files[at], inodes[at] ?? null];
     if (isSteady && (next === undefined || inode === null)) return null;
     const opened = isSteady && next !== undefined ? await openAt(next, 0) : null;
+    // Compression gives the file another inode, so the oldest compressed file may be one that was read already.
+    if (opened !== null) opened.mayRepeat = at === 0 && files.some((file) => file.endsWith(".gz"));
     // Names move on while a rotation is under way: the file must be the one that was looked at.
     if (opened?.inode === inode || tries === rotationTriesMax) return opened;
     await opened?.handle.close();
@@ -157,33 +187,45 @@ async function inodeOf(path: string): Promise<number | null> {
   );
 }
 
+/** Yields the lines of each chunk. It starts at the beginning again when the file was truncated, as logrotate's copytruncate does. */
 async function* readToEnd(
-  position: Position,
-  decode: (line: Uint8Array) => ContainerLogLine | null,
+  position: Position | null,
+  decode: (text: string) => ContainerLogLine | null,
   signal: AbortSignal,
-): AsyncGenerator<ContainerLogLine> {
-  const buffer = Buffer.allocUnsafe(chunkBytes);
-  while (!signal.aborted) {
+): AsyncGenerator<readonly ContainerLogLine[]> {
+  const buffer = Buffer.allocUnsafe(overlapBytes + chunkBytes);
+  while (position !== null && !signal.aborted) {
     const length = Math.min(chunkBytes, position.end - position.offset);
     if (length <= 0) return;
-    const { bytesRead } = await position.handle.read(buffer, 0, length, position.offset);
-    if (bytesRead === 0) return;
-    position.offset += bytesRead;
-    let data = Buffer.concat([position.rest, buffer.subarray(0, bytesRead)]);
-    for (let end = data.indexOf(newline); end >= 0; end = data.indexOf(newline)) {
-      const line = decode(data.subarray(0, end));
-      data = data.subarray(end + 1);
-      if (line !== null) yield line;
+    const overlap = position.before.byteLength;
+    const start = position.offset - overlap;
+    const { bytesRead } = await position.handle.read(buffer, 0, overlap + length, start);
+    const read = buffer.subarray(0, bytesRead);
+    if (!read.subarray(0, overlap).equals(position.before)) {
+      position.offset = 0;
+      position.before = position.rest = Buffer.alloc(0);
+      continue;
     }
-    // A line without end this long is no line of ours; what follows its end is read again.
-    position.rest = data.byteLength > lineBytesMax ? Buffer.alloc(0) : Buffer.from(data);
+    if (bytesRead === overlap) return;
+    position.offset = start + bytesRead;
+    position.before = Buffer.from(read.subarray(-overlapBytes));
+    const data = Buffer.concat([position.rest, read.subarray(overlap)]);
+    const end = data.lastIndexOf(newline) + 1;
+    // An unfinished line of this length is not a record; reading resumes after its end.
+    position.rest = data.byteLength - end > lineBytesMax ? Buffer.alloc(0) : data.subarray(end);
+    const lines = data.toString("utf8", 0, end).split("\n").map(decode);
+    yield lines.filter((line) => line !== null);
   }
 }
 
-function decodeLine(bytes: Uint8Array, path: string): ContainerLogLine | null {
-  const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("utf8");
-  if (text.trim() === "") return null;
-  let record: { log?: unknown; stream?: unknown; time?: unknown };
+function decodeLine(text: string, path: string): ContainerLogLine | null {
+  if (text === "") return null;
+  let record: {
+    log?: unknown;
+    stream?: unknown;
+    time?: unknown;
+    attrs?: ContainerLogLine["attributes"];
+  } | null;
   try {
     record = JSON.parse(text);
   } catch (error) {
@@ -191,11 +233,12 @@ function decodeLine(bytes: Uint8Array, path: string): ContainerLogLine | null {
     if (error instanceof SyntaxError) return null;
     throw failure("internal", `reading the log ${path}: ${String(error)}`, error);
   }
-  if (typeof record.log !== "string" || typeof record.time !== "string") return null;
+  if (typeof record?.log !== "string" || typeof record.time !== "string") return null;
   return {
     stream: record.stream === "stderr" ? "stderr" : "stdout",
     time: record.time,
     line: Buffer.from(record.log, "utf8"),
+    attributes: record.attrs,
   };
 }
 

@@ -10,6 +10,9 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+/// Records are written once they reach this size: long attributes on short lines multiply the program's output.
+const BATCH_BYTES_MAX: usize = 1024 * 1024;
+
 /// `PATH.N`.
 pub fn numbered(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
@@ -32,6 +35,8 @@ pub struct LogFile {
     size_max: Option<u64>,
     files_max: u32,
     compress: bool,
+    /// The `attrs` field of every record.
+    attributes: String,
     /// A file has been rotated away since this was last looked at.
     pub rotated: bool,
     /// Records that could not be written (a full disk), for the exit record.
@@ -52,6 +57,7 @@ impl LogFile {
             size_max: log.max_size_bytes,
             files_max: log.max_files,
             compress: log.compress,
+            attributes: record::attributes(&log.attributes),
             rotated: false,
             lost: 0,
             record: Vec::new(),
@@ -64,7 +70,7 @@ impl LogFile {
         let mut record = std::mem::take(&mut self.record);
         record.clear();
         let mut records = 0;
-        let ending = record::ending(stream, now);
+        let ending = record::ending(stream, &self.attributes, now);
         for piece in pieces {
             if self
                 .size_max
@@ -77,6 +83,11 @@ impl LogFile {
             }
             record::append_record(&mut record, piece, &ending);
             records += 1;
+            if record.len() >= BATCH_BYTES_MAX {
+                self.flush(&record, records);
+                record.clear();
+                records = 0;
+            }
         }
         self.flush(&record, records);
         // Keep the buffer, not a burst's worth of it.
@@ -103,7 +114,8 @@ impl LogFile {
             Ok(()) => self.size += bytes.len() as u64,
             Err(_) => {
                 self.lost += records;
-                // Half a record would spoil the next one's line too.
+                // Half a record would spoil the next one's line too. The file may have been truncated from outside.
+                self.size = self.size.min(self.size_on_disk());
                 drop(self.file.set_len(self.size));
             }
         }
@@ -111,11 +123,13 @@ impl LogFile {
 
     /// `log.N-2` becomes `log.N-1` and so on; the oldest goes. A step that fails leaves that file where it is.
     fn rotate(&mut self) {
-        if self.size == 0 {
+        // The operator, or logrotate, may have truncated the file.
+        self.size = self.size.min(self.size_on_disk());
+        if self.size == 0 || self.size_max.is_some_and(|most| self.size < most) {
             return;
         }
         let rotated = if self.files_max < 2 {
-            self.file.set_len(0)
+            self.replace()
         } else {
             // Held over the renames, so that a file is not compressed under a number that it has just lost.
             let _lock = self.compress.then(|| lock(&self.path));
@@ -124,6 +138,17 @@ impl LogFile {
         // When it failed: growing over the limit loses less than writing nothing; the next round tries again.
         self.rotated |= rotated.is_ok();
         self.size = 0;
+    }
+
+    fn size_on_disk(&self) -> u64 {
+        self.file.metadata().map_or(self.size, |found| found.len())
+    }
+
+    /// Begins a new file instead of truncating the only one, so that a reader can finish the old file.
+    fn replace(&mut self) -> io::Result<()> {
+        shoal_protocol::ignore_missing(fs::remove_file(&self.path))?;
+        self.file = append(&self.path)?;
+        Ok(())
     }
 
     fn rename_all(&mut self) -> io::Result<()> {

@@ -10,7 +10,7 @@ fn record_is_as_docker_writes_it() {
     append_record(
         &mut to,
         b"a\"b\\<&>\t\x01\xff\xe2\x82\xac\x7f\xe2\x80\xa8\r\n",
-        &ending(Stream::Stderr, noon),
+        &ending(Stream::Stderr, "", noon),
     );
     assert_eq!(
         String::from_utf8(to).expect("utf-8"),

@@ -19,6 +19,7 @@ fn write_rotates_by_rename_and_keeps_at_most_max_files() {
         mode: LogMode::Blocking,
         max_buffer_bytes: 0,
         compress: false,
+        attributes: Default::default(),
     };
     let mut file = LogFile::open(&log).expect("open");
     for number in 0..20 {

@@ -1,0 +1,72 @@
+/** Goal: the streams of exec, attach and logs end when dockerd's do, and lose nothing. How: one node, the docker command and raw requests. */
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import { connect } from "node:net";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { LoneNode } from "./lib/lone-node.ts";
+
+let node: LoneNode;
+const isolated = ["--network", "none"];
+
+beforeAll(async () => {
+  node = await LoneNode.create("streams");
+  await node.start();
+  await node.loadBusybox();
+  await node.docker("run", "-d", ...isolated, "--name", "box", "busybox", "sleep", "1d");
+});
+afterAll(async () => {
+  await node?.destroy();
+});
+
+test("an exec whose input is empty ends", async () => {
+  for (let round = 0; round < 5; round++) {
+    expect(await node.docker("exec", "-i", "box", "sh", "-c", "cat; echo end")).toBe("end");
+  }
+});
+
+test("the exit code is recorded when an attached stream ends", async () => {
+  for (let round = 0; round < 5; round++) {
+    const id = await node.docker("create", "busybox", "sh", "-c", "exit 7");
+    const socket = connect(node.socket);
+    const path = `/containers/${id}/attach?stream=1&stdout=1&stderr=1`;
+    socket.write(`POST ${path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`);
+    await once(socket, "data");
+    const started = node.call("POST", `/containers/${id}/start`);
+    await once(socket.resume(), "end");
+    expect(await node.get(`/containers/${id}/json`)).toMatchObject({
+      State: { Status: "exited", ExitCode: 7 },
+    });
+    await started;
+  }
+});
+
+test("an attach whose input ends leaves a container that others may attach to", async () => {
+  await node.docker("run", "-di", ...isolated, "--name", "shared", "busybox", "cat");
+  const socket = connect({ path: node.socket, allowHalfOpen: true });
+  const path = "/containers/shared/attach?stream=1&stdin=1&stdout=1";
+  socket.end(`POST ${path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`);
+  await once(socket.resume(), "end");
+  expect(await node.docker("inspect", "-f", "{{.State.Status}}", "shared")).toBe("running");
+});
+
+test("logs -f follows to the last line when the only file is replaced", async () => {
+  const script = "for i in $(seq 40); do echo line $i; usleep 20000; done";
+  const limit = ["--log-opt", "max-size=1k"];
+  const id = await node.docker("run", "-d", ...isolated, ...limit, "busybox", "sh", "-c", script);
+  expect(await node.docker("logs", "-f", id)).toMatch(/line 39\nline 40$/);
+});
+
+test("logs -f of a container that never ran ends at once", async () => {
+  expect(await node.docker("logs", "-f", await node.docker("create", "busybox", "true"))).toBe("");
+});
+
+test("tag, labels and env are written to each line of the log file", async () => {
+  const options = ["tag={{.Name}}", "labels=stage", "env=A"].flatMap((one) => ["--log-opt", one]);
+  const named = ["--name", "tagged", "--label", "stage=prod", "-e", 'A=a"<b'];
+  await node.docker("run", ...isolated, ...named, ...options, "busybox", "echo", "hi");
+  const path = await node.docker("inspect", "-f", "{{.LogPath}}", "tagged");
+  expect(JSON.parse(await readFile(path, "utf8"))).toMatchObject({
+    log: "hi\n",
+    attrs: { A: 'a"<b', stage: "prod", tag: "tagged" },
+  });
+});
