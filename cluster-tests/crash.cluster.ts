@@ -5,7 +5,8 @@
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { expect, test } from "vitest";
-import { isLong, until } from "./lib/command.ts";
+import { createRandom } from "../sim/random.ts";
+import { isLong, testSeed, until } from "./lib/command.ts";
 import { kill, pidsOf } from "./lib/kill.ts";
 import type { ApiTask } from "./lib/swarm.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
@@ -15,6 +16,7 @@ const kills = isLong ? 40 : 8;
 /** Longest pause before a kill; a kill falls anywhere in it. */
 const pauseMsMax = 1_500;
 
+const pauses = createRandom(testSeed, "pauses");
 const swarm = testSwarm("crash", 1, 3);
 
 interface Container {
@@ -74,8 +76,9 @@ async function killAgainAndAgain(
   machine: string,
   programs: readonly ("shoald" | "core")[],
 ): Promise<void> {
+  const random = createRandom(testSeed, programs.join());
   for (let count = 0; count < kills; count += 1) {
-    await new Promise((next) => setTimeout(next, Math.random() * pauseMsMax));
+    await new Promise((next) => setTimeout(next, random.below(pauseMsMax)));
     // A kill that finds nothing to kill is none.
     const pids = await until(
       `a living ${programs.join(" and ")} on ${machine}`,
@@ -116,9 +119,9 @@ async function changeServices(
       ...["busybox", "sh", "-c", `sleep 0.3; exit ${code}`],
     );
     codes.set(exits, code);
-    await new Promise((next) => setTimeout(next, Math.random() * 800));
+    await new Promise((next) => setTimeout(next, pauses.below(800)));
     await swarm.docker(manager, "service", "scale", "-d", `${name}=5`);
-    await new Promise((next) => setTimeout(next, Math.random() * 800));
+    await new Promise((next) => setTimeout(next, pauses.below(800)));
     if (round >= 2) await swarm.docker(manager, "service", "rm", `s${round - 2}`);
     if (round >= 6) {
       const old = `exit${round - 6}`;

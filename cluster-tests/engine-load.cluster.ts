@@ -4,13 +4,14 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createRandom } from "../sim/random.ts";
+import { testSeed } from "./lib/command.ts";
 import { ContainerLoad } from "./lib/container-load.ts";
 import type { LoneNode } from "./lib/lone-node.ts";
 import { startEngine } from "./lib/node-leaks.ts";
 
 const needsRoot = process.getuid?.() !== 0;
 const kills = Number(process.env["ENGINE_KILLS"] ?? 10);
-const seed = Number(process.env["ENGINE_SEED"] ?? Math.floor(Math.random() * 1e9));
+const seed = Number(process.env["ENGINE_SEED"] ?? testSeed);
 const clients = 8;
 /** Longest pause before a kill, in milliseconds; a kill falls anywhere in it. */
 const pauseMsMax = 2_000;

@@ -3,25 +3,29 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
+import { isExpectedSkip, readCargoResults } from "../dist/conformance/cargo-results.js";
 
-// A group of tests that failed runs once more, alone: on a busy machine a process may start late. If it passes then it is named as
-// unsteady: a bug to look for, in the test or in what it tests. More than these few are red.
+// Unit, simulator and Rust tests run once. A file of cluster tests that failed runs once more, alone and with the same seed, because a
+// process may start late on a busy machine. If it passes then, it is listed as unsteady. More than this many fail the run.
 const unsteadyMax = 3;
 
 const kind = process.argv[2] ?? "all";
+process.env.SHOAL_TEST_SEED ??= String(Math.floor(Math.random() * 1e9));
 const sum = { passed: 0, failed: 0, skipped: 0 };
 const broken = [];
 const unsteady = [];
+/** Rust tests that could not run on this machine. */
+const skips = [];
 /** Each failed test with the first line of why: repeated at the end, as the output above is long. */
 const failures = [];
 
-/** Runs a command and tells how long it took; shows what it prints, and keeps it where it is asked to. */
+/** Runs a command and tells how long it took; shows what it prints. With `keep` the caller gets the output, and it is shown only after a failure. */
 function run(name, command, args, { keep = false, ...options } = {}) {
   process.stdout.write(`\n== ${name}\n`);
   const started = process.hrtime.bigint();
   const output = keep ? "pipe" : "inherit";
   const result = spawnSync(command, args, { stdio: ["ignore", output, output], encoding: "utf8", maxBuffer: 1 << 28, ...options });
-  if (keep) {
+  if (keep && result.status !== 0) {
     process.stdout.write(result.stdout ?? "");
     process.stderr.write(result.stderr ?? "");
   }
@@ -82,39 +86,29 @@ function vitest(project) {
   const { passed, failed, skipped } = first.counts;
   if (passed + failed + skipped === 0) broken.push(`${name} found no test`);
   const mended =
-    first.status !== 0 && first.groups.length > 0 && first.groups.length <= unsteadyMax &&
+    project === "cluster" && first.status !== 0 && first.groups.length > 0 && first.groups.length <= unsteadyMax &&
     again(first.groups, (file) => vitestOnce(`${name}, again: ${file}`, ["--project", project, file]));
   add(mended ? { passed: passed + failed, failed: 0, skipped } : first.counts);
   if (first.status !== 0 && !mended) broken.push(name);
 }
 
-function cargoOnce(name, words) {
-  const result = run(name, "cargo", ["test", "--profile", "tested", "--locked", "--quiet", "--no-fail-fast", ...words], {
+function cargoTests() {
+  // Without documentation tests, of which there are none: rustdoc reads each crate to find that out.
+  const targets = ["--lib", "--bins", "--tests"];
+  const result = run("cargo test", "cargo", ["test", "--profile", "tested", "--locked", "--quiet", "--no-fail-fast", ...targets, "--", "--show-output"], {
     cwd: "native",
     keep: true,
     env: { ...process.env, SHOAL_CORE: join(process.cwd(), "native/target/release/shoal-core") },
   });
-  const counts = { passed: 0, failed: 0, skipped: 0 };
-  for (const [, passed, failed, ignored] of (result.stdout ?? "").matchAll(/test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored/g)) {
-    counts.passed += Number(passed);
-    counts.failed += Number(failed);
-    counts.skipped += Number(ignored);
-  }
-  // Cargo's own words for a target that failed: `-p shoal-core --test pool`.
-  const groups = [...(result.stderr ?? "").matchAll(/^ {4}`(-p [^`]+)`$/gm)].map(([, target]) => target);
-  for (const [, test, why] of (result.stdout ?? "").matchAll(/^thread '([^']+)'[^\n]* panicked at ([^\n]+)/gm)) failures.push(`${name}: ${test}: ${why}`);
-  return { status: result.status, counts, groups };
-}
-
-function cargoTests() {
-  // Without documentation tests, of which there are none: rustdoc reads each crate to find that out.
-  const first = cargoOnce("cargo test", ["--lib", "--bins", "--tests"]);
-  const { passed, failed, skipped } = first.counts;
-  const mended =
-    first.status !== 0 && first.groups.length > 0 && first.groups.length <= unsteadyMax &&
-    again(first.groups, (target) => cargoOnce(`cargo test, again: ${target}`, target.split(" ")));
-  add(mended ? { passed: passed + failed, failed: 0, skipped } : first.counts);
-  if (first.status !== 0 && !mended) broken.push("cargo test");
+  const output = result.stdout ?? "";
+  const results = readCargoResults(output);
+  process.stdout.write(`cargo test: ${results.passed} tests passed, ${results.failed} failed, ${results.skipped} skipped\n`);
+  add(results);
+  skips.push(...results.skips);
+  for (const skip of results.skips) if (!isExpectedSkip(skip)) broken.push(`${skip.name} could not run`);
+  if (result.status === 0) return;
+  broken.push("cargo test");
+  for (const [, test, why] of output.matchAll(/^thread '([^']+)'[^\n]* panicked at ([^\n]+)/gm)) failures.push(`cargo test: ${test}: ${why}`);
 }
 
 const wants = (name) => kind === "all" || kind === name;
@@ -136,8 +130,9 @@ if (kind === "vm") vitest("vm");
 
 if (sum.passed === 0) broken.push("no test ran");
 if (unsteady.length > unsteadyMax) broken.push(`${unsteady.length} groups of tests are unsteady`);
-if (failures.length > 0) process.stdout.write(`\nfailed at least once:\n${failures.map((one) => `  ${one}\n`).join("")}`);
-for (const group of unsteady) process.stdout.write(`\nunsteady: ${group} failed and then passed when it ran again\n`);
+if (skips.length > 0) process.stdout.write(`\nskipped Rust tests:\n${skips.map(({ name, reason }) => `  ${name}: ${reason}\n`).join("")}`);
+if (failures.length > 0) process.stdout.write(`\nfailed at least once (SHOAL_TEST_SEED=${process.env.SHOAL_TEST_SEED}):\n${failures.map((one) => `  ${one}\n`).join("")}`);
+for (const group of unsteady) process.stdout.write(`\nunsteady: ${group} failed and then passed when it ran again with the same seed\n`);
 if (broken.length > 0) process.stdout.write(`\nred: ${broken.join("; ")}\n`);
 process.stdout.write(`\n${sum.passed} passed, ${Math.max(sum.failed, broken.length > 0 ? 1 : 0)} failed, ${sum.skipped} skipped\n`);
 process.exit(broken.length > 0 || sum.failed > 0 ? 1 : 0);

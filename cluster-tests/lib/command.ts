@@ -16,6 +16,11 @@ export const programs: string = process.env["SHOAL_PROGRAMS"] ?? join(checkout, 
 /** Whether the tests may take long: `script/test --long`. */
 export const isLong: boolean = process.env["SHOAL_LONG_TESTS"] === "1";
 
+/** The seed of randomized cluster tests. `script/test` sets it, so that a second try draws the same values. */
+export const testSeed: number = Number(
+  process.env["SHOAL_TEST_SEED"] ?? Math.floor(Math.random() * 1e9),
+);
+
 export interface Outcome {
   readonly code: number;
   readonly out: string;

@@ -3,7 +3,7 @@
 
 mod groups;
 
-use groups::{Group, Shell, gone, group, is_v1, layout, resources, unified};
+use groups::{Group, Shell, gone, group, is_v1, layout, requires_v1, resources, unified};
 use shoal_protocol::oci::Resources;
 use shoal_runtime::cgroup::{SubCgroup, ebpf};
 use std::io::{BufRead, Read};
@@ -113,7 +113,7 @@ fn limits_are_what_the_kernel_then_says() {
 
 #[test]
 fn update_gives_a_group_in_a_hierarchy_that_the_container_was_not_in() {
-    if !is_v1() {
+    if !requires_v1() {
         return;
     }
     let Some(group) = group("later") else { return };
@@ -420,7 +420,7 @@ fn memory_that_runs_out_is_told_and_counted() {
 
 #[test]
 fn devices_of_v1_are_denied_by_default_and_can_be_given_and_taken() {
-    if !is_v1() {
+    if !requires_v1() {
         return;
     }
     let Some(group) = group("devices") else {
@@ -459,7 +459,7 @@ fn devices_of_v1_are_denied_by_default_and_can_be_given_and_taken() {
 
 #[test]
 fn updates_of_the_same_devices_never_deny_in_between() {
-    if !is_v1() {
+    if !requires_v1() {
         return;
     }
     let Some(group) = group("steady") else { return };

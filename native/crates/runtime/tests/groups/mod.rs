@@ -155,6 +155,15 @@ pub fn is_v1() -> bool {
     layout().is_some_and(|layout| layout.mode != Mode::V2)
 }
 
+/// As `is_v1`, and reports the test as skipped on another machine.
+pub fn requires_v1() -> bool {
+    let is_v1 = is_v1();
+    if !is_v1 {
+        eprintln!("SKIPPED: needs cgroup v1");
+    }
+    is_v1
+}
+
 /// Every group of this process's tests that is left, anywhere.
 pub fn gone(group: &Group) -> bool {
     group
