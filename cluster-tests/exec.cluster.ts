@@ -42,7 +42,7 @@ describe.skipIf(missing !== null)(`docker exec (needs: ${missing})`, () => {
       code: 126,
       out: expect.stringMatching(/permission denied/i),
     });
-    expect((await run("-u", "eve", "c", "id")).out).toContain("unable to find user eve");
+    expect((await run("-u", "eve", "c", "id")).err).toContain("unable to find user eve");
     expect((await run("nope", "id")).err).toContain("No such container: nope");
   });
 

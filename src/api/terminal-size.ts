@@ -12,7 +12,7 @@ export function readTerminalSize(query: Query): TerminalSize {
   const read = (name: string) => {
     const text = query.get(name);
     if (/^\d{1,5}$/.test(text) && Number(text) <= cellsMax) return Number(text);
-    const why = /^\d+$/.test(text) ? "value out of range" : "invalid syntax";
+    const why = /^-?\d+$/.test(text) ? "value out of range" : "invalid syntax";
     throw failure(
       "invalid",
       `invalid resize ${name === "h" ? "height" : "width"} ${JSON.stringify(text)}: ${why}`,

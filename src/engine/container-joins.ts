@@ -65,6 +65,7 @@ function namespaceOf(
   if (owner.restarting === true) {
     throw failure("conflict", `Container ${id} is restarting, wait until the container is running`);
   }
-  if (owner.state !== "running") throw failure("conflict", whyNot);
+  // The status codes are dockerd's, which differ between the namespaces.
+  if (owner.state !== "running") throw failure(kind === "net" ? "conflict" : "internal", whyNot);
   return `/proc/${owner.pid}/ns/${kind}`;
 }

@@ -45,6 +45,7 @@ export class Execs implements ExecBackend {
     const { table } = this.#options;
     const container = this.#running(reference);
     if (request.command.length === 0) throw failure("invalid", "No exec command specified");
+    if (request.user !== "") await this.#options.userOf(container, request.user);
     this.#makeRoom();
     const id = randomBytes(32).toString("hex");
     this.#execs.set(id, {
@@ -85,7 +86,7 @@ export class Execs implements ExecBackend {
     this.#change(id, { state: "running" });
     const { request } = exec;
     const process = await this.#processOf(container, request).catch((error: unknown) => {
-      // As docker: an unknown user is told when the program starts.
+      // The user may have been removed since the exec was created.
       this.ended(id, notExecutable);
       throw error;
     });

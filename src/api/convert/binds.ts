@@ -167,17 +167,12 @@ function checked(mount: Mount): Mount {
 function requireVolume({ kind, source, volume }: Mount): void {
   if (kind !== "volume") return;
   const { driver, spec } = volumeOfMount(source ?? "anonymous", volume);
-  try {
-    validateVolume(driver, spec);
-  } catch (error) {
-    // Not "not-found" for an unknown driver: docker's command would pull the image.
-    throw failure("invalid", messageOf(error), error);
-  }
+  validateVolume(driver, spec);
 }
 
 function requireTarget(target: string): void {
   refuseAny([
-    [posix.normalize(`/${target}`) === "/", "invalid specification: destination can't be '/'"],
+    [posix.normalize(target) === "/", "invalid specification: destination can't be '/'"],
     [!target.startsWith("/"), `invalid mount path: '${target}' mount path must be absolute`],
   ]);
 }

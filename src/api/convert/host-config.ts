@@ -44,6 +44,10 @@ export function readHostConfig(
       "can't create 'AutoRemove' container with restart policy",
     ],
     [!runtimes.includes(runtime), `unknown or invalid runtime name: ${runtime}`],
+    [
+      Object.hasOwn(host.textMap("Annotations"), ""),
+      "invalid Annotations: the empty string is not permitted as an annotation key",
+    ],
     [host.number("ShmSize") < 0, "SHM size can not be less than 0"],
     [
       Object.keys(storageOptions).length > 0,

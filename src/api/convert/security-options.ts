@@ -40,8 +40,8 @@ function readOption(option: string, host: GoJsonReader): Partial<Security> {
       if (["", "unconfined", "docker-default"].includes(value)) return {};
       throw host.unsupported(`AppArmor profiles are not supported (--security-opt ${option})`);
     case "writable-cgroups":
-      readFlag(value, option);
-      return {};
+      if (value === "true" || value === "false") return {};
+      throw failure("invalid", `invalid --security-opt 2: ${JSON.stringify(option)}`);
     default:
       throw failure("invalid", `invalid --security-opt 2: ${JSON.stringify(option)}`);
   }

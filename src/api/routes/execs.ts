@@ -24,8 +24,8 @@ export function execRoutes(app: FastifyInstance, context: ApiContext): void {
   });
 
   streamRoute(app, context, "/exec/:id/start", async (request) => {
-    const { id, request: asked } = await execs.get(request.part("id"));
     const { detach, size, expectsTerminal } = readStart(await request.json());
+    const { id, request: asked } = await execs.get(request.part("id"));
     if (detach) {
       await execs.start(id, null);
       return request.empty(200);

@@ -14,6 +14,7 @@ import {
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
+import { clientVersion } from "../version.ts";
 
 const listFilters = ["dangling", "driver", "label", "name"];
 const pruneFilters = ["all", "label", "label!"];
@@ -43,7 +44,9 @@ export function volumeRoutes(app: FastifyInstance, { backend }: ApiContext): voi
 
   app.post("/volumes/prune", async (request, reply) => {
     const filters = parseFilters(queryOf(request).get("filters"), pruneFilters);
-    const all = booleanFilter(filters, "all") ?? false;
+    // Before API 1.42 the request removed named volumes too, and the docker command of that time warns of it.
+    const all =
+      (booleanFilter(filters, "all") ?? false) || !clientVersion(request.originalUrl).has("1.42");
     const unwanted = (await volumes.list()).filter(
       ({ labels }) =>
         (all || Object.hasOwn(labels, anonymousLabel)) &&
