@@ -32,8 +32,8 @@ test("docker waits for a job, lists how far it is, and runs it again", async () 
 
   await services.docker("service", "update", "--no-resolve-image", "--force", "three");
   const second = completed(await services.rows("three"));
-  expect(second).toHaveLength(3);
-  expect(second.some(({ ID }) => first.some((row) => row.ID === ID))).toBe(false);
+  expect(second).toHaveLength(6);
+  expect(second.map(({ ID }) => ID)).toEqual(expect.arrayContaining(first.map(({ ID }) => ID)));
   expect(await services.inspect("three")).toMatchObject({
     JobStatus: { JobIteration: { Index: 1 } },
   });

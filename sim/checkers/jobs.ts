@@ -62,12 +62,17 @@ export function jobMissing(
   // It has a schedule, and no time of it has come yet.
   if (job?.startedAt === null) return null;
   // A task on a node that is down keeps its row until that node says that it has ended.
-  const tasks = [...view.table("tasks").by("service", id)].filter(
+  const rows = [...view.table("tasks").by("service", id)].filter(
     ({ desired, nodeId }) =>
       desired !== "remove" || view.table("nodes").get(nodeId ?? "")?.state !== "down",
   );
+  // Finished tasks of earlier runs are kept as history.
+  const tasks = rows.filter(
+    ({ jobIteration, desired, status }) =>
+      jobIteration === job?.iteration || desired !== "shutdown" || !isTerminal(status.state),
+  );
   // A clock was ahead, and no time runs twice: the last run may be of an earlier spec until that time has come.
-  const times = [job?.scheduledAt, job?.startedAt, ...tasks.map(({ status }) => status.appliedAt)];
+  const times = [job?.scheduledAt, job?.startedAt, ...rows.map(({ status }) => status.appliedAt)];
   if (job?.scheduledAt !== undefined && times.some((at) => (at ?? 0) > now)) return null;
   if (tasks.some(({ jobIteration }) => jobIteration !== job?.iteration)) {
     return "tasks of an earlier run are left";

@@ -8,7 +8,11 @@ const defaults = { ulimits: [limit("nofile", 9), limit("core", 0)], init: true }
 
 test("a container's own settings stand over the node's", () => {
   const { container } = aTaskSpec();
-  expect(withDefaults(container, defaults)).toMatchObject(defaults);
+  expect(withDefaults(container, defaults)).toMatchObject({
+    ...defaults,
+    init: null,
+    defaultInit: true,
+  });
   const own = { ...container, ulimits: [limit("nofile", 5)], init: false };
   expect(withDefaults(own, defaults)).toMatchObject({
     ulimits: [limit("nofile", 5), limit("core", 0)],

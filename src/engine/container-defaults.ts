@@ -12,6 +12,6 @@ export function withDefaults(spec: ContainerSpec, defaults: ContainerDefaults): 
   return {
     ...spec,
     ulimits: [...spec.ulimits, ...defaults.ulimits.filter(({ name }) => !own.has(name))],
-    init: spec.init ?? (defaults.init ? true : null),
+    ...(spec.init === null && defaults.init && { defaultInit: true }),
   };
 }

@@ -23,13 +23,16 @@ export function healthcheckOf(
 }
 
 /** The check in the native core's words; null when there is nothing to execute. */
-export function nativeHealthcheck(config: HealthConfig | null): NativeHealthcheck | null {
+export function nativeHealthcheck(
+  config: HealthConfig | null,
+  shell: readonly string[] = ["/bin/sh", "-c"],
+): NativeHealthcheck | null {
   const [kind = "NONE", ...words] = config?.test ?? [];
   // Docker runs no check of a kind that it does not know; an image may name one.
   if (config === null || words.length === 0 || !["CMD", "CMD-SHELL"].includes(kind)) return null;
   const ms = (ns: number) => Math.ceil(ns / nsPerMs);
   return {
-    test: kind === "CMD" ? ["CMD", ...words] : ["CMD", "/bin/sh", "-c", ...words],
+    test: kind === "CMD" ? ["CMD", ...words] : ["CMD", ...shell, ...words],
     intervalMs: ms(config.intervalNs),
     timeoutMs: ms(config.timeoutNs),
     startPeriodMs: ms(config.startPeriodNs),

@@ -96,7 +96,7 @@ export async function prepareCreate(
     stdin: !spec.openStdin ? "closed" : options?.stdinOnce === true ? "once" : "open",
     consoleSize: (spec.tty && options?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
-    health: nativeHealthcheck(container.healthcheck),
+    health: nativeHealthcheck(container.healthcheck, spec.shell),
   };
 }
 

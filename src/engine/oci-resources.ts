@@ -1,7 +1,7 @@
 /** Limits of a container as the OCI configuration has them, at its start and when they are changed while it runs. */
 import type { ResourceChange } from "../api/container-backend.ts";
 import type { DeviceLimit, HostResources } from "../model/host-config.ts";
-import type { Limits } from "../model/resources.ts";
+import { type Limits, memorySwapOf, swappinessOf } from "../model/resources.ts";
 import type { OciSpec, OciThrottle } from "../wire/oci.ts";
 import type { HostParts } from "./host-parts.ts";
 
@@ -9,6 +9,7 @@ export type OciResources = OciSpec["linux"]["resources"];
 
 /** Length of a scheduling period, in microseconds, as docker's --cpus. */
 const cpuPeriodUs = 100_000;
+const noMemoryLimits = { limit: null, reservation: null, swap: null };
 
 /** The limits that a container starts with. `host`: a user's container has more of them than a task. */
 export function startResourcesOf(
@@ -22,7 +23,7 @@ export function startResourcesOf(
     memoryBytes,
     memoryReservationBytes: orNull(host?.memoryReservationBytes),
     // Without an own number, swap may double the memory (moby daemon adaptContainerSettings).
-    memorySwapBytes: swap ?? (memoryBytes === null ? null : 2 * memoryBytes),
+    memorySwapBytes: swap ?? (limits && orNull(memorySwapOf(limits))),
     nanoCpus: orNull(limits?.nanoCpus),
     cpuShares: orNull(host?.cpuShares),
     cpuQuota: orNull(host?.cpuQuota),
@@ -31,7 +32,12 @@ export function startResourcesOf(
     pids: orNull(limits?.pids),
     ...(host === null ? {} : furtherCpu(host)),
   });
-  return host === null ? base : withHostOnly(base, host, parts);
+  const swappiness = limits && swappinessOf(limits);
+  const own =
+    swappiness === null
+      ? base
+      : { ...base, memory: { ...(base.memory ?? noMemoryLimits), swappiness } };
+  return host === null ? own : withHostOnly(own, host, parts);
 }
 
 /** Limits that change, in the words of the OCI configuration; what is null stays as it is. */
@@ -97,12 +103,11 @@ function withHostOnly(
   };
   const limited = Object.fromEntries(Object.entries(devices).filter(([, list]) => list.length > 0));
   const blockIO = { ...base.blockIO, ...limited };
-  const none = { limit: null, reservation: null, swap: null };
   return {
     ...base,
     ...(Object.keys(memory).length === 0
       ? {}
-      : { memory: { ...(base.memory ?? none), ...memory } }),
+      : { memory: { ...(base.memory ?? noMemoryLimits), ...memory } }),
     ...(Object.keys(blockIO).length === 0 ? {} : { blockIO }),
   };
 }

@@ -85,7 +85,10 @@ export function ociSpec(input: OciInput): OciSpec {
   const parts = input.hostParts ?? null;
   const { entrypoint, args } = argumentsOf(image, spec);
   // Where others' processes are, somebody takes care of orphans already.
-  const hasInit = spec.init === true && !isHosts(input, "pid") && input.joins?.pid === undefined;
+  const hasInit =
+    (spec.init ?? spec.defaultInit) === true &&
+    !isHosts(input, "pid") &&
+    input.joins?.pid === undefined;
   const propagation = rootPropagationOf(spec.mounts);
   const requested = parts?.requested ?? null;
   const hidden = hiddenPathsOf(host, input.heatPaths);

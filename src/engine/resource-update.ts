@@ -3,6 +3,7 @@ import type { ResourceChange } from "../api/container-backend.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { HostResources } from "../model/host-config.ts";
+import { memorySwapOf } from "../model/resources.ts";
 import { type OciResources, resourcesOf } from "./oci-resources.ts";
 
 export interface ResourceUpdate {
@@ -40,6 +41,7 @@ export function resourceUpdateOf(
   return {
     container: {
       limits: {
+        ...limits,
         memoryBytes: change.memoryBytes ?? limits.memoryBytes,
         nanoCpus: change.nanoCpus ?? limits.nanoCpus,
         pids: Math.max(0, change.pids ?? limits.pids),
@@ -54,7 +56,7 @@ export function resourceUpdateOf(
 
 /** Memory and swap together, as the container has it now; 0: no limit was ever set. */
 function swapOf({ limits, host }: Pick<Container, "limits" | "host">): number {
-  return host?.resources.memorySwapBytes || 2 * limits.memoryBytes;
+  return host?.resources.memorySwapBytes || memorySwapOf(limits);
 }
 
 function conflictOf(

@@ -18,5 +18,19 @@ export type GenericResource =
 export interface Limits extends Resources {
   /** Most processes and threads; 0 is unlimited. */
   readonly pids: number;
+  /** A task's swap in addition to its memory; -1 is unlimited. If absent, it equals the memory limit. */
+  readonly swapBytes?: number;
+  /** A task's swappiness, 0 to 100. If absent or -1, the node's applies. */
+  readonly swappiness?: number;
 }
 export const noResources: Resources = { nanoCpus: 0, memoryBytes: 0 };
+
+/** Returns the limit of memory plus swap, as Docker's `MemorySwap`: -1 is unlimited, 0 is not set. */
+export function memorySwapOf({ memoryBytes, swapBytes = memoryBytes }: Limits): number {
+  return swapBytes === -1 ? -1 : memoryBytes + swapBytes;
+}
+
+/** Returns the swappiness to set, or null to keep the node's. */
+export function swappinessOf({ swappiness = -1 }: Limits): number | null {
+  return swappiness === -1 ? null : swappiness;
+}

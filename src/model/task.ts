@@ -104,6 +104,10 @@ export interface ContainerSpec {
   readonly oomScoreAdj: number;
   /** True: a small init is process 1 and takes care of orphans. */
   readonly init: boolean | null;
+  /** Set by a node with `--init` on a container that leaves `init` open. */
+  readonly defaultInit?: true;
+  /** The shell of a `CMD-SHELL` health check. If absent, it is `/bin/sh -c`. */
+  readonly shell?: readonly string[];
   readonly isolation: string | null;
   readonly tty: boolean;
   readonly openStdin: boolean;

@@ -188,10 +188,6 @@ const bad = [
     aServiceSpec("w", { rollback: { ...defaultUpdate, maxFailureRatio: 7 } }),
     "rollback-maxfailureratio cannot be",
   ],
-  [
-    aServiceSpec("w", { rollback: { ...defaultUpdate, failureAction: "rollback" } }),
-    "can only be pause or continue",
-  ],
 ] as const;
 test.each(bad)("refuses %#: %j", (spec, message) => {
   expect(() => validateServiceSpec(spec)).toThrow(message);
@@ -228,4 +224,23 @@ const badClusters = [
 test.each(badClusters)("clusters: %j is refused", (over, message) => {
   expect(() => validateClusterSpec(defaultClusterSpec)).not.toThrow();
   expect(() => validateClusterSpec({ ...defaultClusterSpec, ...over })).toThrow(message);
+});
+
+test("accepts a rollback action of rollback, and a per-node limit on a global service", () => {
+  const spec = aServiceSpec("w", {
+    mode: { kind: "global" },
+    rollback: { ...defaultUpdate, failureAction: "rollback" },
+  });
+  const placement = { constraints: [], spreadOver: [], maxReplicas: 1, platforms: [] };
+  expect(() => validateServiceSpec({ ...spec, task: { ...spec.task, placement } })).not.toThrow();
+});
+
+test.each([
+  [{ memoryBytes: 0, swapBytes: 0 }, "memory swap provided, but no memory-limit was set"],
+  [{ swapBytes: -2 }, "invalid SwapBytes -2"],
+  [{ swappiness: 101 }, "invalid MemorySwappiness 101"],
+])("refuses the limits %j", (given, message) => {
+  const spec = aServiceSpec("w", {});
+  const limits = { nanoCpus: 0, memoryBytes: 2 ** 26, pids: 0, ...given };
+  expect(() => validateServiceSpec({ ...spec, task: { ...spec.task, limits } })).toThrow(message);
 });

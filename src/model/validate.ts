@@ -13,7 +13,7 @@ import { logOptionsOf } from "./log-options.ts";
 import type { NetworkSpec } from "./network.ts";
 import type { NodeSpec } from "./node.ts";
 import { checkPlacementLabels } from "./placement-labels.ts";
-import type { Resources } from "./resources.ts";
+import type { Limits, Resources } from "./resources.ts";
 import { validateRestartDelay } from "./restart-delay.ts";
 import { scheduleLabel, scheduleOf } from "./schedule.ts";
 import { isJob, type ServiceSpec, type UpdateConfig } from "./service.ts";
@@ -54,9 +54,6 @@ export function validateServiceSpec(spec: ServiceSpec): void {
   }
   validateUpdateConfig(spec.update, "update");
   validateUpdateConfig(spec.rollback, "rollback");
-  if (spec.rollback?.failureAction === "rollback") {
-    throw invalid("rollback failure action can only be pause or continue, not rollback");
-  }
 }
 
 function validateLabels(spec: ServiceSpec): void {
@@ -73,7 +70,7 @@ function validateLabels(spec: ServiceSpec): void {
   throw invalid(`label ${scheduleLabel} is for jobs only: use mode replicated-job or global-job`);
 }
 
-function validateMode({ mode, task }: ServiceSpec): void {
+function validateMode({ mode }: ServiceSpec): void {
   switch (mode.kind) {
     case "replicated":
       if (!isCount(mode.replicas)) {
@@ -100,9 +97,6 @@ function validateMode({ mode, task }: ServiceSpec): void {
       return;
     case "global":
     case "global-job":
-      if ((task.placement?.maxReplicas ?? 0) > 0) {
-        throw invalid("max replicas per node can only be used with replicated services");
-      }
       return;
     default:
       mode satisfies never;
@@ -171,6 +165,7 @@ function validateTaskSpec(task: TaskSpec): void {
     requireResources(task.limits);
     if (task.limits.pids < 0)
       throw invalid(`invalid pids limit ${task.limits.pids}: Must not be negative`);
+    validateSwap(task.limits);
   }
   if (task.reservations !== null) requireResources(task.reservations);
   validateGenericReservations(task.genericReservations);
@@ -194,6 +189,18 @@ function requireResources(resources: Resources): void {
   }
   if (memoryBytes !== 0 && memoryBytes < memoryBytesMin) {
     throw invalid(`invalid memory value ${memoryBytes}: Must be at least 4MiB`);
+  }
+}
+
+function validateSwap({ memoryBytes, swapBytes, swappiness = -1 }: Limits): void {
+  if (swapBytes !== undefined && memoryBytes === 0) {
+    throw failure("invalid", "memory swap provided, but no memory-limit was set");
+  }
+  if ((swapBytes ?? 0) < -1) {
+    throw invalid(`invalid SwapBytes ${swapBytes}: Must be a size, or -1 for unlimited swap`);
+  }
+  if (swappiness < -1 || swappiness > 100) {
+    throw invalid(`invalid MemorySwappiness ${swappiness}: Must be between 0 and 100, or -1`);
   }
 }
 

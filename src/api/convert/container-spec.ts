@@ -131,7 +131,10 @@ export function writeHealth(health: HealthConfig): object {
 }
 
 function readFileReference(reference: GoJsonReader, kind: "Secret" | "Config"): FileReference {
-  reference.refuse("Runtime", "configs for credential specs");
+  // The field is an empty object, which `refuse` takes for unset.
+  if (reference.has("Runtime")) {
+    throw reference.unsupported("configs for credential specs are not supported yet (Runtime)");
+  }
   const file = reference.object("File");
   const name = reference.text(`${kind}Name`);
   if (file === null) {
@@ -212,6 +215,9 @@ function readSeccomp(seccomp: GoJsonReader): ContainerSpec["seccomp"] {
   // Base64, as Go sends bytes.
   const profile = Buffer.from(seccomp.text("Profile"), "base64").toString("utf8");
   seccomp.done();
+  if (profile !== "" && mode !== "custom") {
+    throw failure("invalid", `Seccomp.Profile requires the mode "custom", not "${mode}"`);
+  }
   switch (mode) {
     case "":
     case "default":

@@ -35,7 +35,7 @@ export function readCreateRequest(body: unknown, machine: Machine): ReadRequest 
   const logDriver = readLogConfig(host);
   const warnings = [...read.warnings, ...readLateWarnings(config, host)];
   // For Windows, for builds, or of the client itself: dockerd does nothing with them either.
-  config.ignore("OnBuild", "Shell", "ArgsEscaped", "PortSpecs");
+  config.ignore("OnBuild", "ArgsEscaped", "PortSpecs");
   config.ignore("name", "platform", "authconfig", "abortSignal");
   host.done();
   config.done();
@@ -59,6 +59,7 @@ function readLateWarnings(config: GoJsonReader, host: GoJsonReader): readonly st
 
 function readSpec(config: GoJsonReader, host: GoJsonReader, volumeDriver: string): ContainerSpec {
   const { options: _, ...security } = readSecurityOptions(host, host.flag("Privileged"));
+  const shell = config.textOrTexts("Shell") ?? [];
   const stopSeconds = config.numberOrNull("StopTimeout");
   const spec: ContainerSpec = {
     image: config.text("Image"),
@@ -86,6 +87,7 @@ function readSpec(config: GoJsonReader, host: GoJsonReader, volumeDriver: string
     tty: config.flag("Tty"),
     openStdin: config.flag("OpenStdin"),
     health: readHealth(config),
+    ...(shell.length > 0 && { shell }),
     secrets: [],
     configs: [],
     registryAuth: null,

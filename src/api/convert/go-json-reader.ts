@@ -157,7 +157,13 @@ export class GoJsonReader {
 
   /** Refuses a field that is set, because what it asks for does not exist yet. `what` is a plural: "secrets". */
   refuse(name: string, what: string): void {
-    if (isSet(this.#take(name))) throw this.unsupported(`${what} are not supported yet`);
+    if (!isSet(this.#take(name))) return;
+    throw this.unsupported(`${what} are not supported yet (${this.#at(name).path})`);
+  }
+
+  /** Returns whether a field has a value other than Go's zero value. */
+  isSet(name: string): boolean {
+    return isSet(this.#take(name));
   }
 
   /** A refusal in the name of this operation. */

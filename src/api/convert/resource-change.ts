@@ -1,8 +1,25 @@
 /** The body of `docker update`: zero and empty are unset, as in docker. */
+import { failure } from "../../lib/errors.ts";
 import type { ResourceChange } from "../container-backend.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { readContainerRestart } from "./host-config.ts";
 import { type Machine, readResources } from "./host-resources.ts";
+
+/** The fields of the request that only container create applies. */
+const fixedFields = [
+  "BlkioDeviceReadBps",
+  "BlkioDeviceReadIOps",
+  "BlkioDeviceWriteBps",
+  "BlkioDeviceWriteIOps",
+  "BlkioWeightDevice",
+  "CgroupParent",
+  "DeviceCgroupRules",
+  "DeviceRequests",
+  "Devices",
+  "Init",
+  "OomKillDisable",
+  "Ulimits",
+];
 
 /** Throws what `docker create` says of the same limits. */
 export function readResourceChange(
@@ -10,6 +27,15 @@ export function readResourceChange(
   machine: Machine,
 ): { readonly change: ResourceChange; readonly warnings: readonly string[] } {
   const fields = GoJsonReader.root(body, "container update", "UpdateConfig");
+  // A swappiness of 0 is a value, and -1 is none.
+  const hasSwappiness = (fields.numberOrNull("MemorySwappiness") ?? -1) !== -1;
+  const fixed = hasSwappiness ? "MemorySwappiness" : fixedFields.find((name) => fields.isSet(name));
+  if (fixed !== undefined) {
+    throw failure(
+      "invalid",
+      `container update: ${fixed} cannot be changed on an existing container; omit the field, or create the container again`,
+    );
+  }
   const hasPolicy = (fields.object("RestartPolicy")?.text("Name") ?? "") !== "";
   const { limits, resources, warnings } = readResources(fields, machine, true);
   const change: ResourceChange = {

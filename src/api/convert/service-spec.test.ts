@@ -197,12 +197,6 @@ const refusals: readonly (readonly [string, Json])[] = [
   ["log driver syslog", task({ LogDriver: { Name: "syslog" } })],
   ["runtime plugin", task({ Runtime: "plugin" })],
   ["plugin tasks", task({ PluginSpec: { Name: "p" } })],
-  [
-    "driver options",
-    task({
-      Networks: [{ Target: "n", DriverOpts: { "com.docker.network.endpoint.ifname": "b" } }],
-    }),
-  ],
 ];
 test.each(refusals)("%s: refused by name", (what, body) => {
   const error = errorOf(() => readServiceSpec(body, "service create"));
@@ -310,6 +304,7 @@ test.each([
       Reservations: { GenericResources: [{ NamedResourceSpec: { Kind: "gpu", Value: "a" } }] },
     },
   }),
+  task({ Resources: { Limits: { MemoryBytes: 2 ** 26 }, SwapBytes: 0, MemorySwappiness: 0 } }),
   { ...task({}), Networks: [{ Target: "n" }] },
 ])("a library reads back what it sent: %j", (body) => {
   expect(writeServiceSpec(readServiceSpec(body, "service create"), false)).toMatchObject(body);

@@ -88,13 +88,17 @@ export function readNetworks(fields: GoJsonReader): readonly NetworkAttachmentSp
 
 function readLimits(resources: GoJsonReader): Limits | null {
   const limits = resources.object("Limits");
-  if (limits === null) return null;
+  const swapBytes = resources.numberOrNull("SwapBytes");
+  const swappiness = resources.numberOrNull("MemorySwappiness");
+  if (limits === null && swapBytes === null && swappiness === null) return null;
   const read = {
-    nanoCpus: limits.number("NanoCPUs"),
-    memoryBytes: limits.number("MemoryBytes"),
-    pids: limits.number("Pids"),
+    nanoCpus: limits?.number("NanoCPUs") ?? 0,
+    memoryBytes: limits?.number("MemoryBytes") ?? 0,
+    pids: limits?.number("Pids") ?? 0,
+    ...(swapBytes !== null && { swapBytes }),
+    ...(swappiness !== null && { swappiness }),
   };
-  limits.done();
+  limits?.done();
   return read;
 }
 
@@ -139,6 +143,8 @@ function writeResources({ limits, reservations, genericReservations }: TaskSpec)
         MemoryBytes: limits.memoryBytes,
         Pids: limits.pids,
       }),
+    SwapBytes: limits?.swapBytes ?? null,
+    MemorySwappiness: limits?.swappiness ?? null,
     Reservations:
       reservations &&
       omitEmpty({

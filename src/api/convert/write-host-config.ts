@@ -1,7 +1,9 @@
 /** `HostConfig` of an inspected container: what its user asked for, so that a client can make the same one again. */
+
 import type { Container } from "../../model/container.ts";
 import { hiddenPathsOf } from "../../model/hidden-paths.ts";
 import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
+import { memorySwapOf, swappinessOf } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import { networkMode, writePortMap } from "./container-networks.ts";
@@ -106,8 +108,8 @@ function writeResources(limits: Container["limits"], host: HostConfig): object {
     DeviceRequests: orNull(host.deviceRequests.map(writeDeviceRequest)),
     MemoryReservation: resources.memoryReservationBytes,
     // Without an own number, swap may double the memory.
-    MemorySwap: resources.memorySwapBytes || 2 * memoryBytes,
-    MemorySwappiness: resources.memorySwappiness,
+    MemorySwap: resources.memorySwapBytes || memorySwapOf(limits),
+    MemorySwappiness: resources.memorySwappiness ?? swappinessOf(limits),
     OomKillDisable: resources.oomKillDisable,
     PidsLimit: limits.pids === 0 ? null : limits.pids,
     CpuCount: 0,

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { acceptWebSocket } from "../../io/host/web-socket.ts";
 import { silentLog } from "../../lib/log.ts";
+import type { Backend } from "../backend.ts";
 import { createApiServer } from "../server.ts";
 import { fakeBackend } from "./fake-backend.ts";
 import { aWorld, now, type World } from "./fake-world.ts";
@@ -27,11 +28,14 @@ export interface Answer {
 }
 
 /** Opens the server; `close` removes everything. */
-export async function serve(world: World = aWorld()): Promise<Served> {
+export async function serve(
+  world: World = aWorld(),
+  adapt: (backend: Backend) => Backend = (backend) => backend,
+): Promise<Served> {
   const folder = mkdtempSync(join(tmpdir(), "shoal-api-"));
   const socketPath = join(folder, "api.sock");
   const server = createApiServer({
-    backend: fakeBackend(world),
+    backend: adapt(fakeBackend(world)),
     log: silentLog,
     acceptWebSocket,
     clock: { now: () => now },

@@ -110,8 +110,13 @@ test.each(["replicated-job", "global-job"] as const)(
           await world.clock.advance(180 * second);
 
           expect(repeats).toEqual([]);
-          const { mode } = world.service("job").spec;
-          const tasks = world.tasks("job");
+          const {
+            spec: { mode },
+            job,
+          } = world.service("job");
+          const tasks = world
+            .tasks("job")
+            .filter(({ jobIteration }) => jobIteration === job?.iteration);
           const done = tasks.filter(({ status }) => status.state === "complete").map(slotKey);
           const wanted = mode.kind === "replicated-job" ? mode.totalCompletions : 3;
           expect(new Set(done).size).toBe(wanted);

@@ -122,9 +122,29 @@ describe("a replicated job", () => {
     expect(completedOf(world)).toHaveLength(2);
     world.updateService("job", specOf(replicated(4, 2), null, 1));
     await world.clock.advance(10 * second);
-    expect(slotsOfCompleted(world)).toEqual([1, 2, 3, 4]);
-    expect(world.tasks("job").every(({ jobIteration }) => jobIteration === 1)).toBe(true);
+    const slotsOfRun = (run: number) =>
+      world.tasks("job").flatMap(({ jobIteration, slot }) => (jobIteration === run ? [slot] : []));
+    expect([slotsOfRun(0).sort(), slotsOfRun(1).sort()]).toEqual([
+      [1, 2],
+      [1, 2, 3, 4],
+    ]);
+    expect(completedOf(world)).toHaveLength(6);
     expect(runs.most).toBe(2);
+  });
+
+  test("keeps the tasks of earlier runs up to the task history limit", async () => {
+    const { world } = start(replicated(1), completes);
+    for (let run = 1; run <= 7; run += 1) {
+      await world.clock.advance(3 * second);
+      world.updateService("job", specOf(replicated(1), null, run));
+    }
+    await world.clock.advance(3 * second);
+    expect(
+      completedOf(world)
+        .map(({ jobIteration }) => jobIteration)
+        .sort(),
+    ).toEqual([3, 4, 5, 6, 7]);
+    expect(world.loop.isIdle()).toBe(true);
   });
 
   test("moves from a drained node and from one that is down", async () => {

@@ -3,6 +3,7 @@ import { type InstantMs, latest } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
+import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import type { Controller, Decision } from "../controller.ts";
@@ -53,19 +54,27 @@ export const globalJobController: Controller = {
 interface Run {
   /** By slot, the task that completed and was told so. */
   readonly completed: ReadonlyMap<string, Task>;
-  /** All other tasks, also those of earlier runs. */
+  /** All other tasks, including those of earlier runs that are not yet history. */
   readonly slots: ReadonlyMap<string, Slot>;
 }
 
-function runOf({ id, job }: Service, view: View): Run {
+function runOf(service: Service, view: View): Run {
+  const { id, job } = service;
   const completed = new Map<string, Task>();
   const others: Task[] = [];
   for (const task of view.table("tasks").by("service", id)) {
+    if (task.desired === "shutdown" && isHistory(task, service, view)) continue;
     const isDone = task.status.state === "complete" && task.desired === "shutdown";
     if (isDone && task.jobIteration === job?.iteration) completed.set(slotKey(task), task);
     else others.push(task);
   }
   return { completed, slots: slotsAmong(others) };
+}
+
+/** Whether a task of an earlier run is kept, with its logs, until the task history limit removes it. */
+function isHistory(task: Task, { job }: Service, view: View): boolean {
+  if (task.jobIteration === job?.iteration || !isTerminal(task.status.state)) return false;
+  return task.nodeId !== null && view.table("nodes").get(task.nodeId) !== undefined;
 }
 
 /** When the present run of a job ended; null while there is work left. */
@@ -93,14 +102,14 @@ function contextOf(service: Service, view: View, now: InstantMs, random: Random)
   return { service, view, now, random, out: new DecisionBuilder(), isDirty: () => false };
 }
 
-/** Tells the tasks of earlier runs to go. True when there were some: their change brings the job here again. */
+/** Removes the unfinished tasks of earlier runs. Returns true if it changed a task, which triggers another reconciliation. */
 function dropEarlierRuns(context: ReconcileContext, { slots }: Run): boolean {
-  const { service, now, out } = context;
+  const { service, view, now, out } = context;
   let found = false;
   for (const slot of slots.values()) {
     for (const task of slot.tasks) {
       if (task.jobIteration === service.job?.iteration || task.desired === "remove") continue;
-      out.add([desire(task, "remove", now)]);
+      out.add([desire(task, isHistory(task, service, view) ? "shutdown" : "remove", now)]);
       found = true;
     }
   }

@@ -101,7 +101,8 @@ function trim(slot: Slot, service: Service, view: View): Action[] {
     let surplus = kept.length - limit;
     for (const task of kept) {
       if (surplus <= 0) break;
-      if (isLive(task) || task === pinned || !isEnded(task) || tellsTheEnd(task, slot)) continue;
+      if (isLive(task) || task === pinned || !isEnded(task) || tellsTheEnd(task, slot, service))
+        continue;
       doomed.push(task);
       surplus -= 1;
     }
@@ -110,17 +111,20 @@ function trim(slot: Slot, service: Service, view: View): Action[] {
 }
 
 /** Without this row its slot would look as if it had never been run, and would be run again. */
-function tellsTheEnd(task: Task, slot: Slot): boolean {
-  if (task.jobIteration !== undefined && task.status.state === "complete") return true;
+function tellsTheEnd(task: Task, slot: Slot, { job }: Service): boolean {
+  if (job !== undefined && task.jobIteration === job.iteration && task.status.state === "complete")
+    return true;
   return slot.live.length === 0 && task === slot.newest;
 }
 
 /** How many tasks a slot may have, live ones included; negative keeps all. Counting restarts needs one more than are allowed. */
 function historyLimit(service: Service, view: View): number {
   const attempts = attemptsOf(service);
-  if (attempts > 0) return attempts + 1;
+  if (attempts > 0 && service.job === undefined) return attempts + 1;
   const [cluster] = view.table("clusters").by("name", "default");
-  return cluster?.spec.taskHistoryLimit ?? defaultTaskHistoryLimit;
+  const limit = cluster?.spec.taskHistoryLimit ?? defaultTaskHistoryLimit;
+  // The history of a job also holds its earlier runs.
+  return attempts > 0 && limit >= 0 ? Math.max(limit, attempts + 1) : limit;
 }
 
 function attemptsOf(service: Service): number {

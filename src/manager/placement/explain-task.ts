@@ -1,10 +1,13 @@
 /** Why a task is where it is, or what it waits for, for `shoal service explain`. */
 import type { InstantMs } from "../../lib/clock.ts";
-import type { Task } from "../../model/task.ts";
+import { isJob } from "../../model/service.ts";
+import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { type NodeVerdict, verdictsOn } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
 import { dependencyWait } from "../orchestrator/dependencies.ts";
+import { isFinished } from "../orchestrator/restart.ts";
+import { slotOf } from "../orchestrator/slots.ts";
 import { nodeViewsWithout } from "./node-views.ts";
 
 export interface TaskReasons {
@@ -20,7 +23,27 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
   const nodes = isTerminal(task.status.state)
     ? []
     : verdictsOn(task, nodeViewsWithout(view, now, task.id));
-  return { reason: reasonOf(view, task, now), since: task.status.at, nodes };
+  const reason = [reasonOf(view, task, now), ...whyNotReplaced(view, task)].join("; ");
+  return { reason, since: task.status.at, nodes };
+}
+
+/** Returns why the restart policy leaves the slot of this task empty, if it does. */
+function whyNotReplaced(view: View, task: Task): string[] {
+  const service = view.table("services").get(task.serviceId);
+  if (service === undefined || task.desired !== "shutdown") return [];
+  // A task that completed needs no replacement, unless its policy always restarts it.
+  const { condition = "any", maxAttempts } = task.spec.restart ?? {};
+  if (task.status.state === "complete" && (condition !== "any" || isJob(service.spec))) return [];
+  const key = slotKey(task);
+  const slot = slotOf(key, [...view.table("tasks").by("slot", `${service.id}/${key}`)]);
+  if (slot.newest?.id !== task.id || !isFinished(slot)) return [];
+  const cause =
+    condition === "none"
+      ? "the restart condition is none"
+      : `its restart attempts are used up (--restart-max-attempts ${maxAttempts}; a task that is lost with its node also counts)`;
+  return [
+    `it is not replaced because ${cause}. Run "docker service update --force ${service.spec.name}" to start a new task`,
+  ];
 }
 
 function reasonOf(view: View, task: Task, now: InstantMs): string {
