@@ -66,6 +66,6 @@ function namespaceOf(
     throw failure("conflict", `Container ${id} is restarting, wait until the container is running`);
   }
   // The status codes are dockerd's, which differ between the namespaces.
-  if (owner.state !== "running") throw failure(kind === "net" ? "conflict" : "internal", whyNot);
+  if (owner.state !== "running") throw failure(kind === "pid" ? "internal" : "conflict", whyNot);
   return `/proc/${owner.pid}/ns/${kind}`;
 }
