@@ -12,17 +12,19 @@ export interface Comparison {
 
 /** `history` holds the commands of the scenario so far. The last one produced the facts. */
 export function compare(history: readonly string[], shoal: Facts, dockerd: Facts): Comparison {
-  const sameExit = shoal.get("exit") === dockerd.get("exit");
+  const exit = (facts: Facts): string => `${facts.get("exit")} ${facts.get("stderr") ?? ""}`.trim();
   // When the exit codes differ, the differences in output follow from that.
-  const keys = sameExit ? new Set([...shoal.keys(), ...dockerd.keys()]) : ["exit"];
+  const candidates: Difference[] =
+    shoal.get("exit") === dockerd.get("exit")
+      ? [...new Set([...shoal.keys(), ...dockerd.keys()])].map((key) => ({
+          key,
+          shoal: shoal.get(key) ?? absent,
+          dockerd: dockerd.get(key) ?? absent,
+        }))
+      : [{ key: "exit", shoal: exit(shoal), dockerd: exit(dockerd) }];
   const unlisted: Difference[] = [];
   const listed: Intended[] = [];
-  for (const key of keys) {
-    const difference = {
-      key,
-      shoal: shoal.get(key) ?? absent,
-      dockerd: dockerd.get(key) ?? absent,
-    };
+  for (const difference of candidates) {
     if (difference.shoal === difference.dockerd) continue;
     const entry = intended.find(({ rules }) =>
       rules.some((rule) => applies(rule, difference, history)),

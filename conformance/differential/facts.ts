@@ -50,7 +50,7 @@ const errorPhrases = [
   /not a directory/,
   /permission denied/,
   /read-only/,
-  /unable to find (user|group)/,
+  /unable to find (user|group|entry)/,
 ];
 
 const engineError = /^(docker: )?Error( response from daemon)?:|^OCI runtime /m;
@@ -85,7 +85,9 @@ function flatten(value: unknown, path: string, facts: Map<string, string>): void
     typeof item === "object" && item !== null;
   const entries = isObject(value) ? Object.entries(value) : [];
   if (entries.length === 0 || (Array.isArray(value) && !value.some(isObject))) {
-    facts.set(path, arbitrary.test(path) && value ? "<set>" : JSON.stringify(value));
+    // The docker command sends binds in random order.
+    const ordered = path === "HostConfig.Binds" && Array.isArray(value) ? value.toSorted() : value;
+    facts.set(path, arbitrary.test(path) && value ? "<set>" : JSON.stringify(ordered));
     return;
   }
   for (const [key, item] of entries) {

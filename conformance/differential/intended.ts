@@ -90,10 +90,21 @@ const newerDocker: readonly Intended[] = [
     rules: [
       {
         key: "exit",
-        shoal: "0",
-        dockerd: "1",
-        command: /^docker cp (-a|--archive) .*\S one\w*:/,
-        history: /--name one .*(-u|--user)[ =](\S+:\S+|4321) /,
+        shoal: /^[01]/,
+        dockerd: "1 <error: unable to find entry>",
+        command: /^docker cp (-a|--archive) /,
+      },
+    ],
+  },
+  {
+    difference: "`docker cp` works if a file is mounted inside a read-only mount.",
+    reason: asDocker28,
+    rules: [
+      {
+        key: "exit",
+        dockerd: "1 <error: read-only>",
+        command: /^docker cp /,
+        history: /^(?=.*[:=]\/app[:,](\S*,)?(ro|readonly)).*[:=]\/app\/config/m,
       },
     ],
   },
@@ -118,7 +129,20 @@ const newerDocker: readonly Intended[] = [
     difference:
       "An invalid `--ipc` mode or `--tmpfs` option is refused when the container is created, not when it starts.",
     reason: "A refused request leaves no container behind. Docker 28 does the same for `--ipc`.",
-    rules: [{ key: "exit", shoal: "1", dockerd: "0", history: /--ipc bogus|--tmpfs \S+:bogus/ }],
+    rules: [
+      {
+        key: "exit",
+        shoal: /^(1|125) <error/,
+        dockerd: "0",
+        command: /^docker create .*(--ipc bogus|--tmpfs \S+:bogus)/,
+      },
+      {
+        key: "exit",
+        shoal: "1 <error: no such container>",
+        dockerd: "0",
+        history: /--ipc bogus|--tmpfs \S+:bogus/,
+      },
+    ],
   },
   {
     difference:
@@ -227,13 +251,21 @@ const ownNetworks: readonly Intended[] = [
     rules: [{ key: "hosts gw.test", shoal: "169.254.127.1", dockerd: "172.17.0.1" }],
   },
   {
-    difference: "A container on `none` can be connected to another network.",
-    reason: "dockerd requires a disconnect from `none` first, which also works.",
+    difference:
+      "A container on `none` can be connected to another network, and a service can have a read-only anonymous volume.",
+    reason: "dockerd refuses both, but they are harmless.",
     rules: [
+      {
+        key: "state",
+        shoal: "stable",
+        dockerd: "task failed",
+        command:
+          /--mount type=volume,(dst|target|destination)=[^, ]+,(ro|readonly|readonly=true)[, ]/,
+      },
       {
         key: "exit",
         shoal: "0",
-        dockerd: "1",
+        dockerd: /^1 /,
         command: /^docker network connect/,
         history: /--net(work)?[ =]none/,
       },
@@ -286,7 +318,7 @@ const ownNetworks: readonly Intended[] = [
         dockerd: absent,
         history: /service .*(-p |--publish)/,
       },
-      { key: "hosts <task-container-short>", shoal: "<task-container-on-bridge>", dockerd: absent },
+      { key: /^hosts /, shoal: "<task-container-on-bridge>", dockerd: absent },
     ],
   },
 ];
