@@ -31,6 +31,16 @@ export interface EndpointConfig {
 export function byGatewayPriority(endpoints: readonly EndpointConfig[]): readonly EndpointConfig[] {
   return endpoints.toSorted(({ gatewayPriority: a = 0 }, { gatewayPriority: b = 0 }) => b - a);
 }
+
+/** Orders endpoints as Docker does to choose the default route: by priority, then local before overlay networks, then by name. */
+export function inGatewayOrder(
+  endpoints: readonly EndpointConfig[],
+  isLocal: (endpoint: EndpointConfig) => boolean,
+): readonly EndpointConfig[] {
+  const byName = endpoints.toSorted((a, b) => (a.networkName < b.networkName ? -1 : 1));
+  return byGatewayPriority(byName.toSorted((a, b) => Number(isLocal(b)) - Number(isLocal(a))));
+}
+
 /** A device of the node in the container. */
 export interface DeviceMapping {
   readonly pathOnHost: string;

@@ -195,7 +195,8 @@ test("a running container goes on another network, and gets out by it when it le
     return networks.map(({ interfaceName, networkName }) => `${interfaceName} ${networkName}`);
   };
   expect(await change([onBridge])).toEqual(["eth0 bridge"]);
-  expect(await change([onBridge, onBack])).toEqual(["eth0 bridge", "eth1 back"]);
+  const preferred = { ...onBridge, gatewayPriority: 1 };
+  expect(await change([preferred, onBack])).toEqual(["eth0 bridge", "eth1 back"]);
   expect(ops().at(-1)).toMatchObject({ op: "endpoint-add", name: "eth1", gateway: null });
   expect(await change([onBack])).toEqual(["eth1 back"]);
   expect(ops().slice(-2)).toMatchObject([

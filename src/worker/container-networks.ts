@@ -7,7 +7,7 @@ import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
 import { planInterfaces } from "../model/endpoint-options.ts";
 import type { EngineEvent } from "../model/event.ts";
-import type { EndpointConfig, HostConfig } from "../model/host-config.ts";
+import { type EndpointConfig, type HostConfig, inGatewayOrder } from "../model/host-config.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { Attachment } from "../model/task.ts";
 import { type Ipv6Subnet, ipv6On, ipv6Problem } from "../overlay-net/ipv6.ts";
@@ -257,7 +257,8 @@ export class UserContainerNetworks implements ContainerNetworks {
       spec.sysctls,
       had.map(({ interfaceName }) => interfaceName),
     );
-    return endpoints.map((endpoint) => {
+    const isLocal = ({ networkId }: EndpointConfig) => this.#findLocal(networkId) !== undefined;
+    return inGatewayOrder(endpoints, isLocal).map((endpoint) => {
       const known = knownOf(endpoint);
       if (known !== undefined) return known;
       const attachment = given.get(endpoint.networkId) ?? this.#takeLocal(id, endpoint);

@@ -156,10 +156,18 @@ pub fn add_address<A: Address>(index: u32, cidr: Cidr<A>, peer: A) -> Message {
     // Others need not be asked whether they have it.
     let flags = if A::IS_IPV6 { libc::IFA_F_NODAD } else { 0 };
     let put = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
-    Message::new(nl::RTM_NEWADDR, put, &fixed)
+    let message = Message::new(nl::RTM_NEWADDR, put, &fixed)
         .u32(nl::IFA_FLAGS, flags)
         .attribute(nl::IFA_LOCAL, &octets(cidr.address))
-        .attribute(nl::IFA_ADDRESS, &octets(peer))
+        .attribute(nl::IFA_ADDRESS, &octets(peer));
+    // Programs that discover services read the broadcast address. A /31 or /32 subnet has none.
+    match <[u8; 4]>::try_from(&octets(cidr.address)[..]) {
+        Ok(address) if peer == cidr.address && cidr.prefix_length < 31 => {
+            let broadcast = u32::from_be_bytes(address) | (u32::MAX >> cidr.prefix_length);
+            message.attribute(nl::IFA_BROADCAST, &broadcast.to_be_bytes())
+        }
+        _ => message,
+    }
 }
 
 /// Takes an address from a link; nothing to do when it is gone.
