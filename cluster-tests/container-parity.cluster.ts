@@ -93,3 +93,120 @@ test("a directory as the command fails with the words that clients map to exit c
   expect(code).toBe(126);
   expect(err).toContain("is a directory: permission denied");
 });
+
+describe("networks", () => {
+  beforeAll(async () => {
+    await node.docker("network", "create", "--subnet", "172.30.1.0/24", "front");
+    await node.docker("network", "create", "--subnet", "172.30.2.0/24", "back");
+    await node.docker(
+      "run",
+      "-d",
+      "--name",
+      "routed",
+      "--network",
+      "front",
+      "busybox",
+      "sleep",
+      "999",
+    );
+  });
+
+  test("an interface has the broadcast address of its subnet", async () => {
+    expect(await node.docker("exec", "routed", "ip", "address")).toContain("/24 brd 172.30.1.255 ");
+  });
+
+  test("the default route uses the network whose name sorts first", async () => {
+    const route = async () =>
+      (await node.docker("exec", "routed", "ip", "route")).split("\n")[0]?.trim();
+    await node.docker("network", "connect", "back", "routed");
+    expect(await route()).toBe("default via 172.30.2.1 dev eth1");
+    await node.docker("restart", "-t", "0", "routed");
+    expect(await route()).toBe("default via 172.30.2.1 dev eth1");
+    await node.docker("network", "disconnect", "back", "routed");
+    expect(await route()).toBe("default via 172.30.1.1 dev eth0");
+  });
+});
+
+test("an exec gets the link variables, including those of the linked image", async () => {
+  await node.docker("run", "-d", "--name", "db", "localhost/app", "sleep", "999");
+  await node.docker(
+    "run",
+    "-d",
+    "--name",
+    "client",
+    "--link",
+    "db:peer",
+    "busybox",
+    "sleep",
+    "999",
+  );
+  const script = 'echo "$PEER_PORT $PEER_ENV_STAGE"';
+  expect(await node.docker("exec", "client", "sh", "-c", script)).toMatch(/^tcp:\S+:80 image$/);
+  await node.docker("kill", "db");
+  await node.docker("wait", "db");
+  expect(await node.docker("exec", "client", "sh", "-c", script)).toBe("");
+});
+
+test("with --uts host the kernel has the node's host name, and the container keeps its own", async () => {
+  const seen = await run("uts", ["--uts", "host"], "busybox", 'echo "$(hostname) $HOSTNAME"');
+  expect(seen).toBe(`${node.name} ${String(await inspect("uts", "Id")).slice(0, 12)}`);
+});
+
+describe("inspect", () => {
+  beforeAll(async () => {
+    const mounts = [
+      "--mount",
+      "type=volume,dst=/own/,consistency=cached",
+      "-v",
+      "data:/store",
+      "-v",
+      "/plain",
+      "--tmpfs",
+      "/scratch/",
+    ];
+    await run(
+      "options",
+      [...mounts, "-w", "/tmp/", "--log-driver", "none"],
+      "localhost/app",
+      "true",
+    );
+    await run("plain", ["--volumes-from", "options"], "busybox", "true");
+    await node.init();
+    await node.docker(
+      "service",
+      "create",
+      "-d",
+      "--no-resolve-image",
+      "--name",
+      "web",
+      "localhost/app",
+      "sleep",
+      "999",
+    );
+    await node.converged("web", 1);
+    task = await node.docker("ps", "-q", "-f", "name=web.1");
+  });
+  let task = "";
+  const modes = (expected: Record<string, string>) =>
+    expect.arrayContaining(
+      Object.entries(expected).map(([Destination, Mode]) =>
+        expect.objectContaining({ Destination, Mode }),
+      ),
+    );
+
+  test.each([
+    ["options", "HostConfig.Mounts", [{ Type: "volume", Target: "/own/", Consistency: "cached" }]],
+    ["options", "HostConfig.Tmpfs", { "/scratch/": "" }],
+    ["options", "Config.Volumes", { "/store": {}, "/plain": {} }],
+    ["options", "Mounts", modes({ "/own": "z", "/store": "z", "/plain": "" })],
+    ["options", "Config.WorkingDir", "/tmp"],
+    ["options", "HostsPath", expect.stringMatching(/\/hosts$/)],
+    ["plain", "Mounts", modes({ "/store": "" })],
+    ["plain", "Config.Env", null],
+    ["task", "Config.ExposedPorts", { "53/udp": {}, "80/tcp": {} }],
+    ["task", "NetworkSettings.Ports", { "53/udp": null, "80/tcp": null }],
+    ["task", "HostConfig.Devices", null],
+  ])("of %s has dockerd's %s", async (name, field, expected) => {
+    expect(await inspect(name === "task" ? task : name, field)).toEqual(expected);
+  });
+});

@@ -104,16 +104,16 @@ export class ContainerCreator {
     readonly spec: ContainerSpec;
     readonly inherited: readonly Mount[];
   }> {
-    const { context, table, networks } = this.#options;
+    const { table, networks } = this.#options;
     const joined = withJoinedIds(host, table.containers());
     const endpoints = await networks.resolve(host.endpoints, { allowMissing: true });
     const containers = table.containers();
     const owner = containers.find(({ id }) => id === joinedId(joined.networkMode));
-    const hostname = owner?.hostname ?? (host.utsMode === "host" ? context.host.hostname() : null);
+
     const { own, inherited } = withInherited(host.volumesFrom, spec.mounts, containers);
     return {
       host: resolveLinks({ ...joined, endpoints }, containers),
-      spec: { ...spec, mounts: own, hostname: hostname ?? spec.hostname },
+      spec: { ...spec, mounts: own, hostname: owner?.hostname ?? spec.hostname },
       inherited,
     };
   }

@@ -1,4 +1,5 @@
 /** From a request to a container: what it needs is found or refused, its record and its files are made. */
+import { posix } from "node:path";
 import { platformProblem } from "../image/config.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -136,7 +137,7 @@ export function containerOf(
     createdAt: clock.now(),
     ...argumentsOf(image.config, spec),
     env: settingsOf(spec.env, image.config.env),
-    workingDir: spec.dir || image.config.workingDir,
+    workingDir: spec.dir ? posix.resolve("/", spec.dir) : image.config.workingDir,
     user: spec.user ?? image.config.user,
     hostname,
     stopSignal: stopSignalOf(spec, image),
@@ -162,6 +163,8 @@ export function containerOf(
     exitCode: 0,
     oomKilled: false,
     error: "",
+    directory: records.directoryOf(request.id),
+    declared: { exposedPorts: image.config.exposedPorts, volumes: image.config.volumes },
     logPath: keepsLog ? `${records.directoryOf(request.id)}/${request.id}-json.log` : "",
     logDriver: {
       name: request.logDriver?.name || "json-file",

@@ -14,6 +14,7 @@ import { capabilitiesOf, containerCapabilities } from "./capabilities.ts";
 import { findByReference } from "./container-lookup.ts";
 import type { HostFacts } from "./container-records.ts";
 import type { ContainerTable } from "./container-table.ts";
+import { linkVariables } from "./links.ts";
 import { type NativeCore, NativeError } from "./native-core.ts";
 import { mergedEnvironment, ociProcess } from "./oci-process.ts";
 import { cannotBeRun } from "./start-failure.ts";
@@ -169,11 +170,12 @@ export class Execs implements ExecBackend {
     const { terminal, env, privileged } = request;
     const user = await userOf(container, request.user);
     const { hostname, spec, host: options } = container;
+    const linked = linkVariables(container, this.#options.table.containers());
     return ociProcess({
       spec: container.spec,
       user,
       args: request.command,
-      env: mergedEnvironment([container.env, env], { hostname, home: user.home, terminal }),
+      env: mergedEnvironment([linked, container.env, env], { hostname, home: user.home, terminal }),
       cwd: request.workingDir || container.workingDir,
       terminal,
       capabilities: privileged ? capabilitiesOf(["ALL"], []) : containerCapabilities(spec, options),

@@ -8,7 +8,7 @@ import { withLinks } from "./links.ts";
 const { container: spec } = aTaskSpec();
 const database = {
   ...{ id: "d1", name: "db1", hostname: "d1host", state: "running" },
-  spec: { ...spec, env: ["USER=me"] },
+  env: ["USER=me"],
   host: aHostConfig({ exposedPorts: ["5432/tcp"] }),
   networks: [{ networkId: "b", address: "172.17.0.2" }],
 } as unknown as Container;

@@ -2,7 +2,7 @@
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { HostConfig } from "../model/host-config.ts";
-import { withLinkTargets } from "../model/links.ts";
+import { legacyLinks, withLinkTargets } from "../model/links.ts";
 import { findByReference } from "./container-lookup.ts";
 
 /** The container as it starts, with what its links add. Throws in docker's words when one of them leads nowhere. */
@@ -40,6 +40,19 @@ export function withLinks(container: Container, containers: readonly Container[]
   };
 }
 
+/** Returns the link variables for an exec. Links to containers that are not running are left out. */
+export function linkVariables(
+  container: Container,
+  containers: readonly Container[],
+): readonly string[] {
+  return legacyLinks(container).flatMap(({ target, alias }) => {
+    const other = containers.find(({ name, state }) => name === target && state === "running");
+    const network = other?.networks.find(({ networkName }) => networkName === "bridge");
+    if (other === undefined || network === undefined) return [];
+    return variablesOf(alias, `/${container.name}/${alias}`, network.address, other);
+  });
+}
+
 /** Returns the configuration with each legacy link leading to its container's name. Throws if a link cannot work. */
 export function resolveLinks(host: HostConfig, containers: readonly Container[]): HostConfig {
   return withLinkTargets(host, (reference) => {
@@ -71,10 +84,16 @@ function variablesOf(
   alias: string,
   path: string,
   address: string,
-  { host, spec }: Container,
+  { host, env }: Container,
 ): readonly string[] {
   const prefix = alias.replaceAll("-", "_").toUpperCase();
-  const ports = (host?.exposedPorts ?? []).map((text) => text.split("/") as [string, string]);
+  // The lowest TCP port comes first, because `ALIAS_PORT` names it.
+  const ports = (host?.exposedPorts ?? [])
+    .map((text) => text.split("/") as [string, string])
+    .toSorted(
+      ([a, one], [b, other]) =>
+        Number(other === "tcp") - Number(one === "tcp") || Number(a) - Number(b),
+    );
   const [first] = ports;
   return [
     ...(first === undefined ? [] : [`${prefix}_PORT=${first[1]}://${address}:${first[0]}`]),
@@ -88,6 +107,6 @@ function variablesOf(
       ];
     }),
     `${prefix}_NAME=${path}`,
-    ...spec.env.filter((entry) => entry.includes("=")).map((entry) => `${prefix}_ENV_${entry}`),
+    ...env.filter((entry) => entry.includes("=")).map((entry) => `${prefix}_ENV_${entry}`),
   ];
 }

@@ -28,6 +28,7 @@ export function withCurrentPaths(
 ): Container {
   return {
     ...container,
+    directory,
     logPath: container.logPath === "" ? "" : `${directory}/${container.id}-json.log`,
     mounts: container.mounts.map((mount) =>
       mount.kind === "volume" && mount.source !== null

@@ -1,13 +1,13 @@
 /** Configuration of an image that is made of a container: the container's own, with what the request gives over it (moby daemon/commit.go). */
 import { withVariables } from "../build/configure.ts";
 import type { Container } from "../model/container.ts";
+import { declaredVolumes } from "../model/declared-volumes.ts";
 import type { ImageConfig } from "../model/image.ts";
 import { applyChanges } from "./changes.ts";
 
 /** The settings that a container runs with, as an image's configuration. Instructions for builds (ONBUILD) end with the image that had them. */
 export function containerRun(container: Container, image: ImageConfig): ImageConfig {
-  const { spec, host, mounts } = container;
-  const ownVolumes = mounts.filter(({ isAnonymous }) => isAnonymous).map(({ target }) => target);
+  const { spec, host } = container;
   return {
     ...image,
     // A name without a value is kept, because it unsets a variable of the base image.
@@ -19,7 +19,7 @@ export function containerRun(container: Container, image: ImageConfig): ImageCon
     labels: container.labels,
     stopSignal: spec.stopSignal ?? image.stopSignal,
     exposedPorts: union(image.exposedPorts, host?.exposedPorts ?? []),
-    volumes: union(image.volumes, ownVolumes),
+    volumes: union(image.volumes, declaredVolumes(container)),
     health: container.healthcheck,
     onBuild: [],
   };

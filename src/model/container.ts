@@ -67,6 +67,13 @@ export interface Container {
   /** Why it could not start; empty otherwise. */
   readonly error: string;
   readonly logPath: string;
+  /** Directory of its own files, such as `hosts`. Absent: the directory of `logPath`. */
+  readonly directory?: string;
+  /** The ports and volumes that its image declares. Absent: none. */
+  readonly declared?: {
+    readonly exposedPorts: readonly string[];
+    readonly volumes: readonly string[];
+  };
   readonly logDriver: { readonly name: string; readonly options: Readonly<Record<string, string>> };
   readonly networks: readonly {
     readonly networkId: string;

@@ -21,6 +21,8 @@ export interface Mount {
   readonly tmpfsOptions?: readonly string[];
   /** Bind only: a source that is not there is made, as a directory. */
   readonly createSource: boolean;
+  /** How a container's request spelled it, for inspect. Absent for `Binds`, `Volumes` and tasks. */
+  readonly written?: { readonly target: string; readonly consistency: string };
   /** Bind only: mounts below the source are left out. */
   readonly nonRecursive: boolean;
   /** Bind only: with `readOnly`, mounts below the source can be written as they are; absent: false. */

@@ -124,14 +124,21 @@ function volumeOptions({ copy }: Modes, driver: string): VolumeOptions | null {
 function readContainerMount(fields: GoJsonReader): Mount {
   const type = fields.text("Type");
   if (!knownTypes.includes(type)) throw wrongMount(type, "mount type unknown");
-  return checked(readMount(fields));
+  const written = { target: fields.text("Target"), consistency: fields.text("Consistency") };
+  return { ...checked(readMount(fields)), written };
 }
 
 function readTmpfs(target: string, text: string): Mount {
   const options = text === "" ? [] : text.split(",");
   mergeTmpfsOptions(options);
   requireTarget(target);
-  return { ...plainMount, kind: "tmpfs", target: posix.resolve(target), tmpfsOptions: options };
+  return {
+    ...plainMount,
+    kind: "tmpfs",
+    target: posix.resolve(target),
+    tmpfsOptions: options,
+    written: { target, consistency: "" },
+  };
 }
 
 /** The mount with its target in its one spelling. */

@@ -77,10 +77,18 @@ function openPorts({ networks, ports = [] }: Container): readonly PublishedPort[
 }
 
 /** Exposed ports that no port of the node leads to; a container without networks has none. */
-function onlyExposed({ host, ports = [] }: Container): readonly string[] {
-  if (host === undefined || host.endpoints.length === 0) return [];
+function onlyExposed(container: Container): readonly string[] {
+  const { host, networks, ports = [] } = container;
+  if ((host?.endpoints ?? networks).length === 0) return [];
   const published = new Set(ports.map(({ protocol, target }) => `${target}/${protocol}`));
-  return host.exposedPorts.filter((port) => !published.has(port));
+  return exposedPortsOf(container).filter((port) => !published.has(port));
+}
+
+/** Returns the exposed ports. A task exposes those of its image and those that it publishes in host mode. */
+export function exposedPortsOf({ host, declared, ports = [] }: Container): readonly string[] {
+  if (host !== undefined) return host.exposedPorts;
+  const published = ports.map(({ protocol, target }) => `${target}/${protocol}`);
+  return [...new Set([...published, ...(declared?.exposedPorts ?? [])])];
 }
 
 /** Ids of the networks that are this node's alone, by their names. */
@@ -188,14 +196,20 @@ export function writeEndpoints(
 /** The part of an endpoint that its user chose, and the names that come of it. */
 function writeAsked(
   { id, name, hostname, host }: Container,
-  { networkId, networkName, mac, aliases }: Container["networks"][number],
+  { networkId, networkName, mac, aliases, address: allocated, ipv6 }: Container["networks"][number],
 ): object {
   const asked = host?.endpoints.find(
     (endpoint) => endpoint.networkId === networkId && endpoint.networkName === networkName,
   );
   const dnsNames = [...new Set([name, ...(asked?.aliases ?? aliases), id.slice(0, 12), hostname])];
   if (asked === undefined) {
-    return { IPAMConfig: {}, Aliases: aliases, MacAddress: mac, DNSNames: dnsNames };
+    // A task gets its address from a manager, except on the default network. Its aliases belong to its service.
+    if (networkName === defaultNetwork) return { MacAddress: mac };
+    const IPAMConfig = {
+      IPv4Address: allocated,
+      ...(ipv6 !== undefined && { IPv6Address: ipv6.address }),
+    };
+    return { IPAMConfig, MacAddress: mac, DNSNames: dnsNames };
   }
   const { address, driverOptions, gatewayPriority = 0, ipv6Address, links } = asked;
   const wishes = {

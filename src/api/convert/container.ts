@@ -1,9 +1,12 @@
 /** Containers as `docker ps` and `docker inspect` show them. */
+import { posix } from "node:path";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
+import { declaredVolumes, isVolumesEntry } from "../../model/declared-volumes.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import {
   configuredMac,
+  exposedPortsOf,
   type NodeNetworkIds,
   networkMode,
   writeEndpoints,
@@ -51,8 +54,7 @@ export function writeContainer(
   execIds: readonly string[],
   networkIds: NodeNetworkIds,
 ): object {
-  // The container's own files lie beside its log.
-  const directory = container.logPath.replace(/\/[^/]*$/, "");
+  const directory = container.directory ?? container.logPath.replace(/\/[^/]*$/, "");
   const own = (name: string) => (directory === "" ? "" : `${directory}/${name}`);
   const [path = "", ...args] = [...container.entrypoint, ...container.args];
   return {
@@ -94,7 +96,7 @@ function writeConfig(container: Container): object {
   const { host, spec, entrypoint, args } = container;
   // Docker's own is told by nobody.
   const stopSignal = spec.stopSignal || container.stopSignal.replace(/^SIGTERM$/, "");
-  const volumes = container.mounts.filter(({ isAnonymous }) => isAnonymous);
+  const volumes = declaredVolumes(container);
   const set = (names: readonly string[]) => Object.fromEntries(names.map((name) => [name, {}]));
   return {
     Hostname: container.hostname,
@@ -103,42 +105,51 @@ function writeConfig(container: Container): object {
     AttachStdin: host?.attachStdin ?? false,
     AttachStdout: host?.attachStdout ?? false,
     AttachStderr: host?.attachStderr ?? false,
-    ...omitEmpty({ ExposedPorts: set(host?.exposedPorts ?? []) }),
+    ...omitEmpty({ ExposedPorts: set(exposedPortsOf(container)) }),
     Tty: spec.tty,
     OpenStdin: spec.openStdin,
     StdinOnce: host?.stdinOnce ?? false,
-    Env: container.env,
+    Env: container.env.length === 0 ? null : container.env,
     Cmd: args.length === 0 ? null : args,
     ...(container.healthcheck !== null && { Healthcheck: writeHealth(container.healthcheck) }),
     Image: container.imageRef,
-    Volumes: volumes.length === 0 ? null : set(volumes.map(({ target }) => target)),
+    Volumes: volumes.length === 0 ? null : set(volumes),
     WorkingDir: container.workingDir,
     Entrypoint: entrypoint.length === 0 ? null : entrypoint,
     ...omitEmpty({ MacAddress: configuredMac(container) }),
     OnBuild: null,
     Labels: container.labels,
     ...omitEmpty({ StopSignal: stopSignal }),
-    ...(spec.stopGraceNs !== null && { StopTimeout: container.stopTimeoutSeconds }),
+    ...(host !== undefined &&
+      spec.stopGraceNs !== null && { StopTimeout: container.stopTimeoutSeconds }),
   };
 }
 
 /** A tmpfs of `--tmpfs` is told in HostConfig only, as in docker. */
-function writeMountPoints({ mounts, host }: Container): readonly object[] {
+function writeMountPoints(container: Container): readonly object[] {
+  const { mounts, host, spec } = container;
   const modes = bindModes(host?.binds ?? []);
+  // Docker gives the SELinux mode `z` to the volumes of `Binds` and `Mounts`.
+  const labeled = new Set(
+    spec.mounts
+      .filter((mount) => mount.kind === "volume" && !isVolumesEntry(container, mount))
+      .map(({ target }) => target),
+  );
   return mounts
     .filter((mount) => !isTmpfsOption(mount))
-    .map((mount) => writeMountPoint(mount, modes.get(mount.target) ?? ""));
+    .map((mount) =>
+      writeMountPoint(mount, modes.get(mount.target) || (labeled.has(mount.target) ? "z" : "")),
+    );
 }
 
 function writeMountPoint(mount: MountPoint, mode: string): object {
-  const { kind, source, target, readOnly, propagation, hostPath, isAnonymous } = mount;
+  const { kind, source, target, readOnly, propagation, hostPath } = mount;
   return {
     Type: kind,
     ...(kind === "volume" && { Name: source, Driver: "local" }),
-    Source: hostPath ?? source ?? "",
-    Destination: target,
-    // Docker marks every volume with a name as shared among SELinux labels.
-    Mode: mode || (kind === "volume" && !isAnonymous ? "z" : ""),
+    Source: hostPath ?? (source === null ? "" : posix.resolve("/", source)),
+    Destination: posix.resolve("/", target),
+    Mode: mode,
     RW: !readOnly,
     Propagation: kind === "bind" ? (propagation ?? "rprivate") : "",
   };

@@ -25,8 +25,9 @@ export function writeMount(mount: Mount): object {
   return omitEmpty({
     Type: mount.kind,
     Source: mount.source,
-    Target: mount.target,
+    Target: mount.written?.target ?? mount.target,
     ReadOnly: mount.readOnly,
+    Consistency: mount.written?.consistency,
     BindOptions: omitEmpty({
       Propagation: mount.propagation,
       NonRecursive: mount.nonRecursive,

@@ -1,6 +1,7 @@
 /** `HostConfig` of an inspected container: what its user asked for, so that a client can make the same one again. */
 
 import type { Container } from "../../model/container.ts";
+import { isVolumesEntry } from "../../model/declared-volumes.ts";
 import { hiddenPathsOf } from "../../model/hidden-paths.ts";
 import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
 import { memorySwapOf, swappinessOf } from "../../model/resources.ts";
@@ -19,7 +20,7 @@ export function writeHostConfig(container: Container): object {
   const { spec, limits } = container;
   const host = container.host ?? taskHost;
   const hidden = hiddenPathsOf(host, []);
-  return {
+  const written = {
     Binds: orNull(host.binds),
     ContainerIDFile: "",
     LogConfig: { Type: container.logDriver.name, Config: container.logDriver.options },
@@ -63,11 +64,21 @@ export function writeHostConfig(container: Container): object {
     Isolation: spec.isolation ?? "",
     ...writeResources(limits, host),
     Ulimits: spec.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),
-    ...omitEmpty({ Mounts: ownMounts(spec, host).map(writeMount) }),
+    ...omitEmpty({ Mounts: ownMounts(container).map(writeMount) }),
     MaskedPaths: host.maskedPaths ?? orNull(hidden.masked),
     ReadonlyPaths: host.readonlyPaths ?? orNull(hidden.readonly),
     ...(spec.init !== null && { Init: spec.init }),
   };
+  return container.host === undefined ? withoutEmptyLists(written) : written;
+}
+
+/** The docker command sends empty lists, which dockerd returns. For a task it has null instead. */
+function withoutEmptyLists(fields: object): object {
+  const isEmptyList = (name: string, value: unknown) =>
+    name !== "Ulimits" && Array.isArray(value) && value.length === 0;
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => [name, isEmptyList(name, value) ? null : value]),
+  );
 }
 
 /** The options of a task's container: those of a request without any. */
@@ -149,18 +160,19 @@ function writeTmpfs({ mounts }: ContainerSpec): Readonly<Record<string, string>>
   return Object.fromEntries(
     mounts
       .filter(isTmpfsOption)
-      .map(({ target, tmpfsOptions = [] }) => [target, tmpfsOptions.join(",")]),
+      .map(({ target, written, tmpfsOptions = [] }) => [
+        written?.target ?? target,
+        tmpfsOptions.join(","),
+      ]),
   );
 }
 
 /** Mounts that `Binds`, `Tmpfs` and `Volumes` do not tell already. */
-function ownMounts({ mounts }: ContainerSpec, { binds }: HostConfig): ContainerSpec["mounts"] {
-  const bound = bindModes(binds);
-  return mounts.filter(
+function ownMounts(container: Container): ContainerSpec["mounts"] {
+  const bound = bindModes(container.host?.binds ?? []);
+  return container.spec.mounts.filter(
     (mount) =>
-      !bound.has(mount.target) &&
-      !isTmpfsOption(mount) &&
-      !(mount.kind === "volume" && mount.source === null),
+      !bound.has(mount.target) && !isTmpfsOption(mount) && !isVolumesEntry(container, mount),
   );
 }
 

@@ -1,0 +1,18 @@
+/** The `Volumes` of a container's configuration, which a commit passes on to the new image. */
+import type { Container } from "./container.ts";
+import type { Mount } from "./task.ts";
+
+/** Returns true for the anonymous volume of `-v PATH`. One of `--mount` is an entry of `Mounts` instead. */
+export function isVolumesEntry({ host }: Container, { kind, source, written }: Mount): boolean {
+  return host !== undefined && kind === "volume" && source === null && written === undefined;
+}
+
+/** Returns the paths that the image or the request declares as volumes, even if another mount covers them. */
+export function declaredVolumes(container: Container): readonly string[] {
+  const { declared, mounts, spec } = container;
+  const requested = spec.mounts.filter((mount) => isVolumesEntry(container, mount));
+  const ofImage =
+    declared?.volumes ??
+    mounts.filter(({ isAnonymous }) => isAnonymous).map(({ target }) => target);
+  return [...new Set([...ofImage, ...requested.map(({ target }) => target)])];
+}
