@@ -1,5 +1,6 @@
 /** Goal: the traps that the docker command falls into stay shut. How: raw bytes over a real unix socket. */
-import { statSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { linkSync, statSync } from "node:fs";
 import { createServer } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { join } from "node:path";
@@ -534,7 +535,11 @@ test("explain answers in the API's words", async () => {
 test("the socket has its mode, and a dead socket file is replaced", async () => {
   expect(statSync(served.socketPath).mode & 0o777).toBe(0o660);
   const path = join(served.folder, "old.sock");
-  writeFileSync(path, "");
+  // Closing a server removes the path that it bound, but not another name of the socket.
+  const dead = createServer().listen(`${path}.bound`);
+  await once(dead, "listening");
+  linkSync(`${path}.bound`, path);
+  await once(dead.close(), "close");
   const server = createApiServer({
     backend: fakeBackend(aWorld()),
     log: silentLog,

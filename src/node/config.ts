@@ -156,6 +156,8 @@ function configOf(settings: Settings): Config {
     containerDefaults: {
       ulimits: settings.list("default-ulimits").map(parseUlimit),
       init: settings.switch("init") ?? false,
+      ipcMode: modeOf(settings, "default-ipc-mode", ["private", "shareable"]),
+      cgroupnsMode: modeOf(settings, "default-cgroupns-mode", ["private", "host"]),
     },
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
@@ -238,6 +240,12 @@ function logDriverOf(settings: Settings): Config["logDriver"] {
   const driver = { name: settings.text("log-driver") ?? "json-file", options };
   logOptionsOf(driver);
   return driver;
+}
+
+function modeOf(settings: Settings, key: string, modes: readonly string[]): string {
+  const mode = settings.text(key) ?? "";
+  if (mode === "" || modes.includes(mode)) return mode;
+  throw invalid(key, mode, modes.join(" or "));
 }
 
 /** Reads `nofile=SOFT:HARD`, or one number for both. */

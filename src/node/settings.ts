@@ -31,6 +31,11 @@ const settings: readonly Setting[] = [
     kind: "pools",
     help: "Address pool of this node's own networks: base=CIDR,size=BITS",
   },
+  text(
+    "default-cgroupns-mode",
+    "Default cgroup namespace of standalone containers: private or host",
+  ),
+  text("default-ipc-mode", "Default IPC mode of standalone containers: private or shareable"),
   {
     key: "default-ulimits",
     flag: "default-ulimit",

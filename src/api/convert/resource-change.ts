@@ -38,6 +38,7 @@ export function readResourceChange(
   }
   const hasPolicy = (fields.object("RestartPolicy")?.text("Name") ?? "") !== "";
   const { limits, resources, warnings } = readResources(fields, machine, true);
+  const pids = fields.numberOrNull("PidsLimit");
   const change: ResourceChange = {
     memoryBytes: limits.memoryBytes || null,
     memoryReservationBytes: resources.memoryReservationBytes || null,
@@ -47,8 +48,8 @@ export function readResourceChange(
     cpuQuota: resources.cpuQuota || null,
     cpuPeriod: resources.cpuPeriod || null,
     cpus: resources.cpusetCpus || null,
-    // Here -1 takes the limit away, which is no limit to create with.
-    pids: fields.number("PidsLimit") || null,
+    // Zero and any negative number remove the limit.
+    pids: pids === null || pids > 0 ? pids : -1,
     memoryNodes: resources.cpusetMems || null,
     cpuRealtimePeriod: resources.cpuRealtimePeriod || null,
     cpuRealtimeRuntime: resources.cpuRealtimeRuntime || null,

@@ -5,6 +5,7 @@ import { failure } from "../../lib/errors.ts";
 import type { StopRequest } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
+import { withCreateDefaults } from "../convert/create-defaults.ts";
 import { refuseMultipleEndpoints } from "../convert/endpoints.ts";
 import { readResourceChange } from "../convert/resource-change.ts";
 import { parseDetachKeys } from "../detach-keys.ts";
@@ -29,15 +30,18 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
     const query = queryOf(request);
     const platform = query.get("platform") || null;
     const body = await readJson(request);
-    if (!clientVersion(request.originalUrl).keeps("1.52")) refuseContainerMacAddress(body);
-    const read = readCreateRequest(body, await backend.system.info());
-    if (!clientVersion(request.originalUrl).has("1.44")) refuseMultipleEndpoints(read.request.host);
+    const version = clientVersion(request.originalUrl);
+    if (!version.keeps("1.52")) refuseContainerMacAddress(body);
+    const machine = await backend.system.info();
+    const read = readCreateRequest(body, machine);
+    if (!version.has("1.44")) refuseMultipleEndpoints(read.request.host);
+    const asked = withCreateDefaults(read.request, version, machine.cgroupVersion);
     // Docker's command pulls an image that is answered with 404 here.
     const { config } = await backend.images.get(read.request.spec.image, platform);
-    const { host } = read.request;
+    const { host } = asked;
     const exposedPorts = [...new Set([...host.exposedPorts, ...config.exposedPorts])];
     const { id, warnings } = await control.create({
-      ...read.request,
+      ...asked,
       name: query.get("name").replace(/^\//, ""),
       platform,
       host: { ...host, exposedPorts },
@@ -79,7 +83,9 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
   app.post("/containers/:id/update", async (request, reply) => {
     const machine = await backend.system.info();
     const { change, warnings } = readResourceChange(await readJson(request), machine);
-    const more = await control.update(pathPart(request, "id"), change);
+    // Clients before API 1.40 send a PidsLimit of 0 with every update.
+    const pids = clientVersion(request.originalUrl).has("1.40") ? change.pids : null;
+    const more = await control.update(pathPart(request, "id"), { ...change, pids });
     return sendJson(reply, { Warnings: [...warnings, ...more] });
   });
 

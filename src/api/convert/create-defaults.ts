@@ -1,0 +1,31 @@
+/** The defaults of a new container that depend on the API version or on the cgroup version. */
+import type { CreateRequest } from "../container-backend.ts";
+import type { ClientVersion } from "../version.ts";
+
+type Request = Pick<CreateRequest, "spec" | "host">;
+
+export function withCreateDefaults<R extends Request>(
+  request: R,
+  version: ClientVersion,
+  cgroupVersion: string,
+): R {
+  const { spec, host } = request;
+  const sharesIpc = host.ipcMode === "" && !version.has("1.40");
+  const sharesCgroups =
+    host.cgroupnsMode === "" && cgroupVersion === "1" && (host.privileged || !version.has("1.41"));
+  // Before API 1.44 the mounts below a read-only bind stay writable.
+  const mounts = spec.mounts.map((mount) =>
+    mount.kind === "bind" && mount.readOnly && !version.has("1.44")
+      ? { ...mount, writableBelow: true }
+      : mount,
+  );
+  return {
+    ...request,
+    spec: { ...spec, mounts },
+    host: {
+      ...host,
+      ipcMode: sharesIpc ? "shareable" : host.ipcMode,
+      cgroupnsMode: sharesCgroups ? "host" : host.cgroupnsMode,
+    },
+  };
+}
