@@ -146,3 +146,17 @@ test.each([
   expect((await node.tryInside("umount", below)).code === 0).toBe(reaches);
   expect(await node.inside("cat", "/proc/self/mountinfo")).toBe(before);
 });
+
+test("a bind of a parent of the data root follows the host, and refuses to be private", async () => {
+  expect(await seen(["-v", `${node.folder}:/h`], "grep ' /h ' /proc/self/mountinfo")).toContain(
+    "master:",
+  );
+  const { err } = await node.dockerRun(
+    ...run,
+    "-v",
+    `${node.dataRoot}:/h:rprivate`,
+    "busybox",
+    "true",
+  );
+  expect(err).toContain('must use either propagation mode "rslave" or "rshared"');
+});

@@ -9,6 +9,7 @@ import type { Image } from "../model/image.ts";
 import { withDefaultLog } from "../model/log-options.ts";
 import { randomName } from "../model/random-name.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../model/task.ts";
+import { withDefaultModes } from "./container-defaults.ts";
 import { joinedId, withJoinedIds } from "./container-joins.ts";
 import { checkName, checkNameIsFree } from "./container-names.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
@@ -18,6 +19,7 @@ import { withInherited } from "./inherited-mounts.ts";
 import { withPossibleLimits } from "./kernel-limits.ts";
 import type { KeyedQueue } from "./keyed-queue.ts";
 import { resolveLinks } from "./links.ts";
+import { refusePrivateDataRoot } from "./mount-propagation.ts";
 import type { Volumes } from "./volumes.ts";
 
 const idBytes = 32;
@@ -54,7 +56,11 @@ export class ContainerCreator {
     const { image, warnings } = await this.#findImage(request);
     const { spec, inherited, ...resolved } = await this.#resolve(request).catch(withoutNotFound);
     const possible = await withPossibleLimits(resolved.host.resources, context.host);
-    const host = { ...resolved.host, resources: possible.resources };
+    const host = {
+      ...withDefaultModes(resolved.host, context.defaults),
+      resources: possible.resources,
+    };
+    refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
     // In the same turn as the last look at image and names: from here on both are held.
     if (context.images.find(image.id) === null) {

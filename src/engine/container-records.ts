@@ -15,6 +15,7 @@ export interface ContainerFile {
 }
 
 export interface ContainerRecords {
+  readonly dataRoot: string;
   /** Every record; what was being made or removed when the process died is cleaned up. Throws naming a damaged file. */
   load(): Promise<readonly Container[]>;
   /** Durable: on disk, synced, before it resolves; otherwise it survives this process but not the machine. */

@@ -17,6 +17,7 @@ import { type ContainerDefaults, withDefaults } from "./container-defaults.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./container-records.ts";
 import { healthcheckOf } from "./health.ts";
 import { mountPointsOf } from "./mount-points.ts";
+import { withDefaultPropagation } from "./mount-propagation.ts";
 import { argumentsOf } from "./oci-spec.ts";
 import { type ContainerUser, findUser } from "./user.ts";
 import type { VolumeStore } from "./volume-store.ts";
@@ -150,7 +151,7 @@ export function containerOf(
       [...spec.mounts, ...inherited],
       image.config.volumes,
       volumes.mountpointOf,
-    ),
+    ).map((mount) => withDefaultPropagation(mount, records.dataRoot)),
     limits: request.limits ?? { nanoCpus: 0, memoryBytes: 0, pids: 0 },
     readOnly: spec.readOnly,
     capabilityAdd: spec.capabilityAdd,

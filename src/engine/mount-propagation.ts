@@ -1,5 +1,6 @@
 /** Mounts that host and container tell each other of: what the host's side must be, and what the container's root becomes. */
 import { failure } from "../lib/errors.ts";
+import type { MountPoint } from "../model/container.ts";
 import type { Mount } from "../model/task.ts";
 
 /** Throws invalid, in docker's words, for a bind whose source, at `realPath`, is on a mount that is not shared as it would have to be. */
@@ -16,6 +17,31 @@ export function checkPropagation(
     "invalid",
     `path ${source} is mounted on ${point} but it is not a shared ${isShared(propagation) ? "" : "or slave "}mount`,
   );
+}
+
+/** A private bind of the data root would keep the mounts in it busy, so such a bind follows the host by default, as in dockerd. */
+export function withDefaultPropagation(mount: MountPoint, dataRoot: string): MountPoint {
+  const follows = mount.propagation === null && overlaps(mount, [dataRoot, "/var/lib/docker"]);
+  return follows ? { ...mount, defaultPropagation: "rslave" } : mount;
+}
+
+/** Throws invalid, in dockerd's words, for a bind of the data root that would not follow the host. */
+export function refusePrivateDataRoot(mounts: readonly Mount[], dataRoot: string): void {
+  for (const mount of mounts) {
+    const { source, propagation } = mount;
+    if (!overlaps(mount, [dataRoot]) || [null, "rslave", "rshared"].includes(propagation)) continue;
+    throw failure(
+      "invalid",
+      `invalid mount config: must use either propagation mode "rslave" or "rshared" when mount source is within the daemon root, daemon root: "${dataRoot}", bind mount source: "${source}", propagation: "${propagation}"`,
+    );
+  }
+}
+
+/** True for a bind of one of the directories, of a path in one, or of a parent of one. */
+function overlaps({ kind, source }: Mount, directories: readonly string[]): boolean {
+  if (kind !== "bind" || source === null) return false;
+  const path = `${source}/`.replaceAll(/\/+/g, "/");
+  return directories.some((one) => path.startsWith(`${one}/`) || `${one}/`.startsWith(path));
 }
 
 /** How the container's root has to be, so that its mounts can be as they are asked for; null: as always. */

@@ -1,7 +1,7 @@
 /** The core's request for a new container: its record turned into files, mounts and an OCI configuration. */
 import type { ImageStore } from "../image/image-store.ts";
 import { failure } from "../lib/errors.ts";
-import type { Container } from "../model/container.ts";
+import type { Container, MountPoint } from "../model/container.ts";
 import { hostGateway } from "../model/defaults.ts";
 import { disablesIpv6, withoutInterfaceSysctls } from "../model/endpoint-options.ts";
 import { plainHostConfig } from "../model/host-config.ts";
@@ -69,7 +69,11 @@ export async function prepareCreate(
     spec: ociSpec({
       containerId: id,
       image: image.config,
-      spec: { ...spec, mounts, sysctls: withoutInterfaceSysctls(spec.sysctls, interfaces) },
+      spec: {
+        ...spec,
+        mounts: mounts.map(withEffectivePropagation),
+        sysctls: withoutInterfaceSysctls(spec.sysctls, interfaces),
+      },
       limits,
       user,
       hostname,
@@ -111,13 +115,18 @@ function logAttributesOf(container: Container): Pick<NativeLog, "attributes"> {
   );
 }
 
+/** Unlike a requested propagation, the default needs no shared mount on the host; without one the bind is private. */
+function withEffectivePropagation(mount: MountPoint): Mount {
+  return { ...mount, propagation: mount.propagation ?? mount.defaultPropagation ?? null };
+}
+
 /** The mounts as the core takes them: every source is a path of the host that is there. */
 async function openMounts(
   { host, volumes }: Pick<CreateContext, "host" | "volumes">,
   container: Pick<Container, "id" | "host" | "mounts">,
   layers: readonly string[],
-): Promise<readonly Mount[]> {
-  const opened: Mount[] = [];
+): Promise<readonly MountPoint[]> {
+  const opened: MountPoint[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {
       opened.push({ ...mount, source: await volumes.attach(container, mount, layers) });

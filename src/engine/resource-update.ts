@@ -7,7 +7,7 @@ import { memorySwapOf } from "../model/resources.ts";
 import { type OciResources, resourcesOf } from "./oci-resources.ts";
 
 export interface ResourceUpdate {
-  readonly container: Pick<Container, "limits" | "host">;
+  readonly container: Pick<Container, "limits" | "host" | "hasUpdatedPids">;
   readonly resources: OciResources;
 }
 
@@ -46,6 +46,7 @@ export function resourceUpdateOf(
         nanoCpus: change.nanoCpus ?? limits.nanoCpus,
         pids: Math.max(0, change.pids ?? limits.pids),
       },
+      ...(change.pids !== null && { hasUpdatedPids: true }),
       ...(host &&
         resources && { host: { ...host, resources, restart: change.restart ?? host.restart } }),
     },

@@ -26,6 +26,8 @@ export interface MountPoint extends Mount {
   readonly isAnonymous: boolean;
   /** Where a volume's content lies on the node; null for everything else. */
   readonly hostPath: string | null;
+  /** Applies to a bind that names no propagation. Absent: rprivate. */
+  readonly defaultPropagation?: "rslave";
 }
 
 export interface Container {
@@ -110,6 +112,8 @@ export interface Container {
   readonly restartCount?: number;
   /** True: it has ended, and its restart policy starts it again soon. Absent: false. */
   readonly restarting?: boolean;
+  /** True: an update has set the PID limit, so inspect shows 0 instead of null for no limit. Absent: false. */
+  readonly hasUpdatedPids?: boolean;
   /** True: its user stopped it, and the restart policy `unless-stopped` lets it be. Absent: false. */
   readonly stoppedByUser?: boolean;
 }

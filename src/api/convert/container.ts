@@ -151,6 +151,6 @@ function writeMountPoint(mount: MountPoint, mode: string): object {
     Destination: posix.resolve("/", target),
     Mode: mode,
     RW: !readOnly,
-    Propagation: kind === "bind" ? (propagation ?? "rprivate") : "",
+    Propagation: kind === "bind" ? (propagation ?? mount.defaultPropagation ?? "rprivate") : "",
   };
 }

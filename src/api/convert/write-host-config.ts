@@ -17,7 +17,7 @@ import { writePortBindings } from "./port-bindings.ts";
 const shmBytesDefault: number = 64 * 1024 * 1024;
 
 export function writeHostConfig(container: Container): object {
-  const { spec, limits } = container;
+  const { spec } = container;
   const host = container.host ?? taskHost;
   const hidden = hiddenPathsOf(host, []);
   const written = {
@@ -62,7 +62,7 @@ export function writeHostConfig(container: Container): object {
     ...omitEmpty({ Sysctls: spec.sysctls }),
     Runtime: host.runtime || defaultRuntime,
     Isolation: spec.isolation ?? "",
-    ...writeResources(limits, host),
+    ...writeResources(container, host),
     Ulimits: spec.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),
     ...omitEmpty({ Mounts: ownMounts(container).map(writeMount) }),
     MaskedPaths: host.maskedPaths ?? orNull(hidden.masked),
@@ -87,7 +87,7 @@ const taskHost: HostConfig = (() => {
   return readHostConfig(unset, unset, { cpus: 1, cgroupVersion: "2" }).host;
 })();
 
-function writeResources(limits: Container["limits"], host: HostConfig): object {
+function writeResources({ limits, hasUpdatedPids }: Container, host: HostConfig): object {
   const { resources } = host;
   const { memoryBytes } = limits;
   return {
@@ -122,7 +122,7 @@ function writeResources(limits: Container["limits"], host: HostConfig): object {
     MemorySwap: resources.memorySwapBytes || memorySwapOf(limits),
     MemorySwappiness: resources.memorySwappiness ?? swappinessOf(limits),
     OomKillDisable: resources.oomKillDisable,
-    PidsLimit: limits.pids === 0 ? null : limits.pids,
+    PidsLimit: limits.pids === 0 && !hasUpdatedPids ? null : limits.pids,
     CpuCount: 0,
     CpuPercent: 0,
     IOMaximumIOps: 0,

@@ -109,6 +109,7 @@ export class EngineWorld {
       sharedMemory: async (id) => `/shm/${id}`,
       closeSharedMemory: async () => {},
       directoryOf,
+      dataRoot: "/data-root",
       baseLayer: "/base",
       freeBytes: async () => 2 ** 40,
       remove: async (id) => void records.delete(id),

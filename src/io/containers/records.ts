@@ -43,6 +43,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
   }
 
   const records: ContainerRecords = {
+    dataRoot,
     baseLayer,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o700 });
