@@ -61,6 +61,12 @@ test.each([
     "ls /x /y",
     "/x:\none.txt\n\n/y:\nnew",
   ],
+  [
+    "symbolic modes",
+    "COPY --chmod=u=rwX,go=X d /x\nCOPY --chmod=+x top.txt /t",
+    "stat -c %a /x/two /t",
+    "600\n755",
+  ],
   ["a mounted context", "RUN --mount=target=/c cat /c/top.txt > /t", "cat /t; ls -d /c", "top"],
   ["a volume that is written to", "VOLUME /v\nRUN echo kept > /v/f", "cat /v/f", "kept"],
 ])(
@@ -71,11 +77,9 @@ test.each([
   60_000,
 );
 
-test("the same steps make the same image, and a stage that nobody needs is not built", async () => {
+test("the same steps make the same image", async () => {
   const Dockerfile = `FROM busybox AS used
 RUN echo data > /data
-FROM busybox AS unused
-RUN false
 FROM busybox
 COPY --from=used /data /copied
 LABEL a=b`;
@@ -131,11 +135,70 @@ test.each([
     const folder = await contextOf({ Dockerfile: `FROM busybox\n${line}\n` });
     // A link of the context leads nowhere but into the context.
     await symlink("/etc", join(folder, "out"));
-    const { code, err } = await run("docker", ["build", folder], { env: environment() });
+    const { code, err } = await run("docker", ["build", "--force-rm", folder], {
+      env: environment(),
+    });
     expect(err).toContain(message);
     expect(code).toBe(exitCode);
     expect(await node.docker("ps", "-aq")).toBe("");
     expect(await readdir(join(node.dataRoot, "images/tmp"))).toEqual([]);
+  },
+  60_000,
+);
+
+test("the classic builder builds unused stages, and keeps the containers that it is asked to keep", async () => {
+  const Dockerfile = "FROM busybox\nRUN echo 1 >/one\nRUN exit 3\nFROM busybox\n";
+  const kept = async (...options: readonly string[]) => {
+    expect((await build({ Dockerfile }, "--no-cache", ...options)).code).toBe(3);
+    const ids = (await node.docker("ps", "-aq")).split("\n");
+    const changes = await Promise.all(ids.map((id) => node.docker("diff", id)));
+    await node.docker("rm", ...ids);
+    return changes;
+  };
+  expect(await kept()).toEqual([""]);
+  expect(await kept("--rm=false")).toEqual(["", "A /one"]);
+}, 60_000);
+
+test("a built layer holds only its files, has their size, and keeps its digest in an archive", async () => {
+  const since = String(Date.now() / 1000);
+  const { out } = await build({ Dockerfile: "FROM scratch\nCOPY six /\n", six: "12345\n" }, "-q");
+  const id = out.trim();
+  expect(await node.docker("history", "--format", "{{.Size}}", id)).toBe("6B");
+  const window = ["--since", since, "--until", String(Date.now() / 1000)];
+  const filter = ["--filter", "event=create", "--format", "{{.Type}} {{.Actor.ID}}"];
+  expect(await node.docker("events", ...window, ...filter)).toBe(`image ${id}`);
+  const folder = await contextOf({});
+  await node.docker("save", "-o", join(folder, "saved.tar"), id);
+  await must("tar", ["-C", folder, "-xf", join(folder, "saved.tar")]);
+  const layer = await node.docker("inspect", "-f", "{{index .RootFS.Layers 0}}", id);
+  const names = await must("tar", ["-tf", join(folder, "blobs", layer.replace(":", "/"))]);
+  expect(names.trim()).toBe("six");
+  await node.docker("builder", "prune", "--all", "--force");
+  expect(await node.docker("inspect", "-f", "{{.Id}}", id)).toBe(id);
+}, 60_000);
+
+test.each(["386", "arm64"])(
+  "BuildKit's protocol cross-builds for linux/%s",
+  async (target) => {
+    const Dockerfile = `# syntax=mirror.example.com/docker/dockerfile:1
+FROM --platform=$BUILDPLATFORM busybox AS tools
+ARG TARGETARCH
+RUN echo $TARGETARCH $(hostname) >/result
+FROM busybox AS unused
+RUN false
+FROM --platform=$BUILDPLATFORM busybox
+COPY .npmrc* /optional/
+COPY --from=tools /result /
+RUN test ! -e /optional && grep "^${target} builder$" /result
+`;
+    const options = {
+      platform: `linux/${target}`,
+      "build-arg:BUILDKIT_SANDBOX_HOSTNAME": "builder",
+    };
+    const { error, values } = await buildOver(node.socket, { files: { Dockerfile }, options });
+    expect(error).toBeNull();
+    const id = values["containerimage.digest"] ?? "";
+    expect(await node.docker("inspect", "-f", "{{.Architecture}}", id)).toBe(target);
   },
   60_000,
 );

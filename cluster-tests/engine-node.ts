@@ -78,8 +78,8 @@ export async function open(root: string): Promise<EngineNode> {
     dataRoot,
     unpack: (archive, diffId, destination, digest) =>
       native.call("unpack", { archive, digest, diffId, destination, devices: "make" }),
-    pack: async (layer) =>
-      (await packed(native, "diff", { upper: layer, compression: "none" })).archive,
+    pack: async (layer, omitsRoot) =>
+      (await packed(native, "diff", { upper: layer, compression: "none", omitsRoot })).archive,
     clock: systemClock,
     log: silentLog,
     machine: "x86_64",

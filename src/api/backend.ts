@@ -400,7 +400,7 @@ export interface ImageBackend {
   get(reference: string, platform?: string | null): Promise<Image>;
   /** docker-archive or OCI layout, a tar of any compression that docker takes. Yields a line for each image: "Loaded image: NAME". Throws on a broken archive; nothing of it stays. */
   load(archive: AsyncIterable<Uint8Array>, platform?: string | null): AsyncIterable<string>;
-  /** An archive that every docker loads. */
+  /** An archive that every docker loads. Here and in `load`, `platform` may list several, separated by commas. */
   save(references: readonly string[], platform: string | null): AsyncIterable<Uint8Array>;
   /** Newest step first. */
   history(reference: string, platform: string | null): Promise<readonly ImageStep[]>;

@@ -101,6 +101,10 @@ export interface BuildRequest {
   readonly platform: string | null;
   /** By the address of the registry, as `docker login` names it. */
   readonly credentials: ReadonlyMap<string, RegistryCredentials>;
+  /** Which containers of RUN steps remain after the build (`--rm`, `--force-rm`); absent: none. */
+  readonly keptContainers?: "failed" | "all";
+  /** The types of requested cache sources that the builder cannot read; it reports each and continues. */
+  readonly unsupportedCaches?: readonly string[];
   /** Settings of the containers that run its commands. */
   readonly container: Omit<CreateRequest, "name" | "platform">;
   readonly signal: AbortSignal;

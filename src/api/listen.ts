@@ -1,6 +1,6 @@
 /** Sockets of the Engine API: a unix socket with its mode, or TCP, with mutual TLS or in the clear. */
 import { chmod, lstat, unlink } from "node:fs/promises";
-import { createServer, type RequestListener, type Server } from "node:http";
+import { createServer, IncomingMessage, type RequestListener, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { connect, type Socket } from "node:net";
 import { failure, messageOf } from "../lib/errors.ts";
@@ -29,7 +29,24 @@ const tlsHandshake = 0x16;
 const plainRefusal =
   "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
+/** Node.js upgrades a connection only if the request also has `Connection: Upgrade`; dockerd's BuildKit routes do not require it. */
+class ApiRequest extends IncomingMessage {
+  declare asksForUpgrade?: boolean;
+
+  get upgrade(): boolean {
+    if (this.asksForUpgrade === true) return true;
+    const isBuildkit =
+      this.method === "POST" && /^(\/v[\d.]+)?\/(session|grpc)$/.test(this.url ?? "");
+    return isBuildkit && this.headers.upgrade === "h2c";
+  }
+
+  set upgrade(value: boolean) {
+    this.asksForUpgrade = value;
+  }
+}
+
 const options = {
+  IncomingMessage: ApiRequest,
   maxHeaderSize: headerBytesMax,
   headersTimeout: headersTimeoutMs,
   keepAliveTimeout: idleConnectionMs,

@@ -18,6 +18,8 @@ export interface RegistryBackend {
     readonly platform: string | null;
     readonly credentials: RegistryCredentials | null;
     readonly signal: AbortSignal;
+    /** If set, the pull changes no name and passes the image ID to this function instead. */
+    readonly withoutName?: (imageId: string) => void;
   }): AsyncIterable<PullProgress>;
   /** Yields docker's lines, and what each tag then stands for. */
   push(request: {

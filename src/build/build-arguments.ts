@@ -25,19 +25,28 @@ export function epochOf(given: Variables): InstantMs | null {
   throw failure("invalid", `invalid ${epochName}: ${text} is no number of seconds`);
 }
 
-/** The variables that are there to be declared, for a build on and for one platform. */
+interface Platform {
+  readonly os: string;
+  readonly architecture: string;
+  readonly variant: string;
+}
+
+/** The predefined arguments of a build that runs on `build` and creates an image for `target`. */
 export function platformArguments(
-  platform: { readonly os: string; readonly architecture: string; readonly variant: string },
-  target: string,
+  build: Platform,
+  stage: string,
+  target: Platform = build,
 ): Variables {
-  const { os, architecture, variant } = platform;
-  const whole = [os, architecture, variant].filter((part) => part !== "").join("/");
-  const parts = { PLATFORM: whole, OS: os, ARCH: architecture, VARIANT: variant };
-  const both = Object.entries(parts).flatMap(([name, value]) => [
-    [`BUILD${name}`, value] as const,
-    [`TARGET${name}`, value] as const,
+  const named = (prefix: string, { os, architecture, variant }: Platform) => {
+    const whole = [os, architecture, variant].filter((part) => part !== "").join("/");
+    const parts = { PLATFORM: whole, OS: os, ARCH: architecture, VARIANT: variant };
+    return Object.entries(parts).map(([name, value]) => [`${prefix}${name}`, value] as const);
+  };
+  return new Map([
+    ...named("BUILD", build),
+    ...named("TARGET", target),
+    ["TARGETSTAGE", stage || "default"],
   ]);
-  return new Map([...both, ["TARGETSTAGE", target || "default"]]);
 }
 
 /** The values that an ARG gives, in order. `inherited`: those of the ARGs before the first FROM. */

@@ -13,14 +13,19 @@ export interface HeredocText extends Heredoc {
   readonly text: string;
 }
 
-/** The heredocs that a line begins, in the order of their texts. */
-export function heredocsOf(line: string): readonly Heredoc[] {
-  return rawWords(line).flatMap((word) => heredocOf(word) ?? []);
+/** The heredocs that a line begins, in the order of their texts. `hasLine` searches the rest of the file. */
+export function heredocsOf(line: string, hasLine: (text: string) => boolean): readonly Heredoc[] {
+  return rawWords(line).flatMap((word, at, words) => {
+    const isOperator = /^\d*<<-?$/.test(word);
+    const heredoc = heredocOf(isOperator ? `${word}${words[at + 1] ?? ""}` : word);
+    // `$(( 1 << n ))` looks the same as `<< EOF`, but no line ends it.
+    return heredoc === null || (isOperator && !hasLine(heredoc.name)) ? [] : [heredoc];
+  });
 }
 
 /** The heredoc that a word is, such as `<<EOF`, `<<-"EOF"` or `3<<EOF`; null for any other. */
 export function heredocOf(word: string): Heredoc | null {
-  const match = /^\d*<<(-?)([^<]+)$/.exec(word);
+  const match = /^\d*<<(-?)([^<\s][^<]*)$/.exec(word);
   const [, dash = "", quoted = ""] = match ?? [];
   const name = quoted.replaceAll(/\\(.)|["']/g, "$1");
   if (match === null || name === "") return null;

@@ -5,6 +5,9 @@ import { type HeredocText, heredocsOf } from "./heredoc.ts";
 import { onLine, parseError, Refusal } from "./parse-error.ts";
 import { builderFlags, nameValues, quotedWords } from "./raw-words.ts";
 
+/** How far the delimiter of a heredoc written as `<< EOF` is searched for, in lines. */
+const heredocSearchLinesMax = 1_000;
+
 /** Longest line, in characters. */
 const lineCharactersMax = 65_535;
 
@@ -125,13 +128,22 @@ class Reader {
   }
 
   #withHeredocs(node: Node, start: number): Node {
-    const heredocs = heredocsOf(node.text).map((heredoc) => {
+    const hasLine = (text: string) =>
+      this.#lines
+        .slice(this.#at, this.#at + heredocSearchLinesMax)
+        .some((line) => line.trim() === text);
+    const heredocs = heredocsOf(node.text, hasLine).map((heredoc) => {
       let text = "";
+      let hint = "";
       for (;;) {
-        if (this.#at >= this.#lines.length) throw parseError(start, "unterminated heredoc");
+        if (this.#at >= this.#lines.length) throw parseError(start, `unterminated heredoc${hint}`);
         const line = this.#take();
         const end = heredoc.dropsTabs ? line.replace(/^\t+/, "") : line;
         if (end === heredoc.name) return { ...heredoc, text };
+        // As in BuildKit and in shells, the delimiter must be alone on its line.
+        if (end.trim() === heredoc.name) {
+          hint ||= `; line ${this.#at} has whitespace around ${heredoc.name}`;
+        }
         text += `${line}\n`;
       }
     });

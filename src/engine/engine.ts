@@ -198,7 +198,11 @@ class NativeEngine implements Engine {
       this.#table
         .containers()
         .filter((container) => container.imageId === imageId)
-        .map(({ id, state }) => ({ containerId: id, running: state === "running" })),
+        .map(({ id, state, imageRef }) => ({
+          containerId: id,
+          running: state === "running",
+          reference: imageRef,
+        })),
     );
     this.#options.images.setListener((event) =>
       this.events.publish({

@@ -22,7 +22,7 @@ export function parseConfig(bytes: Uint8Array, what: string): ConfigFile {
   if (rootfs["type"] !== undefined && rootfs["type"] !== "layers") {
     throw failure("invalid", `${what}: rootfs type ${JSON.stringify(rootfs["type"])} is unknown`);
   }
-  const diffIds = listOf(rootfs["diff_ids"], `${what}: rootfs.diff_ids`);
+  const diffIds = listOf(rootfs["diff_ids"] ?? [], `${what}: rootfs.diff_ids`);
   for (const id of diffIds) {
     if (!isDigest(id)) throw failure("invalid", `${what}: ${id} is not a sha256 digest`);
   }
@@ -130,7 +130,21 @@ export function platformProblem(
   const variant = typeof wanted === "string" ? "" : image.variant;
   const offered = image.architecture === "" ? null : { ...image, variant };
   if (platformRank(platform, offered) !== null) return null;
-  return `image with reference ${reference} was found but does not match the specified platform: wanted ${platformName(platform)}, actual: ${platformName(image)}`;
+  return `image with reference ${reference} was found but its platform (${platformName(image)}) does not match the specified platform (${platformName(platform)})`;
+}
+
+/** Throws ShoalError("not-found") unless each image is for one of `platforms` and each platform has an image. */
+export function requirePlatforms(
+  images: ReadonlyMap<string, Platform>,
+  platforms: readonly Platform[],
+): void {
+  const named = [...images];
+  const problems = [
+    ...named.map(([name, image]) => platforms.map((one) => platformProblem(image, name, one))),
+    ...platforms.map((one) => named.map(([name, image]) => platformProblem(image, name, one))),
+  ];
+  const [problem] = problems.find((row) => row.length > 0 && !row.includes(null)) ?? [];
+  if (problem) throw failure("not-found", problem);
 }
 
 function parseRun(run: Readonly<Record<string, unknown>>, what: string): ImageConfig {

@@ -9,9 +9,26 @@ import type { BlobSource, Descriptor, ImageTarget, PullProgress } from "./regist
 export interface ImageUse {
   readonly containerId: string;
   readonly running: boolean;
+  /** The name by which the container was created. */
+  readonly reference?: string;
+}
+export interface LayerSize {
+  /** The length of the uncompressed tar. */
+  readonly bytes: number;
+  /** The sum of the sizes of its files, which Docker shows. Absent for layers that release 0.1.0 unpacked. */
+  readonly fileBytes?: number;
 }
 export interface ImageEvent {
-  readonly action: "load" | "save" | "import" | "pull" | "push" | "tag" | "untag" | "delete";
+  readonly action:
+    | "create"
+    | "load"
+    | "save"
+    | "import"
+    | "pull"
+    | "push"
+    | "tag"
+    | "untag"
+    | "delete";
   readonly imageId: string;
   /** Familiar reference, or the id. */
   readonly name: string;
@@ -42,6 +59,10 @@ export interface PullOptions {
   readonly signal: AbortSignal;
   /** The source is a node that built or loaded it: the name gets no digest, as no registry would know that. */
   readonly isOwn?: boolean;
+  /** Asks the source for a digest even if its manifest is here, because the repository may not have it. */
+  readonly verifiesDigest?: boolean;
+  /** If set, the pull changes no name and passes the image ID to this function instead. */
+  readonly withoutName?: (imageId: string) => void;
 }
 /** An image as a registry or another node takes it. Its blobs stay here until `release`. */
 export interface ImageContents {
@@ -62,7 +83,7 @@ export interface ImageWork {
   /** Unpacked layers, lowest first. */
   layerDirectories(diffIds: readonly Digest[]): readonly string[];
   /** Takes over an unpacked layer, or an upper directory of overlayfs, that lies on the disk of the layers. */
-  adopt(unpacked: string, diffId: Digest, bytes: number): Promise<void>;
+  adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void>;
   /** Makes an image of layers that are here; answers its id. A passing one goes at `release` unless somebody has come to need it. */
   keep(
     config: ConfigFile,

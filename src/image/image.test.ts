@@ -92,7 +92,7 @@ describe("configurations", () => {
   test("another architecture is refused in docker's words", () => {
     const image = { os: "linux", architecture: "arm64", variant: "v8" };
     expect(platformProblem(image, "a:1", "amd64")).toBe(
-      "image with reference a:1 was found but does not match the specified platform: wanted linux/amd64, actual: linux/arm64/v8",
+      "image with reference a:1 was found but its platform (linux/arm64/v8) does not match the specified platform (linux/amd64)",
     );
     expect(platformProblem({ ...image, architecture: "amd64" }, "a:1", "amd64")).toBeNull();
     expect(platformProblem({ ...image, architecture: "" }, "a:1", "amd64")).toBeNull();

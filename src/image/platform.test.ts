@@ -47,7 +47,17 @@ test("a platform that a user writes", () => {
   for (const text of ["", "linux", "linux/amd64", "amd64", "linux/x86_64"]) {
     expect(parsePlatform(text, own)).toEqual(own);
   }
-  for (const text of ["windows/amd64", "linux/arm/v7/x", "a b"]) {
-    expect(() => parsePlatform(text, own)).toThrow("unknown operating system or architecture");
-  }
+  expect(platformName(parsePlatform("macOS/aarch64", own))).toBe("darwin/arm64");
+  expect(platformName(parsePlatform("linux/future", own))).toBe("linux/future");
+});
+
+test.each([
+  ["nintendo64", "unknown operating system or architecture"],
+  ["a b", "is an invalid OS component"],
+  ["/", "is an invalid OS component"],
+  ["linux/", "is an invalid component"],
+  ["linux/*", "wildcards not yet supported"],
+  ["linux/arm/v7/x", "cannot parse platform specifier"],
+])("the platform %j is refused", (text, message) => {
+  expect(() => parsePlatform(text, platform("linux/amd64"))).toThrow(message);
 });

@@ -11,20 +11,41 @@ export interface Platform {
 /** Where an image that says nothing of its platform stands among those that fit: last. */
 const unsaidRank = 1_000;
 
-/** `linux/arm64/v8`, or parts of it; what is left out is `own`. Throws ShoalError("invalid") in docker's words. */
+/** The names that may stand alone in a platform specifier, as Go defines them. */
+const knownSystems: readonly string[] =
+  "aix android darwin dragonfly freebsd hurd illumos ios js linux nacl netbsd openbsd plan9 solaris windows zos".split(
+    " ",
+  );
+const knownArchitectures: readonly string[] =
+  "386 amd64 amd64p32 arm armbe arm64 arm64be loong64 mips mipsle mips64 mips64le mips64p32 mips64p32le ppc ppc64 ppc64le riscv riscv64 s390 s390x sparc sparc64 wasm".split(
+    " ",
+  );
+
+/** Parses `OS/ARCH[/VARIANT]`, an OS alone or an architecture alone; `own` supplies the rest. Throws ShoalError("invalid") in dockerd's words. */
 export function parsePlatform(text: string, own: Platform): Platform {
-  const [os = "", architecture = "", variant = "", more] = text.toLowerCase().split("/");
-  const bad = more !== undefined || (os !== "" && os !== "linux" && text.includes("/"));
-  if (bad || !/^[a-z0-9_./-]*$/.test(text.toLowerCase())) {
-    throw failure("invalid", `"${text}": unknown operating system or architecture`);
-  }
-  // One word alone is a system or an architecture.
-  if (!text.includes("/")) {
-    return os === "" || os === "linux"
-      ? own
-      : normalized({ os: "linux", architecture: os, variant: "" });
-  }
-  return normalized({ os, architecture: architecture || own.architecture, variant });
+  if (text === "") return own;
+  const invalid = (why: string) => failure("invalid", `${why}: invalid argument`);
+  if (text.includes("*")) throw invalid(`"${text}": wildcards not yet supported`);
+  const [first = "", ...rest] = text.split("/");
+  const name = /^([\w-]+)(?:\([\w.-]*\))?$/.exec(first)?.[1]?.toLowerCase();
+  if (name === undefined) throw invalid(`"${first}" is an invalid OS component of "${text}"`);
+  const bad = rest.find((part) => !/^[\w.-]+$/.test(part));
+  if (bad !== undefined) throw invalid(`"${bad}" is an invalid component of "${text}"`);
+  if (rest.length > 2) throw invalid(`"${text}": cannot parse platform specifier`);
+  const os = name === "macos" ? "darwin" : name;
+  const [architecture, variant = ""] = rest;
+  if (architecture !== undefined) return normalized({ os, architecture, variant });
+  if (knownSystems.includes(os)) return { ...own, os };
+  const platform = normalized({ os: "linux", architecture: name, variant: "" });
+  if (knownArchitectures.includes(platform.architecture)) return platform;
+  throw invalid(`"${text}": unknown operating system or architecture`);
+}
+
+/** Parses a comma-separated list of platforms; those that `own` can run come first. */
+export function parsePlatforms(text: string | null, own: Platform): readonly Platform[] {
+  const rank = (platform: Platform) => platformRank(own, platform) ?? unsaidRank;
+  const platforms = text ? text.split(",").map((one) => parsePlatform(one, own)) : [];
+  return platforms.sort((a, b) => rank(a) - rank(b));
 }
 
 /** The platform as docker writes it. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type ImageRelations, planRemoval } from "./removal.ts";
+import { type ImageRelations, planRemoval, prunedReferences } from "./removal.ts";
 
 const [id, base, other] = ["a", "b", "c"].map((digit) => `sha256:${digit.repeat(64)}`) as [
   string,
@@ -78,4 +78,15 @@ test.each<
     planRemoval(images(over), { id, name, reference: name ?? id, force, prune: true });
   if (typeof want === "string") expect(plan).toThrow(want);
   else expect(plan()).toEqual(want);
+});
+
+test.each([
+  ["no container", null, ["x:a", "x:b", pinned]],
+  ["a container of x:a", "docker.io/library/x:a", ["x:b"]],
+  ["a container of x:b", "x:b", ["x:a"]],
+  ["a container that was created by ID", id, ["x:a"]],
+])("with %s, a prune removes the names that are not needed", (_case, reference, expected) => {
+  const uses = reference === null ? [] : [{ containerId: "f", running: false, reference }];
+  const relations = { ...images({ names: ["x:a", "x:b", pinned] }), uses: () => uses };
+  expect(prunedReferences(relations, id)).toEqual(expected);
 });

@@ -1,6 +1,9 @@
 /** The rules of `docker rmi`: which names and images it removes, or why it refuses (moby daemon/images/image_delete.go). */
+
 import { failure } from "../lib/errors.ts";
 import { hexOf } from "./content-store.ts";
+import type { ImageUse } from "./image-store.ts";
+import { familiarName, parseReference } from "./reference.ts";
 
 /** The images as the rules look at them. */
 export interface ImageRelations {
@@ -8,7 +11,7 @@ export interface ImageRelations {
   names(id: string): readonly string[];
   parent(id: string): string | null;
   children(id: string): readonly string[];
-  uses(id: string): readonly { readonly containerId: string; readonly running: boolean }[];
+  uses(id: string): readonly ImageUse[];
 }
 export interface RemovalRequest {
   readonly id: string;
@@ -64,6 +67,26 @@ export function planRemoval(
     steps.push({ remove: parent });
     child = parent;
   }
+}
+
+/** The references that a prune removes of an image, in order. A name by which a container was created stays. */
+export function prunedReferences(images: ImageRelations, id: string): readonly string[] {
+  const names = images.names(id);
+  const uses = images.uses(id);
+  if (names.length === 0) return uses.length + images.children(id).length === 0 ? [id] : [];
+  if (uses.length === 0) return names;
+  const needed = new Set(uses.flatMap(({ reference = "" }) => namesMeantBy(reference)));
+  const tags = names.filter((name) => !isDigestName(name));
+  const unneeded = tags.filter((tag) => !needed.has(tag));
+  // An image in use keeps at least one tag: the last one, as in Docker.
+  return unneeded.length === tags.length ? unneeded.slice(0, -1) : unneeded;
+}
+
+/** The tag that a container's image reference names; none for an image ID. */
+function namesMeantBy(reference: string): readonly string[] {
+  if (/^(sha256:[0-9a-f]+|[0-9a-f]{64}|)$/.test(reference)) return [];
+  const parsed = parseReference(reference);
+  return [`${familiarName(parsed)}:${parsed.tag ?? "latest"}`];
 }
 
 /** The name, and with the last tag of its repository the digests that it was known by there. */

@@ -168,8 +168,8 @@ async function openImages(
         // As docker does: which of them a container may open, its device rules say.
         devices: "make",
       }),
-    pack: async (layer) =>
-      (await packed(native, "diff", { upper: layer, compression: "none" })).archive,
+    pack: async (layer, omitsRoot) =>
+      (await packed(native, "diff", { upper: layer, compression: "none", omitsRoot })).archive,
     clock,
     log,
     machine: host.architecture,

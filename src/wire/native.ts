@@ -370,6 +370,8 @@ export interface NativeUnpacked {
   readonly diffId: string;
   readonly bytes: number;
   readonly files: number;
+  /** The sum of the sizes of the regular files. An older core does not report it. */
+  readonly fileBytes?: number;
 }
 export interface NativePacked extends NativeUnpacked {
   /** Length of the archive as it was written. */
@@ -481,6 +483,8 @@ export type NativeRequest = {
         readonly owner: { readonly uid: number; readonly gid: number } | null;
         /** Allows a file to replace an empty directory, and a directory to replace a file. */
         readonly replacesOtherTypes: boolean;
+        /** Reads an entry `../a` as `a`. An older core refuses it. */
+        readonly confinesPaths?: boolean;
       };
     }
   /** An upper directory as a layer. The only request of its connection, which then carries pieces behind u32 lengths, a length of 0, and a frame with the result. */
@@ -488,6 +492,8 @@ export type NativeRequest = {
       readonly call: "diff";
       readonly upper: string;
       readonly compression: NativePacking;
+      /** Leaves out the entry `./`, as Docker does. An older core always writes it. */
+      readonly omitsRoot?: boolean;
     }
   /** Layers, lowest first, and an upper directory as the tree that they show; a stream as of `diff`. */
   | {

@@ -154,3 +154,49 @@ test("messages are read as they were written, and bytes that are none are refuse
     ),
   );
 });
+
+test.each<EncodableOf<"SolveRequest">>([
+  { definition: {} },
+  { proxyNetwork: true },
+  { sourcePolicy: { rules: [Uint8Array.of(8, 1)] } },
+])("a solve with %j is refused at once", async (fields) => {
+  const client = new RpcClient(await hijack(served.socketPath, "/grpc"));
+  const path = "/moby.buildkit.v1.Control/Solve";
+  const solved = client.ask(path, ["SolveRequest", { ref: "r", ...fields }], "SolveResponse");
+  await expect(solved).rejects.toThrow("is not supported");
+  client.close();
+});
+
+test("buildx learns that a remote context has no policy file", async () => {
+  const client = new RpcClient(await hijack(served.socketPath, "/grpc"));
+  const bridge = "/moby.buildkit.v1.frontend.LLBBridge";
+  const headers = { "buildkit-controlapi-buildid": "r" };
+  const open = client.ask(
+    "/moby.buildkit.v1.Control/Solve",
+    ["SolveRequest", { ref: "r" }],
+    "Empty",
+  );
+  const source = encode("Operation", { source: { identifier: "git://example.test/a.git" } });
+  const asked = { definition: { operations: [source] } };
+  const { result } = await client.ask(
+    `${bridge}/Solve`,
+    ["FrontendRequest", asked],
+    "FrontendResponse",
+    headers,
+  );
+  const file = { ref: result?.ref?.id ?? "", path: "Dockerfile.rego" };
+  const found = client.ask(`${bridge}/StatFile`, ["StatFileRequest", file], "Empty", headers);
+  await expect(found).rejects.toThrow("Dockerfile.rego not found");
+  await client.ask(`${bridge}/Return`, ["ReturnRequest", {}], "Empty", headers);
+  await open;
+  client.close();
+});
+
+test.each([
+  ["build-arg:BUILDKIT_MULTI_PLATFORM", "1"],
+  ["build-arg:BUILDKIT_DOCKERFILE_CHECK", "error=true"],
+  ["contextkey", "other"],
+])("the option %s=%s is refused by name", async (name, value) => {
+  const { error } = await buildOver(served.socketPath, { files, options: { [name]: value } });
+  expect(error).toContain(`${name}=${value} is not supported`);
+});

@@ -1,13 +1,14 @@
 /** The services that docker's build commands call: BuildKit's control, and the bridge by which they drive a build from outside. */
-import { failure } from "../../lib/errors.ts";
+
 import { hostGateway, nsPerMs } from "../../model/defaults.ts";
 import type { CachedStep } from "../build-backend.ts";
+import { prunableSteps, stepFilter } from "../build-cache-filters.ts";
 import type { ApiContext } from "../context.ts";
 import { goArchitecture } from "../convert/system.ts";
 import { productVersion } from "../version.ts";
 import { type Call, connectionOf, firstOf, type Methods, unary } from "./grpc.ts";
 import { timeOf } from "./progress.ts";
-import { type DecodedOf, decode, type EncodableOf, encode } from "./protobuf.ts";
+import { decode, type EncodableOf, encode } from "./protobuf.ts";
 import type { Sessions } from "./session.ts";
 import type { Solves } from "./solves.ts";
 
@@ -26,6 +27,14 @@ const frontendCapabilities = [
 const capabilities = [
   ...["source.local", "source.local.sessionid", "exec.meta.base", "constraints", "platform"],
   ...["source.http", "exporter.multiple"],
+  // Buildx requires these to look for a policy file in a remote context.
+  "file.base",
+  "meta.description",
+  "source.git",
+  "source.git.fullurl",
+  "source.git.httpauth",
+  "source.git.keepgitdir",
+  "source.git.subdir",
 ];
 const enabled = (id: string) => ({ id, enabled: true });
 
@@ -92,8 +101,10 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
       async ({ messages, send }: Call) => {
         const asked = decode("PruneRequest", await firstOf(messages));
         const steps = await builds.cache();
-        const wanted = new Set(prunable(steps, asked, context.clock.now()));
-        const fits = ({ id }: CachedStep) => [...wanted].some((step) => step.id === id);
+        const { keepDurationNs } = asked;
+        const unusedSinceMs =
+          keepDurationNs === 0 ? null : context.clock.now() - keepDurationNs / nsPerMs;
+        const fits = prunableSteps(steps, { ...asked, unusedSinceMs });
         const { removed } = await builds.prune({ all: asked.all, fits });
         for (const step of steps) {
           if (removed.includes(step.id)) await send(encode("UsageRecord", recordOf(step)));
@@ -116,6 +127,10 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
       unary("FrontendRequest", "FrontendResponse", (asked, call) =>
         solves.frontend(buildOf(call), asked),
       ),
+    ],
+    [
+      `${bridge}/StatFile`,
+      unary("StatFileRequest", "Empty", async (asked) => solves.statFile(asked)),
     ],
     [
       `${bridge}/Return`,
@@ -146,57 +161,4 @@ function recordOf(step: CachedStep): EncodableOf<"UsageRecord"> {
     type: "regular",
     shared: true,
   };
-}
-
-/** Steps that the request lets go, which keeps those that were used last. */
-function prunable(
-  steps: readonly CachedStep[],
-  asked: DecodedOf<"PruneRequest">,
-  nowMs: number,
-): readonly CachedStep[] {
-  const { filters, keepDurationNs, reservedBytes, maxUsedBytes } = asked;
-  const olderMs = nowMs - keepDurationNs / nsPerMs;
-  const kept = reservedBytes || maxUsedBytes;
-  let bytes = 0;
-  return steps
-    .toSorted((a, b) => b.lastUsedAtMs - a.lastUsedAtMs)
-    .filter((step) => {
-      bytes += step.sizeBytes;
-      return bytes > kept || kept === 0;
-    })
-    .filter((step) => keepDurationNs === 0 || step.lastUsedAtMs < olderMs)
-    .filter(stepFilter(filters));
-}
-
-/** `id==x`, `id~=x`, `type==regular`, `inuse`, `shared`, `private` and their like, with commas for `and`. */
-function stepFilter(filters: readonly string[]): (step: CachedStep) => boolean {
-  // Commands without a filter send an empty one.
-  const given = filters.filter((filter) => filter !== "");
-  const all = given.map((filter) => filter.split(",").map(conditionOf));
-  return (step) => all.length === 0 || all.some((one) => one.every((fits) => fits(step)));
-}
-
-function conditionOf(text: string): (step: CachedStep) => boolean {
-  const [, name = "", operator = "", value = ""] = /^(\w+)(==|!=|~=)?(.*)$/.exec(text.trim()) ?? [];
-  const fieldOf = (step: CachedStep): string => {
-    const fields: Readonly<Record<string, string>> = {
-      id: step.id,
-      type: "regular",
-      description: step.description,
-      inuse: String(step.inUse),
-      mutable: "false",
-      immutable: "true",
-      shared: "true",
-      private: "false",
-    };
-    const found = fields[name];
-    if (found !== undefined) return found;
-    throw failure(
-      "invalid",
-      `the filter ${text} is not known; there are ${Object.keys(fields).join(", ")}`,
-    );
-  };
-  if (operator === "") return (step) => fieldOf(step) === "true";
-  if (operator === "~=") return (step) => fieldOf(step).includes(value);
-  return (step) => (fieldOf(step) === value) === (operator === "==");
 }

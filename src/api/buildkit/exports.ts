@@ -9,18 +9,40 @@ export interface Output {
   readonly type: string;
   readonly attributes: Readonly<Record<string, string>>;
 }
-/** Attributes that change nothing here: this store always unpacks, and an image has one digest. */
-const meaningless = new Set([
-  ...["dest", "unpack", "store", "prefer-image-digest", "dangling-name-prefix", "mode"],
-  ...["buildinfo", "buildinfo-attrs", "oci-mediatypes", "platform-split", "name-canonical"],
+/** Attributes that the client carries out, or that change nothing here: this store always unpacks, and an image has one digest. */
+const withoutEffect = new Set([
+  "buildinfo",
+  "buildinfo-attrs",
+  "dest",
+  "mode",
+  "oci-mediatypes",
+  "prefer-image-digest",
+  "unpack",
+]);
+/** Switches that are supported only in their default position. */
+const fixedSwitches: ReadonlyMap<string, boolean> = new Map([
+  ["name-canonical", false],
+  ["platform-split", false],
+  ["store", true],
 ]);
 
 interface Exporting {
   readonly image: BuiltImage;
-  readonly session: ClientSession;
+  /** Null: the client has opened none, so only the image store can take the result. */
+  readonly session: ClientSession | null;
   readonly backend: Backend;
   readonly progress: BuildProgress;
   readonly signal: AbortSignal;
+}
+
+/** Reads a switch as BuildKit does: one without a value is on. */
+function isTrue(value: string | undefined): boolean {
+  return value !== undefined && /^(|1|t|true)$/i.test(value);
+}
+
+export function requireSession<T>(session: T | null): T {
+  if (session !== null) return session;
+  throw failure("invalid", "the build needs a session with its client, and the request names none");
 }
 
 /** Refuses by name what a build could only refuse at its end. */
@@ -30,7 +52,9 @@ export function checkOutputs(outputs: readonly Output[]): void {
       throw failure("not-implemented", `the output type=${type} is not supported`);
     }
     for (const [name, value] of Object.entries(attributes)) {
-      if (meaningless.has(name) || ["name", "push", "tar"].includes(name)) continue;
+      if (withoutEffect.has(name) || name === "name" || name === "tar") continue;
+      if (fixedSwitches.get(name) === isTrue(value)) continue;
+      if (name === "push" && (type === "moby" || type === "image" || !isTrue(value))) continue;
       // Layers of these are plain tars.
       const isArchive = type === "docker" || type === "oci";
       const isPlain = isArchive && attributes["compression"] === "uncompressed";
@@ -61,18 +85,27 @@ export async function exportCache(
   const values: Record<string, string> = {};
   for (const [number, { type, attributes }] of exports.entries()) {
     const report = new ExportReport(context.progress, `cache ${number}`);
+    // The step shows the error in any case.
+    const unlessIgnored = (error: unknown) => {
+      if (!isTrue(attributes["ignore-error"])) throw error;
+    };
     if (type === "local") {
-      await report.step("exporting cache to client directory", async () => {
-        const directory = context.session.directory(`local:${attributes["dest"]}`);
-        values["cache.manifest"] = JSON.stringify(await context.image.storeIn(directory));
-      });
+      await report
+        .step("exporting cache to client directory", async () => {
+          const directory = requireSession(context.session).directory(
+            `local:${attributes["dest"]}`,
+          );
+          values["cache.manifest"] = JSON.stringify(await context.image.storeIn(directory));
+        })
+        .catch(unlessIgnored);
       continue;
     }
     const name = attributes["ref"] ?? "";
-    await report.step("exporting cache to registry", async () => {
+    const exported = report.step("exporting cache to registry", async () => {
       await context.image.name(name);
       await push(name, context, report);
     });
+    await exported.catch(unlessIgnored);
   }
   return values;
 }
@@ -89,7 +122,7 @@ export async function makeOutputs(
     if (isDirectory(output)) {
       const report = new ExportReport(context.progress, `output ${number}`);
       await report.step(`exporting to ${output.type} image format`, async () => {
-        const written = await image.storeIn(context.session.directory("export"));
+        const written = await image.storeIn(requireSession(context.session).directory("export"));
         descriptor = Buffer.from(JSON.stringify(written)).toString("base64");
       });
       names.push(...tagsOf(output));
@@ -123,20 +156,22 @@ async function makeOutput(
   if (type === "local") {
     await report.step("exporting to client directory", () =>
       report.part("copying files", () =>
-        image.withFiles((files) => session.sendFiles(number, files)),
+        image.withFiles((files) => requireSession(session).sendFiles(number, files)),
       ),
     );
     return [];
   }
   if (type === "tar") {
     await report.step("exporting to client tarball", () =>
-      report.part("sending tarball", () => session.sendBytes(number, image.root())),
+      report.part("sending tarball", () => requireSession(session).sendBytes(number, image.root())),
     );
     return [];
   }
   if (type === "docker" || type === "oci") {
     await report.step(`exporting to ${type} image format`, () =>
-      report.part("sending tarball", () => session.sendBytes(number, image.archive(tags))),
+      report.part("sending tarball", () =>
+        requireSession(session).sendBytes(number, image.archive(tags)),
+      ),
     );
     return tags;
   }
@@ -148,7 +183,7 @@ async function makeOutput(
       const name = await image.name(tag);
       await report.part(`naming to ${name}`, async () => names.push(name));
     }
-    if (attributes["push"] === "true") {
+    if (isTrue(attributes["push"])) {
       for (const tag of tags)
         await push(tag, { image, session, backend, progress, signal }, report);
     }
@@ -167,7 +202,7 @@ async function push(
   const [first = ""] = name.split("/");
   // A name begins with a registry under docker's rule: it has a dot or a port, or is localhost.
   const isHost = name.includes("/") && (/[.:]/.test(first) || first === "localhost");
-  const credentials = await session.credentials(isHost ? first : "docker.io");
+  const credentials = (await session?.credentials(isHost ? first : "docker.io")) ?? null;
   const lines = backend.registry.push({
     name,
     tag: hasTag ? tag.slice(at + 1) : "latest",

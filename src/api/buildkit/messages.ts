@@ -35,8 +35,13 @@ export const messages = {
     cache: [8, "CacheOptions"],
     entitlements: [9, "text[]"],
     inputs: [10, "{Definition}"],
+    sourcePolicy: [12, "SourcePolicy"],
     exporters: [13, "Exporter[]"],
+    compatibilityVersion: [16, "number"],
+    proxyNetwork: [17, "flag"],
   },
+  SourcePolicy: { rules: [2, "bytes[]"] },
+  StatFileRequest: { ref: [1, "text"], path: [2, "text"] },
   SolveResponse: { values: [1, "{text}"] },
   Reference: { ref: [1, "text"] },
 

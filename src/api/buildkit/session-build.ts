@@ -3,7 +3,7 @@ import { failure } from "../../lib/errors.ts";
 import type { BuildClient, BuildRequest } from "../build-backend.ts";
 import type { ApiContext } from "../context.ts";
 import type { Query } from "../request.ts";
-import { checkOutputs, makeOutputs, type Output } from "./exports.ts";
+import { checkOutputs, makeOutputs, type Output, requireSession } from "./exports.ts";
 import { BuildProgress } from "./progress.ts";
 import type { Sessions } from "./session.ts";
 
@@ -54,7 +54,7 @@ export class SessionBuilds {
   /** Builds, and writes lines of JSON. Rejects with the reason of a failure. */
   async build(
     query: Query,
-    asked: Omit<BuildRequest, "context" | "signal">,
+    asked: Omit<BuildRequest, "signal">,
     signal: AbortSignal,
     write: (line: object) => Promise<void>,
   ): Promise<void> {
@@ -73,15 +73,25 @@ export class SessionBuilds {
     try {
       const outputs = readOutputs(query, asked.tags);
       checkOutputs(outputs);
-      const session = await this.#sessions.get(query.get("session"));
-      session.signal.addEventListener("abort", end, { once: true });
-      const isUpload = asked.remote === "upload-request";
+      const name = query.get("session");
+      const session = name === "" ? null : await this.#sessions.get(name);
+      session?.signal.addEventListener("abort", end, { once: true });
       const isOwn = asked.remote === "client-session";
+      if (session === null && (isOwn || outputs.some(({ type }) => type !== "moby"))) {
+        throw failure("invalid", "a build that exchanges files with its client requires a session");
+      }
+      // The context comes in a second request, in the body of this one, or from elsewhere.
+      const upload =
+        asked.remote === "upload-request"
+          ? await this.#uploaded(id)
+          : asked.remote === ""
+            ? asked.context
+            : null;
       const request: BuildRequest = {
         ...asked,
         context: nothing(),
-        client: isUpload ? withUpload(session, await this.#uploaded(id)) : session,
-        remote: isUpload ? uploadAddress : isOwn ? "" : asked.remote,
+        client: clientOf(session, upload),
+        remote: upload !== null ? uploadAddress : isOwn ? "" : asked.remote,
         sendsDockerfile: isOwn,
         tags: [],
         signal: ended.signal,
@@ -122,14 +132,18 @@ export class SessionBuilds {
 
 async function* nothing(): AsyncGenerator<Uint8Array> {}
 
-function withUpload(session: BuildClient, body: AsyncIterable<Uint8Array>): BuildClient {
+/** Without a session, the client has no secrets, SSH agents or credentials to offer. */
+function clientOf(
+  session: BuildClient | null,
+  upload: AsyncIterable<Uint8Array> | null,
+): BuildClient {
   return {
-    files: (directory, wanted) => session.files(directory, wanted),
-    upload: () => body,
-    secret: (id) => session.secret(id),
-    hasAgent: (id) => session.hasAgent(id),
-    agent: (id) => session.agent(id),
-    credentials: (domain) => session.credentials(domain),
+    files: (directory, wanted) => requireSession(session).files(directory, wanted),
+    upload: (address) => upload ?? requireSession(session).upload(address),
+    secret: async (id) => (await session?.secret(id)) ?? null,
+    hasAgent: async (id) => (await session?.hasAgent(id)) ?? false,
+    agent: (id) => requireSession(session).agent(id),
+    credentials: async (domain) => (await session?.credentials(domain)) ?? null,
   };
 }
 
@@ -146,7 +160,9 @@ function readOutputs(query: Query, tags: readonly string[]): readonly Output[] {
   if (!Array.isArray(given) || given.length === 0) return [image];
   return given.map(({ Type, Attrs }: { readonly Type?: string; readonly Attrs?: object }) => {
     const type = String(Type ?? "");
-    if (type === "docker" || type === "image" || type === "moby") return image;
+    if (type === "docker" || type === "image" || type === "moby") {
+      return { ...image, attributes: { ...image.attributes, ...Attrs } };
+    }
     return { type, attributes: { ...Attrs } };
   });
 }

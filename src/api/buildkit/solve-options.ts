@@ -1,13 +1,21 @@
 /** Options of BuildKit's Dockerfile frontend, as docker's build commands send them (buildx build/opt.go). */
 import { failure } from "../../lib/errors.ts";
 import type { BuildRequest } from "../build-backend.ts";
-import { inlineCacheArgument } from "../convert/build-request.ts";
+import { hostnameArgument, inlineCacheArgument } from "../convert/build-request.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
 import type { Machine } from "../convert/host-resources.ts";
 
-/** Options that say nothing to this builder: about the client, or about its own defaults. */
-const meaningless =
-  /^(frontend\.caps|cmdline|source|hostname|contextkey|dockerfilekey|multi-platform|vcs:.*|local-sessionid:.*|input-metadata:.*|build-arg:BUILDKIT_.*)$/;
+/** Options that only describe the client or its source, or that the caller carries out. */
+const informational = /^(frontend\.caps|cmdline|vcs:.*|local-sessionid:.*|input-metadata:.*)$/;
+/** Options that are supported only with the values that change nothing. */
+const restricted: ReadonlyMap<string, RegExp> = new Map([
+  ["contextkey", /^context$/],
+  ["dockerfilekey", /^dockerfile$/],
+  ["multi-platform", /^(0|f|false)$/i],
+  ["build-arg:BUILDKIT_MULTI_PLATFORM", /^(0|f|false)$/i],
+  // Builds run no checks, so a check cannot fail one.
+  ["build-arg:BUILDKIT_DOCKERFILE_CHECK", /^(?!.*error=(1|t))/i],
+]);
 /** Numbers and texts for the containers of the build, by their names in HostConfig. */
 const hostTexts: ReadonlyMap<string, string> = new Map([
   ["cgroup-parent", "CgroupParent"],
@@ -44,8 +52,11 @@ export function readSolveOptions(
     const text = hostTexts.get(name);
     const number = hostNumbers.get(name);
     if (name === `build-arg:${inlineCacheArgument}`) tellsSteps = value === "1";
-    if (meaningless.test(name)) continue;
+    if (restricted.get(name)?.test(value) === false) throw unsupported(name, value);
     if (name.startsWith("build-arg:")) args.set(rest, value);
+    else if (informational.test(name) || restricted.has(name)) continue;
+    else if (name === "source") args.set("BUILDKIT_SYNTAX", value);
+    else if (name === "hostname") args.set(hostnameArgument, value);
     else if (name.startsWith("label:")) labels[rest] = value;
     else if (name.startsWith("context:")) contexts.set(rest, contextOf(value, inputs));
     else if (name === "context") plain = { ...plain, remote: value };
@@ -63,8 +74,9 @@ export function readSolveOptions(
     else if (name === "ulimit") host["Ulimits"] = listOf(value).map(ulimitOf);
     else if (text !== undefined) host[text] = value;
     else if (number !== undefined) host[number] = Number(value);
-    else throw failure("not-implemented", `the build option ${name}=${value} is not supported`);
+    else throw unsupported(name, value);
   }
+  const config = { Image: "scratch", Hostname: args.get(hostnameArgument) ?? "", HostConfig: host };
   return {
     ...plain,
     sendsDockerfile: plain.remote === "" || options["dockerfilekey"] !== undefined,
@@ -75,12 +87,19 @@ export function readSolveOptions(
     usesCache,
     uncachedStages,
     cacheImages: [...new Set(cacheImages)],
+    unsupportedCaches: cachesOf(options["cache-imports"] ?? "[]")
+      .map(({ Type = "" }) => Type)
+      .filter((type) => type !== "registry" && type !== "local"),
     tellsSteps,
     pulls,
     credentials: new Map(),
     // The image is that of each step.
-    container: readCreateRequest({ Image: "scratch", HostConfig: host }, machine).request,
+    container: readCreateRequest(config, machine).request,
   };
+}
+
+function unsupported(name: string, value: string): Error {
+  return failure("not-implemented", `the build option ${name}=${value} is not supported`);
 }
 
 function contextOf(value: string, inputs: ReadonlyMap<string, string>): string {
@@ -101,7 +120,7 @@ function platformOf(value: string): string {
   );
 }
 
-/** The images of `[{"Type":"registry","Attrs":{"ref":"app:cache"}}]`; another kind of cache only costs time. */
+/** The images of `[{"Type":"registry","Attrs":{"ref":"app:cache"}}]`. */
 function cacheImports(value: string): readonly string[] {
   return cachesOf(value).flatMap(({ Type, Attrs }) =>
     Type === "registry" && Attrs?.["ref"] !== undefined ? [Attrs["ref"]] : [],

@@ -23,6 +23,8 @@ const solveWaitMs = 5_000;
 /** Builds whose end nobody has heard of yet. */
 const endedMax = 100;
 const builtScheme = "shoal://image/";
+/** Stands for a remote context in which buildx looks for a policy file. */
+const remoteContextRef = "remote-context";
 const sourceDetail = "github.com/moby/buildkit/errdefs.Source+json";
 
 type Returned = DecodedOf<"ReturnRequest">;
@@ -78,13 +80,13 @@ export class Solves {
     request: DecodedOf<"SolveRequest">,
     call: Call,
   ): Promise<EncodableOf<"SolveResponse">> {
-    const { ref, frontend, definition, options, inputs } = request;
+    const { ref, frontend, options, inputs } = request;
     const progress = this.progress(ref);
     const solve = new Solve(request);
     const end = () => solve.ended.abort();
     call.signal.addEventListener("abort", end);
     try {
-      if ((definition?.operations.length ?? 0) > 0) throw onlyDockerfiles("a definition");
+      refuseUnsupported(request);
       this.#open.set(ref, solve);
       for (const wake of [...this.#waiting]) wake();
       let id = "";
@@ -121,6 +123,9 @@ export class Solves {
   ): Promise<EncodableOf<"FrontendResponse">> {
     const solve = await this.#get(ref);
     if (frontend === "") {
+      if (definition !== null && isRemoteContext(definition)) {
+        return { result: { ref: { id: remoteContextRef, definition } } };
+      }
       const image = definition === null ? null : imageIn(definition);
       if (image === null) throw onlyDockerfiles("a definition");
       return { result: { ref: { id: "", definition: definitionOf(image) } } };
@@ -131,6 +136,12 @@ export class Solves {
     const id = await this.#build(solve, this.progress(ref), frontend, options, inputs);
     const image = solve.built.get(id)?.image.id ?? "";
     return { result: { ref: { id, definition: definitionOf(image) } } };
+  }
+
+  /** Buildx looks for a policy file before it builds a remote context. This builder evaluates no policies, so it reports none. */
+  statFile({ ref, path }: DecodedOf<"StatFileRequest">): never {
+    if (ref !== remoteContextRef) throw onlyDockerfiles("reading a file of a result");
+    throw failure("not-found", `${path} not found: build policies are not supported`);
   }
 
   async return(ref: string, value: Returned): Promise<void> {
@@ -163,7 +174,10 @@ export class Solves {
     options: FrontendOptions,
     inputs: Readonly<Record<string, DecodedOf<"Definition">>>,
   ): Promise<string> {
-    if (frontend !== "dockerfile.v0") throw onlyDockerfiles(`the frontend ${frontend}`);
+    // The gateway frontend runs the image that `source` names, which the builder checks.
+    const isGateway = frontend === "gateway.v0" && options["source"] !== undefined;
+    if (frontend !== "dockerfile.v0" && !isGateway)
+      throw onlyDockerfiles(`the frontend ${frontend}`);
     checkOutputs(solve.outputs);
     checkCacheExports(solve.cacheExports);
     const { backend } = this.#context;
@@ -273,6 +287,23 @@ export class Solves {
 }
 
 async function* nothing(): AsyncGenerator<Uint8Array> {}
+
+function refuseUnsupported(request: DecodedOf<"SolveRequest">): void {
+  if (request.definition !== null) throw onlyDockerfiles("a definition");
+  for (const [name, isSet] of [
+    ["a source policy", (request.sourcePolicy?.rules.length ?? 0) > 0],
+    ["a compatibility version", request.compatibilityVersion !== 0],
+    ["a network proxy", request.proxyNetwork],
+  ] as const) {
+    if (isSet) throw failure("not-implemented", `${name} is not supported by this builder`);
+  }
+}
+
+function isRemoteContext({ operations }: DecodedOf<"Definition">): boolean {
+  return operations.some((bytes) =>
+    /^(git|https?):/.test(decode("Operation", bytes).source?.identifier ?? ""),
+  );
+}
 
 function onlyDockerfiles(what: string): Error {
   return failure("not-implemented", `${what} is not supported; this builder builds Dockerfiles`);

@@ -18,10 +18,13 @@ const numbers = {
 } as const;
 /** The argument by which clients ask for an image that tells of its steps. */
 export const inlineCacheArgument = "BUILDKIT_INLINE_CACHE";
+/** The argument that sets the host name of the containers of a build. */
+export const hostnameArgument = "BUILDKIT_SANDBOX_HOSTNAME";
 const texts = {
   cpusetcpus: "CpusetCpus",
   cpusetmems: "CpusetMems",
   cgroupparent: "CgroupParent",
+  isolation: "Isolation",
 } as const;
 
 /** Everything of a request but its body. Throws ShoalError naming an option that is wrong or does not exist. */
@@ -32,6 +35,15 @@ export function readBuildQuery(
 ): Omit<BuildRequest, "context" | "signal"> {
   if (query.flag("squash")) {
     throw failure("invalid", "squash is only supported with experimental mode");
+  }
+  const version = query.get("version") || "1";
+  if (version !== "1" && version !== "2") throw failure("invalid", `invalid version "${version}"`);
+  const outputs = readJson(query, "outputs");
+  if (version === "1" && Array.isArray(outputs) && outputs.length > 0) {
+    throw failure(
+      "invalid",
+      "outputs requires BuildKit (version=2); the classic builder only creates images",
+    );
   }
   const args = Object.entries(readJsonMap(query, "buildargs"));
   const labels = Object.entries(readJsonMap(query, "labels"));
@@ -54,8 +66,14 @@ export function readBuildQuery(
     pulls: query.flag("pull"),
     platform: query.get("platform") || null,
     credentials: readRegistryConfig(registryConfig),
+    ...(version === "1" && keptContainersOf(query)),
     container: containerOf(query, machine),
   };
+}
+
+function keptContainersOf(query: Query): Pick<BuildRequest, "keptContainers"> {
+  if (query.flag("forcerm")) return {};
+  return { keptContainers: query.get("rm") === "" || query.flag("rm") ? "failed" : "all" };
 }
 
 /** The images that `--cache-from` names. */
@@ -84,7 +102,9 @@ function containerOf(query: Query, machine: Machine): BuildRequest["container"] 
   }
   for (const [name, field] of Object.entries(texts)) host[field] = query.get(name);
   // The image is that of each step.
-  return readCreateRequest({ Image: "scratch", HostConfig: host }, machine).request;
+  const hostname = readJsonMap(query, "buildargs")[hostnameArgument] ?? "";
+  return readCreateRequest({ Image: "scratch", Hostname: hostname, HostConfig: host }, machine)
+    .request;
 }
 
 function readJson(query: Query, name: string): unknown {

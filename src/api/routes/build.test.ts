@@ -1,4 +1,6 @@
 /** Goal: docker build's options arrive as they are meant, and its output is what the command reads. How: requests over a real socket. */
+import { once } from "node:events";
+import { connect } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type Served, serve } from "../testing/serve.ts";
 
@@ -90,4 +92,49 @@ test("the cache is listed and pruned", async () => {
   expect(usage.BuildCache).toMatchObject([{ Size: 7, UsageCount: 2, Shared: true, InUse: true }]);
   const pruned = await served.call("POST", "/build/prune?all=true");
   expect(pruned.json()).toEqual({ CachesDeleted: ["c".repeat(64)], SpaceReclaimed: 7 });
+});
+
+test.each([
+  ["rm=0", "all"],
+  ["rm=1", "failed"],
+  ["", "failed"],
+  ["rm=0&forcerm=1", undefined],
+])("with %j the containers that remain are: %s", async (query, kept) => {
+  await served.call("POST", `/build?${query}`, "");
+  const { keptContainers } = Object(served.world.calls.at(-1)?.value);
+  expect(keptContainers).toBe(kept);
+});
+
+test.each([
+  ["/build?version=3", 400, "invalid version"],
+  ["/build?isolation=hyperv", 400, "hyperv"],
+  [`/build?outputs=${encodeURIComponent('[{"Type":"tar"}]')}`, 400, "outputs requires BuildKit"],
+  ["/build?version=2&remote=client-session", 400, "requires a session"],
+  ["/build/prune?keep-storage=much", 400, "keep-storage is in bytes"],
+  ["/build/prune?min-free-space=1", 501, "min-free-space is not supported"],
+])("POST %s is refused", async (url, status, message) => {
+  const answer = await served.call("POST", url, "");
+  expect([answer.status, answer.text]).toEqual([status, expect.stringContaining(message)]);
+});
+
+test.each([
+  [{ label: ["x"] }, "", 0],
+  [{ "label!": ["x"] }, "", 1],
+  [{ type: ["source.local"] }, "", 0],
+  [{ id: ["ccc"] }, "", 1],
+  [{}, "&reserved-space=7", 0],
+  [{}, "&keep-storage=6", 1],
+])("a prune with the filters %j%s removes %i records", async (filters, more, count) => {
+  const url = `/build/prune?filters=${encodeURIComponent(JSON.stringify(filters))}${more}`;
+  expect(Object((await served.call("POST", url)).json()).CachesDeleted).toHaveLength(count);
+});
+
+test("a session needs only the Upgrade header, and names a protocol that it does not speak", async () => {
+  const head = (protocol: string) => `POST /session HTTP/1.0\r\nUpgrade: ${protocol}\r\n\r\n`;
+  expect(await served.raw(head("foo"))).toContain("protocol foo not supported");
+  const socket = connect(served.socketPath);
+  socket.write(head("h2c"));
+  const [answer] = await once(socket, "data");
+  socket.destroy();
+  expect(String(answer)).toContain("101 Switching Protocols");
 });

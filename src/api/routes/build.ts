@@ -4,17 +4,20 @@ import type { FastifyInstance } from "fastify";
 import { failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import type { BuildLine, CachedStep } from "../build-backend.ts";
+import { prunableSteps } from "../build-cache-filters.ts";
 import { type BuildkitConnections, openBuildkit } from "../buildkit/connections.ts";
 import type { ApiContext } from "../context.ts";
 import { readBuildQuery, readCacheSources } from "../convert/build-request.ts";
 import { writeProgress } from "../convert/progress.ts";
 import { parseTimestamp } from "../convert/time.ts";
-import { matchesExactly, parseFilters } from "../filters.ts";
+import { type Filters, parseFilters } from "../filters.ts";
 import { clientSignal, type OpenStream, openStream, sendJson } from "../reply.ts";
 import { bodyStream, type Query, queryOf } from "../request.ts";
 
 /** Output of a quiet build that is kept, in characters. */
 const heldCharactersMax = 256 * 1024;
+
+const cacheFields = ["description", "id", "inuse", "parent", "private", "shared", "type"];
 
 export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
   const { backend, closing, clock } = context;
@@ -28,7 +31,7 @@ export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
     const { cpus, cgroupVersion } = await backend.system.info();
     const registryConfig = String(request.headers["x-registry-config"] ?? "");
     const read = readBuildQuery(query, registryConfig, { cpus, cgroupVersion });
-    const asked = { ...read, usesCache: read.usesCache && (await hasSource(query)) };
+    const asked = { ...read, usesCache: read.usesCache && (isLent || (await hasSource(query))) };
     let stream: OpenStream | null = null;
     // Until the first line is there, a failure still has its own status.
     const write = async (text: string) => {
@@ -49,8 +52,11 @@ export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
     };
     try {
       if (isLent) {
-        await opened().builds.build(query, asked, signal, (line) =>
-          write(`${JSON.stringify(line)}\n`),
+        await opened().builds.build(
+          query,
+          { ...asked, context: bodyStream(request) },
+          signal,
+          (line) => write(`${JSON.stringify(line)}\n`),
         );
         (stream as OpenStream | null)?.end();
         return reply;
@@ -86,8 +92,9 @@ export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
     opened().lend(connection, headers),
   );
   for (const path of ["/grpc", "/session"]) {
-    app.post(path, async () => {
-      throw failure("invalid", `${path.slice(1)}: no upgrade proto in request; it must be h2c`);
+    app.post(path, async ({ headers: { upgrade } }) => {
+      const why = upgrade ? `protocol ${upgrade} not supported` : "no upgrade proto in request";
+      throw failure("invalid", `${path.slice(1)}: ${why}; it must be h2c`);
     });
   }
 
@@ -99,23 +106,46 @@ export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
   app.post("/build/prune", async (request, reply) => {
     const query = queryOf(request);
     const filters = parseFilters(query.get("filters"), [
+      ...cacheFields,
+      "label",
+      "label!",
       "until",
       "unused-for",
-      "id",
-      "parent",
-      "type",
-      "inuse",
     ]);
     const [until = ""] = filters.get("until") ?? filters.get("unused-for") ?? [];
     const untilNs = parseTimestamp("until", until, clock.now());
+    const isPrunable = prunableSteps(await backend.builds.cache(), {
+      filters: [fieldConditions(filters)],
+      unusedSinceMs: untilNs === null ? null : Number(untilNs / 1_000_000n),
+      reservedBytes: bytesOf(query, "reserved-space") || bytesOf(query, "keep-storage"),
+      maxUsedBytes: bytesOf(query, "max-used-space"),
+      minFreeBytes: bytesOf(query, "min-free-space"),
+    });
+    // `docker system prune` passes its label filters on. No record has labels, so `label` matches none.
+    const fits = (step: CachedStep) => !filters.has("label") && isPrunable(step);
     const { removed, reclaimedBytes } = await backend.builds.prune({
       all: query.flag("all"),
-      fits: ({ id, lastUsedAtMs }) =>
-        matchesExactly(filters, "id", id) &&
-        (untilNs === null || BigInt(lastUsedAtMs) * 1_000_000n < untilNs),
+      fits,
     });
     return sendJson(reply, { CachesDeleted: removed, SpaceReclaimed: reclaimedBytes });
   });
+}
+
+/** Writes the filters on fields of a record in BuildKit's syntax. */
+function fieldConditions(filters: Filters): string {
+  const conditions = cacheFields.flatMap((field) => {
+    const [value, other] = filters.get(field) ?? [];
+    if (other !== undefined) throw failure("invalid", "filters expect only one value");
+    if (value === undefined) return [];
+    return value === "" ? field : `${field}${field === "id" ? "~=" : "=="}${value}`;
+  });
+  return conditions.join(",");
+}
+
+function bytesOf(query: Query, name: string): number {
+  const text = query.get(name) || "0";
+  if (/^\d+$/.test(text)) return Number(text);
+  throw failure("invalid", `${name} is in bytes and expects an integer, got ${text}`);
 }
 
 /** Null for what the classic builder does not tell. */

@@ -35,7 +35,7 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
 
   app.post("/images/load", async (request, reply) => {
     const signal = clientSignal(request, reply, context.closing);
-    const platform = platformOf(queryOf(request));
+    const platform = platformsOf(request);
     const loaded = backend.images.load(bodyStream(request), platform)[Symbol.asyncIterator]();
     const first = loaded.next();
     // A client that is answered earlier may stop sending.
@@ -128,7 +128,7 @@ async function sendSaved(
 ): Promise<FastifyReply> {
   if (names.length === 0) throw failure("invalid", "no image was named");
   const signal = clientSignal(request, reply, closing);
-  const platform = platformOf(queryOf(request));
+  const platform = platformsOf(request);
   const archive = backend.images.save(names, platform)[Symbol.asyncIterator]();
   // Until the first bytes are there, a failure still has its own status.
   let next = await archive.next();
@@ -153,13 +153,23 @@ function writeRemoved(one: RemovedImage): object {
   return "untagged" in one ? { Untagged: one.untagged } : { Deleted: one.deleted };
 }
 
-/** `linux/arm64` or its JSON, as newer commands send it; null where nothing is asked. */
+/** Returns the one platform that a request names, or null. */
 function platformOf(query: Query): string | null {
   const [text = "", other] = [...query.all("platform"), ...query.all("platforms")];
-  if (other !== undefined) {
-    throw failure("invalid", "an image is kept for one platform here; name only one");
-  }
-  if (!text.startsWith("{")) return text === "" ? null : text;
+  if (other !== undefined) throw failure("invalid", "multiple platform parameters not supported");
+  return readPlatform(text) || null;
+}
+
+/** Returns the platforms of a save or a load, separated by commas. API 1.52 allows more than one. */
+function platformsOf(request: FastifyRequest): string | null {
+  const query = queryOf(request);
+  if (!clientVersion(request.originalUrl).has("1.52")) return platformOf(query);
+  return query.all("platform").map(readPlatform).join(",") || null;
+}
+
+/** Reads `linux/arm64`, or the JSON form that newer clients send. */
+function readPlatform(text: string): string {
+  if (!text.startsWith("{")) return text;
   try {
     const { os = "", architecture = "", variant = "" } = JSON.parse(text);
     return [os, architecture, variant].filter((part) => part !== "").join("/");

@@ -52,9 +52,10 @@ export function fakeBuilds(did: (name: string, value: unknown) => void): BuildBa
         },
       ];
     },
-    async prune({ all }) {
+    async prune({ all, fits }) {
       did("builds.prune", { all });
-      return { removed: ["c".repeat(64)], reclaimedBytes: 7 };
+      const removed = (await this.cache()).filter(fits).map(({ id }) => id);
+      return { removed, reclaimedBytes: 7 * removed.length };
     },
   };
 }

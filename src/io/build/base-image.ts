@@ -3,7 +3,7 @@ import type { BuildRequest } from "../../api/build-backend.ts";
 import type { RegistryBackend } from "../../api/registry-backend.ts";
 import { platformProblem } from "../../image/config.ts";
 import type { ImageStore } from "../../image/image-store.ts";
-import { type Platform, parsePlatform } from "../../image/platform.ts";
+import { type Platform, parsePlatform, platformName } from "../../image/platform.ts";
 import {
   domainOfAddress,
   familiar,
@@ -32,14 +32,27 @@ export async function baseImage(
   const found = images.find(name);
   const wanted = parsePlatform(platform ?? "", own);
   const fits = found !== null && platformProblem(found, name, wanted) === null;
-  const isId = found !== null && !found.tags.includes(familiar(withDefaultTag(parsed(name))));
-  if (found !== null && (isId || (fits && !request.pulls))) return found;
+  const { tag, digest } = parsed(name);
+  const isId =
+    found !== null &&
+    digest === null &&
+    tag === null &&
+    !found.tags.includes(familiar(withDefaultTag(parsed(name))));
+  const isPinned = digest !== null && (fits || digest === found?.id);
+  if (found !== null && (isId || isPinned || (fits && !request.pulls))) return found;
   const reference = withDefaultTag(parseReference(name));
   const given = [...request.credentials].find(
     ([address]) => domainOfAddress(address) === reference.domain,
   );
   const credentials = given?.[1] ?? (await request.client?.credentials(reference.domain)) ?? null;
+  // An image for another platform must not take the name from the image that this node runs.
+  const isForeign = request.client !== null && platformName(wanted) !== platformName(own);
+  let pulled = name;
+  const withoutName = (id: string) => {
+    pulled = id;
+  };
   const lines = pull({
+    ...(isForeign && { withoutName }),
     name: familiarName(reference),
     tag: reference.digest ?? reference.tag,
     platform,
@@ -47,7 +60,7 @@ export async function baseImage(
     signal: request.signal,
   });
   for await (const line of lines) await report.line(line);
-  return await images.get(name);
+  return await images.get(pulled);
 }
 
 /** An id is no reference, and stands for nothing but itself. */

@@ -1,4 +1,5 @@
 /** One build: a Dockerfile carried out stage by stage, told in the words of docker's classic builder. */
+
 import { join } from "node:path";
 import type { BuildLine, BuildOutcome, BuildPlace, BuildRequest } from "../../api/build-backend.ts";
 import {
@@ -12,6 +13,7 @@ import {
 import { configured } from "../../build/configure.ts";
 import { contextPaths } from "../../build/context-paths.ts";
 import { expandWord, type Variables } from "../../build/expand.ts";
+import { requireBuiltInFrontend } from "../../build/frontend.ts";
 import { type Instruction, readInstruction } from "../../build/instructions.ts";
 import { onLine, ParseFailure, parseError } from "../../build/parse-error.ts";
 import { parseFile } from "../../build/parser.ts";
@@ -34,7 +36,7 @@ import { stepNames } from "../../build/step-names.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { emptyRun, writeConfig } from "../../image/config.ts";
 import type { ImageWork } from "../../image/image-store.ts";
-import { parsePlatform, platformName, platformRank } from "../../image/platform.ts";
+import { type Platform, parsePlatform, platformName } from "../../image/platform.ts";
 import { canonicalName, familiar, parseReference, withDefaultTag } from "../../image/reference.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -64,6 +66,8 @@ export interface BuilderOptions extends BuilderParts, BaseImageParts {
 export class Build {
   readonly #options: BuilderOptions;
   readonly #request: BuildRequest;
+  /** The platform that the image is for. */
+  readonly #target: Platform;
   readonly #tell: (line: BuildLine) => Promise<void>;
   readonly #work: ImageWork;
   readonly #cache: StepRecorder;
@@ -98,6 +102,11 @@ export class Build {
   ) {
     this.#options = options;
     this.#request = request;
+    this.#target = parsePlatform(request.platform ?? "", options.platform);
+    if (this.#target.os !== "linux") {
+      const why = `building for ${platformName(this.#target)}: operating system is not supported`;
+      throw failure("invalid", why);
+    }
     this.#tell = tell;
     this.#report = new BuildReport(tell, () => options.clock.now());
     let places = 0;
@@ -114,6 +123,9 @@ export class Build {
     // Before any work: a name that is none would throw the image away.
     const names = tags.map((tag) => familiar(withDefaultTag(parseReference(tag))));
     const source = await openSource(this.#request, this.#parts);
+    if (source.dockerfile === "") {
+      throw failure("invalid", `the Dockerfile (${dockerfile || "Dockerfile"}) cannot be empty`);
+    }
     this.#place = { file: dockerfile || "Dockerfile", text: source.dockerfile, first: 0, last: 0 };
     let state: StageState;
     try {
@@ -122,6 +134,9 @@ export class Build {
       if (error instanceof ParseFailure) await this.#report.place(this.#at(error.line, error.line));
       else if (this.#place.first > 0) await this.#report.place(this.#place);
       throw error;
+    }
+    if (this.#request.client !== null && this.#request.platform !== null) {
+      state = forPlatform(state, this.#target);
     }
     if (tellsSteps) state = withSteps(state, this.#cache.steps());
     if (take !== null) {
@@ -147,12 +162,14 @@ export class Build {
 
   /** Carries out the stages that the target needs. */
   async #result(source: BuildSource): Promise<StageState> {
-    const { labels, target } = this.#request;
+    const { args, client, labels, target } = this.#request;
     const file = readDockerfile(source.dockerfile);
-    if (this.#request.client !== null) this.#refuseOthers(file);
-    const known = platformArguments(this.#options.platform, target);
-    const global = variablesOfFrom(file, this.#request.args, known);
-    const stages = stagesFor(file, target, global);
+    if (client !== null) requireBuiltInFrontend(args.get("BUILDKIT_SYNTAX") ?? file.syntax);
+    const known = platformArguments(this.#options.platform, target, this.#target);
+    const global = variablesOfFrom(file, args, known);
+    const needed = stagesFor(file, target, global);
+    // The classic builder builds every stage up to the target, BuildKit only those that it needs.
+    const stages = client === null ? file.stages.slice(0, (needed.at(-1)?.index ?? 0) + 1) : needed;
     const added = Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1));
     this.#stepsMax =
       file.args.length +
@@ -176,6 +193,7 @@ export class Build {
       state = await this.#stage(stage, file, global, maker);
       // The next build needs the layers of every stage.
       if (stage !== stages.at(-1)) state = await this.#remembered(state);
+      if (client === null && stage !== stages.at(-1)) await this.#tell({ imageId: idOf(state) });
       this.#done.set(stage.index, state);
     }
     if (state === null) throw failure("internal", "a build without a stage");
@@ -192,8 +210,12 @@ export class Build {
 
   /** Learns steps from the images that the client names; one that cannot be had only costs time. */
   async #takeSteps(): Promise<void> {
-    const { client, cacheImages, cacheDirectories = [] } = this.#request;
+    const { client, cacheImages, cacheDirectories = [], unsupportedCaches = [] } = this.#request;
     const { images } = this.#options;
+    for (const type of unsupportedCaches) {
+      const refusal = failure("not-implemented", `--cache-from type=${type} is not supported`);
+      await this.#takeFrom(type, () => Promise.reject(refusal));
+    }
     for (const { digest, blobs } of cacheDirectories) {
       const learn = () =>
         withStoredImage(images, digest, blobs, this.#request.signal, (image) => this.#learn(image));
@@ -218,21 +240,6 @@ export class Build {
 
   #learn({ buildSteps = [] }: Image): void {
     this.#cache.learn(buildSteps, (diffId) => this.#work.layerBytes(diffId));
-  }
-
-  /** Refuses by name what BuildKit's clients may ask for, and the classic builder passes over. */
-  #refuseOthers({ syntax }: Dockerfile): void {
-    const { platform } = this.#request;
-    const own = this.#options.platform;
-    if (platform !== null && platformRank(own, parsePlatform(platform, own)) === null) {
-      const node = platformName(own);
-      const why = `building for ${platform} is not supported on this node, which is ${node}`;
-      throw failure("not-implemented", why);
-    }
-    if (syntax === "" || /^(docker\.io\/)?docker\/dockerfile(-upstream)?([:@]|$)/.test(syntax))
-      return;
-    const why = `# syntax=${syntax} is not supported; docker/dockerfile is built in`;
-    throw failure("not-implemented", why);
   }
 
   #at(first: number, last: number): BuildPlace {
@@ -264,7 +271,9 @@ export class Build {
       usesCache: () => this.#usesCache,
       epoch: epochOf(args),
       cacheMounts: this.#cacheMounts,
+      cacheNamespace: args.get("BUILDKIT_CACHE_MOUNT_NS") ?? "",
       run: {
+        kept: this.#request.keptContainers,
         control: this.#options.control,
         container,
         report: this.#report,
@@ -362,8 +371,10 @@ export class Build {
     const isStage = named === undefined && earlier?.name === base.toLowerCase();
     const built = isStage ? this.#done.get(earlier.index) : undefined;
     if (built !== undefined) return { ...built, ...fresh, parentId: built.imageId };
-    if (base === "scratch") return scratch(emptyRun, this.#options.platform);
-    const platform = stage.platform === null ? this.#request.platform : expand(stage.platform);
+    const platform = expand(stage.platform ?? "") || this.#request.platform;
+    if (base === "scratch") {
+      return scratch(emptyRun, parsePlatform(platform ?? "", this.#options.platform));
+    }
     const known = this.#options.images.find(base)?.id;
     const image = await this.#image(base, platform);
     if (image.id === known || named !== undefined) this.#report.found();
@@ -483,6 +494,14 @@ const imageContext = /^(docker-image:\/\/|image:)/;
 
 function isImage(context: string): boolean {
   return imageContext.test(context);
+}
+
+/** BuildKit labels the result with the requested platform, whatever the last stage is based on. */
+function forPlatform(state: StageState, target: Platform): StageState {
+  const { file } = state;
+  const isSame = file.os === target.os && file.architecture === target.architecture;
+  if (isSame && (target.variant === "" || target.variant === file.variant)) return state;
+  return { ...state, imageId: null, file: { ...file, ...target } };
 }
 
 function passing({ parentId }: StageState) {

@@ -9,7 +9,7 @@ import { pruneBuilds, stepsOf } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceParts } from "./source.ts";
 import { CacheMounts } from "./steps/run-mounts.ts";
-import { buildLabel } from "./steps/run-step.ts";
+import { buildLabel, mayRemain } from "./steps/run-step.ts";
 
 /** Opens the builder with the steps that earlier builds left. */
 export async function openBuilder(options: BuilderOptions): Promise<BuildBackend> {
@@ -57,9 +57,10 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
 
 /** Containers of builds that a crash of the daemon ended. */
 async function removeLeftContainers({ containers, control, log }: BuilderOptions): Promise<void> {
-  for (const { id, spec } of await containers()) {
+  for (const { id, spec, state } of await containers()) {
     // A label that a user's container inherits from its image does not count.
     if (spec.labels[buildLabel] === undefined) continue;
+    if (spec.labels[buildLabel] === mayRemain && state === "exited") continue;
     await control.remove(id, { force: true, volumes: true }).catch((error: unknown) => {
       log.warn({ id, error: messageOf(error) }, "removing the container of an ended build failed");
     });

@@ -1,4 +1,5 @@
 /** Answers about a Dockerfile without a build, for `docker build --call`. */
+
 import type {
   BuildRequest,
   CheckedDockerfile,
@@ -8,13 +9,20 @@ import { platformArguments } from "../../build/build-arguments.ts";
 import { adviceOn } from "../../build/lint.ts";
 import { outlineOf, targetsOf } from "../../build/outline.ts";
 import { ParseFailure } from "../../build/parse-error.ts";
-import type { Platform } from "../../image/platform.ts";
+import { type Platform, parsePlatform } from "../../image/platform.ts";
+import { failure } from "../../lib/errors.ts";
 import { openSource, type SourceParts } from "./source.ts";
 
 export async function checkDockerfile(
   request: BuildRequest,
   parts: SourceParts,
 ): Promise<CheckedDockerfile> {
+  if (request.args.has("BUILDKIT_DOCKERFILE_CHECK")) {
+    throw failure(
+      "not-implemented",
+      "the build argument BUILDKIT_DOCKERFILE_CHECK is not supported",
+    );
+  }
   const { dockerfile: text } = await openSource(request, parts);
   const file = request.dockerfile || "Dockerfile";
   try {
@@ -33,6 +41,10 @@ export async function describeDockerfile(
 ): Promise<DescribedDockerfile> {
   const { dockerfile: text } = await openSource(request, parts);
   const { args, target } = request;
-  const known = platformArguments(platform, target);
+  const known = platformArguments(
+    platform,
+    target,
+    parsePlatform(request.platform ?? "", platform),
+  );
   return { text, targets: targetsOf(text), outline: outlineOf(text, target, args, known) };
 }

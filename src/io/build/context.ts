@@ -1,6 +1,6 @@
 /** The files of a build: its client sends them, or they are fetched for it. */
 import { lstat, mkdir, readdir, readFile, rm, rmdir } from "node:fs/promises";
-import { join } from "node:path";
+import { join, posix } from "node:path";
 import { type Ignored, parseIgnore } from "../../build/ignore.ts";
 import { sourceText } from "../../build/source-text.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
@@ -27,7 +27,8 @@ export async function unpackFiles(
   directory: string,
 ): Promise<BuildContext> {
   await mkdir(directory, { mode: 0o755 });
-  const place = { destination: directory, into: "/" };
+  const merge = { owner: null, replacesOtherTypes: false, confinesPaths: true };
+  const place = { destination: directory, into: "/", merge };
   const fields = { digest: null, diffId: null, devices: "skip", ...place } as const;
   const { head, all } = await peeked(archive);
   const digests = compressionOf(head) === "none" ? new Map<string, string>() : null;
@@ -66,12 +67,9 @@ export async function withoutIgnored(
   return { directory, digests: left === null ? null : new Map(left) };
 }
 
-/** `./a/b/` as `a/b`. */
+/** `./a/b/` and `../a/b` as `a/b`. */
 function plainPath(path: string): string {
-  return path
-    .split("/")
-    .filter((part) => part !== "" && part !== ".")
-    .join("/");
+  return posix.resolve("/", path).slice(1);
 }
 
 async function textAt(directory: string, path: string): Promise<string | null> {

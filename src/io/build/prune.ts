@@ -1,6 +1,5 @@
 /** Steps that builds left: listed for `docker system df`, forgotten by `docker builder prune`. */
 import type { BuildBackend, CachedStep } from "../../api/build-backend.ts";
-import { buildComment } from "../../build/stage-state.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { isBuildCache } from "../../model/image.ts";
 import type { BuildCache } from "./cache.ts";
@@ -29,7 +28,7 @@ export async function stepsOf(
   });
 }
 
-/** Forgets steps, and removes the images without name that only they kept. */
+/** Forgets steps, and removes the hidden images that kept their layers. A user's untagged images stay. */
 export async function pruneBuilds(
   images: ImageStore,
   cache: BuildCache,
@@ -41,9 +40,10 @@ export async function pruneBuilds(
   for (const id of cache.entries().keys()) if (!known.has(id)) cache.delete(id);
   const removed = steps.filter((step) => (all || !step.inUse) && fits(step)).map(({ id }) => id);
   for (const id of removed) cache.delete(id);
+  const kept = new Set([...cache.entries().values()].map(({ diffId }) => diffId));
   const { reclaimedBytes } = await images.prune({
     danglingOnly: true,
-    fits: (image) => image.comment === buildComment || isBuildCache(image),
+    fits: (image) => isBuildCache(image) && !kept.has(image.diffIds.at(-1) ?? ""),
   });
   await cache.save();
   return { removed, reclaimedBytes };

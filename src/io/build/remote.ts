@@ -7,7 +7,6 @@ import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 const fileBytesMax: number = 16 * 1024 ** 3;
 
 export interface Fetched {
-  readonly contentType: string;
   readonly body: AsyncIterable<Uint8Array>;
   readonly modified: Date | null;
 }
@@ -32,7 +31,6 @@ export async function fetchFile(address: string, signal: AbortSignal): Promise<F
     if (!ok || body === null) throw failed(`the server answered with status ${status}`);
     const modified = Date.parse(headers.get("last-modified") ?? "");
     return {
-      contentType: (headers.get("content-type") ?? "").split(";")[0]?.trim().toLowerCase() ?? "",
       body,
       modified: Number.isNaN(modified) ? null : new Date(modified),
     };

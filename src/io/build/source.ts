@@ -1,9 +1,12 @@
 /** The source of a build: the text of its Dockerfile at once, its files when a step needs them. */
+
 import { mkdir } from "node:fs/promises";
 import type { BuildClient, BuildRequest } from "../../api/build-backend.ts";
 import { sourceText } from "../../build/source-text.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
+import { compressionOf } from "../../image/compression.ts";
 import { failure } from "../../lib/errors.ts";
+import { peeked } from "../content/archive-spool.ts";
 import { fileArchive } from "../tar/tar-files.ts";
 import {
   type BuildContext,
@@ -15,6 +18,8 @@ import {
 import { fetchRepository } from "./git.ts";
 import { fetchFile, isGitAddress } from "./remote.ts";
 import type { BuildReport } from "./report.ts";
+
+const tarHeadBytes = 512;
 
 export interface BuildSource {
   readonly dockerfile: string;
@@ -47,7 +52,7 @@ export async function openSource(request: BuildRequest, parts: SourceParts): Pro
 
 /** The files that came with the request or from an address; `text` when that is a Dockerfile alone. */
 async function fetchedContext(
-  { client, remote, context, signal }: BuildRequest,
+  { args, client, remote, context, signal }: BuildRequest,
   { native, place, report }: SourceParts,
 ): Promise<{ readonly text: string | null; readonly context: BuildContext }> {
   const directory = place();
@@ -62,18 +67,29 @@ async function fetchedContext(
   }
   if (isGitAddress(remote)) {
     return await report.step(`[internal] load git source ${remote}`, async () => {
-      const files = await fetchRepository(remote, directory, false, signal);
+      const keepsHistory = /^(1|t|true)$/i.test(args.get("BUILDKIT_CONTEXT_KEEP_GIT_DIR") ?? "");
+      const files = await fetchRepository(remote, directory, keepsHistory, signal);
       return { text: null, context: { directory: files, digests: null } };
     });
   }
   return await report.step(`[internal] load remote build context`, async () => {
-    const { contentType, body } = await fetchFile(remote, signal);
-    const bytes = report.transfer("transferring context:", body);
-    if (contentType !== "text/plain") return await unpacked(bytes);
+    const { body } = await fetchFile(remote, signal);
+    // Servers send Dockerfiles and archives under any content type, so the content decides.
+    const { head, all } = await peeked(
+      report.transfer("transferring context:", body),
+      tarHeadBytes,
+    );
+    if (isArchive(head)) return await unpacked(all);
     await mkdir(directory, { mode: 0o755 });
-    const text = sourceText(await whole(bytes));
+    const text = sourceText(await whole(all));
     return { text, context: { directory, digests: null } };
   });
+}
+
+function isArchive(head: Uint8Array): boolean {
+  if (compressionOf(head) !== "none") return true;
+  // Every tar header has NUL bytes, and no Dockerfile has.
+  return head.byteLength >= tarHeadBytes && head.subarray(0, tarHeadBytes).includes(0);
 }
 
 interface SentDockerfile {
@@ -177,6 +193,16 @@ export async function namedFiles(
 
 async function whole(bytes: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
-  for await (const chunk of bytes) chunks.push(chunk);
+  let size = 0;
+  for await (const chunk of bytes) {
+    size += chunk.byteLength;
+    if (size > textBytesMax) {
+      throw failure(
+        "invalid",
+        `the file is not an archive, and a Dockerfile has at most ${textBytesMax} bytes`,
+      );
+    }
+    chunks.push(chunk);
+  }
   return Buffer.concat(chunks);
 }

@@ -1,4 +1,6 @@
 /** `docker commit`: the files that a container changed become a layer over its image. */
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
 import type { ContainerBackend, ContainerFiles } from "../../api/container-backend.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
@@ -78,9 +80,27 @@ async function changedFiles(
   { native, files, directoryOf }: CommitContext,
   container: Container,
 ): Promise<AsyncIterable<Uint8Array> | null> {
-  if ((await files.changes(container.id)).length === 0) return null;
   const upper = `${directoryOf(container.id)}/rootfs/upper`;
-  const { archive } = await packed(native, "diff", { upper, compression: "none" });
   const ignored = mountTargets(container);
+  // Listing the changes reads every file, so it is done only if mount points may be all there is.
+  const mountEntries = [...ignored].reduce((sum, path) => sum + path.split("/").length, 0);
+  const isChanged =
+    (await hasMoreEntries(upper, mountEntries)) || (await files.changes(container.id)).length > 0;
+  if (!isChanged) return null;
+  const { archive } = await packed(native, "diff", { upper, compression: "none", omitsRoot: true });
   return tarWith(archive, (path) => !ignored.has(path));
+}
+
+/** True if there are more than `count` entries below `root`; it reads no further. */
+async function hasMoreEntries(root: string, count: number): Promise<boolean> {
+  const directories = [root];
+  let found = 0;
+  for (const directory of directories) {
+    const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
+    found += entries.length;
+    if (found > count) return true;
+    for (const entry of entries)
+      if (entry.isDirectory()) directories.push(join(directory, entry.name));
+  }
+  return false;
 }

@@ -216,10 +216,11 @@ export function webStream(source: AsyncIterable<Uint8Array>): ReadableStream<Uin
 /** The first bytes, and all of them. */
 export async function peeked(
   archive: AsyncIterable<Uint8Array>,
+  headBytes: number = compressionHeadBytes,
 ): Promise<{ readonly head: Uint8Array; readonly all: Readable }> {
   const iterator = archive[Symbol.asyncIterator]();
   let head = new Uint8Array();
-  while (head.byteLength < compressionHeadBytes) {
+  while (head.byteLength < headBytes) {
     const next = await iterator.next();
     if (next.done === true) break;
     head = Buffer.concat([head, next.value]);

@@ -12,7 +12,7 @@ import {
   parseOciManifest,
   referenceOf,
 } from "../../image/manifest.ts";
-import { bestFor, type Platform } from "../../image/platform.ts";
+import { bestFor, type Platform, platformName, platformRank } from "../../image/platform.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
 import { layerBlob, type SpooledArchive, type SpooledFile } from "../content/archive-spool.ts";
@@ -44,6 +44,32 @@ export async function readArchive(
   return archive.get("manifest.json") !== null
     ? await readDockerArchive(archive)
     : await readOciLayout(archive, platform);
+}
+
+/**
+ * The images of `archive` for the requested platforms. A tag names one image, so it goes to the first platform that has it.
+ * Throws ShoalError("not-found") for a platform that the archive does not have.
+ */
+export async function readArchiveFor(
+  archive: SpooledArchive,
+  platforms: readonly Platform[],
+): Promise<readonly ArchivedCandidate[]> {
+  const chosen: ArchivedCandidate[] = [];
+  for (const platform of platforms) {
+    const all = await readArchive(archive, platform);
+    const fitting = all.filter(({ config }) => platformRank(platform, config) !== null);
+    if (fitting.length === 0) {
+      throw failure(
+        "not-found",
+        `the archive has no image for the platform ${platformName(platform)}`,
+      );
+    }
+    const taken = new Set(chosen.flatMap(({ tags }) => tags));
+    for (const candidate of fitting) {
+      chosen.push({ ...candidate, tags: candidate.tags.filter((tag) => !taken.has(tag)) });
+    }
+  }
+  return chosen;
 }
 
 async function readDockerArchive(archive: SpooledArchive): Promise<readonly ArchivedCandidate[]> {

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { type ConfigFile, parseConfig } from "../../image/config.ts";
 import { type ContentStore, type Digest, hexOf } from "../../image/content-store.ts";
-import type { ImageUse } from "../../image/image-store.ts";
+import type { ImageUse, LayerSize } from "../../image/image-store.ts";
 import { familiar, type Reference, withDefaultTag } from "../../image/reference.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import type { ImageRelations } from "../../image/removal.ts";
@@ -18,7 +18,7 @@ import { LayerCache, type Unpack } from "../layers/layer-cache.ts";
 import { ownChains } from "../layers/layer-chains.ts";
 import { Holds } from "./holds.ts";
 import { ImageNames, referenceOrNull } from "./names.ts";
-import { blobsOf, type ImageRecord, ImageRecords } from "./records.ts";
+import { blobsOf, type ImageRecord, ImageRecords, shownBytes } from "./records.ts";
 
 export interface CatalogOptions {
   readonly dataRoot: string;
@@ -83,12 +83,12 @@ export class ImageCatalog {
   }
 
   async open(): Promise<void> {
-    const sizes = new Map<Digest, number>();
+    const sizes = new Map<Digest, LayerSize>();
     for (const record of await this.#records.open()) {
       const bytes = await this.content.get(record.id);
       const config = parseConfig(bytes, `the configuration of image ${record.id}`);
       this.#images.set(record.id, { record, config });
-      for (const layer of record.layers) sizes.set(layer.diffId, layer.bytes);
+      for (const layer of record.layers) sizes.set(layer.diffId, layer);
     }
     await this.names.open((id) => this.#images.has(id));
     await this.layers.open(sizes);
@@ -182,7 +182,7 @@ export class ImageCatalog {
     for (const [id, { record }] of this.#images) {
       const shared = record.layers.filter(({ diffId }) => (layers.get(diffId)?.images ?? 0) > 1);
       usage.set(id, {
-        sharedBytes: shared.reduce((sum, { bytes }) => sum + bytes, 0),
+        sharedBytes: shared.reduce((sum, layer) => sum + shownBytes(layer), 0),
         containers: this.#uses(id).length,
         children: children.get(id) ?? 0,
       });
@@ -202,7 +202,7 @@ export class ImageCatalog {
 
   image(id: Digest): Image {
     const { record, config } = this.#known(id);
-    const sizeBytes = record.layers.reduce((sum, layer) => sum + layer.bytes, 0);
+    const sizeBytes = record.layers.reduce((sum, layer) => sum + shownBytes(layer), 0);
     return {
       ...config,
       id,
@@ -242,12 +242,12 @@ export class ImageCatalog {
     // Blobs that are here are worth more than the names of others.
     const keepOld = before?.layers.some(({ blob }) => here(blob)) && !from.blobs.every(here);
     const layers = config.diffIds.map((diffId, at) => {
-      const bytes = this.layers.bytes(diffId);
-      if (bytes === null) {
+      const size = this.layers.size(diffId);
+      if (size === null) {
         throw failure("conflict", `layer ${diffId} was removed meanwhile; try again`);
       }
       const blob = (keepOld ? before?.layers[at]?.blob : from.blobs[at]) ?? null;
-      return { diffId, bytes, blob };
+      return { diffId, ...size, blob };
     });
     const manifests = keepOld ? (before?.manifests ?? []) : from.manifests;
     const record = { id, layers, manifests, parent: from.parent ?? before?.parent ?? null };
@@ -291,7 +291,7 @@ export class ImageCatalog {
     const uses = new Map<Digest, { bytes: number; images: number }>();
     for (const { record } of this.#images.values()) {
       for (const [diffId, bytes] of new Map(
-        record.layers.map((each) => [each.diffId, each.bytes]),
+        record.layers.map((each) => [each.diffId, shownBytes(each)]),
       )) {
         uses.set(diffId, { bytes, images: (uses.get(diffId)?.images ?? 0) + 1 });
       }

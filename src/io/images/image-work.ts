@@ -1,10 +1,12 @@
 /** Layers and images in the making: they stay while the work goes on, and after it those that an image has. */
+
 import { rm } from "node:fs/promises";
 import { type ConfigFile, layersMax, writeConfig } from "../../image/config.ts";
 import type { Digest } from "../../image/content-store.ts";
-import type { ImageWork } from "../../image/image-store.ts";
+import type { ImageWork, LayerSize } from "../../image/image-store.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
+import { isBuildCache } from "../../model/image.ts";
 import { syncFileSystem } from "../files/mount.ts";
 import type { ImageCatalog } from "./catalog.ts";
 import type { Hold } from "./holds.ts";
@@ -18,7 +20,10 @@ export class CatalogWork implements ImageWork {
   /** Images that only this work needs. */
   readonly #passing = new Set<Digest>();
 
-  constructor(catalog: ImageCatalog, directory: string) {
+  readonly #onCreated: (imageId: Digest) => void;
+
+  constructor(catalog: ImageCatalog, directory: string, onCreated: (imageId: Digest) => void) {
+    this.#onCreated = onCreated;
     this.#catalog = catalog;
     this.#hold = catalog.holds.begin();
     this.directory = directory;
@@ -37,10 +42,10 @@ export class CatalogWork implements ImageWork {
       .map((diffId) => this.#catalog.layers.directory(diffId));
   }
 
-  async adopt(unpacked: string, diffId: Digest, bytes: number): Promise<void> {
+  async adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void> {
     this.#hold.add(diffId);
     this.#isSynced = false;
-    await this.#catalog.alone(() => this.#catalog.layers.adopt(unpacked, diffId, bytes));
+    await this.#catalog.alone(() => this.#catalog.layers.adopt(unpacked, diffId, size));
   }
 
   async keep(
@@ -61,6 +66,8 @@ export class CatalogWork implements ImageWork {
       const parent = parentId !== null && catalog.has(parentId) ? parentId : null;
       const from = { blobs, manifests: [], parent };
       const id = await catalog.keep(writeConfig(config), config, from);
+      const isNew = !before.has(id) || this.#passing.has(id);
+      if (!isPassing && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
       if (!isPassing) this.#passing.delete(id);
       else if (!before.has(id)) this.#passing.add(id);
       return id;

@@ -1,7 +1,9 @@
 /** Images that are made on this node: a root that is imported, or a layer over an image that is here. */
+
 import { join } from "node:path";
 import { type ConfigFile, layersMax, writeConfig } from "../../image/config.ts";
 import type { Digest } from "../../image/content-store.ts";
+import type { LayerSize } from "../../image/image-store.ts";
 import type { Reference } from "../../image/reference.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -9,6 +11,7 @@ import type { Image, ImageConfig } from "../../model/image.ts";
 import { layerBlob, measured, type SpooledFile, spoolFile } from "../content/archive-spool.ts";
 import type { Pack } from "../layers/layer-blobs.ts";
 import type { Unpack } from "../layers/layer-cache.ts";
+import { tarEnd } from "../tar/tar-entry.ts";
 import type { ImageCatalog } from "./catalog.ts";
 
 export interface NewImage {
@@ -32,11 +35,10 @@ export interface MakeContext {
   /** Where the layer is unpacked, on the disk of the layers; removed by the caller. */
   readonly directory: string;
 }
-interface TopLayer {
+interface TopLayer extends LayerSize {
   readonly file: SpooledFile;
   readonly unpacked: string;
   readonly diffId: Digest;
-  readonly bytes: number;
 }
 
 /** Answers the image's id. Nothing of it stays when it fails. */
@@ -49,7 +51,7 @@ export async function makeImage(context: MakeContext, made: NewImage): Promise<D
   return await catalog.alone(async () => {
     const below = parent === null ? [] : catalog.record(parent.id)?.layers;
     if (below === undefined) throw failure("not-found", `No such image: ${parent?.id}`);
-    if (top !== null) await catalog.layers.adopt(top.unpacked, top.diffId, top.bytes);
+    if (top !== null) await catalog.layers.adopt(top.unpacked, top.diffId, top);
     const now = clock.now();
     const step = { createdAt: now, createdBy, comment, emptyLayer: top === null };
     const config: ConfigFile = {
@@ -81,12 +83,21 @@ async function topLayer(
   { directory, unpack, pack }: MakeContext,
   archive: AsyncIterable<Uint8Array>,
 ): Promise<TopLayer> {
-  const file = await spoolFile(join(directory, "layer.tar"), archive);
-  if (file.size === 0) throw failure("invalid", "the archive is empty");
+  const file = await spoolFile(join(directory, "layer.tar"), orEmptyTar(archive));
   const unpacked = join(directory, "layer");
   const layer = await unpack(file.path, null, unpacked, null);
   if (layerBlob(file) !== null) return { file, unpacked, ...layer };
   // An archive that is not kept has no say in its layer's digest: that is of what `pack` can write again.
-  const { digest, size } = await measured(await pack(unpacked));
-  return { file, unpacked, diffId: digest, bytes: size };
+  const { digest, size } = await measured(await pack(unpacked, true));
+  return { file, unpacked, ...layer, diffId: digest, bytes: size };
+}
+
+/** Docker imports an empty body as an image without files. */
+async function* orEmptyTar(archive: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let isEmpty = true;
+  for await (const chunk of archive) {
+    isEmpty &&= chunk.byteLength === 0;
+    yield chunk;
+  }
+  if (isEmpty) yield tarEnd();
 }

@@ -1,17 +1,17 @@
 /** Records of images beside their blobs: DATA_ROOT/images/records/HEX.json, checked when read. */
+
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type Digest, hexOf, isDigest } from "../../image/content-store.ts";
+import type { LayerSize } from "../../image/image-store.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
 import { syncDirectory } from "../files/atomic-files.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { ownEntries } from "../files/own-files.ts";
 
-export interface LayerRecord {
+export interface LayerRecord extends LayerSize {
   readonly diffId: Digest;
-  /** Of the uncompressed tar. */
-  readonly bytes: number;
   /** The layer as it came; null when only its unpacked tree is known. */
   readonly blob: Descriptor | null;
 }
@@ -56,6 +56,11 @@ export class ImageRecords {
   #path(id: Digest): string {
     return join(this.#root, `${hexOf(id)}.json`);
   }
+}
+
+/** The size of a layer as users see it. */
+export function shownBytes({ bytes, fileBytes }: LayerSize): number {
+  return fileBytes ?? bytes;
 }
 
 /** Every digest whose blob the image needs. */

@@ -13,6 +13,8 @@ export interface SavedImage {
   readonly record: ImageRecord;
   /** Familiar references with tag. */
   readonly tags: readonly string[];
+  /** The modification time of its files in the archive. */
+  readonly createdAtMs: number;
 }
 interface SavedLayer {
   readonly descriptor: Descriptor;
@@ -38,12 +40,12 @@ export async function* saveImages(
   const manifests: object[] = [];
   const archived: object[] = [];
   const repositories: Record<string, Record<string, string>> = {};
-  async function* blob({ descriptor, open }: SavedLayer): AsyncGenerator<Uint8Array> {
+  async function* blob({ descriptor, open }: SavedLayer, atMs: number): AsyncGenerator<Uint8Array> {
     if (written.has(descriptor.digest)) return;
     written.add(descriptor.digest);
-    yield* tarFile(pathOf(descriptor.digest), descriptor.size, await open());
+    yield* tarFile(pathOf(descriptor.digest), descriptor.size, await open(), atMs);
   }
-  for (const { record, tags } of images) {
+  for (const { record, tags, createdAtMs } of images) {
     const layers: SavedLayer[] = [];
     for (const layer of record.layers) layers.push(await savedLayer(content, layer));
     const config = inMemory(types.config, await content.get(record.id));
@@ -54,7 +56,7 @@ export async function* saveImages(
       layers: layers.map(({ descriptor }) => descriptor),
     };
     const manifestBlob = inMemory(types.manifest, bytesOf(manifest));
-    for (const each of [...layers, config, manifestBlob]) yield* blob(each);
+    for (const each of [...layers, config, manifestBlob]) yield* blob(each, createdAtMs);
     const top = layers.at(-1)?.descriptor.digest;
     for (const tag of tags) {
       const reference = parseReference(tag);

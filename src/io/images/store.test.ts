@@ -128,9 +128,12 @@ const saveLayer = await layerOf("saved");
 async function* chunks(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.byteLength; at += 1_000) yield bytes.subarray(at, at + 1_000);
 }
-async function load(archive: Uint8Array): Promise<readonly string[]> {
+async function load(
+  archive: Uint8Array,
+  platforms: string | null = null,
+): Promise<readonly string[]> {
   const lines: string[] = [];
-  for await (const line of store.load(chunks(archive))) lines.push(line);
+  for await (const line of store.load(chunks(archive), platforms)) lines.push(line);
   return lines;
 }
 const quietly = { force: false, prune: true };
@@ -285,8 +288,42 @@ test.each([true, false])("of many platforms the node's own is loaded, flat %s", 
     expect(await store.get("many:1")).toMatchObject({ os: "linux", architecture: "amd64" });
   }
   await expect(store.get("many:1", "linux/arm64")).rejects.toThrow(
-    "image with reference many:1 was found but does not match the specified platform: wanted linux/arm64, actual: linux/amd64",
+    "image with reference many:1 was found but its platform (linux/amd64) does not match the specified platform (linux/arm64)",
   );
+});
+
+test("several platforms are loaded and saved, and a missing one is refused", async () => {
+  const archive = await manyPlatforms(["linux/arm64", "linux/amd64"], false);
+  await expect(load(archive, "linux/s390x")).rejects.toThrow(
+    "no image for the platform linux/s390x",
+  );
+  const [own, other = ""] = await load(archive, "linux/arm64,linux/amd64");
+  expect(own).toBe("Loaded image: many:1");
+  const foreign = other.replace("Loaded image ID: ", "");
+  expect((await store.get(foreign)).architecture).toBe("arm64");
+  const saved = (...names: string[]) =>
+    Readable.from(store.save(names, "linux/amd64,linux/arm64")).toArray();
+  expect(await saved("many:1", foreign)).not.toEqual([]);
+  await expect(saved("many:1")).rejects.toThrow(
+    "does not match the specified platform (linux/arm64)",
+  );
+});
+
+test("an image without layers is loaded", async () => {
+  const config = '{"os":"linux","rootfs":{"type":"layers","diff_ids":null}}';
+  const manifest = '[{"Config":"config","RepoTags":["empty:1"],"Layers":null}]';
+  await load(await packTar([file("config", config), file("manifest.json", manifest)]));
+  expect((await store.get("empty:1")).diffIds).toEqual([]);
+});
+
+test("an empty body is imported, but not for another system or under the name sha256", async () => {
+  const imported = (reference: string, platform: string | null) =>
+    store.importRoot(chunks(new Uint8Array()), { reference, platform, changes: [], message: "" });
+  await expect(imported("a", "macos")).rejects.toThrow("operating system is not supported");
+  await expect(imported("sha256:1", null)).rejects.toThrow("ambiguous tag");
+  expect(await store.list()).toEqual([]);
+  const id = await imported("a", null);
+  await expect(store.tag(id, "sha256:x")).rejects.toThrow("ambiguous tag");
 });
 
 test("a layer that comes twice is mounted once, and counted in the history each time", async () => {

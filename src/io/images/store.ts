@@ -1,9 +1,10 @@
 /** The image store: operations on this node's images over their catalog, each whole or not at all. */
+
 import { randomBytes } from "node:crypto";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { applyChanges } from "../../image/changes.ts";
-import { emptyRun, platformProblem } from "../../image/config.ts";
+import { emptyRun, platformProblem, requirePlatforms } from "../../image/config.ts";
 import type { Digest } from "../../image/content-store.ts";
 import { historyOf } from "../../image/history.ts";
 import type {
@@ -20,16 +21,17 @@ import type {
   RemovedImage,
   SharedBlobs,
 } from "../../image/image-store.ts";
-import { normalized, type Platform, parsePlatform, platformRank } from "../../image/platform.ts";
+import { normalized, type Platform, parsePlatform, parsePlatforms } from "../../image/platform.ts";
 import {
   canonicalName,
   familiar,
+  familiarName,
   parseReference,
   type Reference,
   withDefaultTag,
 } from "../../image/reference.ts";
 import type { BlobSource, ImageTarget, PullProgress } from "../../image/registry.ts";
-import { planRemoval } from "../../image/removal.ts";
+import { planRemoval, prunedReferences } from "../../image/removal.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
@@ -41,13 +43,14 @@ import { removeTree } from "../files/remove-tree.ts";
 import { systemRandom } from "../host/system-random.ts";
 import { type Pack, withBlobs } from "../layers/layer-blobs.ts";
 import { readLayeredFile } from "../layers/layered-files.ts";
-import { type ArchivedCandidate, readArchive } from "./archive.ts";
+import { type ArchivedCandidate, readArchive, readArchiveFor } from "./archive.ts";
 import { type CatalogOptions, type ImageCatalog, openImageCatalog } from "./catalog.ts";
 import { contentsOf } from "./contents.ts";
 import type { Hold } from "./holds.ts";
 import { CatalogWork } from "./image-work.ts";
 import { referenceOrNull } from "./names.ts";
 import { makeImage, type NewImage } from "./new-image.ts";
+import { shownBytes } from "./records.ts";
 import { type SavedImage, saveImages } from "./save.ts";
 import { sharedBlobs } from "./shared-blobs.ts";
 import { pullImage } from "./transfer/pull.ts";
@@ -153,7 +156,7 @@ class DiskImageStore implements ImageStore {
       id = this.#catalog.record(id)?.parent ?? null;
     }
     const layers = this.#catalog.record(image.id)?.layers ?? [];
-    const bytes = layers.map((layer) => layer.bytes);
+    const bytes = layers.map(shownBytes);
     return historyOf(image, bytes, made);
   }
 
@@ -196,7 +199,7 @@ class DiskImageStore implements ImageStore {
   async *pull(
     text: string,
     source: BlobSource,
-    { platform, signal, isOwn = false }: PullOptions,
+    { platform, signal, isOwn = false, verifiesDigest = false, withoutName }: PullOptions,
   ): AsyncGenerator<PullProgress> {
     const catalog = this.#catalog;
     const reference = withDefaultTag(parseReference(text));
@@ -214,11 +217,17 @@ class DiskImageStore implements ImageStore {
     try {
       const { clock } = this.#options;
       const parts = { catalog, clock, hold };
-      const pulled = yield* pullImage(parts, reference, source, { platform: wanted, signal });
+      const pulled = yield* pullImage(parts, reference, source, {
+        platform: wanted,
+        signal,
+        verifiesDigest,
+      });
       const { configBytes, config, blobs, digest, manifests } = pulled;
       const { id, newer } = await catalog.alone(async () => {
         const before = catalog.lookUp(reference);
         const image = await catalog.keep(configBytes, config, { blobs, manifests, parent: null });
+        withoutName?.(image);
+        if (withoutName !== undefined) return { id: image, newer: true };
         // A pinned name gives no tag, as in docker.
         const tag = reference.digest === null ? reference.tag : null;
         catalog.names.set({ ...reference, tag }, image, isOwn ? null : digest);
@@ -282,16 +291,15 @@ class DiskImageStore implements ImageStore {
     archive: AsyncIterable<Uint8Array>,
     platform: string | null = null,
   ): AsyncGenerator<string> {
-    const wanted = platform && parsePlatform(platform, this.#platform);
+    const platforms = parsePlatforms(platform, this.#platform);
     const directory = await this.#temporaryDirectory();
     try {
       const spooled = await spoolArchive(archive, directory, async (file, destination) => {
         await this.#options.unpack(file, null, destination, null);
       });
-      const candidates = await readArchive(spooled, wanted || this.#platform);
-      const fitting = candidates.filter(
-        ({ config }) => !wanted || platformRank(wanted, config) !== null,
-      );
+      const fitting = await (platforms.length === 0
+        ? readArchive(spooled, this.#platform)
+        : readArchiveFor(spooled, platforms));
       const loaded = await this.#catalog.alone(() => this.#store(fitting));
       for (const { id, tags } of loaded) {
         for (const name of tags.length > 0 ? tags : [id]) {
@@ -310,6 +318,7 @@ class DiskImageStore implements ImageStore {
     names?: readonly string[],
   ): AsyncGenerator<Uint8Array> {
     const wanted = new Map<Digest, Set<string>>();
+    const found = new Map<string, Image>();
     for (const reference of references) {
       const parsed = referenceOrNull(reference);
       const whole = parsed !== null && parsed.tag === null && parsed.digest === null;
@@ -317,19 +326,23 @@ class DiskImageStore implements ImageStore {
       // An id gives no name, nor does a digest.
       const tags = parsed !== null && parsed.tag !== null ? [familiar(parsed)] : named;
       for (const tag of tags.length > 0 ? tags : [reference]) {
-        const { id } = await this.get(tag, platform);
+        const image = await this.get(tag);
+        const { id } = image;
+        found.set(tag, image);
         const names = wanted.get(id) ?? new Set();
         wanted.set(id, names);
         if (tags.length > 0) names.add(tag);
       }
     }
+    requirePlatforms(found, parsePlatforms(platform, this.#platform));
     const hold = this.#catalog.holds.begin();
     const directory = await this.#temporaryDirectory();
     try {
       const images: SavedImage[] = [];
       for (const [id, tags] of wanted) {
+        const createdAtMs = this.#catalog.image(id).createdAt ?? 0;
         const record = await withBlobs(this.#catalog, this.#options.pack, id, hold, directory);
-        images.push({ record, tags: names ?? [...tags] });
+        images.push({ record, tags: names ?? [...tags], createdAtMs });
       }
       yield* saveImages(this.#catalog.content, images);
       for (const { record, tags } of images) {
@@ -344,16 +357,25 @@ class DiskImageStore implements ImageStore {
   }
 
   async work(): Promise<ImageWork> {
-    return new CatalogWork(this.#catalog, await this.#temporaryDirectory());
+    return new CatalogWork(this.#catalog, await this.#temporaryDirectory(), (imageId) =>
+      this.#listener({ action: "create", imageId, name: imageId }),
+    );
   }
 
   async importRoot(archive: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<string> {
     const reference = newName(options.reference);
     if (reference?.digest) throw failure("invalid", "cannot import digest reference");
+    const platform = parsePlatform(options.platform ?? "", this.#platform);
+    if (platform.os !== "linux") {
+      throw failure(
+        "invalid",
+        `importing an image for ${platform.os}: operating system is not supported`,
+      );
+    }
     const id = await this.#make("importing the image", {
       layer: archive,
       parent: null,
-      platform: parsePlatform(options.platform ?? "", this.#platform),
+      platform,
       run: applyChanges(emptyRun, options.changes),
       author: "",
       comment: options.message,
@@ -380,6 +402,7 @@ class DiskImageStore implements ImageStore {
     const platform = { os, architecture, variant };
     const doing = "making an image of the container";
     const id = await this.#make(doing, { ...more, layer, parent, platform, reference });
+    this.#listener({ action: "create", imageId: id, name: id });
     if (reference !== null) {
       this.#listener({ action: "tag", imageId: id, name: familiar(reference) });
     }
@@ -387,7 +410,7 @@ class DiskImageStore implements ImageStore {
   }
 
   async tag(reference: string, target: string): Promise<void> {
-    const parsed = withDefaultTag(parseReference(target));
+    const parsed = checkedName(target);
     if (parsed.digest !== null) {
       throw failure("invalid", "refusing to create a tag with a digest reference");
     }
@@ -430,14 +453,11 @@ class DiskImageStore implements ImageStore {
     this.#pruning = true;
     try {
       const before = this.layersBytes();
-      const usage = this.#catalog.usage();
       const removed: RemovedImage[] = [];
       for (const image of this.#catalog.list()) {
-        const { id, tags, digests } = image;
-        const { containers, children } = usage.get(id) ?? { containers: 0, children: 0 };
-        const kept = danglingOnly && tags.length > 0;
-        if (kept || containers > 0 || children > 0 || !fits(image)) continue;
-        for (const name of tags.length + digests.length === 0 ? [id] : [...tags, ...digests]) {
+        const { id, tags } = image;
+        if ((danglingOnly && tags.length > 0) || !fits(image)) continue;
+        for (const name of prunedReferences(this.#catalog.relations, id)) {
           // The name before may have taken it along, or a container has come.
           if (this.#catalog.find(name)?.id !== id) continue;
           try {
@@ -529,5 +549,14 @@ class DiskImageStore implements ImageStore {
 
 /** The name that a new image gets; without a tag it is `latest`. */
 function newName(text: string | null): Reference | null {
-  return text === null ? null : withDefaultTag(parseReference(text));
+  return text === null ? null : checkedName(text);
+}
+
+function checkedName(text: string): Reference {
+  const reference = withDefaultTag(parseReference(text));
+  // `sha256:abc` would read as an image ID.
+  if (familiarName(reference) === "sha256") {
+    throw failure("invalid", "refusing to create an ambiguous tag using digest algorithm as name");
+  }
+  return reference;
 }

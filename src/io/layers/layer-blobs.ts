@@ -1,4 +1,5 @@
 /** Archives of layers that are here only unpacked: images of the first releases, and those made on this node. */
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type Digest, hexOf } from "../../image/content-store.ts";
 import { parseJson, recordOf } from "../../image/json.ts";
@@ -10,7 +11,7 @@ import type { Hold } from "../images/holds.ts";
 import type { ImageRecord, LayerRecord } from "../images/records.ts";
 
 /** The tar of an unpacked layer (the core's `diff`): the same bytes for the same files. */
-export type Pack = (layer: string) => Promise<AsyncIterable<Uint8Array>>;
+export type Pack = (layer: string, omitsRoot: boolean) => Promise<AsyncIterable<Uint8Array>>;
 
 /**
  * The image as one whose layers all have a blob here, held. Where writing a layer anew makes another archive than the one
@@ -35,8 +36,14 @@ export async function withBlobs(
   const written = new Map<Digest, LayerRecord>();
   for (const { diffId, blob } of record.layers) {
     if ((blob !== null && content.has(blob.digest)) || written.has(diffId)) continue;
-    const archive = await pack(catalog.layers.directory(diffId));
-    const { path, digest, size } = await spoolFile(join(directory, hexOf(diffId)), archive);
+    const spool = async (omitsRoot: boolean) => {
+      const archive = await pack(catalog.layers.directory(diffId), omitsRoot);
+      return await spoolFile(join(directory, `${hexOf(diffId)}-${omitsRoot}`), archive);
+    };
+    // The digest of a layer that release 0.1.0 built covers an entry for the root directory.
+    const current = await spool(true);
+    if (current.digest !== diffId) await rm(current.path);
+    const { path, digest, size } = current.digest === diffId ? current : await spool(false);
     hold.add(digest);
     await content.adopt(path, digest);
     written.set(diffId, { diffId: digest, bytes: size, blob: plainBlob(digest, size) });

@@ -1,8 +1,10 @@
 /** Unpacked layers, ROOT/HEX for each diffId: each is unpacked once, whoever asks, and can be made again from its blob. */
+
 import { access, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { type Digest, hexOf } from "../../image/content-store.ts";
+import type { LayerSize } from "../../image/image-store.ts";
 import { messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
@@ -16,14 +18,14 @@ export type Unpack = (
   diffId: Digest | null,
   destination: string,
   digest: Digest | null,
-) => Promise<{ readonly diffId: string; readonly bytes: number }>;
+) => Promise<LayerSize & { readonly diffId: string }>;
 
 export class LayerCache {
   readonly #root: string;
   readonly #unpack: Unpack;
   readonly #log: Log;
   /** Bytes of the layers that are there whole. */
-  readonly #sizes = new Map<Digest, number>();
+  readonly #sizes = new Map<Digest, LayerSize>();
   readonly #unpacking = new Map<Digest, Promise<void>>();
   readonly #slots = new Semaphore(availableParallelism());
 
@@ -34,11 +36,11 @@ export class LayerCache {
   }
 
   /** `recorded`: the layers that images have, and their bytes. Others are what interrupted work left. */
-  async open(recorded: ReadonlyMap<Digest, number>): Promise<void> {
+  async open(recorded: ReadonlyMap<Digest, LayerSize>): Promise<void> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     const there = new Set(await readdir(this.#root));
-    for (const [diffId, bytes] of recorded) {
-      if (there.has(hexOf(diffId))) this.#sizes.set(diffId, bytes);
+    for (const [diffId, size] of recorded) {
+      if (there.has(hexOf(diffId))) this.#sizes.set(diffId, size);
     }
     await this.clean((diffId) => recorded.has(diffId));
   }
@@ -49,7 +51,13 @@ export class LayerCache {
 
   /** Bytes of the layer's tar; null when it is not unpacked here. */
   bytes(diffId: Digest): number | null {
-    return this.#sizes.get(diffId) ?? null;
+    return this.#sizes.get(diffId)?.bytes ?? null;
+  }
+
+  /** Returns null if the layer is not unpacked here. */
+  size(diffId: Digest): LayerSize | null {
+    const { bytes, fileBytes } = this.#sizes.get(diffId) ?? {};
+    return bytes === undefined ? null : { bytes, ...(fileBytes !== undefined && { fileBytes }) };
   }
 
   /** Unpacks the layer unless it is there. True when that read the whole archive, and so checked its `digest`. */
@@ -100,11 +108,11 @@ export class LayerCache {
   }
 
   /** Takes over an unpacked layer that lies on the same disk. */
-  async adopt(unpacked: string, diffId: Digest, bytes: number): Promise<void> {
+  async adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void> {
     if (this.#sizes.has(diffId)) return;
     await rename(unpacked, this.directory(diffId));
     await syncDirectory(this.#root);
-    this.#sizes.set(diffId, bytes);
+    this.#sizes.set(diffId, size);
   }
 
   /** Removes the layers that are not `used`. */
@@ -132,9 +140,9 @@ export class LayerCache {
         () => false,
       );
       if (left) await removeTree(destination);
-      const { bytes } = await this.#unpack(archive, diffId, destination, digest);
+      const size = await this.#unpack(archive, diffId, destination, digest);
       await syncDirectory(this.#root);
-      this.#sizes.set(diffId, bytes);
+      this.#sizes.set(diffId, size);
     } finally {
       release();
     }

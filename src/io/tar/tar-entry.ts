@@ -5,13 +5,14 @@ const blockBytes = 512;
 /** Sizes from here on do not fit into eleven octal digits. */
 const octalSizeMax: number = 8 ** 11;
 
-/** A file of `size` bytes, dated 1970 so that equal files make equal archives. `name`: 100 bytes at most. */
+/** A file of `size` bytes. `name` has at most 100 bytes. The default time, 1970, makes equal files equal archives. */
 export async function* tarFile(
   name: string,
   size: number,
   body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  modifiedMs = 0,
 ): AsyncGenerator<Uint8Array> {
-  yield header(name, size);
+  yield header(name, size, modifiedMs);
   let written = 0;
   for await (const chunk of body) {
     written += chunk.byteLength;
@@ -32,7 +33,7 @@ export function tarEnd(): Uint8Array {
   return Buffer.alloc(2 * blockBytes);
 }
 
-function header(name: string, size: number): Uint8Array {
+function header(name: string, size: number, modifiedMs: number): Uint8Array {
   const block = Buffer.alloc(blockBytes);
   block.write(name, 0, 100);
   block.write("0000644\0", 100);
@@ -44,7 +45,8 @@ function header(name: string, size: number): Uint8Array {
     block.writeUInt8(0x80, 124);
     block.writeBigUInt64BE(BigInt(size), 128);
   }
-  block.write("00000000000\0", 136);
+  const seconds = Math.min(Math.max(Math.floor(modifiedMs / 1000), 0), octalSizeMax - 1);
+  block.write(`${seconds.toString(8).padStart(11, "0")}\0`, 136);
   // The checksum counts its own field as blanks.
   block.write("        ", 148);
   block.write("0", 156);

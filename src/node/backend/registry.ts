@@ -34,16 +34,16 @@ export function createRegistryBackend(
   pinned: (name: string) => PinnedImage | null,
 ): RegistryBackend {
   return {
-    async *pull({ name, tag, platform, credentials, signal }) {
+    async *pull({ name, tag, credentials, ...options }) {
       const reference = referenceOf(name, tag);
       const repository = new Repository(client, reference, credentials, images);
       const tags =
         reference.tag === null && reference.digest === null
-          ? await repository.tags(signal)
+          ? await repository.tags(options.signal)
           : [null];
       for (const one of tags) {
         const wanted = one === null ? reference : { ...reference, tag: one };
-        yield* images.pull(familiar(wanted), repository, { platform, signal });
+        yield* images.pull(familiar(wanted), repository, { ...options, verifiesDigest: true });
       }
     },
     async *push({ name, tag, credentials, signal }) {

@@ -16,6 +16,9 @@ struct Diff {
     upper: PathBuf,
     #[serde(default)]
     compression: Packing,
+    /// Leaves out the entry `./`.
+    #[serde(default)]
+    omits_root: bool,
 }
 
 #[derive(Deserialize)]
@@ -51,8 +54,15 @@ const LAYERS_MAX: usize = 500;
 pub fn diff(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Value, Failure> {
     let request: Diff = read("diff", body)?;
     let doing = format!("packing the changes in {}", request.upper.display());
-    pack(&[request.upper], true, request.compression, ready, out)
-        .map_err(|error| error.into_failure(&doing))
+    pack(
+        &[request.upper],
+        true,
+        request.omits_root,
+        request.compression,
+        ready,
+        out,
+    )
+    .map_err(|error| error.into_failure(&doing))
 }
 
 /// Writes `{layers, upper, compression}`, layers from the lowest on and an upper directory or none, as the one tree that they show.
@@ -90,13 +100,15 @@ pub fn export(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Val
                 error.into_failure(&format!("copying {:?} of a container", part.path))
             });
     }
-    pack(&paths, false, request.compression, ready, out).map_err(|error| error.into_failure(&doing))
+    pack(&paths, false, false, request.compression, ready, out)
+        .map_err(|error| error.into_failure(&doing))
 }
 
 /// Writes directories, the lowest first, as `diff::write` does.
 fn pack(
     paths: &[PathBuf],
     alone: bool,
+    omits_root: bool,
     packing: Packing,
     ready: &dyn Fn(),
     out: &mut dyn Write,
@@ -104,7 +116,7 @@ fn pack(
     let layers: Result<_, _> = paths.iter().rev().map(|path| open(path)).collect();
     let layers = layers?;
     ready();
-    Ok(json!(diff::write(layers, alone, packing, out)?))
+    Ok(json!(diff::write(layers, alone, omits_root, packing, out)?))
 }
 
 /// Says that it is ready before its first byte: until then what is missing is a plain refusal.

@@ -41,18 +41,25 @@ pub struct Written {
     pub diff_id: String,
     pub bytes: u64,
     pub files: u64,
+    /// The sum of the sizes of its regular files.
+    pub file_bytes: u64,
 }
 
 /// Writes layers, the uppermost first, as one archive. `alone`: the only one with its whiteouts, else as one tree.
+/// `omits_root` leaves out the entry `./`, as Docker does.
 pub fn write(
     layers: Vec<OwnedFd>,
     alone: bool,
+    omits_root: bool,
     packing: Packing,
     mut out: impl Write,
 ) -> Result<Written, LayerError> {
     let tree = |out: &mut dyn Write| {
         let mut archive = Archive::new(out, alone);
         walk::walk(layers, alone, &[], &mut |path, found| {
+            if omits_root && path.is_empty() && matches!(found, Found::Entry { .. }) {
+                return Ok(());
+            }
             archive.add(path, found)
         })?;
         archive.finish()
@@ -114,6 +121,7 @@ struct Archive<W: Write> {
     /// First paths of files that have several, by device and inode.
     names: HashMap<(u64, u64), Vec<u8>>,
     buffer: Vec<u8>,
+    file_bytes: u64,
 }
 
 impl<W: Write> Archive<W> {
@@ -123,6 +131,7 @@ impl<W: Write> Archive<W> {
             alone,
             names: HashMap::new(),
             buffer: vec![0; COPY_BYTES],
+            file_bytes: 0,
         }
     }
 
@@ -135,6 +144,7 @@ impl<W: Write> Archive<W> {
             diff_id,
             bytes,
             files,
+            file_bytes: self.file_bytes,
         })
     }
 
@@ -234,6 +244,7 @@ impl<W: Write> Archive<W> {
     /// The content, as long as the header says: of a file that shrinks meanwhile the rest is zeros, of one that grows it is left out.
     fn file(&mut self, path: &[u8], entry: &Entry, file: File) -> Result<(), LayerError> {
         self.tar.entry(entry)?;
+        self.file_bytes += entry.size;
         let mut left = entry.size;
         let mut content = file.chain(io::repeat(0));
         while left > 0 {

@@ -40,6 +40,16 @@ pub struct Merge {
     owner: Option<Owner>,
     /// Allows a file to replace an empty directory, and a directory to replace a file.
     replaces_other_types: bool,
+    /// Reads `../a` as `a` instead of refusing it.
+    confines_paths: bool,
+}
+
+/// What an archive held.
+#[derive(Debug, Clone, Copy)]
+pub struct Extracted {
+    pub entries: u64,
+    /// The sum of the sizes of its regular files.
+    pub file_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
@@ -54,7 +64,7 @@ pub fn extract(
     source: &mut impl BufRead,
     open_end: bool,
     devices: Devices,
-) -> Result<u64, LayerError> {
+) -> Result<Extracted, LayerError> {
     let root = tree
         .parents
         .root()
@@ -71,11 +81,18 @@ fn extract_all(
     open_end: bool,
     devices: Devices,
     progress: &mut Progress,
-) -> Result<u64, LayerError> {
+) -> Result<Extracted, LayerError> {
     let mut tar = Tar::new(source, open_end);
     let mut entries = 0;
+    let mut file_bytes = 0u64;
     while let Some(mut entry) = tar.next()? {
         entries += 1;
+        if entry.kind == Kind::File {
+            file_bytes = file_bytes.saturating_add(entry.size);
+        }
+        if tree.merge.confines_paths {
+            entry.path = paths::confined(&entry.path);
+        }
         if let Some(owner) = tree.merge.owner {
             (entry.uid, entry.gid) = (owner.uid, owner.gid);
         }
@@ -115,7 +132,10 @@ fn extract_all(
         }
     }
     tree.finish()?;
-    Ok(entries)
+    Ok(Extracted {
+        entries,
+        file_bytes,
+    })
 }
 
 /// Writes the content of the entry at hand right from where it was uncompressed.

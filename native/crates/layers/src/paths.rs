@@ -43,6 +43,21 @@ pub fn components<'a>(entry: &[u8], name: &'a [u8]) -> Result<Vec<&'a [u8]>, Lay
     Ok(parts)
 }
 
+/// The name without the `..` components that would climb above the root, as a chroot resolves it.
+pub fn confined(name: &[u8]) -> Vec<u8> {
+    let mut depth = 0usize;
+    let kept = name.split(|byte| *byte == b'/').filter(|part| {
+        match *part {
+            b"" | b"." => {}
+            b".." if depth == 0 => return false,
+            b".." => depth -= 1,
+            _ => depth += 1,
+        }
+        true
+    });
+    kept.collect::<Vec<_>>().join(&b'/')
+}
+
 /// Meaning of a last component for the layers below (OCI image-spec, "Whiteouts").
 #[derive(Debug, PartialEq, Eq)]
 pub enum Marker<'a> {
@@ -86,6 +101,13 @@ pub fn split_last(path: &[u8]) -> (&[u8], &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_confined_name_stays_beneath_the_root() {
+        for (name, expected) in [("../a", "a"), ("a/../../../b", "a/../b"), ("/a/b", "/a/b")] {
+            assert_eq!(confined(name.as_bytes()), expected.as_bytes());
+        }
+    }
 
     #[test]
     fn names_mean_components() {

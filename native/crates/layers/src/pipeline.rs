@@ -28,9 +28,15 @@ pub struct LayerDigests {
 }
 
 impl LayerDigests {
-    /// Answer of a call that has unpacked `files` entries.
-    pub fn answer(&self, files: u64) -> Value {
-        json!({ "digest": self.digest, "diffId": self.diff_id, "bytes": self.bytes, "files": files })
+    /// The answer of a call that has unpacked an archive.
+    pub(crate) fn answer(&self, files: crate::extract::Extracted) -> Value {
+        json!({
+            "digest": self.digest,
+            "diffId": self.diff_id,
+            "bytes": self.bytes,
+            "files": files.entries,
+            "fileBytes": files.file_bytes,
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 /** Instructions that put files into a stage: COPY, ADD, and the directories of WORKDIR and VOLUME. */
+
 import { expandWord } from "../../../build/expand.ts";
+import { parseMode } from "../../../build/file-mode.ts";
 import type { CopyInstruction, Instruction } from "../../../build/instructions.ts";
 import { Refusal } from "../../../build/parse-error.ts";
 import { afterStep, type StageState, variablesOf } from "../../../build/stage-state.ts";
@@ -52,25 +54,39 @@ async function copied(
   const variables = variablesOf(state);
   const expand = (word: string) => expandWord(word, variables, escapeToken);
   const directories = work.layerDirectories(state.file.diffIds);
+  const mode = copy.chmod === null ? null : expand(copy.chmod);
   const step: CopyStep = {
     sources: await sourcesOf(maker, copy, expand),
     target: targetFrom(state.file.config.workingDir || "/", expand(copy.target)),
     owner: copy.chown === null ? null : await ownerOf(expand(copy.chown), readerOf(directories)),
-    mode: copy.chmod === null ? null : modeOf(expand(copy.chmod)),
+    mode: mode === null ? null : parseMode(mode),
     keepsParents: copy.keepsParents,
     exclude: copy.exclude.map(expand),
   };
-  if (step.sources.length === 0) throw failure("invalid", "no source files were specified");
-  const { target, owner, mode, keepsParents, exclude } = step;
+  if (maker.context.client === null) checkClassicCopy(step);
+  const { target, owner, keepsParents, exclude } = step;
   const keys = await sourcesKey(native, step);
   const key = keyOf(state, ["copy", target, owner, mode, keepsParents, exclude, ...keys]);
   const layer = await maker.once(key, copy.text, async () => {
+    // BuildKit lets a wildcard match nothing, which makes a copy optional.
+    if (step.sources.length === 0) return null;
     const root = await maker.mount(directories);
     await copyInto(native, root.path, step);
     await maker.close(root);
     return root.upper;
   });
   return afterStep(state, `${copy.text} # buildkit`, state.file.config, layer);
+}
+
+/** Refuses what only BuildKit allows. */
+function checkClassicCopy({ sources, target, keepsParents }: CopyStep): void {
+  if (sources.length === 0) throw failure("invalid", "no source files were specified");
+  if (sources.length > 1 && !target.endsWith("/") && !keepsParents) {
+    throw failure(
+      "invalid",
+      "When using COPY with more than one source file, the destination must be a directory and end with a /",
+    );
+  }
 }
 
 async function sourcesOf(
@@ -130,16 +146,6 @@ function readerOf(layers: readonly string[]): (path: string) => Promise<string |
     const bytes = await readLayeredFile(layers, path);
     return bytes === null ? null : new TextDecoder().decode(bytes);
   };
-}
-
-function modeOf(text: string): number {
-  if (/^[0-7]{1,5}$/.test(text) && Number.parseInt(text, 8) <= 0o7777) {
-    return Number.parseInt(text, 8);
-  }
-  throw failure(
-    "invalid",
-    `invalid chmod parameter: '${text}'. it should be octal string and between 0 and 07777`,
-  );
 }
 
 /** Reads `user[:group]`; a number alone is also the group's. `read` gives a file of the image as text, or null. */

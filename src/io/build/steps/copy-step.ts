@@ -1,8 +1,10 @@
 /** COPY and ADD: files into a root, with the owners and modes that the instruction says. */
+
 import { createHash } from "node:crypto";
 import { chmod, chown, lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { pathFrom } from "../../../build/configure.ts";
+import type { ModeChange } from "../../../build/file-mode.ts";
 import { ignoring } from "../../../build/ignore.ts";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -21,7 +23,7 @@ export interface CopyStep {
   readonly target: string;
   /** Null: root, or what a source keeps. */
   readonly owner: Owner | null;
-  readonly mode: number | null;
+  readonly mode: ModeChange | null;
   readonly keepsParents: boolean;
   readonly exclude: readonly string[];
 }
@@ -65,12 +67,6 @@ function knownKey(
 export async function copyInto(native: NativeCore, root: string, step: CopyStep): Promise<void> {
   const { sources, target, keepsParents } = step;
   const isDirectory = target.endsWith("/") || keepsParents;
-  if (sources.length > 1 && !isDirectory) {
-    throw failure(
-      "invalid",
-      "When using COPY with more than one source file, the destination must be a directory and end with a /",
-    );
-  }
   const owner = step.owner ?? { uid: 0, gid: 0 };
   const isIgnored = ignoring(step.exclude);
   for (const source of sources) {
@@ -84,7 +80,7 @@ export async function copyInto(native: NativeCore, root: string, step: CopyStep)
       if (isIgnored(path)) return null;
       if (source.isUnpacked) return { uid, gid, mode };
       const its = step.owner ?? (source.keepsOwner ? { uid, gid } : owner);
-      return { ...its, mode: kind === "2" ? mode : (step.mode ?? mode) };
+      return { ...its, mode: kind === "2" ? mode : (step.mode?.(mode, kind === "5") ?? mode) };
     });
     const into = directory.slice(root.length) || "/";
     const where = { destination: root, into };

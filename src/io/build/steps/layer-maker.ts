@@ -37,6 +37,8 @@ export interface StepContext extends BuilderParts {
   /** The time of all steps; null: their own. */
   readonly epoch: InstantMs | null;
   readonly cacheMounts: CacheMounts;
+  /** Separates the cache mounts of this build from those of others; empty: they are shared. */
+  readonly cacheNamespace: string;
   readonly run: RunParts;
   readonly escape: Escape;
   /** Variables for every command, which the image does not keep. */
@@ -85,13 +87,17 @@ export class LayerMaker {
   async #layerOf(upper: string) {
     if ((await readdir(upper)).length === 0) return { diffId: null, bytes: 0 };
     const { native, work } = this.context;
-    const { archive, result } = await packed(native, "diff", { upper, compression: "none" });
+    const { archive, result } = await packed(native, "diff", {
+      upper,
+      compression: "none",
+      omitsRoot: true,
+    });
     // Only its digest is wanted: the directory itself becomes the layer.
     for await (const _chunk of archive);
     const layer = result();
     if (layer === null) throw failure("internal", `${upper}: the core told no digest`);
-    await work.adopt(upper, layer.diffId, layer.bytes);
-    return { diffId: layer.diffId, bytes: layer.bytes };
+    await work.adopt(upper, layer.diffId, layer);
+    return { diffId: layer.diffId, bytes: layer.fileBytes ?? layer.bytes };
   }
 
   /** A directory with the files of a stage, an image or, without `from`, the context. */

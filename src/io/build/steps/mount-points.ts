@@ -1,5 +1,5 @@
 /** Traces that a container's mounts leave in its layer: without them equal commands make equal layers. */
-import { lstat, readdir, rm, rmdir } from "node:fs/promises";
+import { lstat, readdir, realpath, rm, rmdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { findInLayers } from "../../layers/layered-files.ts";
 
@@ -28,6 +28,9 @@ async function removeTrace(
     throw error;
   });
   if (info === null) return false;
+  // The command may have replaced a parent with a symbolic link, which would lead out of the layer.
+  if ((await realpath(dirname(own))) !== join(await realpath(upper), dirname(path), "."))
+    return false;
   const below = await findInLayers(layers, path.split("/").slice(1));
   if (info.isDirectory()) {
     if ((await readdir(own)).length > 0) return false;

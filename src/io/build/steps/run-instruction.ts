@@ -1,4 +1,5 @@
 /** RUN with all that it sees: its stage, its mounts, and the arguments of the build. */
+
 import { chmod, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { commandLine } from "../../../build/configure.ts";
@@ -13,6 +14,7 @@ import {
   variablesOf,
 } from "../../../build/stage-state.ts";
 import { mountTargets } from "../../containers/files.ts";
+import { packed, unpackStream } from "../../native/archives.ts";
 import { CommandFailure } from "../report.ts";
 import { findSources } from "./copy-sources.ts";
 import { sourcesKey } from "./copy-step.ts";
@@ -37,7 +39,7 @@ export async function runInstruction(
     run.mounts.map((text) =>
       readRunMount(text, (word) => expandWord(word, variables, escapeToken)),
     ),
-  );
+  ).map((mount) => inNamespace(mount, maker.context.cacheNamespace));
   const script = run.script === null ? null : `/dev/pipes/${run.script.name}`;
   const args =
     script === null
@@ -79,7 +81,9 @@ export async function runInstruction(
       const all = [...env, ...lent.env, ...[...proxies].map(([name, value]) => `${name}=${value}`)];
       const command = { imageId, args, env: all, mounts: opened, network: run.network };
       const exitCode = await runCommand(maker.context.run, command, async (id) => {
-        const upper = `${maker.context.directoryOf(id)}/rootfs/upper`;
+        const own = `${maker.context.directoryOf(id)}/rootfs/upper`;
+        // The directory is moved into the image, so a container that remains must give a copy.
+        const upper = maker.context.run.kept === "all" ? await copyOfLayer(maker, own) : own;
         const image = await images.get(imageId);
         const targets = mountTargets(await maker.context.container(id));
         await removeMountPoints(upper, images.layerDirectories(image), targets);
@@ -96,6 +100,19 @@ export async function runInstruction(
     await (lent as Lent | null)?.release();
     await maker.closeRoots();
   }
+}
+
+function inNamespace(mount: RunMount, namespace: string): RunMount {
+  if (mount.type !== "cache" || namespace === "") return mount;
+  return { ...mount, id: `${namespace}/${mount.id || mount.target}` };
+}
+
+async function copyOfLayer(maker: LayerMaker, upper: string): Promise<string> {
+  const { native } = maker.context;
+  const destination = maker.place("layer");
+  const { archive } = await packed(native, "diff", { upper, compression: "none" });
+  await unpackStream(native, { digest: null, diffId: null, devices: "make", destination }, archive);
+  return destination;
 }
 
 /** Files that a command reads from elsewhere are a part of what it depends on. */

@@ -1,5 +1,7 @@
 /** RUN: a command in a container of the engine, whose changes become a layer. */
+
 import type { Duplex } from "node:stream";
+import type { BuildRequest } from "../../../api/build-backend.ts";
 import type { ContainerControl, CreateRequest } from "../../../api/container-backend.ts";
 import type { Mount } from "../../../model/task.ts";
 import type { BuildReport } from "../report.ts";
@@ -15,12 +17,15 @@ export interface RunParts {
   readonly control: ContainerControl;
   /** Settings that the user gave for all commands of the build. */
   readonly container: Omit<CreateRequest, "name" | "platform">;
+  readonly kept: BuildRequest["keptContainers"];
   readonly report: BuildReport;
   readonly signal: AbortSignal;
 }
 
-/** Marks containers of builds. */
+/** Marks the containers of builds. */
 export const buildLabel = "shoal.build";
+/** The value of that label on a container that may remain once it has exited. */
+export const mayRemain = "may-remain";
 const noHealth = {
   test: ["NONE"],
   intervalNs: 0,
@@ -30,9 +35,9 @@ const noHealth = {
   retries: 0,
 };
 
-/** Runs the command; after a success `take` gets its container, which is removed in any case. Answers the exit code. */
+/** Runs the command; after a success `take` gets its container. Returns the exit code. */
 export async function runCommand(
-  { control, container, report, signal }: RunParts,
+  { control, container, kept, report, signal }: RunParts,
   { imageId, args, env, mounts, network }: RunCommand,
   take: (containerId: string) => Promise<void>,
 ): Promise<number> {
@@ -44,7 +49,7 @@ export async function runCommand(
     logDriver: { name: "none", options: {} },
     spec: {
       ...spec,
-      labels: { [buildLabel]: "" },
+      labels: { [buildLabel]: kept === undefined ? "" : mayRemain },
       image: imageId,
       ignoresEntrypoint: true,
       args,
@@ -55,6 +60,7 @@ export async function runCommand(
     host: network === "default" ? host : { ...host, networkMode: network, endpoints: [] },
   });
   const shortId = id.slice(0, 12);
+  let isKept = false;
   try {
     for (const warning of warnings) await report.say(` ---> [Warning] ${warning}\n`);
     await report.say(` ---> Running in ${shortId}\n`);
@@ -69,6 +75,7 @@ export async function runCommand(
       const { exitCode } = await control.wait(id, "not-running", signal);
       await output;
       if (exitCode === 0) await take(id);
+      isKept = kept === "all" || (kept === "failed" && exitCode !== 0);
       return exitCode;
     } finally {
       signal.removeEventListener("abort", stop);
@@ -76,8 +83,10 @@ export async function runCommand(
       await output;
     }
   } finally {
-    await control.remove(id, { force: true, volumes: true });
-    if (!signal.aborted) await report.say(`Removing intermediate container ${shortId}\n`);
+    if (!isKept) {
+      await control.remove(id, { force: true, volumes: true });
+      if (!signal.aborted) await report.say(`Removing intermediate container ${shortId}\n`);
+    }
   }
 }
 

@@ -232,7 +232,8 @@ describe("pull", () => {
   });
 
   test("the remains of a daemon that was killed go a day after the next start", async () => {
-    const [part, layer] = [`${root}/images/incoming/a.part`, `${root}/layers/sha256/b`];
+    const part = `${root}/images/incoming/${"a".repeat(64)}.part`;
+    const layer = `${root}/layers/sha256/${"b".repeat(64)}`;
     await writeFile(part, "half");
     const timers: (() => void)[] = [];
     let now = systemClock.now();
@@ -252,6 +253,31 @@ describe("pull", () => {
     await expect
       .poll(() => [part, layer].filter((path) => existsSync(path)), { timeout: 30_000 })
       .toEqual([]);
+  });
+
+  test("a digest that is here is still refused for a repository that does not have it", async () => {
+    const source = new TestSource();
+    const image = await source.image([await layerOf("a", randomBytes(9))]);
+    source.tags.set("1", image);
+    await pull(source);
+    const options = { platform: null, signal: new AbortController().signal, verifiesDigest: true };
+    const lines = store.pull(`never@${image.digest}`, new TestSource(), options);
+    await expect(lines[Symbol.asyncIterator]().next()).rejects.toThrow("not found");
+    expect((await store.get("a:1")).digests).toEqual([`a@${image.digest}`]);
+  });
+
+  test("a pull without a name leaves the tag with the image that has it", async () => {
+    const source = new TestSource();
+    const layers = [await layerOf("a", randomBytes(9))];
+    source.tags.set("1", await source.image(layers));
+    await pull(source);
+    source.tags.set("1", await source.image(layers, "arm64"));
+    const ids: string[] = [];
+    const { signal } = new AbortController();
+    const options = { platform: "arm64", signal, withoutName: (id: string) => ids.push(id) };
+    for await (const _line of store.pull("a:1", source, options));
+    expect(await store.get(ids[0] ?? "")).toMatchObject({ architecture: "arm64", tags: [] });
+    expect((await store.get("a:1")).architecture).toBe("amd64");
   });
 
   test("two pulls of one blob fetch it once", async () => {

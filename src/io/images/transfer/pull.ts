@@ -46,10 +46,16 @@ export async function* pullImage(
   parts: PullParts,
   reference: Reference,
   source: BlobSource,
-  options: { readonly platform: Platform; readonly signal: AbortSignal },
+  options: {
+    readonly platform: Platform;
+    readonly signal: AbortSignal;
+    readonly verifiesDigest: boolean;
+  },
 ): AsyncGenerator<PullProgress, PulledImage> {
   const { platform, signal } = options;
   const wanted = reference.digest ?? reference.tag ?? "latest";
+  const isTrusted = !options.verifiesDigest || parts.catalog.names.lookUp(reference) !== undefined;
+  if (!isTrusted && parts.catalog.content.has(wanted)) await askManifest(source, wanted, signal);
   const found = await findManifest(parts, wanted, source, platform, signal);
   yield { ...plain, id: wanted, status: `Pulling from ${reference.path}` };
   const manifest = parseOciManifest(found.bytes, `manifest ${found.digest}`);

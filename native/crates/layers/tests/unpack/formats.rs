@@ -53,7 +53,7 @@ fn compressions_are_told_from_the_bytes() {
             .unwrap();
         assert_eq!(
             answer,
-            json!({"digest": digest(&archive), "diffId": digest(&tar), "bytes": tar.len(), "files": 1}),
+            json!({"digest": digest(&archive), "diffId": digest(&tar), "bytes": tar.len(), "files": 1, "fileBytes": content.len()}),
             "{name}"
         );
         assert!(

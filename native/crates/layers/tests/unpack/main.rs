@@ -191,7 +191,7 @@ fn whiteouts_hide_lower_layers_in_a_real_overlay() {
     let answer = world.unpack_as("upper", &upper, None).unwrap();
     assert_eq!(
         answer,
-        json!({"digest": digest(&upper), "diffId": digest(&upper), "bytes": upper.len(), "files": 13})
+        json!({"digest": digest(&upper), "diffId": digest(&upper), "bytes": upper.len(), "files": 13, "fileBytes": 5})
     );
     let gone = fs::symlink_metadata(world.layer("upper").join("gone")).unwrap();
     assert!(gone.file_type().is_char_device() && gone.rdev() == 0);

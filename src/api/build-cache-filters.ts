@@ -1,0 +1,70 @@
+/** Selects records of the build cache, for `POST /build/prune` and for BuildKit's Prune and DiskUsage calls. */
+import { failure } from "../lib/errors.ts";
+import type { CachedStep } from "./build-backend.ts";
+
+export interface PruneLimits {
+  /** As `stepFilter` reads them. */
+  readonly filters: readonly string[];
+  /** Records that were used at or after this time are kept. */
+  readonly unusedSinceMs: number | null;
+  /** The most recently used records are kept up to the larger of these two sizes. */
+  readonly reservedBytes: number;
+  readonly maxUsedBytes: number;
+  readonly minFreeBytes: number;
+}
+
+/** Returns a test for the records of `steps` that a prune may remove. */
+export function prunableSteps(
+  steps: readonly CachedStep[],
+  { filters, unusedSinceMs, reservedBytes, maxUsedBytes, minFreeBytes }: PruneLimits,
+): (step: CachedStep) => boolean {
+  if (minFreeBytes > 0) {
+    throw failure("not-implemented", "min-free-space is not supported; use max-used-space");
+  }
+  const keptBytes = Math.max(reservedBytes, maxUsedBytes);
+  let bytes = 0;
+  const prunable = steps
+    .toSorted((a, b) => b.lastUsedAtMs - a.lastUsedAtMs)
+    .filter((step) => {
+      bytes += step.sizeBytes;
+      return bytes > keptBytes || keptBytes === 0;
+    })
+    .filter((step) => unusedSinceMs === null || step.lastUsedAtMs < unusedSinceMs)
+    .filter(stepFilter(filters));
+  const ids = new Set(prunable.map(({ id }) => id));
+  return ({ id }) => ids.has(id);
+}
+
+/** `id==x`, `id~=x`, `type==regular`, `inuse`, `shared`, `private` and their like, with commas for `and`. */
+export function stepFilter(filters: readonly string[]): (step: CachedStep) => boolean {
+  // Commands without a filter send an empty one.
+  const given = filters.filter((filter) => filter !== "");
+  const all = given.map((filter) => filter.split(",").map(conditionOf));
+  return (step) => all.length === 0 || all.some((one) => one.every((fits) => fits(step)));
+}
+
+function conditionOf(text: string): (step: CachedStep) => boolean {
+  const [, name = "", operator = "", value = ""] = /^(\w+)(==|!=|~=)?(.*)$/.exec(text.trim()) ?? [];
+  const fieldOf = (step: CachedStep): string => {
+    const fields: Readonly<Record<string, string>> = {
+      id: step.id,
+      parent: "",
+      type: "regular",
+      description: step.description,
+      inuse: String(step.inUse),
+      mutable: "false",
+      immutable: "true",
+      shared: "true",
+      private: "false",
+    };
+    const found = fields[name];
+    if (found !== undefined) return found;
+    throw failure(
+      "invalid",
+      `the filter ${text} is not known; there are ${Object.keys(fields).join(", ")}`,
+    );
+  };
+  if (operator === "") return (step) => fieldOf(step) === "true";
+  if (operator === "~=") return (step) => fieldOf(step).includes(value);
+  return (step) => (fieldOf(step) === value) === (operator === "==");
+}

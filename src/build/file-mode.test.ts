@@ -1,0 +1,25 @@
+import { expect, test } from "vitest";
+import { parseMode } from "./file-mode.ts";
+
+test.each([
+  ["0640", "777", "file", "640"],
+  ["+x", "644", "file", "755"],
+  ["u=rwX,go=rX", "600", "file", "644"],
+  ["u=rwX,go=rX", "700", "file", "755"],
+  ["u=rwX,go=rX", "600", "directory", "755"],
+  ["a-w", "666", "file", "444"],
+  ["g=u", "740", "file", "770"],
+  ["o=", "777", "file", "770"],
+  ["u+s,+t", "755", "directory", "5755"],
+  ["ug+x-w", "666", "file", "556"],
+])("--chmod=%s changes the mode %s of a %s to %s", (text, before, kind, after) => {
+  const mode = parseMode(text)(Number.parseInt(before, 8), kind === "directory");
+  expect(mode.toString(8)).toBe(after);
+});
+
+test.each(["", "888", "17777", "u", "x+u", "u+x,", "+ux", "-1"])(
+  "--chmod=%j is refused",
+  (text) => {
+    expect(() => parseMode(text)).toThrow("invalid chmod parameter");
+  },
+);
