@@ -15,8 +15,8 @@ const defaultNetwork = "bridge";
 
 /** `NetworkMode` of a host configuration; the default network has its own name here. */
 export function readNetworkMode(config: GoJsonReader, host: GoJsonReader): string {
-  if (config.flag("NetworkDisabled")) return "none";
   const mode = host.text("NetworkMode");
+  if (config.flag("NetworkDisabled")) return "none";
   return mode === "" || mode === "default" ? defaultNetwork : mode;
 }
 
