@@ -23,6 +23,7 @@ const buildHeader = "buildkit-controlapi-buildid";
 const frontendCapabilities = [
   ...["solve.base", "solve.inlinereturn", "return", "returnmap", "proto.refarray"],
   ...["reference.output", "frontend.inputs", "gateway.evaluate", "gateway.solve.evaluate"],
+  "statfile",
 ];
 const capabilities = [
   ...["source.local", "source.local.sessionid", "exec.meta.base", "constraints", "platform"],
