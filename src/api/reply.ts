@@ -35,8 +35,9 @@ export function sendFailure(reply: FastifyReply, error: unknown, log: Log): Fast
     return sendJson(reply, { message: clientMessage(error) }, statusOf(error.code));
   }
   const status = error instanceof AssertionError ? 500 : clientStatusOf(error);
-  // A client that goes in the middle of its request is the end of its body.
-  const hasGone = error !== null && error === reply.request.raw.errored;
+  // A client that disconnects ends the body of its request, or cancels the work that it waits for.
+  const isCanceled = error instanceof Error && error.name === "AbortError";
+  const hasGone = isCanceled || (error !== null && error === reply.request.raw.errored);
   if (status >= 500 && !hasGone)
     log.error({ error, url: reply.request.url }, "a request met a bug");
   return sendJson(reply, { message: clientMessage(error) }, status);

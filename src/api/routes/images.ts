@@ -99,7 +99,10 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
 
   app.post("/images/*", async (request, reply) => {
     const { name, verb } = nameAndVerb(request);
-    if (verb === "push") return await pushRoute(name, request, reply, context);
+    if (verb === "push") {
+      await requirePlatform(name, queryOf(request), context);
+      return await pushRoute(name, request, reply, context);
+    }
     if (verb !== "tag") return reply.callNotFound();
     const query = queryOf(request);
     const tag = query.get("tag");
@@ -147,6 +150,15 @@ async function sendSaved(
     await archive.return?.();
   }
   return reply;
+}
+
+/** A name stands for the image of one platform, so a push for another platform finds nothing. */
+async function requirePlatform(name: string, query: Query, { backend }: ApiContext): Promise<void> {
+  const platform = platformOf(query);
+  if (platform === null) return;
+  const tag = query.get("tag");
+  if (tag === "") throw failure("invalid", "platform cannot be combined with a push of all tags");
+  await backend.images.get(`${name}:${tag}`, platform);
 }
 
 function writeRemoved(one: RemovedImage): object {

@@ -124,3 +124,8 @@ test("a push tells its lines, and the digest for who signs it", async () => {
   const refused = await served.call("POST", "/images/none/push");
   expect(refused.text).toContain('"error":"An image does not exist locally with the tag: none"');
 });
+
+test("a push for one platform needs one tag", async () => {
+  const answer = await served.call("POST", "/images/a/push?platform=linux/arm64");
+  expect([answer.status, answer.text]).toEqual([400, expect.stringContaining("all tags")]);
+});

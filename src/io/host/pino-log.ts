@@ -2,11 +2,11 @@
 import { destination, type Logger, pino, stdSerializers } from "pino";
 import type { Log } from "../../lib/log.ts";
 
-/** A Log that writes to file descriptor 2 from `level` up. */
-export function createLog(level: "debug" | "info" | "warn" | "error"): Log {
+/** A Log that writes to the file descriptor `fd` from `level` up. */
+export function createLog(level: "debug" | "info" | "warn" | "error", fd = 2): Log {
   // JSON has no form for an Error: without a serializer it is logged as `{}`.
   const serializers = { error: stdSerializers.err };
-  return wrap(pino({ level, base: null, serializers }, destination({ fd: 2, sync: true })));
+  return wrap(pino({ level, base: null, serializers }, destination({ fd, sync: true })));
 }
 
 function wrap(logger: Logger): Log {
