@@ -171,6 +171,58 @@ test("a created container may name a network that comes later, and be connected 
   expect(await refusal("network connect absent peer")).toContain("network absent not found");
 });
 
+test("connecting a running container keeps its own lines in /etc/hosts and resolv.conf", async () => {
+  await sleeper("gone", "--network bridge");
+  await sleeper("editor", "--link gone:friend --dns 192.0.2.53");
+  await docker("kill gone");
+  await exec(
+    "editor",
+    "echo 192.0.2.1 mine >>/etc/hosts; echo search mine.test >>/etc/resolv.conf",
+  );
+  await docker("network connect --ip 172.31.9.201 lan editor");
+  expect(await exec("editor", "cat /etc/hosts")).toMatch(
+    /friend.*192\.0\.2\.1 mine\n172\.31\.9\.201\t/s,
+  );
+  expect(await exec("editor", "cat /etc/resolv.conf")).toMatch(
+    /^nameserver 127\.0\.0\.11\n.*search mine\.test$/s,
+  );
+  await docker("network disconnect lan editor");
+  await docker("rm --link editor/friend");
+  const hosts = await exec("editor", "cat /etc/hosts");
+  expect(hosts).toContain("mine");
+  expect(hosts).not.toMatch(/friend|172\.31\.9\.201/);
+});
+
+test("a container keeps its address when it restarts", async () => {
+  await sleeper("steady", "--network lan");
+  const address = () => inspect("steady", "{{.NetworkSettings.Networks.lan.IPAddress}}");
+  const before = await address();
+  await docker("restart -t 0 steady");
+  expect(await address()).toBe(before);
+});
+
+test("the task of a recreated service waits until the old task has released its volume", async () => {
+  const create =
+    "service create -d --no-resolve-image --name data --mount src=data,dst=/d busybox sh -c";
+  await docker(
+    create,
+    "trap 'sleep 1; touch /d/closed; exit' TERM; touch /d/open; sleep 1d & wait",
+  );
+  await node.converged("data", 1);
+  await exec(await docker("ps -q -f name=data"), "until [ -e /d/open ]; do :; done");
+  await docker("service rm data");
+  await docker(create, "[ -e /d/closed ] && touch /d/in-turn; touch /d/checked; exec sleep 1d");
+  await node.converged("data", 1);
+  const task = await docker("ps -q -l -f name=data");
+  expect(await exec(task, "until [ -e /d/checked ]; do :; done; ls /d")).toContain("in-turn");
+});
+
+test("line breaks in a service's hosts entries are refused", async () => {
+  const TaskTemplate = { ContainerSpec: { Image: "busybox", Hosts: ["192.0.2.1 a\n192.0.2.2 b"] } };
+  const answer = await node.call("POST", "/services/create", { Name: "hosts", TaskTemplate });
+  expect(answer).toMatchObject({ status: 400, message: expect.stringContaining("line break") });
+});
+
 test("a legacy link is a name of its target, and follows renames", async () => {
   await sleeper("db", "--network bridge");
   await docker("create --name app --link db:store busybox grep store /etc/hosts");

@@ -6,9 +6,10 @@ import { byGatewayPriority, type EndpointConfig, type HostConfig } from "../mode
 import { aliasOf, legacyLinks, withLinkTargets } from "../model/links.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
+import { updateEtcFiles } from "./etc-writer.ts";
 import type { KeyedQueue } from "./keyed-queue.ts";
 import { withLinks } from "./links.ts";
-import { type CreateContext, writeEtcFiles } from "./native-create.ts";
+import type { CreateContext } from "./native-create.ts";
 
 export interface EndpointsOptions {
   readonly table: ContainerTable;
@@ -140,11 +141,18 @@ export class ContainerEndpoints {
       table.change(entry, { host: wanted.host, ...connection });
       try {
         await networks.attach(before.id);
-        await writeEtcFiles(context, withLinks(entry.container, table.containers()));
+        // Existing links are in the file already, and their containers may have stopped since.
+        const hasNewLinks = legacyLinks(wanted).length > legacyLinks(before).length;
+        const after = hasNewLinks
+          ? withLinks(entry.container, table.containers())
+          : entry.container;
+        await updateEtcFiles(context, before, after);
       } catch (error) {
         const { networks: had, ports = [] } = before;
         table.change(entry, { host, networks: had, ports });
         await networks.connect(before);
+        // The kernel goes back too. The first error is the one to report.
+        await networks.attach(before.id).catch(() => {});
         throw error;
       }
     }

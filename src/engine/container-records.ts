@@ -25,6 +25,8 @@ export interface ContainerRecords {
     containerId: string,
     files: Readonly<Record<N, string>>,
   ): Promise<Readonly<Record<N, string>>>;
+  /** Rewrites a file of `writeFiles` in place, because a running container has it mounted and may have changed it. */
+  editFile(containerId: string, name: string, edit: (text: string) => string): Promise<void>;
   /** Keeps the files in memory alone, for as long as there is the container; answers the path of each, in order. */
   writeInMemory(containerId: string, files: readonly ContainerFile[]): Promise<readonly string[]>;
   /** The /dev/shm that a container shares with others. `bytes`: it is made, empty, for a run that begins. */

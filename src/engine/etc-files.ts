@@ -106,6 +106,21 @@ export function parseResolvConf(text: string): ResolvConf {
   };
 }
 
+/** Applies the difference between two generated versions of a file to its current text, which may have been edited. */
+export function mergeLines(
+  current: string,
+  before: string,
+  after: string,
+  position: "append" | "prepend",
+): string {
+  const split = (text: string) => (text === "" ? [] : text.replace(/\n$/, "").split("\n"));
+  const [old, next] = [new Set(split(before)), new Set(split(after))];
+  const kept = split(current).filter((line) => next.has(line) || !old.has(line));
+  const present = new Set(kept);
+  const added = [...next].filter((line) => !old.has(line) && !present.has(line));
+  return lines(position === "append" ? [...kept, ...added] : [...added, ...kept]);
+}
+
 function lines(list: readonly string[]): string {
   return list.map((line) => `${line}\n`).join("");
 }

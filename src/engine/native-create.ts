@@ -2,8 +2,7 @@
 import type { ImageStore } from "../image/image-store.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container, MountPoint } from "../model/container.ts";
-import { hostGateway } from "../model/defaults.ts";
-import { disablesIpv6, withoutInterfaceSysctls } from "../model/endpoint-options.ts";
+import { withoutInterfaceSysctls } from "../model/endpoint-options.ts";
 import { plainHostConfig } from "../model/host-config.ts";
 import type { Image } from "../model/image.ts";
 import { logDetailsOf, logOptionsOf } from "../model/log-options.ts";
@@ -11,14 +10,7 @@ import type { Mount } from "../model/task.ts";
 import type { NativeCreate, NativeLog } from "../wire/native.ts";
 import { joinedId } from "./container-joins.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./container-records.ts";
-import {
-  canAskItself,
-  hostNames,
-  hostnameFile,
-  hostsFile,
-  mergeResolvConf,
-  resolvConfFile,
-} from "./etc-files.ts";
+import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { findHostParts } from "./host-parts.ts";
 import { shmBytes } from "./oci-mounts.ts";
@@ -150,41 +142,4 @@ async function sharedMemoryOf(
   if (owner !== null) return { sharedMemory: await records.sharedMemory(owner, null) };
   if (host?.ipcMode !== "shareable") return {};
   return { sharedMemory: await records.sharedMemory(id, host.shmBytes || shmBytes) };
-}
-
-/** Makes the container's own hosts, hostname and resolv.conf. In the network of another it has the other's. */
-export async function writeEtcFiles(
-  { host, records }: Pick<CreateContext, "host" | "records">,
-  container: Container,
-): Promise<OciInput["etc"]> {
-  const { hostname, networks, spec, hostNetwork = false } = container;
-  const owner = joinedId(container.host?.networkMode ?? "");
-  if (owner !== null) {
-    const pathOf = (name: string) => `${records.directoryOf(owner)}/${name}`;
-    return {
-      hosts: pathOf("hosts"),
-      hostname: pathOf("hostname"),
-      resolvConf: pathOf("resolv.conf"),
-    };
-  }
-  const dns = mergeResolvConf(spec.dns, await host.resolvConf());
-  // As docker: a container in the node's own namespace has the node's files, where nothing else is asked for.
-  const isHosts = hostNetwork && spec.hosts.length === 0;
-  const addresses = networks.flatMap(({ address, ingress, ipv6 }) =>
-    ingress ? [] : [address, ...(ipv6 ? [ipv6.address] : [])],
-  );
-  const hasIpv6 = !disablesIpv6(spec.sysctls);
-  const isOnlyLocal = networks.every(({ networkName }) => networkName === "bridge");
-  const names = hostNames(hostname, container.host?.domainname ?? "");
-  const paths = await records.writeFiles(container.id, {
-    hosts: isHosts
-      ? await host.hostsFile()
-      : hostsFile(names, addresses, spec.hosts, hostNetwork ? "127.0.0.1" : hostGateway, hasIpv6),
-    hostname: hostnameFile(hostname),
-    "resolv.conf": resolvConfFile(
-      networks.length > 0 && !(isOnlyLocal && canAskItself(dns.nameservers)),
-      dns,
-    ),
-  });
-  return { hosts: paths.hosts, hostname: paths.hostname, resolvConf: paths["resolv.conf"] };
 }

@@ -8,6 +8,7 @@ import type { ClusterSpec } from "./cluster.ts";
 import { parseConstraints } from "./constraint.ts";
 import { nsPerMs, nsPerSecond } from "./defaults.ts";
 import { validateDependsOn } from "./depends-on.ts";
+import { validateEtcEntries } from "./etc-entries.ts";
 import { sampleContainerSpec } from "./expand.ts";
 import { logOptionsOf } from "./log-options.ts";
 import type { NetworkSpec } from "./network.ts";
@@ -277,6 +278,7 @@ function validateContainerSpec(spec: ContainerSpec): void {
   }
   validateUlimits(spec.ulimits);
   validateDns(spec.dns);
+  validateEtcEntries(spec);
   validateMounts(spec.mounts);
 }
 

@@ -1,5 +1,9 @@
-import { expect, test } from "vitest";
-import { chooseSubnet } from "./local-network.ts";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { silentLog } from "../lib/log.ts";
+import { chooseSubnet, defaultPools, openLocalNetwork } from "./local-network.ts";
 
 test.each([
   ["the first", null, ["192.0.2.0/24"], "172.17.0.0/16"],
@@ -24,4 +28,37 @@ test.each([
     { base: "10.30.0.0/16", size: 20 },
   ];
   expect(chooseSubnet(known, routes, pools)).toBe(want);
+});
+
+const pools = [{ base: "10.150.0.0/16", size: 24 }];
+const routes = ["172.17.5.0/24"];
+test.each([
+  ["stays with other pools until a reboot", { pools }, "172.17.0.0/16"],
+  ["moves into other pools after a reboot", { pools, bootId: "second" }, "10.150.0.0/24"],
+  [
+    "avoids the node's other networks",
+    { pools, bootId: "second", otherSubnets: ["10.150.0.0/24"] },
+    "10.150.1.0/24",
+  ],
+  ["moves away from a new route", { machine: { routes, interfaces: [] } }, "172.18.0.0/16"],
+  [
+    "never moves under containers",
+    { pools, machine: { routes, interfaces: ["shoal-local"] } },
+    "172.17.0.0/16",
+  ],
+])("at a restart the default bridge %s", async (_, change, subnet) => {
+  const dataRoot = await mkdtemp(join(tmpdir(), "shoal-bridge-"));
+  onTestFinished(() => rm(dataRoot, { recursive: true }));
+  const machine = { routes: [], interfaces: [] };
+  const first = {
+    dataRoot,
+    engineId: "e",
+    machine,
+    bootId: "first",
+    otherSubnets: [],
+    pools: defaultPools,
+    log: silentLog,
+  };
+  await openLocalNetwork(first);
+  expect((await openLocalNetwork({ ...first, ...change })).subnet).toBe(subnet);
 });

@@ -25,6 +25,7 @@ import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
 import { StatusReports } from "./status-reports.ts";
 import { contentOf } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
+import { volumeOfPredecessor } from "./volume-handover.ts";
 import type { WorkerDb } from "./worker-db.ts";
 
 /** Revision of the assignment of nothing when a node leaves; managers count from 1. */
@@ -336,6 +337,13 @@ class WorkerAgent implements Agent {
         log,
         semaphore: this.#semaphore,
         contentOf: (one) => contentOf(one, () => this.#assignments, this.#described()),
+        whyWait: (one) => {
+          const volume = volumeOfPredecessor(one, this.#runners.values());
+          return (
+            volume &&
+            `waiting for a task of the removed service ${one.serviceName} to release volume ${volume}`
+          );
+        },
         report,
         onRemoved: (taskId) => this.#onRemoved(taskId),
       },

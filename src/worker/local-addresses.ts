@@ -1,7 +1,7 @@
 /** Addresses and ports that a node gives by itself. */
 import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
-import { formatIpv4, type Ipv4, parseIpv4 } from "../lib/ipv4.ts";
+import { contains, formatIpv4, type Ipv4, parseIpv4 } from "../lib/ipv4.ts";
 import type { PublishedPort } from "../model/port.ts";
 import { AddressPool } from "../overlay-net/addresses.ts";
 import { blockOf, counterpart, counterpartOf } from "../overlay-net/ipv6.ts";
@@ -11,6 +11,8 @@ import type { OpenPorts } from "../overlay-net/published-ports.ts";
 /** Ports that are chosen for those who ask for none in particular: the kernel's own range for such ports. */
 const firstChosenPort = 32_768;
 const lastChosenPort = 60_999;
+/** How many released addresses a network remembers for their previous users. */
+const releasedMax = 4_096;
 
 /** Addresses of one network of the node alone, each with one user from before its container is made until it is over. */
 export class LocalAddresses {
@@ -18,6 +20,8 @@ export class LocalAddresses {
   readonly #held = new Map<string, Ipv4>();
   /** IPv6 addresses that users asked for; those of others go with their IPv4 addresses. */
   readonly #chosen = new Map<string, string>();
+  /** The last address of each user that released one, oldest first. Clients often cache the address of a container that restarts. */
+  readonly #released = new Map<string, Ipv4>();
   #cursor: Ipv4;
 
   constructor(local: LocalNetwork) {
@@ -62,6 +66,11 @@ export class LocalAddresses {
       this.#held.set(userId, address);
       return wanted;
     }
+    const previous = this.#released.get(userId);
+    if (previous !== undefined && !isTaken(previous)) {
+      this.#held.set(userId, previous);
+      return formatIpv4(previous);
+    }
     const { addressRange, reservedAddresses, subnet: text } = this.#local;
     const subnet = blockOf(text);
     const pool = new AddressPool(subnet, gateway, this.#cursor, used, {
@@ -82,8 +91,24 @@ export class LocalAddresses {
   }
 
   release(userId: string): void {
+    const address = this.#held.get(userId);
+    if (address !== undefined) {
+      this.#released.delete(userId);
+      if (this.#isDynamic(address)) this.#released.set(userId, address);
+      const [oldest = ""] = this.#released.keys();
+      if (this.#released.size > releasedMax) this.#released.delete(oldest);
+    }
     this.#held.delete(userId);
     this.#chosen.delete(userId);
+  }
+
+  /** A fixed address may be reserved, or outside the range. */
+  #isDynamic(address: Ipv4): boolean {
+    const { addressRange, reservedAddresses, subnet } = this.#local;
+    return (
+      contains(blockOf(addressRange ?? subnet), address) &&
+      !reservedAddresses.includes(formatIpv4(address))
+    );
   }
 
   /** IPv4 addresses whose IPv6 addresses these are. */

@@ -2,7 +2,7 @@
 
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock } from "../lib/clock.ts";
-import { messageOf, ShoalError } from "../lib/errors.ts";
+import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs, nsPerMs } from "../model/defaults.ts";
@@ -24,6 +24,8 @@ export interface RunnerOptions {
   /** Shared by all tasks of the node: bounds how many are prepared and started at once. */
   readonly semaphore: Semaphore;
   readonly contentOf: (task: AssignedTask) => TaskContent;
+  /** Returns the reason why the task has to wait before it is prepared, or null. */
+  readonly whyWait?: (task: AssignedTask) => string | null;
   readonly report: (taskId: string, status: TaskStatus) => void;
   /** The task is no longer assigned, and nothing of it is left. */
   readonly onRemoved: (taskId: string) => void;
@@ -57,6 +59,14 @@ export class TaskRunner {
       at: options.clock.now(),
       appliedAt: null,
     };
+  }
+
+  get task(): AssignedTask {
+    return this.#task;
+  }
+
+  get isStopping(): boolean {
+    return !this.#assigned || isTerminal(this.#task.desired);
   }
 
   get status(): TaskStatus {
@@ -133,6 +143,7 @@ export class TaskRunner {
       case "accept":
         return this.#report("accepted", "accepted", {});
       case "prepare":
+        this.#requireNoWait();
         this.#report("preparing", "preparing", {});
         // Outside the semaphore: a slow registry keeps no other task waiting.
         await this.#abortable((signal) =>
@@ -180,6 +191,11 @@ export class TaskRunner {
       default:
         return step satisfies never;
     }
+  }
+
+  #requireNoWait(): void {
+    const why = this.#options.whyWait?.(this.#task) ?? null;
+    if (why !== null) throw failure("unavailable", why);
   }
 
   /** Container, interfaces and names, then the process: in this order, so that its first look-up is right. */

@@ -3,7 +3,7 @@ import { isIPv4 } from "node:net";
 import { failure } from "../../lib/errors.ts";
 import { formatIpv6, parseIpv6 } from "../../lib/ipv6.ts";
 import type { PublishedPort } from "../../model/port.ts";
-import type { GoJsonReader } from "./go-json-reader.ts";
+import { GoJsonReader } from "./go-json-reader.ts";
 
 interface PortRange {
   readonly first: number;
@@ -43,6 +43,21 @@ export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
       };
     });
   });
+}
+
+/** Returns the warning that API 1.52 gives for the ports of a create request that have an empty list of bindings. */
+export function emptyBindingWarnings(body: unknown): readonly string[] {
+  const host = GoJsonReader.root(body, "container create", "ContainerConfigWrapper").object(
+    "HostConfig",
+  );
+  const empty = (host?.entries("PortBindings") ?? []).filter(
+    ({ key, entry }) => entry.objects(key).length === 0,
+  );
+  if (empty.length === 0) return [];
+  const ports = empty.map(({ key }) => key).join(", ");
+  return [
+    `Following container port(s) have an empty list of port-bindings: ${ports}. They are published on free host ports.`,
+  ];
 }
 
 /** Docker's JSON of the ports that were asked for. */

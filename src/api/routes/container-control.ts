@@ -7,6 +7,7 @@ import type { ApiContext } from "../context.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
 import { withCreateDefaults } from "../convert/create-defaults.ts";
 import { refuseMultipleEndpoints } from "../convert/endpoints.ts";
+import { emptyBindingWarnings } from "../convert/port-bindings.ts";
 import { readResourceChange } from "../convert/resource-change.ts";
 import { parseDetachKeys } from "../detach-keys.ts";
 import { formatLine, frame, readContainerTail, readLogsQuery, streamNumbers } from "../logs.ts";
@@ -46,7 +47,8 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
       platform,
       host: { ...host, exposedPorts },
     });
-    return sendJson(reply, { Id: id, Warnings: [...read.warnings, ...warnings] }, 201);
+    const ports = version.has("1.52") ? emptyBindingWarnings(body) : [];
+    return sendJson(reply, { Id: id, Warnings: [...read.warnings, ...ports, ...warnings] }, 201);
   });
 
   post("start", (id) => control.start(id));

@@ -100,6 +100,7 @@ export class EngineWorld {
         if (this.diskFull) throw failure("internal", "no space left on device");
         records.set(container.id, container);
       },
+      editFile: async () => {},
       writeFiles: async (id, files) => {
         const paths: Record<string, string> = {};
         for (const name of Object.keys(files)) paths[name] = `${directoryOf(id)}/${name}`;

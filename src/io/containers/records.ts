@@ -1,5 +1,5 @@
 /** Container records under DATA_ROOT/containers/ID/config.json, with the container's own files beside. */
-import { lstat, mkdir, rename, rm, statfs, writeFile } from "node:fs/promises";
+import { lstat, mkdir, open, rename, rm, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerRecords } from "../../engine/container-records.ts";
 import { failure } from "../../lib/errors.ts";
@@ -80,6 +80,12 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       }
       return paths as typeof files;
     },
+    async editFile(containerId, name, edit) {
+      const path = join(directoryOf(containerId), name);
+      await editInPlace(path, edit).catch((error: unknown) => {
+        throw recordError(error, path);
+      });
+    },
     writeInMemory: (containerId, files) => memory.write(containerId, files),
     async sharedMemory(containerId, bytes) {
       if (bytes !== null) await shared.open(containerId, bytes);
@@ -129,4 +135,23 @@ function checkContainer(value: unknown, path: string): Container {
     throw failure("internal", `reading ${path}: it is no container record; remove its directory`);
   }
   return completeContainer(record as Container);
+}
+
+/** A container can make its /etc/hosts as large as it likes. */
+const editedBytesMax = 16 * 1024 * 1024;
+
+async function editInPlace(path: string, edit: (text: string) => string): Promise<void> {
+  const file = await open(path, "r+");
+  try {
+    const { size } = await file.stat();
+    if (size > editedBytesMax) throw new Error(`the file is larger than ${editedBytesMax} bytes`);
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(size), 0, size, 0);
+    const before = buffer.toString("utf8", 0, bytesRead);
+    const after = edit(before);
+    if (after === before) return;
+    await file.write(after, 0);
+    await file.truncate(Buffer.byteLength(after));
+  } finally {
+    await file.close();
+  }
 }

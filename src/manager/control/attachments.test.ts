@@ -117,3 +117,11 @@ test("the reaper leaves places alone, until their node is gone", () => {
   if (node !== undefined) proposer.commit([removeRow("nodes", node)]);
   expect(reap()).toEqual([]);
 });
+
+test("no two endpoints of a network have the same MAC address", () => {
+  const { attach } = setUp();
+  const { attachment } = attach("first");
+  expect(() => attach("copy", { mac: attachment.mac })).toThrow("is already in use");
+  expect(attach("renewed", { mac: "02:42:0a:00:00:04" }).address).toBe("10.0.0.3");
+  expect(attach("next").address).toBe("10.0.0.5");
+});
