@@ -161,6 +161,10 @@ export class Engine {
   }
 
   async destroy(): Promise<void> {
+    // The kernel cannot kill the processes of a paused container.
+    for (const group of this.#node.cgroups().filter((path) => path.includes("/freezer/")))
+      await writeFile(join(group, "freezer.state"), "THAWED").catch(() => undefined);
+
     await this.#node.destroy();
   }
 }

@@ -42,6 +42,7 @@ const errorPhrases = [
   /already exists/,
   /port is already allocated/,
   /is not connected/,
+  /memoryswap/,
   /duplicate mount point/,
   /bind source path does not exist/,
   /could not find the file/,
@@ -85,8 +86,11 @@ function flatten(value: unknown, path: string, facts: Map<string, string>): void
     typeof item === "object" && item !== null;
   const entries = isObject(value) ? Object.entries(value) : [];
   if (entries.length === 0 || (Array.isArray(value) && !value.some(isObject))) {
-    // The docker command sends binds in random order.
-    const ordered = path === "HostConfig.Binds" && Array.isArray(value) ? value.toSorted() : value;
+    // The docker command sends binds and variables in random order.
+    const ordered =
+      /^(HostConfig\.Binds|Config\.Env)$/.test(path) && Array.isArray(value)
+        ? value.toSorted()
+        : value;
     facts.set(path, arbitrary.test(path) && value ? "<set>" : JSON.stringify(ordered));
     return;
   }

@@ -109,6 +109,12 @@ const newerDocker: readonly Intended[] = [
     ],
   },
   {
+    difference:
+      "After `docker network disconnect`, `/etc/hosts` has the container's remaining addresses.",
+    reason: asDocker28,
+    rules: [{ key: /^hosts (<one-short>|box[\w.]*)$/, history: /network disconnect/ }],
+  },
+  {
     difference: "Health checks run every 5 seconds during the start period.",
     reason: asDocker28,
     rules: [{ key: /^State\.Health\.Log/, history: /--health-start-period/ }],
@@ -227,9 +233,9 @@ const ownRuntime: readonly Intended[] = [
   },
   {
     difference:
-      "Inspect shows the paths of the log and of the files in `/etc`, and the IDs of networks, before the first start. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
+      "Inspect shows resolved values: file paths, network IDs and a shared host name before the first start, the assigned host port of a task, and `null` for empty endpoint options. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
     reason:
-      "Shoal resolves them when it creates the container, and the sandbox is the running container's network namespace.",
+      "Shoal stores the resolved container, not the request. The sandbox is the running container's network namespace.",
     rules: [
       {
         key: /^(ResolvConf|Hostname|Hosts|Log)Path$/,
@@ -238,6 +244,19 @@ const ownRuntime: readonly Intended[] = [
       },
       { key: endpoint("NetworkID"), shoal: /^"<network-/, dockerd: '""' },
       { key: /^NetworkSettings\.Sandbox(ID|Key)$/ },
+      { key: "Config.Hostname", dockerd: '"<side-short>"', history: /--network container:/ },
+      {
+        key: /^HostConfig\.PortBindings\..*HostPort$/,
+        shoal: '"<port>"',
+        dockerd: '""',
+        history: inService,
+      },
+      {
+        key: endpoint("IPAMConfig|DriverOpts"),
+        shoal: "null",
+        dockerd: "{}",
+        history: /network connect/,
+      },
     ],
   },
 ];
@@ -246,15 +265,24 @@ const ownRuntime: readonly Intended[] = [
 const ownNetworks: readonly Intended[] = [
   {
     difference:
-      "A network's gateway address is not an address of the host, and `host-gateway` is 169.254.127.1.",
+      "A network's gateway address is not an address of the host, and `host-gateway` is 169.254.127.1, or 127.0.0.1 on the `host` network.",
     reason: "Known limitation: gateways are in a network namespace of their own.",
-    rules: [{ key: "hosts gw.test", shoal: "169.254.127.1", dockerd: "172.17.0.1" }],
+    rules: [
+      { key: "hosts gw.test", shoal: /^(169\.254\.127\.1|127\.0\.0\.1)$/, dockerd: "172.17.0.1" },
+    ],
   },
   {
     difference:
-      "A container on `none` can be connected to another network, and a service can have a read-only anonymous volume.",
-    reason: "dockerd refuses both, but they are harmless.",
+      "A container on `none` can be connected to another network, a service can have a read-only anonymous volume, and `docker update --memory` does not need `--memory-swap` if swap is unset or unlimited.",
+    reason: "dockerd refuses these requests, but their meaning is clear.",
     rules: [
+      {
+        key: "exit",
+        shoal: "0",
+        dockerd: "1 <error: memoryswap>",
+        command: /^docker update --memory 48m /,
+        unless: (_, history) => /-m \d+m(?! --memory-swap -1)|--memory-swap \d/.test(history),
+      },
       {
         key: "state",
         shoal: "stable",
@@ -268,6 +296,20 @@ const ownNetworks: readonly Intended[] = [
         dockerd: /^1 /,
         command: /^docker network connect/,
         history: /--net(work)?[ =]none/,
+      },
+    ],
+  },
+  {
+    difference:
+      "A container that leaves its last user-defined network gets the host's name servers back.",
+    reason:
+      "`/etc/resolv.conf` follows the container's current networks. dockerd keeps 127.0.0.11.",
+    rules: [
+      { key: "resolver nameserver", dockerd: "127.0.0.11", history: /network disconnect/ },
+      {
+        key: "resolver options",
+        equalWithout: /<absent>| ?ndots:0/,
+        history: /network disconnect/,
       },
     ],
   },

@@ -14,6 +14,8 @@ export interface Settings {
   readonly jobs: number;
   /** The number of failing seeds to shrink. Later ones are printed in full. */
   readonly shrinkMax: number;
+  /** Ends the run after the current scenarios, so that the engines are removed. */
+  readonly interrupt?: AbortSignal;
 }
 
 export interface Summary {
@@ -85,13 +87,17 @@ async function minimize(
   pair: Pair,
   scenario: Scenario,
   finding: Finding,
+  interrupt: AbortSignal | undefined,
 ): Promise<[Scenario, Finding]> {
   const [wanted] = finding.differences;
   if (wanted === undefined) return [scenario, finding];
   const deadline = performance.now() + shrinkMsMax;
   let smallest = finding;
   const shrunk = await shrink(scenario, wanted.key, async (candidate) => {
-    const found = performance.now() < deadline ? await reproduce(pair, candidate, wanted) : null;
+    const found =
+      performance.now() < deadline && !interrupt?.aborted
+        ? await reproduce(pair, candidate, wanted)
+        : null;
     smallest = found ?? smallest;
     return found !== null;
   });
@@ -109,6 +115,7 @@ export async function runDifferential(settings: Settings, print: Print): Promise
   const started = performance.now();
   const queue = Array.from({ length: settings.seeds }, (_, index) => settings.from + index);
   const summary = { seeds: 0, steps: 0, failed: [] as number[], unrepeatable: [] as number[] };
+  settings.interrupt?.addEventListener("abort", () => queue.splice(0));
   const progress = (): string =>
     `${summary.seeds} of ${settings.seeds} seeds, ${summary.steps} commands, ${summary.failed.length} seeds with an unlisted difference, ${summary.unrepeatable.length} not repeatable, ${Math.round((performance.now() - started) / 1000)} s`;
 
@@ -117,7 +124,8 @@ export async function runDifferential(settings: Settings, print: Print): Promise
     const { findings, steps } = await pair.run(scenario);
     summary.steps += steps;
     const [first] = findings;
-    if (first === undefined) return;
+    // Ctrl-C also reaches the commands of the scenario, so their results mean nothing.
+    if (first === undefined || settings.interrupt?.aborted) return;
     const finding = await confirm(pair, scenario, findings);
     if (finding === null) {
       summary.unrepeatable.push(seed);
@@ -133,7 +141,7 @@ export async function runDifferential(settings: Settings, print: Print): Promise
     const failing = upTo(scenario, finding);
     const [shown, last] =
       summary.failed.length <= settings.shrinkMax
-        ? await minimize(pair, failing, finding)
+        ? await minimize(pair, failing, finding, settings.interrupt)
         : [failing, finding];
     print(
       report(

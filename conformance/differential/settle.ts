@@ -14,7 +14,7 @@ interface Container {
   readonly State: { readonly Status: string; readonly Health?: { readonly Status: string } };
   readonly Config: {
     readonly Labels: Readonly<Record<string, string>> | null;
-    readonly Healthcheck?: { readonly Interval?: number };
+    readonly Healthcheck?: { readonly Interval?: number; readonly Test?: readonly string[] };
   };
   readonly Mounts: readonly { readonly Name?: string; readonly Destination: string }[] | null;
   readonly NetworkSettings: {
@@ -47,7 +47,9 @@ async function isStable(node: LoneNode, { Id, State, Config }: Container): Promi
   if (State.Status === "restarting" || State.Status === "removing") return false;
   if (State.Status !== "running") return true;
   const checksSoon = (Config.Healthcheck?.Interval ?? Infinity) < healthIntervalNsMax;
-  if (checksSoon && State.Health?.Status === "starting") return false;
+  // After `unpause`, dockerd reports "unhealthy" until the next check has run.
+  const final = Config.Healthcheck?.Test?.at(-1)?.includes("exit 1") ? "unhealthy" : "healthy";
+  if (checksSoon && State.Health?.Status !== final) return false;
   const top = await node.get<{ Processes: string[][] | null }>(`/containers/${Id}/top`);
   return (top.Processes ?? []).some((columns) => columns.at(-1) === idleProcess);
 }
