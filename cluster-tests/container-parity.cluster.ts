@@ -1,4 +1,6 @@
 /** Container behavior that must match dockerd's: layer changes, commits, links and inspect output. All tests share one node. */
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LoneNode } from "./lib/lone-node.ts";
 
@@ -78,6 +80,12 @@ describe("diff and commit", () => {
     expect(await node.docker("diff", "mounted")).toBe(
       "A /scratch\nA /var\nA /var/lib\nA /var/lib/db",
     );
+  });
+
+  test("a commit keeps the mount points of a container", async () => {
+    await run("with-volume", ["-v", "data:/var/lib/db"], "busybox", "touch /changed");
+    await node.docker("commit", "with-volume", "localhost/with-volume");
+    expect(await run("from-volume", [], "localhost/with-volume", "ls /var/lib")).toBe("db");
   });
 
   test("a variable that the container unset stays unset in the committed image", async () => {
@@ -160,7 +168,7 @@ describe("inspect", () => {
       "-v",
       "data:/store",
       "-v",
-      "/plain",
+      "/plain/",
       "--tmpfs",
       "/scratch/",
     ];
@@ -197,7 +205,7 @@ describe("inspect", () => {
   test.each([
     ["options", "HostConfig.Mounts", [{ Type: "volume", Target: "/own/", Consistency: "cached" }]],
     ["options", "HostConfig.Tmpfs", { "/scratch/": "" }],
-    ["options", "Config.Volumes", { "/store": {}, "/plain": {} }],
+    ["options", "Config.Volumes", { "/store": {}, "/plain/": {} }],
     ["options", "Mounts", modes({ "/own": "z", "/store": "z", "/plain": "" })],
     ["options", "Config.WorkingDir", "/tmp"],
     ["options", "HostsPath", expect.stringMatching(/\/hosts$/)],
@@ -206,7 +214,36 @@ describe("inspect", () => {
     ["task", "Config.ExposedPorts", { "53/udp": {}, "80/tcp": {} }],
     ["task", "NetworkSettings.Ports", { "53/udp": null, "80/tcp": null }],
     ["task", "HostConfig.Devices", null],
+    ["task", "HostConfig.PortBindings", {}],
   ])("of %s has dockerd's %s", async (name, field, expected) => {
     expect(await inspect(name === "task" ? task : name, field)).toEqual(expected);
   });
+});
+
+test("a stopped container is unhealthy and keeps the results of its checks", async () => {
+  const check = ["--health-cmd", "echo fine", "--health-interval", "100ms"];
+  await node.docker("run", "-d", "--name", "checked", ...check, "busybox", "sleep", "999");
+  await expect
+    .poll(() => inspect("checked", "State.Health.Status"), { timeout: 30_000 })
+    .toBe("healthy");
+  await node.docker("stop", "-t", "0", "checked");
+  expect(await inspect("checked", "State.Health")).toMatchObject({
+    Status: "unhealthy",
+    Log: expect.arrayContaining([expect.objectContaining({ ExitCode: 0, Output: "fine\n" })]),
+  });
+  expect(await node.docker("ps", "-aq", "-f", "health=healthy")).toBe("");
+});
+
+test("a container in another one's network namespace shows that one's hosts file", async () => {
+  await node.docker("run", "-d", "--name", "owner", "busybox", "sleep", "999");
+  await node.docker("run", "--name", "guest", "--network", "container:owner", "busybox", "true");
+  expect(await inspect("guest", "HostsPath")).toBe(await inspect("owner", "HostsPath"));
+});
+
+test("a variable without a value does not unset an earlier one of the same request", async () => {
+  const file = join(node.folder, "variables");
+  await writeFile(file, "STAGE=file\n");
+  const options = ["--env-file", file, "-e", "STAGE"];
+  expect(await run("repeated", options, "localhost/app", "echo $STAGE")).toBe("file");
+  expect(await inspect("repeated", "Config.Env")).toEqual(["STAGE=file", "STAGE"]);
 });

@@ -4,7 +4,7 @@ import type { Container } from "../model/container.ts";
 import type { Backend } from "./backend.ts";
 import type { ApiContext } from "./context.ts";
 import { connected, networkMode } from "./convert/container-networks.ts";
-import { isActive, statusOf } from "./convert/container-state.ts";
+import { healthStatusOf, isActive, statusOf } from "./convert/container-state.ts";
 import { portRange } from "./convert/port-bindings.ts";
 import { parseTimestamp } from "./convert/time.ts";
 import {
@@ -75,7 +75,7 @@ export async function matchingContainers(
       matchesName(filters, container.name) &&
       matchesLabels(filters, "label", container.labels) &&
       matchesExactly(filters, "status", statusOf(container)) &&
-      matchesExactly(filters, "health", container.health?.status ?? "none") &&
+      matchesExactly(filters, "health", healthStatusOf(container)) &&
       (isTask === null || Object.hasOwn(container.labels, taskLabel) === isTask) &&
       (!filters.has("exited") ||
         (container.state === "exited" &&

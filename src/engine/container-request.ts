@@ -178,14 +178,11 @@ export function containerOf(
   };
 }
 
-/** The last entry of each variable, and after these what the image alone has. A name alone takes one away, and is shown as it was asked for. What docker sets by itself is added to each program. */
+/** Returns `Config.Env`: the request's entries as given, then the image's for other names. */
 function settingsOf(own: readonly string[], image: readonly string[]): readonly string[] {
   const nameOf = (entry: string) => entry.replace(/=.*/s, "");
-  const byName = (entries: readonly string[]) =>
-    new Map(entries.map((entry) => [nameOf(entry), entry]));
-  const asked = byName(own);
-  const inherited = [...byName(image).values()].filter((entry) => !asked.has(nameOf(entry)));
-  return [...asked.values(), ...inherited];
+  const named = new Set(own.map(nameOf));
+  return [...own, ...image.filter((entry) => !named.has(nameOf(entry)))];
 }
 
 function stopSignalOf(spec: ContainerSpec, image: Image): string {

@@ -408,7 +408,13 @@ class NativeEngine implements Engine {
     this.#unrecorded.delete(id);
     const entry = this.#table.find(id);
     if (entry === undefined) return;
-    const { host } = entry.container;
+    const { host, health, startedAt } = entry.container;
+    if (health !== null) {
+      // The core forgets the results of the checks with the container, but they explain why it was stopped.
+      const last = await this.#options.native.call("state", { containerId: id }).catch(() => null);
+      if (this.#table.find(id) !== entry || entry.container.startedAt !== startedAt) return;
+      if (last?.health) this.#table.change(entry, { health: last.health });
+    }
     await (host === undefined ? this.#tasks : this.#users).exited(entry, exit);
   }
 

@@ -61,10 +61,11 @@ export function mergedEnvironment(
 ): readonly string[] {
   const merged = new Map<string, string>();
   const first = [defaultPath, `HOSTNAME=${hostname}`, ...(terminal ? ["TERM=xterm"] : [])];
-  for (const entry of [first, ...settings].flat()) {
-    const equals = entry.indexOf("=");
-    if (equals < 0) merged.delete(entry);
-    else merged.set(entry.slice(0, equals), entry);
+  for (const entries of [first, ...settings]) {
+    // As in Docker, a name alone removes an inherited value, but not one of the same list.
+    for (const name of entries.filter((entry) => !entry.includes("="))) merged.delete(name);
+    for (const entry of entries.filter((one) => one.includes("=")))
+      merged.set(entry.slice(0, entry.indexOf("=")), entry);
   }
   if (!merged.has("HOME")) merged.set("HOME", `HOME=${home}`);
   return [...merged.values()];

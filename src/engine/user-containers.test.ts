@@ -96,7 +96,7 @@ test("variables are shown and inherited as they were set, HOME and HOSTNAME too"
   const env = ["A=1", "HOME=/data", "HOSTNAME=x", "A=2=3", "PATH"];
   const spec = { ...aTaskSpec().container, image: "busybox", env, tty: true };
   const id = await world.create({}, { spec });
-  expect((await world.container(id))?.env).toEqual(["A=2=3", "HOME=/data", "HOSTNAME=x", "PATH"]);
+  expect((await world.container(id))?.env).toEqual(env);
 });
 
 test("docker rm --link takes away one name of another container", async () => {

@@ -4,7 +4,7 @@ import type { Mount } from "./task.ts";
 
 /** Returns true for the anonymous volume of `-v PATH`. One of `--mount` is an entry of `Mounts` instead. */
 export function isVolumesEntry({ host }: Container, { kind, source, written }: Mount): boolean {
-  return host !== undefined && kind === "volume" && source === null && written === undefined;
+  return host !== undefined && kind === "volume" && source === null && written?.field !== "Mounts";
 }
 
 /** Returns the paths that the image or the request declares as volumes, even if another mount covers them. */
@@ -14,5 +14,7 @@ export function declaredVolumes(container: Container): readonly string[] {
   const ofImage =
     declared?.volumes ??
     mounts.filter(({ isAnonymous }) => isAnonymous).map(({ target }) => target);
-  return [...new Set([...ofImage, ...requested.map(({ target }) => target)])];
+  return [
+    ...new Set([...ofImage, ...requested.map(({ target, written }) => written?.target ?? target)]),
+  ];
 }

@@ -21,8 +21,12 @@ export interface Mount {
   readonly tmpfsOptions?: readonly string[];
   /** Bind only: a source that is not there is made, as a directory. */
   readonly createSource: boolean;
-  /** How a container's request spelled it, for inspect. Absent for `Binds`, `Volumes` and tasks. */
-  readonly written?: { readonly target: string; readonly consistency: string };
+  /** Where and how a container's request spelled it, for inspect. Absent for `Binds` and tasks. */
+  readonly written?: {
+    readonly field: "Mounts" | "Tmpfs" | "Volumes";
+    readonly target: string;
+    readonly consistency?: string;
+  };
   /** Bind only: mounts below the source are left out. */
   readonly nonRecursive: boolean;
   /** Bind only: with `readOnly`, mounts below the source can be written as they are; absent: false. */

@@ -40,7 +40,12 @@ export function readContainerMounts(
   }
   const volumes = config
     .entries("Volumes")
-    .map(({ key }) => readBind(key, volumeDriver))
+    .map(
+      ({ key }): Mount => ({
+        ...readBind(key, volumeDriver),
+        written: { field: "Volumes", target: key },
+      }),
+    )
     .filter(({ target }) => !taken.has(target));
   return [...mounts, ...volumes];
 }
@@ -124,8 +129,8 @@ function volumeOptions({ copy }: Modes, driver: string): VolumeOptions | null {
 function readContainerMount(fields: GoJsonReader): Mount {
   const type = fields.text("Type");
   if (!knownTypes.includes(type)) throw wrongMount(type, "mount type unknown");
-  const written = { target: fields.text("Target"), consistency: fields.text("Consistency") };
-  return { ...checked(readMount(fields)), written };
+  const [target, consistency] = [fields.text("Target"), fields.text("Consistency")];
+  return { ...checked(readMount(fields)), written: { field: "Mounts", target, consistency } };
 }
 
 function readTmpfs(target: string, text: string): Mount {
@@ -137,7 +142,7 @@ function readTmpfs(target: string, text: string): Mount {
     kind: "tmpfs",
     target: posix.resolve(target),
     tmpfsOptions: options,
-    written: { target, consistency: "" },
+    written: { field: "Tmpfs", target },
   };
 }
 

@@ -48,7 +48,7 @@ export function writeState(container: Container): object {
     Error: inGoWords(container.error),
     StartedAt: timeText(container.startedAt),
     FinishedAt: timeText(container.finishedAt),
-    ...(container.health !== null && { Health: writeHealthState(container.health) }),
+    ...(container.health !== null && { Health: writeHealthState(container, container.health) }),
   };
 }
 
@@ -58,9 +58,15 @@ function healthText({ health }: Container): string {
   return health.status === "starting" ? " (health: starting)" : ` (${health.status})`;
 }
 
-function writeHealthState(health: ContainerHealth): object {
+/** As in Docker, a container whose checks do not run, because it is stopped or paused, is unhealthy. */
+export function healthStatusOf({ health, state, paused }: Container): string {
+  if (health === null) return "none";
+  return state === "running" && !paused ? health.status : "unhealthy";
+}
+
+function writeHealthState(container: Container, health: ContainerHealth): object {
   return {
-    Status: health.status,
+    Status: healthStatusOf(container),
     FailingStreak: health.failingStreak,
     Log: health.results.map((result) => ({
       Start: timeText(result.startedAtMs as InstantMs),

@@ -56,6 +56,9 @@ export function writeContainer(
 ): object {
   const directory = container.directory ?? container.logPath.replace(/\/[^/]*$/, "");
   const own = (name: string) => (directory === "" ? "" : `${directory}/${name}`);
+  // A container in the network namespace of another one uses that one's files.
+  const owner = /^container:(.+)$/.exec(container.host?.networkMode ?? "")?.[1] ?? container.id;
+  const etc = (name: string) => own(name).replace(container.id, owner);
   const [path = "", ...args] = [...container.entrypoint, ...container.args];
   return {
     Id: container.id,
@@ -64,9 +67,9 @@ export function writeContainer(
     Args: args,
     State: writeState(container),
     Image: container.imageId,
-    ResolvConfPath: own("resolv.conf"),
-    HostnamePath: own("hostname"),
-    HostsPath: own("hosts"),
+    ResolvConfPath: etc("resolv.conf"),
+    HostnamePath: etc("hostname"),
+    HostsPath: etc("hosts"),
     LogPath: container.logPath,
     Name: `/${container.name}`,
     RestartCount: container.restartCount ?? 0,

@@ -7,7 +7,7 @@ import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
 import { memorySwapOf, swappinessOf } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
-import { networkMode, writePortMap } from "./container-networks.ts";
+import { networkMode } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { defaultRuntime, readHostConfig } from "./host-config.ts";
 import { writeMount } from "./mount.ts";
@@ -25,8 +25,7 @@ export function writeHostConfig(container: Container): object {
     ContainerIDFile: "",
     LogConfig: { Type: container.logDriver.name, Config: container.logDriver.options },
     NetworkMode: networkMode(container),
-    PortBindings:
-      container.host === undefined ? writePortMap(container) : writePortBindings(host.ports),
+    PortBindings: writePortBindings(container.host?.ports ?? container.ports ?? []),
     RestartPolicy: {
       Name: host.restart.name,
       MaximumRetryCount: host.restart.maximumRetryCount,

@@ -12,7 +12,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { packed } from "../native/archives.ts";
 import { tarWith } from "../tar/tar-filter.ts";
-import { mountTargets } from "./files.ts";
+import { engineMountPoints } from "./files.ts";
 
 export interface CommitContext {
   readonly native: NativeCore;
@@ -75,20 +75,23 @@ function ignoreConflict(error: unknown): false {
   throw error;
 }
 
-/** The container's layer without the places that were made only to be mounted on; null: it has changed nothing. */
+/** The container's layer without the mount points of the engine; null: it has changed nothing. */
 async function changedFiles(
   { native, files, directoryOf }: CommitContext,
   container: Container,
 ): Promise<AsyncIterable<Uint8Array> | null> {
   const upper = `${directoryOf(container.id)}/rootfs/upper`;
-  const ignored = mountTargets(container);
+
   // Listing the changes reads every file, so it is done only if mount points may be all there is.
-  const mountEntries = [...ignored].reduce((sum, path) => sum + path.split("/").length, 0);
+  const mountEntries = [...engineMountPoints].reduce(
+    (sum, path) => sum + path.split("/").length,
+    0,
+  );
   const isChanged =
     (await hasMoreEntries(upper, mountEntries)) || (await files.changes(container.id)).length > 0;
   if (!isChanged) return null;
   const { archive } = await packed(native, "diff", { upper, compression: "none", omitsRoot: true });
-  return tarWith(archive, (path) => !ignored.has(path));
+  return tarWith(archive, (path) => !engineMountPoints.has(path));
 }
 
 /** True if there are more than `count` entries below `root`; it reads no further. */
