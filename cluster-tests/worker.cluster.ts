@@ -2,9 +2,9 @@
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { openWorkerDb } from "../src/io/files/worker-db.ts";
 import { systemClock } from "../src/io/host/system-clock.ts";
 import { systemRandom } from "../src/io/host/system-random.ts";
+import { openWorkerDb } from "../src/io/worker-db/worker-db.ts";
 import { silentLog } from "../src/lib/log.ts";
 import { aDescription, aTaskSpec } from "../src/model/testing/rows.ts";
 import { aLocalNetwork } from "../src/overlay-net/testing/local-networks.ts";

@@ -1,8 +1,8 @@
 /** The worker of this node: an agent over the engine's containers and the kernel's networks, opened anew for each swarm. */
 import type { Engine } from "../engine/engine.ts";
 import { untilQuiet } from "../io/containers/clients.ts";
-import { openWorkerDb } from "../io/files/worker-db.ts";
 import { createLoadMeter } from "../io/host/load.ts";
+import { openWorkerDb } from "../io/worker-db/worker-db.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";

@@ -1,4 +1,4 @@
-/** The worker's database, so that tasks go on without any manager; io/files/worker-db.ts keeps it in level. */
+/** The worker's database, so that tasks go on without any manager; io/worker-db/worker-db.ts keeps it in level. */
 import type { Network } from "../model/network.ts";
 import type { TaskStatus } from "../model/task.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
