@@ -77,6 +77,7 @@ pub fn write(
 }
 
 /// Writes what is at `path` of a running root, a link at its end not followed, as an archive in which it is called `name`.
+/// The archive is not hashed, so the digests of the result are empty.
 pub fn write_part(
     root: BorrowedFd<'_>,
     path: &[u8],
@@ -92,7 +93,7 @@ pub fn write_part(
     let status = sys::status(parent.as_fd(), last)
         .map_err(failed)?
         .ok_or_else(|| failed(io::Error::from_raw_os_error(libc::ENOENT)))?;
-    let mut archive = Archive::new(out, false);
+    let mut archive = Archive::for_copy(out);
     if status.st_mode & libc::S_IFMT == libc::S_IFDIR {
         let top = sys::open_child(parent.as_fd(), last, libc::O_DIRECTORY).map_err(failed)?;
         walk::walk(vec![top], false, unread, &mut |path, found| {
@@ -112,12 +113,18 @@ pub fn write_part(
         };
         archive.add(name, found)?;
     }
-    archive.finish()
+    Ok(Written {
+        digest: String::new(),
+        diff_id: String::new(),
+        ..archive.finish()?
+    })
 }
 
 struct Archive<W: Write> {
     tar: TarWriter<BufWriter<W>>,
     alone: bool,
+    /// Times are cut to whole seconds, as `docker cp` has them. A fraction needs a PAX record of 1 KiB for each file.
+    whole_seconds: bool,
     /// First paths of files that have several, by device and inode.
     names: HashMap<(u64, u64), Vec<u8>>,
     buffer: Vec<u8>,
@@ -128,11 +135,19 @@ impl<W: Write> Archive<W> {
     fn new(out: W, alone: bool) -> Self {
         Self {
             tar: TarWriter::new(BufWriter::with_capacity(COPY_BYTES, out)),
+            whole_seconds: false,
             alone,
             names: HashMap::new(),
             buffer: vec![0; COPY_BYTES],
             file_bytes: 0,
         }
+    }
+
+    fn for_copy(out: W) -> Self {
+        let mut archive = Self::new(out, false);
+        archive.tar.only_count();
+        archive.whole_seconds = true;
+        archive
     }
 
     fn finish(self) -> Result<Written, LayerError> {
@@ -216,6 +231,9 @@ impl<W: Write> Archive<W> {
             },
             ..Entry::default()
         };
+        if self.whole_seconds {
+            entry.modified.nanoseconds = 0;
+        }
         if kind != Kind::Directory && status.st_nlink > 1 {
             let inode = (status.st_dev, status.st_ino);
             if let Some(first) = self.names.get(&inode) {

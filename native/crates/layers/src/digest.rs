@@ -77,7 +77,9 @@ impl<R: Read> Read for HashingReader<R> {
 impl<W: Write> Write for HashingReader<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(bytes)?;
-        self.sum.update(&bytes[..count]);
+        if !self.only_counts {
+            self.sum.update(&bytes[..count]);
+        }
         self.bytes += count as u64;
         Ok(count)
     }

@@ -25,6 +25,11 @@ impl<W: Write> TarWriter<W> {
         }
     }
 
+    /// Stops hashing; the digest that `finish` returns is meaningless then.
+    pub fn only_count(&mut self) {
+        self.out.only_count();
+    }
+
     /// How many entries there are so far.
     pub fn entries(&self) -> u64 {
         self.entries

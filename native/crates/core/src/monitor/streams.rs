@@ -72,7 +72,12 @@ struct Input {
     pending: Vec<u8>,
     /// Closes once `pending` is written.
     ending: bool,
+    /// The pipe has been enlarged, or that has been tried.
+    enlarged: bool,
 }
+
+/// The size of a stdin pipe once it has been full. The default of 64 KiB makes the monitor and the program take turns for each read.
+const INPUT_PIPE_BYTES: usize = 1024 * 1024;
 
 /// A program's streams while somebody may still write to or read from it.
 pub(super) struct Streams {
@@ -127,6 +132,7 @@ impl Streams {
                 to: File::from(to),
                 pending: Vec::new(),
                 ending: false,
+                enlarged: false,
             })
         };
         match ends {
@@ -300,7 +306,13 @@ impl Streams {
         while written < input.pending.len() {
             match input.to.write(&input.pending[written..]) {
                 Ok(length) => written += length,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    if std::mem::replace(&mut input.enlarged, true) {
+                        break;
+                    }
+                    // It fails for a terminal and above the kernel's limit; the size then stays.
+                    let _ = rustix::pipe::fcntl_setpipe_size(&input.to, INPUT_PIPE_BYTES);
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(_) => {
                     // The program reads no more.
