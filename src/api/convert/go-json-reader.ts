@@ -161,9 +161,9 @@ export class GoJsonReader {
     throw this.unsupported(`${what} are not supported yet (${this.#at(name).path})`);
   }
 
-  /** Returns whether a field has a value other than Go's zero value. */
-  isSet(name: string): boolean {
-    return isSet(this.#take(name));
+  /** Returns a field as it was sent, or null if it is absent. */
+  raw(name: string): unknown {
+    return this.#take(name);
   }
 
   /** A refusal in the name of this operation. */

@@ -1,7 +1,7 @@
 /** The body of `docker update`: zero and empty are unset, as in docker. */
 import { failure } from "../../lib/errors.ts";
 import type { ResourceChange } from "../container-backend.ts";
-import { GoJsonReader } from "./go-json-reader.ts";
+import { GoJsonReader, isSet } from "./go-json-reader.ts";
 import { readContainerRestart } from "./host-config.ts";
 import { type Machine, readResources } from "./host-resources.ts";
 
@@ -21,21 +21,14 @@ const fixedFields = [
   "Ulimits",
 ];
 
-/** Throws what `docker create` says of the same limits. */
+/** `current` is the container's `HostConfig` as inspect shows it. Throws what `docker create` says of the same limits. */
 export function readResourceChange(
   body: unknown,
   machine: Machine,
+  current: object,
 ): { readonly change: ResourceChange; readonly warnings: readonly string[] } {
   const fields = GoJsonReader.root(body, "container update", "UpdateConfig");
-  // A swappiness of 0 is a value, and -1 is none.
-  const hasSwappiness = (fields.numberOrNull("MemorySwappiness") ?? -1) !== -1;
-  const fixed = hasSwappiness ? "MemorySwappiness" : fixedFields.find((name) => fields.isSet(name));
-  if (fixed !== undefined) {
-    throw failure(
-      "invalid",
-      `container update: ${fixed} cannot be changed on an existing container; omit the field, or create the container again`,
-    );
-  }
+  refuseFixedChanges(fields, GoJsonReader.root(current, "container update", "HostConfig"));
   const hasPolicy = (fields.object("RestartPolicy")?.text("Name") ?? "") !== "";
   const { limits, resources, warnings } = readResources(fields, machine, true);
   const pids = fields.numberOrNull("PidsLimit");
@@ -58,4 +51,27 @@ export function readResourceChange(
   };
   fields.done();
   return { change, warnings };
+}
+
+/** Clients send inspected resources back, so a fixed field is refused only if it differs from the container's. */
+function refuseFixedChanges(fields: GoJsonReader, current: GoJsonReader): void {
+  const differs = (name: string) => canonical(fields.raw(name)) !== canonical(current.raw(name));
+  const changed = fixedFields.filter((name) => isSet(fields.raw(name)) && differs(name));
+  // A swappiness of 0 is a value, and -1 is none.
+  const swappiness = fields.numberOrNull("MemorySwappiness") ?? -1;
+  if (swappiness !== -1 && differs("MemorySwappiness")) changed.push("MemorySwappiness");
+  if (changed.length === 0) return;
+  throw failure(
+    "invalid",
+    `container update: ${changed.join(", ")} cannot be changed on an existing container; omit the field, or create the container again`,
+  );
+}
+
+/** Returns JSON that does not depend on the order or the case of keys, or on unset fields. */
+function canonical(value: unknown): string {
+  return JSON.stringify(value, (_key, inner: unknown) => {
+    if (typeof inner !== "object" || inner === null || Array.isArray(inner)) return inner;
+    const entries = Object.entries(inner).filter(([, one]) => isSet(one));
+    return Object.fromEntries(entries.map(([key, one]) => [key.toLowerCase(), one]).sort());
+  });
 }

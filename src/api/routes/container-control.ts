@@ -9,6 +9,7 @@ import { withCreateDefaults } from "../convert/create-defaults.ts";
 import { refuseMultipleEndpoints } from "../convert/endpoints.ts";
 import { emptyBindingWarnings } from "../convert/port-bindings.ts";
 import { readResourceChange } from "../convert/resource-change.ts";
+import { writeHostConfig } from "../convert/write-host-config.ts";
 import { parseDetachKeys } from "../detach-keys.ts";
 import { formatLine, frame, readContainerTail, readLogsQuery, streamNumbers } from "../logs.ts";
 import { joinProgram, streamContentType, untilDrained, withoutFrames } from "../program-stream.ts";
@@ -84,7 +85,9 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
 
   app.post("/containers/:id/update", async (request, reply) => {
     const machine = await backend.system.info();
-    const { change, warnings } = readResourceChange(await readJson(request), machine);
+    const body = await readJson(request);
+    const current = writeHostConfig(await backend.containers.get(pathPart(request, "id")));
+    const { change, warnings } = readResourceChange(body, machine, current);
     // Clients before API 1.40 send a PidsLimit of 0 with every update.
     const pids = clientVersion(request.originalUrl).has("1.40") ? change.pids : null;
     const more = await control.update(pathPart(request, "id"), { ...change, pids });
