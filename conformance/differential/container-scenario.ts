@@ -29,13 +29,16 @@ interface Context {
   readonly sections: readonly SectionName[];
   /** Whether the container writes to both streams, whose relative order is undefined. */
   readonly usesStderr: boolean;
+  /** The port of the node that leads to port 80 of the container. */
+  readonly hostPort: string | null;
 }
 
-function drawImage(draw: Draw): string {
+function drawImage(draw: Draw, options: readonly string[]): string {
+  const needsAccounts = /www-data|staff|audio/.test(options.join(" "));
   return draw.weighted([
     [60, "localhost/app"],
     [30, "localhost/server"],
-    [10, "busybox"],
+    [needsAccounts ? 0 : 10, "busybox"],
   ]);
 }
 
@@ -57,12 +60,10 @@ function drawNetwork(draw: Draw): string[] {
 }
 
 function drawOptions(draw: Draw): string[] {
-  return [
-    ...containerMounts(draw),
-    ...drawNetwork(draw),
-    ...draw.options(containerOptions),
-    ...draw.options(invalidOptions),
-  ];
+  // An invalid option comes alone, because the order in which an engine finds several errors is undefined.
+  const invalid = draw.options(invalidOptions);
+  if (invalid.length > 0) return invalid;
+  return [...containerMounts(draw), ...drawNetwork(draw), ...draw.options(containerOptions)];
 }
 
 /** The interfaces of the host belong to the engine, so a container on the host's network does not list them. */
@@ -303,6 +304,24 @@ function list({ draw, name }: Context): Step[] {
   ];
 }
 
+/** Starts a web server in the container and fetches a file through a published port on the node's loopback address. */
+function serve({ name, hostPort }: Context): Step[] {
+  if (hostPort === null) return [step(`docker exec ${name} id`)];
+  const start = `docker exec -u 0 ${name} httpd -p 80 -h /etc`;
+  return [step(`${start}; busybox wget -qO- http://127.0.0.1:${hostPort}/group 2>/dev/null`)];
+}
+
+function exportFiles({ name }: Context): Step[] {
+  return [withFormat("lines", step(`docker export ${name} | tar -t | grep -v ^bin/`))];
+}
+
+/** A second container that asks for the name or the port of the first one. */
+function conflict({ draw, name, hostPort }: Context): Step[] {
+  const taken =
+    hostPort !== null && draw.chance(70) ? `-p 127.0.0.1:${hostPort}:80` : `--name ${name}`;
+  return [change(`docker run --rm ${taken} busybox true`)];
+}
+
 /** A second container that shares something with the first one. */
 function sidecar({ draw, name, sections }: Context): Step[] {
   if (draw.chance(30)) {
@@ -323,8 +342,9 @@ function sidecar({ draw, name, sections }: Context): Step[] {
   );
   return [
     change("docker create --name side", [shared], `localhost/app ${serverCommand("true")}`),
-    change("docker start side"),
-    ...observe({ draw, name: "side", sections, usesStderr: false }),
+    // dockerd keeps the address of a container whose link could not be set up.
+    change("docker start side || docker rm side"),
+    ...observe({ draw, name: "side", sections, usesStderr: false, hostPort: null }),
     change("docker rm -fv side"),
   ];
 }
@@ -343,6 +363,9 @@ const commands: Weighted<(context: Context) => Step[]> = [
   [5, volumes],
   [5, list],
   [6, sidecar],
+  [6, serve],
+  [2, exportFiles],
+  [2, conflict],
   [1, () => [change(restartDaemon)]],
 ];
 
@@ -350,8 +373,14 @@ function longRunning(draw: Draw): Step[] {
   const options = [...drawOptions(draw), ...draw.options(detachedOptions)];
   const usesStderr = draw.chance(40);
   const prelude = usesStderr ? "echo out; echo err >&2" : "echo one; echo two; echo three";
-  const tail = `${drawImage(draw)} ${serverCommand(prelude)}`;
-  const context: Context = { draw, name: "one", sections: sectionsFor(options), usesStderr };
+  const tail = `${drawImage(draw, options)} ${serverCommand(prelude)}`;
+  const context: Context = {
+    draw,
+    name: "one",
+    sections: sectionsFor(options),
+    usesStderr,
+    hostPort: /\b808\d\b/.exec(options.join(" "))?.[0] ?? null,
+  };
   const steps = draw.chance(75)
     ? [change("docker run -d --name one", options, tail)]
     : [
@@ -389,7 +418,7 @@ function foreground(draw: Draw): Step[] {
   // The first process is the probe itself, which the `process` section describes.
   const sections = sectionsFor(options).filter((name) => name !== "init");
   return [
-    withProbe(sections, change("docker run --name one", options, drawImage(draw))),
+    withProbe(sections, change("docker run --name one", options, drawImage(draw, options))),
     inspect("one"),
   ];
 }
@@ -404,7 +433,7 @@ function shortLived(draw: Draw): Step[] {
   const script = quote(
     `${draw.one(...writes)}; ${draw.one("echo done", "printf partial", "seq 20000")}; exit ${draw.one(0, 3, 255)}`,
   );
-  const tail = `${drawImage(draw)} sh -c ${script}`;
+  const tail = `${drawImage(draw, options)} sh -c ${script}`;
   const after = [
     inspect("one"),
     step("docker logs one"),

@@ -50,6 +50,7 @@ const errorPhrases = [
   /no such file or directory/,
   /not a directory/,
   /permission denied/,
+  /operation not permitted/,
   /read-only/,
   /unable to find (user|group|entry)/,
 ];

@@ -8,9 +8,24 @@ export interface Intended {
 }
 
 const asDocker28 = "Docker 28 does the same.";
+const onInternal = /network create .*--internal/;
 const inService = /docker service create/;
 const endpoint = (field: string): RegExp =>
   new RegExp(`^NetworkSettings\\.Networks\\.\\w+\\.(${field})$`);
+
+/** Returns a condition: the command that created the observed container matches `option`. */
+function createdWith(option: RegExp): NonNullable<Rule["unless"]> {
+  return (_, history) => {
+    const commands = history.split("\n");
+    const name = /^docker (exec|container inspect) side\b/.test(commands.at(-1) ?? "")
+      ? "side"
+      : "(one|web)";
+    return commands.some(
+      (command) =>
+        new RegExp(`--name ${name} |^docker service update`).test(command) && option.test(command),
+    );
+  };
+}
 
 /** Returns whether the scenario asked for slave propagation on the mount that differs. */
 function asksForSlave({ key }: Difference, history: string): boolean {
@@ -69,9 +84,7 @@ const newerDocker: readonly Intended[] = [
   {
     difference: "A container on an internal network has no default route.",
     reason: asDocker28,
-    rules: [
-      { key: "network route default", shoal: absent, history: /network create .*--internal/ },
-    ],
+    rules: [{ key: "network route default", shoal: absent, history: onInternal }],
   },
   {
     difference:
@@ -80,9 +93,17 @@ const newerDocker: readonly Intended[] = [
     rules: [{ key: "process CapBnd", equalWithout: /^00000(1f|03)f/, command: /--privileged/ }],
   },
   {
-    difference: "An exec whose program does not exist exits with 127 instead of 126.",
+    difference:
+      "An exec whose program or working directory does not exist exits with 127 instead of 126.",
     reason: asDocker28,
-    rules: [{ key: "exit", shoal: "127", dockerd: "126", command: /^docker exec .* missing$/ }],
+    rules: [
+      {
+        key: "exit",
+        shoal: "127",
+        dockerd: "126",
+        command: /docker exec .*( missing$|--workdir \/current)/,
+      },
+    ],
   },
   {
     difference: "`docker cp -a` looks up the container's user in the container, not on the host.",
@@ -142,6 +163,7 @@ const newerDocker: readonly Intended[] = [
         dockerd: "0",
         command: /^docker create .*(--ipc bogus|--tmpfs \S+:bogus)/,
       },
+      { key: "stdout", shoal: "", dockerd: "<one>\n", command: /--ipc bogus|--tmpfs \S+:bogus/ },
       {
         key: "exit",
         shoal: "1 <error: no such container>",
@@ -159,7 +181,7 @@ const newerDocker: readonly Intended[] = [
         key: /^(limits|init) Max open files$/,
         shoal: /^1024 /,
         equalWithout: /^\d+/,
-        unless: (_, history) => /nofile=/.test(history),
+        unless: createdWith(/nofile=/),
       },
     ],
   },
@@ -184,8 +206,7 @@ const ownRuntime: readonly Intended[] = [
         key: "HostConfig.CgroupnsMode",
         shoal: '"private"',
         dockerd: '"host"',
-        unless: (_, history) =>
-          history.includes("--cgroupns host") && !/name side|container inspect side/.test(history),
+        unless: createdWith(/--cgroupns host/),
       },
       {
         key: /^mounts \/sys\/fs\/cgroup\/(cpuset|blkio|systemd|hugetlb|net_cls.*|perf_event|rdma|misc)$/,
@@ -194,10 +215,16 @@ const ownRuntime: readonly Intended[] = [
       {
         key: "cgroup cpuset/cpuset.cpus",
         shoal: absent,
-        unless: (_, history) =>
-          /(run|create).*--cpuset-cpus 0/.test(history) && !history.includes("name side"),
+        unless: createdWith(/--cpuset-cpus 0/),
       },
     ],
+  },
+  {
+    difference:
+      "If the daemon lacks `CAP_SYS_RESOURCE`, a `--ulimit` above its own hard limit is lowered to that limit.",
+    reason:
+      "Images that ask for unlimited values still start on such hosts. dockerd fails to start the container.",
+    rules: [{ key: "exit", dockerd: /operation not permitted/, history: /--ulimit memlock=-1/ }],
   },
   {
     difference:
@@ -233,7 +260,7 @@ const ownRuntime: readonly Intended[] = [
   },
   {
     difference:
-      "Inspect shows resolved values: file paths, network IDs and a shared host name before the first start, the assigned host port of a task, and `null` for empty endpoint options. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
+      "Inspect shows resolved values: file paths, network IDs and a shared host name before the first start, the assigned host port of a task, exposed ports on an internal network, the health status from before a pause, and `null` for empty endpoint options. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
     reason:
       "Shoal stores the resolved container, not the request. The sandbox is the running container's network namespace.",
     rules: [
@@ -244,6 +271,19 @@ const ownRuntime: readonly Intended[] = [
       },
       { key: endpoint("NetworkID"), shoal: /^"<network-/, dockerd: '""' },
       { key: /^NetworkSettings\.Sandbox(ID|Key)$/ },
+      {
+        key: /^NetworkSettings\.Ports\.\d+\/\w+$/,
+        shoal: "null",
+        dockerd: absent,
+        history: onInternal,
+      },
+      { key: "NetworkSettings.Ports", shoal: absent, dockerd: "{}", history: onInternal },
+      {
+        key: "State.Health.Status",
+        shoal: '"starting"',
+        dockerd: '"unhealthy"',
+        history: /--health-start-period[\s\S]*docker (commit|pause)/,
+      },
       { key: "Config.Hostname", dockerd: '"<side-short>"', history: /--network container:/ },
       {
         key: /^HostConfig\.PortBindings\..*HostPort$/,

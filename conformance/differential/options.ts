@@ -42,6 +42,7 @@ const shared: OptionTable = [
     "--ulimit nofile=1024:2048",
     "--ulimit nofile=512",
     "--ulimit core=0",
+
     "--ulimit stack=4194304:8388608",
   ],
   [5, "--dns 10.199.0.53", "--dns 10.199.0.54 --dns=10.199.0.53"],
@@ -149,7 +150,7 @@ export const portOptions: OptionTable = [
   ],
 ];
 
-/** Values that both engines must refuse without changing anything. */
+/** Values that are invalid, or that the machine may not allow. */
 export const invalidOptions: OptionTable = [
   [
     7,
@@ -170,6 +171,7 @@ export const invalidOptions: OptionTable = [
     "-w relative",
     "-w /bin/busybox",
     "--ulimit nofile=9:8",
+    "--ulimit memlock=-1:-1",
     "--security-opt bogus",
     "--device $PWD/absent.dev",
     "--memory-swap 64m",

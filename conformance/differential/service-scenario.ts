@@ -61,6 +61,7 @@ export function serviceSteps(draw: Draw): Step[] {
     steps.push(change(update, draw.options(serviceUpdates), "web"), ...observe(task));
   else if (!global && draw.chance(30))
     steps.push(change(`docker service scale -d web=${draw.one(0, 2)}`));
+  else if (draw.chance(60)) steps.push(step("docker service logs --raw web"));
   const columns = "{{.Name}} {{.Mode}} {{.Replicas}} {{.Image}} {{.Ports}}";
   return [...steps, step(`docker service ls --format '${columns}'`)];
 }
