@@ -150,6 +150,7 @@ test("an exec gets the link variables, including those of the linked image", asy
   );
   const script = 'echo "$PEER_PORT $PEER_ENV_STAGE"';
   expect(await node.docker("exec", "client", "sh", "-c", script)).toMatch(/^tcp:\S+:80 image$/);
+  expect(await inspect("client", "NetworkSettings.Networks.bridge.Links")).toBeNull();
   await node.docker("kill", "db");
   await node.docker("wait", "db");
   expect(await node.docker("exec", "client", "sh", "-c", script)).toBe("");
@@ -246,4 +247,12 @@ test("a variable without a value does not unset an earlier one of the same reque
   const options = ["--env-file", file, "-e", "STAGE"];
   expect(await run("repeated", options, "localhost/app", "echo $STAGE")).toBe("file");
   expect(await inspect("repeated", "Config.Env")).toEqual(["STAGE=file", "STAGE"]);
+});
+
+test("an export has no entry for the root directory", async () => {
+  const archive = join(node.folder, "export.tar");
+  await node.docker("export", "-o", archive, "base");
+  const entries = (await node.inside("tar", "-tf", archive)).split("\n");
+  expect(entries).toContain("app/sub/a");
+  expect(entries).not.toContain("./");
 });

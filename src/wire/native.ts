@@ -501,6 +501,8 @@ export type NativeRequest = {
       readonly layers: readonly string[];
       readonly upper: string | null;
       readonly compression: NativePacking;
+      /** Leaves out the entry `./`, as Docker does. An older core always writes it. */
+      readonly omitsRoot?: boolean;
       /** Only what is at `path` of the one layer, which may be a running root; it is called `name`, empty: a directory's entries alone. */
       readonly part?: {
         readonly path: string;

@@ -219,7 +219,8 @@ function writeAsked(
   };
   return {
     IPAMConfig: Object.keys(wishes).length === 0 ? null : wishes,
-    Links: links.length === 0 ? null : links,
+    // Links on the default network are shown in `HostConfig` only.
+    Links: links.length === 0 || networkName === defaultNetwork ? null : links,
     Aliases: asked.aliases.length === 0 ? null : asked.aliases,
     MacAddress: mac || (asked.mac ?? ""),
     DriverOpts: Object.keys(driverOptions).length === 0 ? null : driverOptions,

@@ -123,7 +123,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     async export(reference) {
       const { layers, root } = placesOf(await get(reference));
       const upper = await upperOf(root);
-      return (await packed(native, "export", { layers, upper, compression: "none" })).archive;
+      const request = { layers, upper, compression: "none", omitsRoot: true } as const;
+      return (await packed(native, "export", request)).archive;
     },
     async sizes(reference) {
       const container = await get(reference);

@@ -28,6 +28,9 @@ struct Export {
     upper: Option<PathBuf>,
     #[serde(default)]
     compression: Packing,
+    /// Leaves out the entry `./`.
+    #[serde(default)]
+    omits_root: bool,
     /// Only this of the one layer, which may be the root of a running container.
     #[serde(default)]
     part: Option<Part>,
@@ -100,8 +103,15 @@ pub fn export(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Val
                 error.into_failure(&format!("copying {:?} of a container", part.path))
             });
     }
-    pack(&paths, false, false, request.compression, ready, out)
-        .map_err(|error| error.into_failure(&doing))
+    pack(
+        &paths,
+        false,
+        request.omits_root,
+        request.compression,
+        ready,
+        out,
+    )
+    .map_err(|error| error.into_failure(&doing))
 }
 
 /// Writes directories, the lowest first, as `diff::write` does.
