@@ -3,6 +3,7 @@
 use crate::error::SandboxError;
 use crate::named_netns::NamedNetns;
 use crate::namespace;
+use crate::netfilter::expressions::Expressions;
 use crate::netfilter::transaction::{Data, Element, Transaction};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::NetlinkError;
@@ -203,7 +204,7 @@ impl Ports {
             .keys()
             .map(|port| (*port, Default::default()))
             .collect();
-        // Each sandbox is read once: the maps of targets by chain, and the ports whose clients keep their addresses.
+        // Each sandbox is read once: the maps of targets and the single targets by chain, and the ports whose clients keep their addresses.
         let mut known = HashMap::new();
         for (port, inner) in published::<Ipv4Addr>(host)? {
             let way = ways.iter().find(|way| way.address == *inner.ip());
@@ -216,15 +217,24 @@ impl Ports {
                 if !known.contains_key(way.sandbox.as_str()) {
                     let kept = filter.elements(AF_INET, KEPT)?;
                     let kept: HashSet<_> = kept.into_iter().map(|one| one.key).collect();
-                    known.insert(way.sandbox.as_str(), (filter.lookups(AF_INET)?, kept));
+                    known.insert(
+                        way.sandbox.as_str(),
+                        (filter.lookups(AF_INET)?, filter.constants(AF_INET)?, kept),
+                    );
                 }
-                let (maps, kept) = &known[way.sandbox.as_str()];
+                let (maps, singles, kept) = &known[way.sandbox.as_str()];
                 keeps_client = kept.contains(&inner_key(port.protocol, inner.port()));
-                if let Some(map) = maps.get(&chain_of(port.protocol, inner.port())) {
+                let chain = chain_of(port.protocol, inner.port());
+                if let Some(map) = maps.get(&chain) {
                     let elements = filter.elements(AF_INET, map)?;
                     let read = elements.iter().filter_map(target_of::<Ipv4Addr>);
                     targets.extend(read.map(SocketAddr::from).map(TargetSnapshot::from));
                     targets.sort_unstable();
+                } else if let Some(&[a, b, c, d, high, low]) =
+                    singles.get(&chain).map(Vec::as_slice)
+                {
+                    let target = SocketAddr::from(([a, b, c, d], u16::from_be_bytes([high, low])));
+                    targets.push(target.into());
                 }
             }
             found.insert(port, (targets, keeps_client));
@@ -373,9 +383,14 @@ fn put_targets(sandbox: &mut NamedNetns, ports: &[SandboxPort]) -> Result<(), Sa
         for port in ports {
             let chain = chain_of(port.protocol, port.number);
             let targets: Vec<_> = port.targets.iter().copied().map(target_bytes).collect();
-            transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, |rule| {
-                rule.protocol(port.protocol)
-            });
+            let wanted = |rule: Expressions| rule.protocol(port.protocol);
+            // The kernel scans all sets to add one, so a map for every port of a large range would take quadratic time.
+            if let [target] = &targets[..] {
+                transaction.chain(&chain);
+                transaction.redirect_rule::<Ipv4Addr>(&chain, target, true, wanted);
+            } else {
+                transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, wanted);
+            }
             transaction.put_jump(PORTS, &key_of(port), &chain);
             if port.keeps_client {
                 transaction.put(KEPT, &[Element::new(key_of(port), Data::None)]);

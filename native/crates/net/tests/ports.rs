@@ -309,6 +309,11 @@ fn a_port_range_is_published_and_removed_around_a_port_that_fails() {
         let answer = ask(h2, &format!("10.77.0.1:{port}")).unwrap();
         assert_eq!(answer, format!("{server} 10.77.0.2"));
     }
+    let dumped = handler.network_dump().unwrap();
+    assert_eq!(
+        dumped["ports"][0]["targets"],
+        json!([{"address": "10.0.9.2", "port": 80}])
+    );
     let removals = range.map(|port| json!({"op": "port-remove", "protocol": "tcp", "port": port}));
     apply_all(handler, removals.collect());
     assert_eq!(handler.network_dump().unwrap()["ports"], json!([]));

@@ -55,17 +55,41 @@ impl Filter {
 
     /// The last set that each chain's rules look into, by the chain's name.
     pub fn lookups(&mut self, family: u8) -> Result<HashMap<String, String>, NetlinkError> {
+        self.by_chain(family, "lookup", |lookups| {
+            Some(lookups.last()?.string(1)?.to_owned())
+        })
+    }
+
+    /// The constants that the last rule with any loads into registers, joined, by the chain's name.
+    pub fn constants(&mut self, family: u8) -> Result<HashMap<String, Vec<u8>>, NetlinkError> {
+        self.by_chain(family, "immediate", |loads| {
+            let values = loads
+                .iter()
+                .filter_map(|load| load.nest(2)?.get(nf::NFTA_DATA_VALUE));
+            Some(values.collect::<Vec<_>>().concat()).filter(|bytes| !bytes.is_empty())
+        })
+    }
+
+    /// Reads the expressions of one kind in every rule. A later rule of a chain overrides an earlier one.
+    fn by_chain<T>(
+        &mut self,
+        family: u8,
+        kind: &str,
+        read: impl Fn(Vec<Attributes<'_>>) -> Option<T>,
+    ) -> Result<HashMap<String, T>, NetlinkError> {
         let request = get(family, nf::NFT_MSG_GETRULE).string(nf::NFTA_RULE_TABLE, TABLE);
         let found = self.socket()?.dump(&request, |body| {
             let rule = attributes(body)?;
-            let set = rule
+            let expressions = rule
                 .nest(nf::NFTA_RULE_EXPRESSIONS)?
                 .iter()
                 .map(|(_, expression)| Attributes::new(expression))
-                .filter(|expression| expression.string(nf::NFTA_EXPR_NAME) == Some("lookup"))
-                .filter_map(|expression| expression.nest(nf::NFTA_EXPR_DATA)?.string(1))
-                .last()?;
-            Some((rule.string(nf::NFTA_RULE_CHAIN)?.to_owned(), set.to_owned()))
+                .filter(|expression| expression.string(nf::NFTA_EXPR_NAME) == Some(kind))
+                .filter_map(|expression| expression.nest(nf::NFTA_EXPR_DATA));
+            Some((
+                rule.string(nf::NFTA_RULE_CHAIN)?.to_owned(),
+                read(expressions.collect())?,
+            ))
         });
         Ok(ignore(libc::ENOENT, found)?.into_iter().collect())
     }

@@ -242,8 +242,19 @@ impl Transaction {
             rule.redirect::<A>(with_port)
         });
         // A packet that is under way while this chain is replaced no longer finds anything in the map.
+        self.redirect_rule::<A>(chain, &targets[0], with_port, wanted);
+    }
+
+    /// Appends a rule that sends the new connections which `wanted` matches to one target.
+    pub fn redirect_rule<A: Address>(
+        &mut self,
+        chain: &str,
+        target: &[u8],
+        with_port: bool,
+        wanted: impl Fn(Expressions) -> Expressions,
+    ) {
         self.rule(chain, |rule| {
-            let (address, port) = targets[0].split_at(address.bytes as usize);
+            let (address, port) = target.split_at(usize::from(A::BITS / 8));
             let mut rule = wanted(rule).put(0, address);
             if with_port {
                 rule = rule.put((A::BITS / 32).into(), &port[..2]);
