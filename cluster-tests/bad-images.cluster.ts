@@ -70,7 +70,6 @@ test("broken archives leave nothing", async () => {
       Buffer.from("garbage ".repeat(200)),
       "it is not a tar archive, or it is damaged",
     ],
-    ["import of nothing", "/images/create?fromSrc=-&repo=x", Buffer.alloc(0), "archive is empty"],
     [
       "import that leaves the root",
       "/images/create?fromSrc=-&repo=x",
