@@ -256,3 +256,17 @@ test("an export has no entry for the root directory", async () => {
   expect(entries).toContain("app/sub/a");
   expect(entries).not.toContain("./");
 });
+
+test("a file as the working directory is refused at create", async () => {
+  const { err } = await node.dockerRun(
+    "create",
+    "--name",
+    "refused",
+    "-w",
+    "/bin/sh",
+    "busybox",
+    "true",
+  );
+  expect(err).toContain("Cannot mkdir: /bin/sh is not a directory");
+  expect(await node.docker("ps", "-aq", "-f", "name=refused")).toBe("");
+});

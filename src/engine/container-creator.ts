@@ -13,7 +13,12 @@ import { withDefaultModes } from "./container-defaults.ts";
 import { joinedId, withJoinedIds } from "./container-joins.ts";
 import { checkName, checkNameIsFree } from "./container-names.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
-import { checkRequest, containerOf, type RequestContext } from "./container-request.ts";
+import {
+  checkRequest,
+  checkWorkingDirectory,
+  containerOf,
+  type RequestContext,
+} from "./container-request.ts";
 import type { ContainerTable } from "./container-table.ts";
 import { withInherited } from "./inherited-mounts.ts";
 import { withPossibleLimits } from "./kernel-limits.ts";
@@ -62,6 +67,7 @@ export class ContainerCreator {
     };
     refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
+    await checkWorkingDirectory(context.images, image, spec);
     // In the same turn as the last look at image and names: from here on both are held.
     if (context.images.find(image.id) === null) {
       throw failure("not-found", `No such image: ${request.spec.image}`);

@@ -88,6 +88,19 @@ export async function checkRequest(
   await checkBinds(host, spec.mounts);
 }
 
+/** Throws invalid if the requested working directory is a file of the image that no mount covers. */
+export async function checkWorkingDirectory(
+  images: ImageStore,
+  image: Image,
+  { dir, mounts }: ContainerSpec,
+): Promise<void> {
+  if (!dir) return;
+  const path = posix.resolve("/", dir);
+  if (mounts.some(({ target }) => `${path}/`.startsWith(`${target}/`))) return;
+  if ((await images.readFile(image, path)) !== null)
+    throw failure("invalid", `Cannot mkdir: ${path} is not a directory`);
+}
+
 /** Resolves `user` by the image's own files. Throws invalid in docker's words. */
 export async function userOf(
   images: ImageStore,
