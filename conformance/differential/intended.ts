@@ -154,8 +154,8 @@ const newerDocker: readonly Intended[] = [
   },
   {
     difference:
-      "An invalid `--ipc` mode or `--tmpfs` option is refused when the container is created, not when it starts.",
-    reason: "A refused request leaves no container behind. Docker 28 does the same for `--ipc`.",
+      "An invalid `--ipc` mode or `--tmpfs` option is refused when the container is created, not when it starts. A refused create leaves no volume.",
+    reason: "A refused request changes nothing. Docker 28 does the same for `--ipc`.",
     rules: [
       {
         key: "exit",
@@ -163,6 +163,7 @@ const newerDocker: readonly Intended[] = [
         dockerd: "0",
         command: /^docker create .*(--ipc bogus|--tmpfs \S+:bogus)/,
       },
+      { key: "line db", shoal: absent, command: /^docker volume ls/, history: /-v db:\/twice/ },
       { key: "stdout", shoal: "", dockerd: "<one>\n", command: /--ipc bogus|--tmpfs \S+:bogus/ },
       {
         key: "exit",
