@@ -235,10 +235,21 @@ test("a stopped container is unhealthy and keeps the results of its checks", asy
   expect(await node.docker("ps", "-aq", "-f", "health=healthy")).toBe("");
 });
 
-test("a container in another one's network namespace shows that one's hosts file", async () => {
-  await node.docker("run", "-d", "--name", "owner", "busybox", "sleep", "999");
+test("a container in another one's network namespace has that one's hosts file and domain name", async () => {
+  await node.docker(
+    "run",
+    "-d",
+    "--name",
+    "owner",
+    "--domainname",
+    "a.test",
+    "busybox",
+    "sleep",
+    "999",
+  );
   await node.docker("run", "--name", "guest", "--network", "container:owner", "busybox", "true");
   expect(await inspect("guest", "HostsPath")).toBe(await inspect("owner", "HostsPath"));
+  expect(await inspect("guest", "Config.Domainname")).toBe("a.test");
 });
 
 test("a variable without a value does not unset an earlier one of the same request", async () => {

@@ -121,10 +121,10 @@ export class ContainerCreator {
     const endpoints = await networks.resolve(host.endpoints, { allowMissing: true });
     const containers = table.containers();
     const owner = containers.find(({ id }) => id === joinedId(joined.networkMode));
-
+    const domainname = owner?.host?.domainname ?? joined.domainname;
     const { own, inherited } = withInherited(host.volumesFrom, spec.mounts, containers);
     return {
-      host: resolveLinks({ ...joined, endpoints }, containers),
+      host: resolveLinks({ ...joined, endpoints, domainname }, containers),
       spec: { ...spec, mounts: own, hostname: owner?.hostname ?? spec.hostname },
       inherited,
     };
