@@ -39,7 +39,8 @@ const shared: OptionTable = [
   ],
   [
     7,
-    "--ulimit nofile=1024:2048",
+    // The soft limit equals the hard one, because a race in runc sometimes raises it.
+    "--ulimit nofile=2048:2048",
     "--ulimit nofile=512",
     "--ulimit core=0",
 
@@ -123,17 +124,18 @@ export const containerOptions: OptionTable = [
   [5, "-i", "--interactive"],
   [4, "--stop-timeout 20"],
   [6, "--expose 9000", "--expose 7000-7002/udp"],
-  [
-    4,
-    "--no-healthcheck",
-    "--health-cmd false --health-interval 1h --health-start-period 1h --health-timeout 3s",
-  ],
+  [4, "--no-healthcheck"],
 ];
 
 /** Options for containers that keep running. */
 export const detachedOptions: OptionTable = [
   [35, "--restart always", "--restart=unless-stopped", "--restart on-failure:3", "--restart no"],
-  [8, `--health-cmd 'echo fine' ${quickHealth}`, `--health-cmd 'echo ill; exit 1' ${quickHealth}`],
+  [
+    8,
+    `--health-cmd 'echo fine' ${quickHealth}`,
+    `--health-cmd 'echo ill; exit 1' ${quickHealth}`,
+    "--health-cmd false --health-interval 1h --health-start-period 1h --health-timeout 3s",
+  ],
 ];
 
 export const portOptions: OptionTable = [
