@@ -69,6 +69,16 @@ export function planInterfaces(
     }
     taken.add(name);
   }
+  return interfaceSettings(endpoints, containerSysctls, existing);
+}
+
+/** Like `planInterfaces`, but never throws. Managers use it, so that a name that is taken fails only the task, on its node. */
+export function interfaceSettings(
+  endpoints: readonly Options[],
+  containerSysctls: Options,
+  existing: readonly string[] = [],
+): readonly InterfaceSettings[] {
+  const taken = new Set([...existing, ...endpoints.map((options) => options[ifnameOption])]);
   let number = 0;
   return endpoints.map((options) => {
     while (taken.has(`eth${number}`)) number++;

@@ -125,3 +125,14 @@ test("no two endpoints of a network have the same MAC address", () => {
   expect(attach("renewed", { mac: "02:42:0a:00:00:04" }).address).toBe("10.0.0.3");
   expect(attach("next").address).toBe("10.0.0.5");
 });
+
+test("a stored task with an impossible interface name is still dispatched", () => {
+  const { attach, tasks, view } = setUp();
+  attach("a");
+  const driverOptions = { "com.docker.network.endpoint.ifname": "lo" };
+  const peers = tasks().flatMap((task) => {
+    const networks = task.spec.networks.map((network) => ({ ...network, driverOptions }));
+    return peersOfTask({ ...task, spec: { ...task.spec, networks } }, view());
+  });
+  expect(peers).toHaveLength(1);
+});

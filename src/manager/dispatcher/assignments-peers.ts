@@ -1,7 +1,7 @@
 /** The endpoints of networks and the services on them, as nodes are told of them. */
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
-import { planInterfaces } from "../../model/endpoint-options.ts";
+import { interfaceSettings } from "../../model/endpoint-options.ts";
 import { expandHostname } from "../../model/expand.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
@@ -35,7 +35,7 @@ export function peersOfTask(task: Task, view: View): readonly NetworkPeer[] {
   if (known?.node === node) return known.peers;
   const { id: taskId, nodeId, serviceId, serviceName } = task;
   const { containerName, hostname, names } = namesOf(task, node);
-  const interfaces = planInterfaces(
+  const interfaces = interfaceSettings(
     task.attachments.map(
       ({ networkId }) =>
         task.spec.networks.find(({ target }) => target === networkId)?.driverOptions ?? {},
