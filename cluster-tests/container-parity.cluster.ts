@@ -188,6 +188,8 @@ describe("inspect", () => {
       "--no-resolve-image",
       "--name",
       "web",
+      "--log-driver",
+      "none",
       "localhost/app",
       "sleep",
       "999",
@@ -202,6 +204,10 @@ describe("inspect", () => {
         expect.objectContaining({ Destination, Mode }),
       ),
     );
+
+  test("a service without a log has empty logs", async () => {
+    expect(await node.docker("service", "logs", "web")).toBe("");
+  });
 
   test.each([
     ["options", "HostConfig.Mounts", [{ Type: "volume", Target: "/own/", Consistency: "cached" }]],

@@ -47,3 +47,15 @@ test.each([
   const other = { ...database, ...over } as Container;
   expect(() => withLinks(linking("bridge", ["db1:db"]), [other])).toThrow(why);
 });
+
+test("link variables name port ranges, and leave out HOME and PATH", () => {
+  const host = aHostConfig({ exposedPorts: ["7001/udp", "7000/udp", "7002/udp", "7003/tcp"] });
+  const other = { ...database, host, env: ["HOME=/a", "PATH=/b"] };
+  const { env } = withLinks(linking("bridge", ["db1:db"]), [other]).spec;
+  expect(env.filter((entry) => /_(START|END|ENV)/.test(entry))).toEqual([
+    "DB_PORT_7000_UDP_START=udp://172.17.0.2:7000",
+    "DB_PORT_7000_UDP_PORT_START=7000",
+    "DB_PORT_7000_UDP_END=udp://172.17.0.2:7002",
+    "DB_PORT_7000_UDP_PORT_END=7002",
+  ]);
+});

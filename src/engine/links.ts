@@ -106,7 +106,32 @@ function variablesOf(
         `${name}_PROTO=${protocol}`,
       ];
     }),
+    ...rangeVariables(prefix, address, ports),
     `${prefix}_NAME=${path}`,
-    ...env.filter((entry) => entry.includes("=")).map((entry) => `${prefix}_ENV_${entry}`),
+    ...env
+      .filter((entry) => entry.includes("=") && !/^(HOME|PATH)=/.test(entry))
+      .map((entry) => `${prefix}_ENV_${entry}`),
   ];
+}
+
+/** Returns the variables that name the first and the last port of each range. `ports` is sorted. */
+function rangeVariables(
+  prefix: string,
+  address: string,
+  ports: readonly (readonly [string, string])[],
+): readonly string[] {
+  const exposed = new Set(ports.map(([port, protocol]) => `${port}/${protocol}`));
+  return ports.flatMap(([port, protocol]) => {
+    const has = (number: number) => exposed.has(`${number}/${protocol}`);
+    let last = Number(port);
+    if (has(last - 1) || !has(last + 1)) return [];
+    while (has(last + 1)) last++;
+    const name = `${prefix}_PORT_${port}_${protocol.toUpperCase()}`;
+    return [
+      `${name}_START=${protocol}://${address}:${port}`,
+      `${name}_PORT_START=${port}`,
+      `${name}_END=${protocol}://${address}:${last}`,
+      `${name}_PORT_END=${last}`,
+    ];
+  });
 }

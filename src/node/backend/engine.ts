@@ -69,7 +69,8 @@ export async function* taskLogLines(
   const container = (await engine.list()).find(
     (candidate) => candidate.labels["com.docker.swarm.task.id"] === taskId,
   );
-  if (container === undefined) return;
+  // A task with the log driver `none` has no lines. That is not an error of the service's log.
+  if (container === undefined || container.logPath === "") return;
   const bound = (name: string) => {
     const text = query.get(name);
     if (text === null) return null;
