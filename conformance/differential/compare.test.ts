@@ -98,7 +98,7 @@ test.each<[string, Format, string, string, string, string[]]>([
   [
     "an ignored --ulimit",
     "probe",
-    "run --ulimit nofile=9000",
+    "run --name one --ulimit nofile=9000",
     openFiles(1024, 9000),
     openFiles(9000, 9000),
     ["limits Max open files"],

@@ -389,6 +389,8 @@ function longRunning(draw: Draw): Step[] {
         ...(draw.chance(50) ? whileInactive(context) : []),
         change("docker start one"),
       ];
+  const started = steps.pop();
+  if (started !== undefined) steps.push({ ...started, isEssential: true });
   steps.push(...observe(context));
   const first = steps.length;
   for (let count = 2 + draw.below(4); count > 0; count--)

@@ -136,6 +136,11 @@ const newerDocker: readonly Intended[] = [
     rules: [{ key: /^hosts (<one-short>|box[\w.]*)$/, history: /network disconnect/ }],
   },
   {
+    difference: "The link variable `ALIAS_PORT` prefers a TCP port to a lower UDP port.",
+    reason: asDocker28,
+    rules: [{ key: "env PEER_PORT", shoal: /^tcp:/, dockerd: /^udp:/ }],
+  },
+  {
     difference: "Health checks run every 5 seconds during the start period.",
     reason: asDocker28,
     rules: [{ key: /^State\.Health\.Log/, history: /--health-start-period/ }],
@@ -309,7 +314,11 @@ const ownNetworks: readonly Intended[] = [
       "A network's gateway address is not an address of the host, and `host-gateway` is 169.254.127.1, or 127.0.0.1 on the `host` network.",
     reason: "Known limitation: gateways are in a network namespace of their own.",
     rules: [
-      { key: "hosts gw.test", shoal: /^(169\.254\.127\.1|127\.0\.0\.1)$/, dockerd: "172.17.0.1" },
+      {
+        key: "hosts gw.test",
+        shoal: /^(169\.254\.127\.1|127\.0\.0\.1)$/,
+        dockerd: /^(172\.17\.0\.1|<nil>)$/,
+      },
     ],
   },
   {

@@ -42,6 +42,7 @@ export class Pair {
     const findings: Finding[] = [];
     const listed = new Set<Intended>();
     const history: string[] = [];
+    let hasFailed = false;
     for (const [stepIndex, step] of scenario.steps.entries()) {
       const [shoal, dockerd] = await Promise.all([first.perform(step), second.perform(step)]);
       history.push(commandOf(step));
@@ -55,7 +56,8 @@ export class Pair {
           dockerd: dockerd.output,
         });
       const unstable = [shoal, dockerd].some(({ facts }) => facts.get("state") !== "stable");
-      if (comparison.diverged || unstable) break;
+      if (comparison.diverged || unstable || hasFailed) break;
+      hasFailed = step.isEssential === true && shoal.output.code !== 0;
     }
     return { findings, listed, steps: history.length };
   }

@@ -16,6 +16,8 @@ export interface Step {
   readonly sections: readonly SectionName[];
   /** Whether containers or tasks may change state, so that the runner waits for them afterwards. */
   readonly settles: boolean;
+  /** If this step fails, the scenario ends after the next step, which inspects what the failure left. */
+  readonly isEssential?: true;
 }
 
 export interface Scenario {
