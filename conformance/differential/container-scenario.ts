@@ -370,7 +370,10 @@ const commands: Weighted<(context: Context) => Step[]> = [
 ];
 
 function longRunning(draw: Draw): Step[] {
-  const options = [...drawOptions(draw), ...draw.options(detachedOptions)];
+  // With no-new-privileges, dockerd 20.10 gives a root exec no capabilities unless the container runs as root.
+  const options = [...drawOptions(draw), ...draw.options(detachedOptions)].map((option) =>
+    option.includes("no-new-privileges") ? `${option} -u 0` : option,
+  );
   const usesStderr = draw.chance(40);
   const prelude = usesStderr ? "echo out; echo err >&2" : "echo one; echo two; echo three";
   const tail = `${drawImage(draw, options)} ${serverCommand(prelude)}`;
