@@ -317,8 +317,10 @@ function exportFiles({ name }: Context): Step[] {
 
 /** A second container that asks for the name or the port of the first one. */
 function conflict({ draw, name, hostPort }: Context): Step[] {
+  // dockerd reports the conflict in other words unless the host address is the same, too.
+  const address = hostPort === "8081" ? "127.0.0.1:" : "";
   const taken =
-    hostPort !== null && draw.chance(70) ? `-p 127.0.0.1:${hostPort}:80` : `--name ${name}`;
+    hostPort !== null && draw.chance(70) ? `-p ${address}${hostPort}:80` : `--name ${name}`;
   return [change(`docker run --rm ${taken} busybox true`)];
 }
 

@@ -225,7 +225,7 @@ export const serviceOptions: OptionTable = [
     40,
     "-p 8080:80",
     "--publish 5353:53/udp",
-    "--publish published=8081,target=80,mode=host",
+    "--publish published=8081,target=80,mode=host --update-order stop-first",
     "--publish target=80,mode=host",
   ],
 ];

@@ -55,12 +55,14 @@ export function serviceSteps(draw: Draw): Step[] {
     change(create, options, `${image} ${serverCommand("echo started")}`),
     ...observe(task),
   ];
+  // A second task could never get the same port of the node.
+  const hasFixedPort = options.some((option) => option.includes("published=8081"));
   // With --force every update replaces the tasks, so the runner can tell when it has finished.
   const update = "docker service update -d --no-resolve-image --force";
   if (draw.chance(50))
     steps.push(change(update, draw.options(serviceUpdates), "web"), ...observe(task));
   else if (!global && draw.chance(30))
-    steps.push(change(`docker service scale -d web=${draw.one(0, 2)}`));
+    steps.push(change(`docker service scale -d web=${draw.one(0, hasFixedPort ? 0 : 2)}`));
   else if (draw.chance(60)) steps.push(step("docker service logs --raw web"));
   const columns = "{{.Name}} {{.Mode}} {{.Replicas}} {{.Image}} {{.Ports}}";
   return [...steps, step(`docker service ls --format '${columns}'`)];
