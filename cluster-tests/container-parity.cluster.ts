@@ -287,3 +287,9 @@ test("a file as the working directory is refused at create", async () => {
   expect(err).toContain("Cannot mkdir: /bin/sh is not a directory");
   expect(await node.docker("ps", "-aq", "-f", "name=refused")).toBe("");
 });
+
+test("a container without a network shows no published port", async () => {
+  await node.docker("run", "-d", "--name", "isolated", "-p", "8080:80", "busybox", "sleep", "999");
+  await node.docker("network", "disconnect", "bridge", "isolated");
+  expect(await inspect("isolated", "NetworkSettings.Ports")).toEqual({});
+});

@@ -141,6 +141,30 @@ const newerDocker: readonly Intended[] = [
     rules: [{ key: "env PEER_PORT", shoal: /^tcp:/, dockerd: /^udp:/ }],
   },
   {
+    difference: "An exec with an unknown user is refused when it is created.",
+    reason: asDocker28,
+    rules: [
+      {
+        key: "exit",
+        shoal: /^1 <error: unable to find (user|group)>$/,
+        dockerd: "126",
+        command: /docker exec /,
+      },
+    ],
+  },
+  {
+    difference:
+      "Connecting a stopped container to one of its networks again replaces the endpoint's settings.",
+    reason: asDocker28,
+    rules: [
+      {
+        key: /^NetworkSettings\.Networks\.back\.(IPAMConfig|Aliases)/,
+        history:
+          /network connect[\s\S]*docker (stop|kill)[\s\S]*network connect|docker create --name one[\s\S]*network connect[\s\S]*network connect/,
+      },
+    ],
+  },
+  {
     difference: "Health checks run every 5 seconds during the start period.",
     reason: asDocker28,
     rules: [{ key: /^State\.Health\.Log/, history: /--health-start-period/ }],

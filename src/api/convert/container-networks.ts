@@ -69,7 +69,9 @@ export function writePortMap(container: Container): Readonly<Record<string, obje
 }
 
 /** Published ports, one that is open on every address once for each family that the container has. */
-function openPorts({ networks, ports = [] }: Container): readonly PublishedPort[] {
+function openPorts({ host, networks, ports = [] }: Container): readonly PublishedPort[] {
+  // No port leads to a container that was disconnected from its last network.
+  if (host?.endpoints.length === 0) return [];
   if (!networks.some(({ ipv6 }) => ipv6 !== undefined && ipv6.gateway !== "")) return ports;
   return ports.flatMap((port) =>
     port.hostAddress === undefined ? [port, { ...port, hostAddress: anyIpv6Address }] : [port],
