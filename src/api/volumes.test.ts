@@ -14,7 +14,11 @@ test("volumes are listed by docker's filters", async () => {
   const [first] = served.world.containers;
   if (first === undefined) throw new Error("the world has a container");
   served.world.containers = [
-    { ...first, mounts: [{ ...mount, isAnonymous: false, hostPath: "/v/data/_data" }] },
+    {
+      ...first,
+      spec: { ...first.spec, mounts: [mount] },
+      mounts: [{ ...mount, isAnonymous: false, hostPath: "/v/data/_data" }],
+    },
   ];
   const names = async (filters: object) => {
     const query = encodeURIComponent(JSON.stringify(filters));
