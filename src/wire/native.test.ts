@@ -287,6 +287,7 @@ const tar = {
   diffId: "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
   bytes: 10_240,
   files: 3,
+  fileBytes: 14,
 };
 const gzipDigest = "sha256:1d8f0b1b1f1a6a1b4b5c6d7e8f90a1b2c3d4e5f60718293a4b5c6d7e8f90a1b2";
 const results: NativeResults = {

@@ -194,7 +194,7 @@ fn a_vlan_is_made_where_the_kernel_can_and_refused_by_name_elsewhere() {
         );
         assert!(!links(&c12).contains("eth0"));
     } else {
-        eprintln!("this kernel has no VLAN devices: only the refusal is tested");
+        eprintln!("SKIPPED: this kernel has no VLAN devices, so only the refusal is tested");
         let failures = apply(&handler, operations);
         let why = failures[0]["message"].as_str().unwrap();
         assert!(
