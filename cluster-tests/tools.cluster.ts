@@ -260,7 +260,7 @@ test("health checks and builds are counted as they went", async () => {
     );
   const health = ["--health-interval", "300ms", "--health-retries", "2", "--health-cmd"];
   const patient = ["run", "-d", "--name", "patient", ...health, "test -e /tmp/well"];
-  await swarm.docker(manager, ...patient, "busybox", "sleep", "1d");
+  await swarm.docker(manager, ...patient, "-e", "WARD=1", "busybox", "sleep", "1d");
   await until("the check to fail", async () => {
     const text = await read();
     const streak = /^shoal_container_health_failing_streak\{.*name="patient".*\} (\d+)$/m.exec(
@@ -321,7 +321,7 @@ test("Portainer's agent and lazydocker get the lists and the fields that they re
   }
   const [container] = await swarm.api<readonly { readonly Id: string }[]>(
     manager,
-    "/containers/json?all=1",
+    "/containers/json",
   );
   const of = `/containers/${container?.Id}`;
   expect(await swarm.api(manager, `${of}/json`)).toMatchObject({
