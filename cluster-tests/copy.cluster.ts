@@ -93,6 +93,26 @@ describe("into a container", () => {
     expect(await node.docker("exec", "running", "cat", "/app/sub")).toBe("file");
   });
 
+  test("the working directory exists before the first start", async () => {
+    const file = join(await scratch(), "Makefile");
+    await writeFile(file, "all:");
+    const create = ["create", "--network", "none", "-w", "/src/app", "busybox", "cat", "Makefile"];
+    expect(await node.docker("diff", await node.docker(...create))).toBe("A /src\nA /src/app");
+    const id = await node.docker(...create);
+    await node.docker("cp", file, `${id}:/src/app/`);
+    expect(await node.docker("start", "-a", id)).toBe("all:");
+  });
+
+  test.each([
+    ["/missing/parent/file", "Could not find the file /missing/parent"],
+    ["/etc/file", "container rootfs is marked read-only"],
+  ])("a read-only container refuses %s", async (path, message) => {
+    const file = join(await scratch(), "file");
+    await writeFile(file, "");
+    const id = await node.docker("create", "--network", "none", "--read-only", "busybox", "true");
+    expect((await node.dockerRun("cp", file, `${id}:${path}`)).err).toContain(message);
+  });
+
   test("an empty body changes nothing", async () => {
     const answer = await node.call("PUT", "/containers/running/archive?path=/app", "");
     expect(answer).toMatchObject({ status: 200 });

@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Container, MountPoint } from "../../model/container.ts";
-import { resolveWithin } from "../files/link-free-path.ts";
+import { followWithin, resolveWithin } from "../files/link-free-path.ts";
 import { detachAllBelow, mountFileSystem } from "../files/mount.ts";
 import { removeIfEmpty } from "../files/remove-tree.ts";
 import { volumeSubpath } from "./volume-store.ts";
@@ -69,6 +69,7 @@ export class ContainerRoots {
     const lower = `lowerdir=${[...layers.keys()].join(":")}`;
     const options = [lower, "upperdir=upper", "workdir=work", "private"];
     await mountFileSystem({ type: "overlay", source: "overlay", target, options }, work);
+    if (container.startedAt === null) await createWorkingDirectory(target, container.workingDir);
     const mounts = container.mounts.toSorted((a, b) => a.target.length - b.target.length);
     for (const mount of mounts) {
       const source = await sourceOf(mount);
@@ -102,6 +103,16 @@ async function removeMountPoint(path: string): Promise<void> {
   // After a client disconnects in the middle of an archive, the core may still be unpacking.
   await detachAllBelow(path);
   await removeIfEmpty(path);
+}
+
+/** Docker creates the working directory with the container, so `docker cp` can fill it before the first start. */
+async function createWorkingDirectory(root: string, path: string): Promise<void> {
+  const { resolved, exists } = await followWithin(root, path);
+  if (exists) return;
+  await mkdir(resolved, { recursive: true, mode: 0o755 }).catch((error: NodeJS.ErrnoException) => {
+    // If a file is in the way, the start reports it.
+    if (!["ENOTDIR", "EEXIST", "ELOOP"].includes(error.code ?? "")) throw error;
+  });
 }
 
 /** The path on the host that a mount shows; null for a tmpfs. */

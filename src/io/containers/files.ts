@@ -11,7 +11,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { webStream } from "../content/archive-spool.ts";
 import { bytesBelow } from "../files/bytes-below.ts";
-import { followWithin } from "../files/link-free-path.ts";
+import { followWithin, resolveWithin } from "../files/link-free-path.ts";
 import { changesOf, type LayerEntry } from "../layers/layer-changes.ts";
 import { packed, unpackStream } from "../native/archives.ts";
 import { rootedPath } from "../tar/tar-filter.ts";
@@ -85,6 +85,16 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     }
   }
 
+  /** Returns the directory with the files that the container has written, or null if it has none. */
+  async function upperOf(container: Container): Promise<string | null> {
+    // Opening the root creates the working directory of a container that has never started.
+    if (container.startedAt === null && !["", "/"].includes(container.workingDir)) {
+      await (await roots.open(container)).close();
+    }
+    const upper = `${placesOf(container).root}/upper`;
+    return (await stat(upper).catch(() => null)) === null ? null : upper;
+  }
+
   /** Looks the container's user up in the files that the container has now. */
   async function findOwner({ id, user }: Container): Promise<{ uid: number; gid: number }> {
     const passwd = await readSmallFile({ read }, id, "/etc/passwd");
@@ -105,6 +115,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       const owner = ownedByUser && container.user !== "" ? await findOwner(container) : null;
       const root = await roots.open(container);
       try {
+        if ((await resolveWithin(root.path, path)) === null) throw notThere(path, reference);
         const refusal = writeRefusal(container, await pathInRoot(root.path, path));
         if (refusal !== null) throw failure("forbidden", refusal);
         const merge = { owner, replacesOtherTypes };
@@ -121,8 +132,9 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       }
     },
     async export(reference) {
-      const { layers, root } = placesOf(await get(reference));
-      const upper = await upperOf(root);
+      const container = await get(reference);
+      const { layers } = placesOf(container);
+      const upper = await upperOf(container);
       const request = { layers, upper, compression: "none", omitsRoot: true } as const;
       return (await packed(native, "export", request)).archive;
     },
@@ -133,8 +145,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     },
     async changes(reference) {
       const container = await get(reference);
-      const { layers, root } = placesOf(container);
-      const upper = await upperOf(root);
+      const { layers } = placesOf(container);
+      const upper = await upperOf(container);
       if (upper === null) return [];
       const { archive } = await packed(native, "diff", { upper, compression: "none" });
       const names: LayerEntry[] = [];
@@ -147,12 +159,6 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       return await changesOf(names, layers, engineMountPoints);
     },
   };
-}
-
-/** Files that the container has written; null: it never ran. */
-async function upperOf(root: string): Promise<string | null> {
-  const upper = `${root}/upper`;
-  return (await stat(upper).catch(() => null)) === null ? null : upper;
 }
 
 /** Mount points that every container has. As in Docker, `diff` and `commit` leave out these and keep all others. */
