@@ -89,7 +89,8 @@ function flatten(value: unknown, path: string, facts: Map<string, string>): void
   if (entries.length === 0 || (Array.isArray(value) && !value.some(isObject))) {
     // The docker command sends binds and variables in random order.
     const ordered =
-      /^(HostConfig\.Binds|Config\.Env)$/.test(path) && Array.isArray(value)
+      /^(HostConfig\.Binds|Config\.Env|Spec\.TaskTemplate\.ContainerSpec\.Env)$/.test(path) &&
+      Array.isArray(value)
         ? value.toSorted()
         : value;
     facts.set(path, arbitrary.test(path) && value ? "<set>" : JSON.stringify(ordered));

@@ -347,7 +347,7 @@ const ownNetworks: readonly Intended[] = [
   },
   {
     difference:
-      "A container on `none` can be connected to another network, a service can have a read-only anonymous volume, and `docker update --memory` does not need `--memory-swap` if swap is unset or unlimited.",
+      "A container on `none` can be connected to another network, a service can have a read-only anonymous volume, `--volumes-from` accepts a container with a tmpfs mount, and `docker update --memory` does not need `--memory-swap` if swap is unset or unlimited.",
     reason: "dockerd refuses these requests, but their meaning is clear.",
     rules: [
       {
@@ -356,6 +356,13 @@ const ownNetworks: readonly Intended[] = [
         dockerd: "1 <error: memoryswap>",
         command: /^docker update --memory 48m /,
         unless: (_, history) => /-m \d+m(?! --memory-swap -1)|--memory-swap \d/.test(history),
+      },
+      {
+        key: "exit",
+        shoal: "0",
+        dockerd: /^1 Unable to find image/,
+        command: /^docker create .*--volumes-from/,
+        history: /--mount \S*type=tmpfs/,
       },
       {
         key: "state",
