@@ -96,7 +96,8 @@ describe("into a container", () => {
   test("the working directory exists before the first start", async () => {
     const file = join(await scratch(), "Makefile");
     await writeFile(file, "all:");
-    const create = ["create", "--network", "none", "-w", "/src/app", "busybox", "cat", "Makefile"];
+    const options = ["--network", "none", "-v", "/cache", "-w", "/src/app"];
+    const create = ["create", ...options, "busybox", "cat", "Makefile"];
     expect(await node.docker("diff", await node.docker(...create))).toBe("A /src\nA /src/app");
     const id = await node.docker(...create);
     await node.docker("cp", file, `${id}:/src/app/`);

@@ -88,8 +88,9 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
   /** Returns the directory with the files that the container has written, or null if it has none. */
   async function upperOf(container: Container): Promise<string | null> {
     // Opening the root creates the working directory of a container that has never started.
+    // Its mounts are left out, because their mount points do not exist before the first start.
     if (container.startedAt === null && !["", "/"].includes(container.workingDir)) {
-      await (await roots.open(container)).close();
+      await (await roots.open({ ...container, mounts: [] })).close();
     }
     const upper = `${placesOf(container).root}/upper`;
     return (await stat(upper).catch(() => null)) === null ? null : upper;
