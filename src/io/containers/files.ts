@@ -96,14 +96,6 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     return (await stat(upper).catch(() => null)) === null ? null : upper;
   }
 
-  /** Looks the container's user up in the files that the container has now. */
-  async function findOwner({ id, user }: Container): Promise<{ uid: number; gid: number }> {
-    const passwd = await readSmallFile({ read }, id, "/etc/passwd");
-    const group = await readSmallFile({ read }, id, "/etc/group");
-    const { uid, gid } = findUser(user, [], { passwd, group });
-    return { uid, gid };
-  }
-
   return {
     read,
     async status(reference, path) {
@@ -113,7 +105,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     },
     async write(reference, path, archive, { ownedByUser, replacesOtherTypes }) {
       const container = await get(reference);
-      const owner = ownedByUser && container.user !== "" ? await findOwner(container) : null;
+      const owner =
+        ownedByUser && container.user !== "" ? await findOwner({ read }, container) : null;
       const root = await roots.open(container);
       try {
         if ((await resolveWithin(root.path, path)) === null) throw notThere(path, reference);
@@ -160,6 +153,17 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       return await changesOf(names, layers, engineMountPoints);
     },
   };
+}
+
+/** Looks the container's user up in the files that the container has now. */
+async function findOwner(
+  files: Pick<ContainerFiles, "read">,
+  { id, user }: Container,
+): Promise<{ uid: number; gid: number }> {
+  const passwd = await readSmallFile(files, id, "/etc/passwd");
+  const group = await readSmallFile(files, id, "/etc/group");
+  const { uid, gid } = findUser(user, [], { passwd, group });
+  return { uid, gid };
 }
 
 /** Mount points that every container has. As in Docker, `diff` and `commit` leave out these and keep all others. */
