@@ -158,6 +158,15 @@ export class FaultyManager {
     if (error !== "") throw new Error(`starting shoald of ${this.name}: ${error}, see its log`);
   }
 
+  /** Resolves when a starting daemon either answers or has exited. */
+  async finishesStarting(): Promise<void> {
+    await until(
+      `shoald of ${this.name} to answer or exit (${this.logPath})`,
+      async () => (this.#daemon === null || (await this.isUp()) ? true : null),
+      startMsMax,
+    );
+  }
+
   /** Whether its API answers now. */
   async isUp(): Promise<boolean> {
     const answer = await this.ask("GET", "/_ping", null, pingMsMax);

@@ -166,6 +166,8 @@ export class Nemesis {
     if (restarts) {
       await victim.kill();
       await victim.start(true);
+      // A start that has found the disk full exits even if space is freed in the meantime.
+      await victim.finishesStarting();
     }
     const end = await victim.waitEnd(this.#between(fullMs, random));
     if (end !== null) {
