@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { containerForVersion } from "./convert/versioned.ts";
 import { type Served, serve } from "./testing/serve.ts";
 
 let served: Served;
@@ -66,4 +67,20 @@ test("API 1.52 refuses a container-wide MAC address", async () => {
   const body = { Image: "busybox", MacAddress: "02:42:ac:11:00:09" };
   expect((await served.call("POST", "/v1.51/containers/create", body)).status).toBe(201);
   expect((await served.call("POST", "/v1.52/containers/create", body)).status).toBe(400);
+});
+
+test.each([
+  ["created", ["api"]],
+  ["running", ["api", "0123456789ab", "box"]],
+  ["exited", ["api", "0123456789ab", "box"]],
+])("before API 1.45, a %s container has the aliases %j", (Status, Aliases) => {
+  const inspected = {
+    Id: "0123456789abcdef",
+    State: { Status },
+    Config: { Hostname: "box" },
+    NetworkSettings: { Networks: { front: { Aliases: ["api"] } } },
+  };
+  expect(containerForVersion(inspected, { has: () => false, keeps: () => true })).toMatchObject({
+    NetworkSettings: { Networks: { front: { Aliases } } },
+  });
 });

@@ -36,15 +36,17 @@ export function containerForVersion(inspected: object, version: ClientVersion): 
   };
 }
 
-/** Before API 1.45, the aliases on a user-defined network included the short id and the hostname. */
+/** Before API 1.45, the aliases on a user-defined network included the short id and the hostname from the first start on. */
 function withImplicitAliases(inspected: object): object {
-  const { Id, Config, NetworkSettings } = inspected as {
+  const { Id, State, Config, NetworkSettings } = inspected as {
     readonly Id: string;
+    readonly State: { readonly Status: string };
     readonly Config: { readonly Hostname: string };
     readonly NetworkSettings: {
       readonly Networks: Record<string, { readonly Aliases: string[] | null }>;
     };
   };
+  if (State.Status === "created") return inspected;
   const networks = Object.entries(NetworkSettings.Networks).map(([name, endpoint]) => {
     if (["bridge", "host", "none"].includes(name)) return [name, endpoint];
     const aliases = new Set([...(endpoint.Aliases ?? []), Id.slice(0, 12), Config.Hostname]);
