@@ -108,7 +108,7 @@ pub fn remove_state(state: &State) -> Message {
     Message::new(XFRM_MSG_DELSA, 0, &fixed.0).attribute(XFRMA_SRCADDR, &address(state.from))
 }
 
-/// Has UDP packets to a port pass only when they are encrypted, whoever sends them. Without `replace`, an existing policy is an error.
+/// Requires encryption for UDP packets to a port, from any source. Without `replace`, an existing policy is an error.
 pub fn put_policy(direction: Direction, port: u16, replace: bool) -> Message {
     const PRIORITY: u32 = 1;
     let fixed = Fixed::<POLICY_BYTES>::new()
