@@ -64,6 +64,8 @@ export type UpdateState =
 export interface UpdateStatus {
   readonly state: UpdateState;
   readonly startedAt: InstantMs;
+  /** Raft index at which the update began. Absent if an earlier release began it. */
+  readonly startedVersion?: number;
   readonly completedAt: InstantMs | null;
   readonly message: string;
 }

@@ -1,6 +1,8 @@
 /** Placement by priority: higher ones first, and where no node has room for them, tasks of lower ones make some. A pure function. */
+
 import type { InstantMs } from "../lib/clock.ts";
 import type { Node } from "../model/node.ts";
+import { compareCreation } from "../model/stored.ts";
 import type { Task } from "../model/task.ts";
 import { candidateOf } from "./candidate.ts";
 import { refusingFilter } from "./filters.ts";
@@ -205,5 +207,5 @@ function sizeOf({ spec: { reservations } }: Task): number {
 }
 
 function isYounger(a: Task, b: Task): number {
-  return b.meta.createdAt - a.meta.createdAt || (a.id < b.id ? -1 : 1);
+  return compareCreation(b, a) || (a.id < b.id ? -1 : 1);
 }

@@ -2,7 +2,7 @@
 import { assert } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { specVersionOfThisWrite } from "../model/service.ts";
-import type { Stored } from "../model/stored.ts";
+import type { Meta, Stored } from "../model/stored.ts";
 import { withSharedSpec } from "./shared-spec.ts";
 import { completeRow, type TableSet, tableOf } from "./tables.ts";
 import type { Action, ActionGroup, Change, EntryBody, GroupResult, TableName } from "./types.ts";
@@ -89,7 +89,7 @@ function stamped(
   index: number,
   at: InstantMs,
 ): Stored {
-  const meta = { version: index, createdAt: before?.meta.createdAt ?? at, updatedAt: at };
+  const meta = nextMeta(before?.meta, index, at);
   const row = completeRow(action.table, action.row);
   if (action.table === "services" && action.row.specVersion === specVersionOfThisWrite) {
     const service = { ...row, specVersion: index, meta };
@@ -97,6 +97,14 @@ function stamped(
   }
   // A spread that adds a field would give every row a hidden class of its own in V8.
   return Object.assign({}, row, { meta });
+}
+
+function nextMeta(before: Meta | undefined, version: number, updatedAt: InstantMs): Meta {
+  if (before === undefined)
+    return { version, createdVersion: version, createdAt: updatedAt, updatedAt };
+  const { createdVersion, createdAt } = before;
+  if (createdVersion === undefined) return { version, createdAt, updatedAt };
+  return { version, createdVersion, createdAt, updatedAt };
 }
 
 /** Takes back all steps from `keep` on, last first. */

@@ -40,6 +40,7 @@ describe("versions", () => {
     store.apply(9, { ...body([putTask("t", 3)]), at: instant(2000) });
     expect(store.view().table("tasks").get("t")?.meta).toEqual({
       version: 9,
+      createdVersion: 3,
       createdAt: 1000,
       updatedAt: 2000,
     });

@@ -150,17 +150,18 @@ export function rollBackService(
     specVersion: specVersionOfThisWrite,
     previousSpec: service.spec,
     previousSpecVersion: service.specVersion,
-    updateStatus: isJob(service.spec) ? null : rollbackStarted(now),
+    updateStatus: isJob(service.spec) ? null : rollbackStarted(view, now),
     renewedAt: null,
     ...nextRun(service.previousSpec, service, now),
   };
   return { service, group: [updateRow("services", service, changed), ...checks, ...files] };
 }
 
-function rollbackStarted(now: InstantMs): UpdateStatus {
+function rollbackStarted(view: View, now: InstantMs): UpdateStatus {
   return {
     state: "rollback_started",
     startedAt: now,
+    startedVersion: view.index,
     completedAt: null,
     message: "manually requested rollback",
   };

@@ -1,5 +1,7 @@
 /** Finding the task whose container a user names: pure, from the managers' rows. */
+
 import { failure } from "../../lib/errors.ts";
+import { compareCreation } from "../../model/stored.ts";
 import { placeText, type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
@@ -34,5 +36,5 @@ function currentOf(tasks: readonly Task[], name: string): Task | null {
       `${name} is several containers now: name one of ${live.map(taskName).join(", ")}`,
     );
   }
-  return only ?? [...tasks].sort((a, b) => b.meta.createdAt - a.meta.createdAt)[0] ?? null;
+  return only ?? [...tasks].sort((a, b) => compareCreation(b, a))[0] ?? null;
 }

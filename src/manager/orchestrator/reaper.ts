@@ -10,6 +10,7 @@ import { type Controller, type Decision, noChange } from "../controller.ts";
 import { defaultTaskHistoryLimit } from "./limits.ts";
 import { desire } from "./rows.ts";
 import { isLive, type Slot, slotOf } from "./slots.ts";
+import { isCreatedByUpdate } from "./update-tasks.ts";
 
 /** Keys are slots, `serviceId/slotKey`. */
 export const reaperController: Controller = {
@@ -135,13 +136,7 @@ function attemptsOf(service: Service): number {
 function pinnedOf(slot: Slot, service: Service): Task | null {
   const status = service.updateStatus;
   if (status?.state !== "updating" && status?.state !== "rollback_started") return null;
-  const made = slot.tasks.find(
-    (task) =>
-      task.specVersion === service.specVersion &&
-      task.startNotBefore !== null &&
-      task.meta.createdAt >= status.startedAt,
-  );
-  return made ?? null;
+  return slot.tasks.find((task) => isCreatedByUpdate(task, service)) ?? null;
 }
 
 /** It has ended, or will never run, or its node is gone and cannot say so any more. */

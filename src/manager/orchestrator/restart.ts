@@ -5,6 +5,7 @@ import type { Random } from "../../lib/random.ts";
 import { defaultRestart, nsPerMs } from "../../model/defaults.ts";
 import { restartDelayMs } from "../../model/restart-delay.ts";
 import type { Service } from "../../model/service.ts";
+import { compareCreation } from "../../model/stored.ts";
 import type { PastFailure, Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { failureMemoryMs, isFailure } from "../../scheduler/node-view.ts";
@@ -176,7 +177,7 @@ function stopSurplus(context: ReconcileContext, slot: Slot): boolean {
 function byProgress(a: Task, b: Task): number {
   const order = (task: Task): number =>
     task.status.state === "running" ? 0 : task.desired === "running" ? 1 : 2;
-  return order(a) - order(b) || a.meta.createdAt - b.meta.createdAt || (a.id < b.id ? -1 : 1);
+  return order(a) - order(b) || compareCreation(a, b) || (a.id < b.id ? -1 : 1);
 }
 
 export function startWaiting({ service, view, now, out }: ReconcileContext, slot: Slot): void {

@@ -1,7 +1,9 @@
 /** The tasks of a service by slot: the slot's number of a replicated service, the node of a global one. */
+
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { defaultStopGraceNs, nsPerMs } from "../../model/defaults.ts";
 import { isSticky, leavesStartFirst } from "../../model/placement-labels.ts";
+import { compareCreation } from "../../model/stored.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
@@ -54,7 +56,7 @@ export function slotOf(key: string, rows: readonly Task[]): Slot {
 
 /** Oldest first; rows of one entry in an order that is the same everywhere. */
 export function byAge(a: Task, b: Task): number {
-  return a.meta.createdAt - b.meta.createdAt || (a.id < b.id ? -1 : 1);
+  return compareCreation(a, b) || (a.id < b.id ? -1 : 1);
 }
 
 /** Whether the task is meant to run, now or later. */

@@ -18,6 +18,7 @@ import { progressDeadlineMs } from "./limits.ts";
 import { endedAt, type ReconcileContext, successor } from "./restart.ts";
 import { desire } from "./rows.ts";
 import { isAhead, isLive, lossOf, type Slot, stopGraceMs } from "./slots.ts";
+import { isCreatedByUpdate } from "./update-tasks.ts";
 
 export interface UpdatePlan {
   /** Slots whose tasks are to be replaced now. */
@@ -172,16 +173,9 @@ function firstOf(
   return new Set(waiting.slice(0, room).map(({ slot }) => slot));
 }
 
-/** Tasks that this update, or the restarts behind it, made in the slot; oldest first. A task that scaling made has no start time. */
+/** Returns the tasks that the current update created in the slot, oldest first. */
 function attemptsOf(slot: Slot, service: Service): readonly Task[] {
-  const since = service.updateStatus?.startedAt ?? null;
-  if (since === null) return [];
-  return slot.tasks.filter(
-    (task) =>
-      task.specVersion === service.specVersion &&
-      task.startNotBefore !== null &&
-      task.meta.createdAt >= since,
-  );
+  return slot.tasks.filter((task) => isCreatedByUpdate(task, service));
 }
 
 function progressOf(
@@ -281,6 +275,7 @@ function verdictOf(
     updateStatus: {
       state: "rollback_started",
       startedAt: now,
+      startedVersion: context.view.index,
       completedAt: null,
       message: `update rolled back ${why}`,
     },
@@ -299,10 +294,11 @@ function rollbackObjection({ service: { previousSpec }, view }: ReconcileContext
   return `the previous spec uses ${what}, which was removed`;
 }
 
-function begin({ service, now }: ReconcileContext): Action {
+function begin({ service, view, now }: ReconcileContext): Action {
   const status: UpdateStatus = {
     state: "updating",
     startedAt: now,
+    startedVersion: view.index,
     completedAt: null,
     message: "update in progress",
   };

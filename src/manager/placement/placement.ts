@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
+import { compareCreation } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
 import { isActive, occupies } from "../../scheduler/node-view.ts";
@@ -99,7 +100,7 @@ function decide(view: View, now: InstantMs): readonly ActionGroup[] {
 /** Orders tasks by age: the one that waits longest is placed first. Of one age it is by slot, not by ids, which are chance: a rehearsal foretells it. */
 function isOlder(a: Task, b: Task): number {
   return (
-    a.meta.createdAt - b.meta.createdAt ||
+    compareCreation(a, b) ||
     compare(a.serviceId, b.serviceId) ||
     a.slot - b.slot ||
     compare(a.id, b.id)

@@ -22,7 +22,7 @@ export interface Trial {
 export function tryService(view: View, spec: ServiceSpec, random: Random, now: InstantMs): Trial {
   const [made] = createService(view, spec, random, now).group;
   assert(made?.table === "services" && made.kind === "put", "a new service is a row");
-  const meta = { version: 0, createdAt: now, updatedAt: now };
+  const meta = { version: 0, createdVersion: view.index + 1, createdAt: now, updatedAt: now };
   const service = { ...made.row, meta };
   const tasks = placesOf(view, service).map((place): Task => {
     const start = { desired: "running", startNotBefore: null, waitsFor: null } as const;

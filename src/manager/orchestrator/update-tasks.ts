@@ -1,0 +1,15 @@
+/** Decides which tasks belong to the current update of a service. */
+import type { Service } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
+
+/** Returns true if the current update or rollback, or a restart during it, created the task. */
+export function isCreatedByUpdate(task: Task, { specVersion, updateStatus }: Service): boolean {
+  // A task that scaling created has no start time.
+  if (updateStatus === null || task.specVersion !== specVersion || task.startNotBefore === null) {
+    return false;
+  }
+  const { createdVersion, createdAt } = task.meta;
+  const { startedVersion, startedAt } = updateStatus;
+  if (createdVersion === undefined || startedVersion === undefined) return createdAt >= startedAt;
+  return createdVersion > startedVersion;
+}
