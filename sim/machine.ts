@@ -1,7 +1,9 @@
 /** One machine of the simulated cluster: its daemon (agent, and manager while it is one), and what outlives the daemon. */
+
 import { assert } from "../src/lib/assert.ts";
 import { messageOf } from "../src/lib/errors.ts";
 import { silentLog } from "../src/lib/log.ts";
+import { currentLevel } from "../src/model/feature-level.ts";
 import type { NodeDescription } from "../src/model/node.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import type { ToAgent, ToManager } from "../src/wire/session.ts";
@@ -286,5 +288,6 @@ function description(host: string, issuerKey: string): NodeDescription {
     underlayMtu: 1500,
     routes: [],
     certificate: { trustRoot: "", issuerKey, key: host },
+    featureLevel: currentLevel,
   };
 }

@@ -1,4 +1,5 @@
 /** A process that holds many agents, each with its own certificate and session. It ends with its parent. */
+
 import { setImmediate } from "node:timers/promises";
 import { createNodeKey, heldCertificate } from "../../src/io/cluster/certificates.ts";
 import { fetchRoot, openSession, requestJoin } from "../../src/io/cluster/client.ts";
@@ -8,6 +9,7 @@ import { systemRandom } from "../../src/io/host/system-random.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { Semaphore } from "../../src/lib/semaphore.ts";
 import { digestOfToken } from "../../src/manager/ca/join-token.ts";
+import { currentLevel } from "../../src/model/feature-level.ts";
 import type { HeldCertificate, NodeDescription } from "../../src/model/node.ts";
 import { type Agent, type AgentOptions, createAgent } from "../../src/worker/agent.ts";
 import { emptyDb, emptyExecutor, emptyNetworks } from "./empty-machine.ts";
@@ -68,6 +70,7 @@ async function join(
     engineLabels: {},
     dataPathAddress: ownHost,
     underlayMtu: 1500,
+    featureLevel: currentLevel,
     routes: [],
     certificate,
   };

@@ -6,6 +6,7 @@ import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { nsPerMs } from "../model/defaults.ts";
+import { featureLevels } from "../model/feature-level.ts";
 import type { Node, NodeRole } from "../model/node.ts";
 import { updateRow } from "../store/actions.ts";
 import type { Store } from "../store/types.ts";
@@ -18,6 +19,7 @@ import { useJoinToken } from "./control/join-tokens.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";
 import { joinNode, theCluster } from "./control/swarm.ts";
 import { managersOf } from "./dispatcher/node-rows.ts";
+import { requireManagerCandidate } from "./feature-levels.ts";
 import type { RaftNode } from "./raft-node.ts";
 
 /** The parts that a manager is made of. */
@@ -47,6 +49,11 @@ export async function admitNode(
   await raft.linearize();
   const cluster = theCluster(store.view());
   const { role, made } = admissionOf(cluster, request.token, clock.now());
+  if (role === "manager") {
+    // The first two releases send identical join requests, so assume the later one.
+    const level = request.featureLevel ?? featureLevels.secrets;
+    requireManagerCandidate(store.view(), level, "this node");
+  }
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;
   const clusterAddress = reachableAddress(request.clusterAddress, seenAddress);
@@ -160,6 +167,9 @@ function checkJoin(request: JoinRequest): void {
   const text = (value: unknown) => typeof value === "string" && value.length <= 16_384;
   const fields = [request?.token, request?.csrPem, request?.clusterAddress, request?.hostname];
   if (!fields.every(text)) throw failure("invalid", "joining: the request lacks a field");
+  if (!Number.isSafeInteger(request.featureLevel ?? 0)) {
+    throw failure("invalid", "joining: the feature level is not an integer");
+  }
   if (!["active", "pause", "drain"].includes(request.availability)) {
     throw failure("invalid", `joining: invalid availability "${String(request.availability)}"`);
   }

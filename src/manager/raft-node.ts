@@ -18,7 +18,7 @@ import type {
 } from "../raft/types.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
 import { decodeBody, decodeStore, encodingStore } from "../wire/codec.ts";
-import { requireTables } from "./earlier-managers.ts";
+import { requireTables } from "./feature-levels.ts";
 import { diskLookMs, diskReserveBytes, tickMs } from "./limits.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";

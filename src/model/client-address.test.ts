@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { checkClientAddressLabels, clientAddressMode } from "./client-address.ts";
+import { validateLabelValues } from "./labels.ts";
 import type { PublishedPort } from "./port.ts";
 
 const port: PublishedPort = {
@@ -27,12 +28,15 @@ test.each([
 });
 
 test.each([
-  [{ "shoal.publish": "snat" }, "invalid label shoal.publish=snat: it is nat, keep or local"],
-  [{ "shoal.publish.8080": "" }, "it is nat, keep or local"],
+  [{ "shoal.publish": "snat" }, "invalid label shoal.publish=snat: expected nat, keep or local"],
+  [{ "shoal.publish.8080": "" }, "expected nat, keep or local"],
   [{ "shoal.publish.8081": "keep" }, "the service publishes no port 8081 in mode ingress"],
   [{ "shoal.publish.8090": "keep" }, "the service publishes no port 8090 in mode ingress"],
   [{ "shoal.publish.0": "keep" }, "the service publishes no port 0 in mode ingress"],
   [{ "shoal.publish.http": "keep" }, "the service publishes no port http in mode ingress"],
 ])("%j is refused", (labels, why) => {
-  expect(() => checkClientAddressLabels({ labels, ports })).toThrow(why);
+  expect(() => {
+    validateLabelValues("service", labels);
+    checkClientAddressLabels({ labels, ports });
+  }).toThrow(why);
 });

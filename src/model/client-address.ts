@@ -1,18 +1,17 @@
 /** Clients' addresses on published ports: labels of a service say whether its tasks see them, on all its ports in mode ingress or on one of them. */
-import { failure, type ShoalError } from "../lib/errors.ts";
+import { invalidLabel, shoalLabels } from "./labels.ts";
 import type { PublishedPort } from "./port.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 
 /** For all ports; `shoal.publish.8080` is for that published port. */
-const publishLabel = "shoal.publish";
+const publishLabel = shoalLabels.publish.key;
 
 /**
  * `nat`: a node's address instead of the client's, as docker has it. `keep`: the client's address, from every node to every task.
  * `local`: the client's address, and each node leads to its own tasks only.
  */
-const modes = ["nat", "keep", "local"] as const;
-export type ClientAddressMode = (typeof modes)[number];
+export type ClientAddressMode = typeof shoalLabels.publish.fallback;
 
 /** The mode of one port. The labels were checked when the service was written. */
 export function clientAddressMode(
@@ -20,7 +19,8 @@ export function clientAddressMode(
   { published }: Pick<PublishedPort, "published">,
 ): ClientAddressMode {
   const word = labels[`${publishLabel}.${published}`] ?? labels[publishLabel];
-  return modes.find((mode) => mode === word) ?? "nat";
+  const { parser, fallback } = shoalLabels.publish;
+  return parser.parse(word ?? "") ?? fallback;
 }
 
 /** True when a port of the service shows the client's address. */
@@ -31,30 +31,22 @@ export function keepsClientAddress({
   return ports.some((port) => port.mode === "ingress" && clientAddressMode(labels, port) !== "nat");
 }
 
-/** Throws ShoalError("invalid") on the first label that is wrong. */
+/** Throws ShoalError("invalid") if a label names a port that the service does not publish. */
 export function checkClientAddressLabels({
   labels,
   ports,
 }: Pick<ServiceSpec, "labels" | "ports">): void {
   for (const [label, word] of Object.entries(labels)) {
-    if (label !== publishLabel && !label.startsWith(`${publishLabel}.`)) continue;
-    if (!modes.some((mode) => mode === word)) {
-      throw wrong(label, word, `it is ${modes.slice(0, -1).join(", ")} or ${modes.at(-1)}`);
-    }
-    if (label === publishLabel) continue;
+    if (!label.startsWith(`${publishLabel}.`)) continue;
     const number = label.slice(publishLabel.length + 1);
     const isPublished = ports.some(
       ({ mode, published }) => mode === "ingress" && published > 0 && String(published) === number,
     );
     if (isPublished) continue;
-    throw wrong(
+    throw invalidLabel(
       label,
       word,
       `the service publishes no port ${number} in mode ingress; ${publishLabel} is for all its ports`,
     );
   }
-}
-
-function wrong(label: string, value: string, why: string): ShoalError {
-  return failure("invalid", `invalid label ${label}=${value}: ${why}`);
 }

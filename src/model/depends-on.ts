@@ -1,9 +1,11 @@
 /** Dependencies of services, that their tasks wait for before they start: a label, because docker's command drops `depends_on` of a stack file. */
+
 import { failure } from "../lib/errors.ts";
+import { labelText, shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 
-export const dependsOnLabel = "shoal.depends_on";
+export const dependsOnLabel: string = shoalLabels.dependsOn.key;
 const stackLabel = "com.docker.stack.namespace";
 
 export interface Dependency {
@@ -55,7 +57,9 @@ export function validateDependsOn(labels: Labels): void {
 }
 
 function entriesOf(labels: Labels): readonly string[] {
-  return (labels[dependsOnLabel] ?? "").split(/[\s,]+/).filter((entry) => entry !== "");
+  return (labelText(shoalLabels.dependsOn, labels) ?? "")
+    .split(/[\s,]+/)
+    .filter((entry) => entry !== "");
 }
 
 function partsOf(entry: string): {

@@ -33,6 +33,8 @@ export interface NodeDescription {
   readonly certificate?: HeldCertificate;
   /** Why its kernel cannot encrypt networks between nodes; null: it can. Absent from nodes of earlier releases, which cannot. */
   readonly encryptionProblem?: string | null;
+  /** Absent in the first two releases. Read it with the functions of feature-level.ts. */
+  readonly featureLevel?: number;
 }
 /** How busy a machine is, each from 0 to 1. */
 export interface NodeLoad {

@@ -43,9 +43,7 @@ test.each([
   [{ "shoal.schedule": "*/0 * * * *" }, '"*/0" is not in the form'],
   [{ "shoal.schedule": "* * * 0 *" }, '"0" is not in the form'],
   [{ "shoal.schedule": "* * * * someday" }, '"someday" is not in the form'],
-  [{ "shoal.schedule": "* * * * *", "shoal.schedule.timezone": "Mars" }, "it is no time zone"],
-  [{ "shoal.schedule": "* * * * *", "shoal.schedule.overlap": "x" }, "it is skip or replace"],
-  [{ "shoal.schedule": "* * * * *", "shoal.schedule.missed": "x" }, "it is run or skip"],
+  [{ "shoal.schedule": "* * * * *", "shoal.schedule.timezone": "Mars" }, "expected a time zone"],
 ])("%j is refused", (labels, why) => {
   expect(() => scheduleOf(labels as Readonly<Record<string, string>>)).toThrow(why);
 });

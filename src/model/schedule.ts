@@ -1,12 +1,9 @@
 /** Schedules of jobs: labels of a service with a cron line, its time zone, and what becomes of a run that overlaps or was missed. */
 import type { InstantMs } from "../lib/clock.ts";
-import { failure, type ShoalError } from "../lib/errors.ts";
+import { invalidLabel, readLabel, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
-export const scheduleLabel = "shoal.schedule";
-const timeZoneLabel = "shoal.schedule.timezone";
-const overlapLabel = "shoal.schedule.overlap";
-const missedLabel = "shoal.schedule.missed";
+export const scheduleLabel: string = shoalLabels.schedule.key;
 
 export interface Schedule {
   readonly minutes: Field;
@@ -38,7 +35,11 @@ export function scheduleOf(labels: Labels): Schedule | null {
   const fields = line.trim().split(/\s+/);
   const [minutes = "", hours = "", days = "", months = "", weekdays = ""] = fields;
   if (fields.length !== 5) {
-    throw wrong(scheduleLabel, line, "it has five fields: minute, hour, day, month, day of week");
+    throw invalidLabel(
+      scheduleLabel,
+      line,
+      "it has five fields: minute, hour, day, month, day of week",
+    );
   }
   const read = (text: string, first: number, last: number, names: readonly string[] = []): Field =>
     readField(line, text, first, last, names);
@@ -50,9 +51,9 @@ export function scheduleOf(labels: Labels): Schedule | null {
     months: read(months, 1, 12, monthNames),
     // Sunday is 0 and 7.
     weekdays: { ...weekday, values: new Set([...weekday.values].map((day) => day % 7)) },
-    timeZone: timeZoneOf(labels[timeZoneLabel] ?? "UTC"),
-    overlap: wordOf(labels, overlapLabel, ["skip", "replace"]),
-    missed: wordOf(labels, missedLabel, ["run", "skip"]),
+    timeZone: timeZoneOf(readLabel(shoalLabels.scheduleTimeZone, labels)),
+    overlap: readLabel(shoalLabels.scheduleOverlap, labels),
+    missed: readLabel(shoalLabels.scheduleMissed, labels),
   };
 }
 const monthNames = "0 jan feb mar apr may jun jul aug sep oct nov dec".split(" ");
@@ -134,7 +135,11 @@ function timeZoneOf(name: string): string {
     return name;
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    throw wrong(timeZoneLabel, name, "it is no time zone such as Europe/Berlin");
+    throw invalidLabel(
+      shoalLabels.scheduleTimeZone.key,
+      name,
+      "expected a time zone such as Europe/Berlin",
+    );
   }
 }
 
@@ -160,20 +165,13 @@ function readField(
     const to = open ? last : numberOf(high ?? low ?? "");
     const by = Number(step ?? 1);
     if (found === null || !(first <= from && from <= to && to <= last) || by < 1) {
-      throw wrong(scheduleLabel, line, `"${part}" is not in the form or the range of its field`);
+      throw invalidLabel(
+        scheduleLabel,
+        line,
+        `"${part}" is not in the form or the range of its field`,
+      );
     }
     for (let value = from; value <= to; value += by) values.add(value);
   }
   return { values, isOpen: text.startsWith("*") };
-}
-
-function wordOf<T extends string>(labels: Labels, label: string, words: readonly [T, ...T[]]): T {
-  const given = labels[label] ?? words[0];
-  const found = words.find((word) => word === given);
-  if (found === undefined) throw wrong(label, given, `it is ${words.join(" or ")}`);
-  return found;
-}
-
-function wrong(label: string, value: string, why: string): ShoalError {
-  return failure("invalid", `invalid label ${label}=${value}: ${why}`);
 }

@@ -1,9 +1,6 @@
 /** Secrets and configs: files that the managers keep and tasks read. */
 import type { Labels, Stored } from "./stored.ts";
 
-/** `auto`: the content may change under the name, and services that use it follow. Without it only labels change, as in docker. */
-export const renewLabel = "shoal.renew";
-
 interface FileSpec {
   readonly name: string;
   readonly labels: Labels;

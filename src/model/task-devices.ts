@@ -1,9 +1,10 @@
 /** Devices of a service's tasks, from a label of the service: docker's command has no flag for them. */
+
 import { failure } from "../lib/errors.ts";
 import type { HostConfig } from "./host-config.ts";
+import { labelText, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
-const devicesLabel = "shoal.devices";
 /** The name of a described device, such as `nvidia.com/gpu=0` (Container Device Interface). */
 const describedName = /^[a-zA-Z][\w.-]*\/[a-zA-Z][\w-]*=[\w.:-]+$/;
 
@@ -11,7 +12,7 @@ export type TaskDevices = Pick<HostConfig, "devices" | "deviceRequests">;
 
 /** Reads what `docker run --device` takes, with commas between. Null: none. Throws ShoalError("invalid"). */
 export function taskDevicesOf(labels: Labels): TaskDevices | null {
-  const text = labels[devicesLabel];
+  const text = labelText(shoalLabels.devices, labels);
   if (text === undefined) return null;
   const names = text.split(",").map((name) => name.trim());
   const deviceIds = names.filter((name) => describedName.test(name));
@@ -35,6 +36,6 @@ function mappingOf(text: string): TaskDevices["devices"][number] {
   if (isValid) return { pathOnHost, pathInContainer, permissions };
   throw failure(
     "invalid",
-    `invalid label ${devicesLabel}: ${JSON.stringify(text)} is no device; write /dev/NAME, /dev/NAME:/dev/OTHER:rwm or vendor.com/class=name, with commas between`,
+    `invalid label ${shoalLabels.devices.key}: ${JSON.stringify(text)} is no device; write /dev/NAME, /dev/NAME:/dev/OTHER:rwm or vendor.com/class=name, with commas between`,
   );
 }

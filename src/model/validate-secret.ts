@@ -1,6 +1,7 @@
 /** Validation of secrets, configs and references to them before they are stored, in swarmkit's words (swarmkit manager/controlapi). */
-import { failure, type ShoalError } from "../lib/errors.ts";
-import { renewLabel, type SecretSpec } from "./secret.ts";
+import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
+import { validateLabelValues } from "./labels.ts";
+import type { SecretSpec } from "./secret.ts";
 import type { FileReference } from "./task.ts";
 
 /** The word for one in messages. */
@@ -25,9 +26,10 @@ export function validateFileSpec(noun: FileNoun, spec: SecretSpec): void {
       "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]",
     );
   }
-  const renews = spec.labels[renewLabel];
-  if (renews !== undefined && renews !== "auto" && renews !== "off") {
-    throw invalid(`invalid label ${renewLabel}=${renews}: it is auto or off`);
+  try {
+    validateLabelValues(noun, spec.labels);
+  } catch (error) {
+    throw invalid(messageOf(error));
   }
   const bytes = bytesOf(spec.data);
   const limit = dataBytesLimit[noun];

@@ -81,7 +81,7 @@ const bad = [
   [aServiceSpec("w", { labels: { "shoal.schedule": "0 0 * * *" } }), "is for jobs only"],
   [
     aServiceSpec("w", { labels: { "shoal.drain": "later" } }),
-    "invalid label shoal.drain=later: it is start-first or stop-first",
+    "invalid label shoal.drain=later: expected start-first or stop-first",
   ],
   [
     aServiceSpec("w", { mode: job, labels: { "shoal.schedule": "daily" } }),
@@ -102,7 +102,10 @@ const bad = [
   [container({ image: "f".repeat(64) }), "is not a valid repository/tag"],
   [container({ env: ["=x"] }), "invalid environment variable: =x"],
   [container({ stopGraceNs: -1 }), "stop-grace-period cannot be negative"],
-  [aServiceSpec("web", { labels: { "shoal.restart.delay_max": "5" } }), '"5" is no duration'],
+  [
+    aServiceSpec("web", { labels: { "shoal.restart.delay_max": "5" } }),
+    "expected a positive duration",
+  ],
   [container({ stopSignal: "FOO" }), "invalid stop signal: FOO"],
   [
     aServiceSpec("web", { mode: { kind: "replicated", replicas: 100_001 } }),

@@ -10,12 +10,11 @@ import { nsPerMs, nsPerSecond } from "./defaults.ts";
 import { validateDependsOn } from "./depends-on.ts";
 import { validateEtcEntries } from "./etc-entries.ts";
 import { sampleContainerSpec } from "./expand.ts";
+import { validateLabelValues } from "./labels.ts";
 import { logOptionsOf } from "./log-options.ts";
 import type { NetworkSpec } from "./network.ts";
 import type { NodeSpec } from "./node.ts";
-import { checkPlacementLabels } from "./placement-labels.ts";
 import type { Limits, Resources } from "./resources.ts";
-import { validateRestartDelay } from "./restart-delay.ts";
 import { scheduleLabel, scheduleOf } from "./schedule.ts";
 import { isJob, type ServiceSpec, type UpdateConfig } from "./service.ts";
 import type {
@@ -59,10 +58,9 @@ export function validateServiceSpec(spec: ServiceSpec): void {
 
 function validateLabels(spec: ServiceSpec): void {
   try {
-    checkPlacementLabels(spec.labels);
+    validateLabelValues("service", spec.labels);
     validateDependsOn(spec.labels);
     checkClientAddressLabels(spec);
-    validateRestartDelay(spec.labels);
     taskDevicesOf(spec.labels);
     if (scheduleOf(spec.labels) === null || isJob(spec)) return;
   } catch (error) {
@@ -151,6 +149,11 @@ export function validateClusterSpec(spec: ClusterSpec): void {
     throw invalid("the election tick must be greater than the heartbeat tick");
   }
   if (spec.snapshotInterval < 1) throw invalid("the snapshot interval must be at least 1 entry");
+  try {
+    validateLabelValues("swarm", spec.labels);
+  } catch (error) {
+    throw invalid(messageOf(error));
+  }
 }
 
 function expanded(spec: ServiceSpec): ContainerSpec {

@@ -1,4 +1,5 @@
 /** Joining a cluster: its root certificate is pinned by the token before anything secret is sent. */
+
 import type { JoinSwarmRequest } from "../api/backend.ts";
 import { createNodeKey } from "../io/cluster/certificates.ts";
 import { fetchRoot, requestJoin } from "../io/cluster/client.ts";
@@ -6,6 +7,7 @@ import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import { digestOfToken } from "../manager/ca/join-token.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
+import { currentLevel } from "../model/feature-level.ts";
 import type { JoinReply, JoinRequest } from "../wire/session.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
 import { askedOf, isHere, thisHost } from "./own-addresses.ts";
@@ -38,6 +40,7 @@ export async function joinCluster(request: JoinSwarmRequest, slowdown = 1): Prom
     availability: request.availability,
     clusterAddress: `${advertised.host}:${advertised.port}`,
     hostname: "",
+    featureLevel: currentLevel,
   };
   const reply = await joinThroughAny(request.remoteAddresses, digest, body, slowdown);
   const host = advertised.host === "0.0.0.0" ? reply.seenAddress : advertised.host;

@@ -27,6 +27,7 @@ import { ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { nsPerSecond } from "../model/defaults.ts";
+import { currentLevel } from "../model/feature-level.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { uplinkPrefix } from "../overlay-net/plan.ts";
@@ -197,6 +198,7 @@ export async function describeNode(
     underlayMtu: await mtuOf(dataPathAddress),
     routes: await ipv4Routes(uplinkPrefix),
     encryptionProblem: await encryptionProblem(),
+    featureLevel: currentLevel,
   };
 }
 

@@ -5,7 +5,7 @@ import { lacksEndpoint } from "../model/endpoint.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
-import { rebalanceLabel } from "../model/placement-labels.ts";
+import { rebalanceMode } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
@@ -66,7 +66,7 @@ export const tableIndexes: TableIndexes = {
     rebalances: {
       unique: null,
       valuesOf: (row: Service) =>
-        row.isRebalancing === true || row.spec.labels[rebalanceLabel] === "auto" ? ["yes"] : [],
+        row.isRebalancing === true || rebalanceMode(row.spec) === "auto" ? ["yes"] : [],
     },
   },
   tasks: {

@@ -241,6 +241,8 @@ export interface JoinRequest {
   /** `host:port` where the joiner listens; an unspecified host is replaced by the address seen. */
   readonly clusterAddress: string;
   readonly hostname: string;
+  /** Absent in the first two releases. */
+  readonly featureLevel?: number;
 }
 export interface JoinReply {
   readonly nodeId: string;

@@ -1,10 +1,12 @@
 /** Nodes: change what is wanted of one, remove one that is gone. */
 
+import { describedLevel } from "../../model/feature-level.ts";
 import type { Node, NodeSpec } from "../../model/node.ts";
 import { validateNodeSpec } from "../../model/validate.ts";
 import type { RaftStatus } from "../../raft/types.ts";
 import { checkRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
+import { requireManagerCandidate } from "../feature-levels.ts";
 import { quorumWithout } from "../raft-membership.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
@@ -23,6 +25,10 @@ export function updateNode(
   // The node's own news, such as its state, come between two commands of one user and take nothing from them.
   if (version <= node.changedVersion || version > node.meta.version) {
     throw rpcError("out-of-sequence", "update out of sequence");
+  }
+  if (node.spec.role === "worker" && spec.role === "manager" && node.description !== null) {
+    const { description } = node;
+    requireManagerCandidate(view, describedLevel(description), `node ${description.hostname}`);
   }
   const checks: Action[] = [];
   if (node.spec.role === "manager" && spec.role === "worker") {

@@ -2,7 +2,8 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import { renewLabel, type Secret, type SecretSpec } from "../../model/secret.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
+import type { Secret, SecretSpec } from "../../model/secret.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import {
   type FileNoun,
@@ -53,7 +54,7 @@ export function updateFile(
   if (row.meta.version !== version) throw rpcError("out-of-sequence", "update out of sequence");
   const { name, data, templating } = row.spec;
   const isRenewed = spec.data !== "" && spec.data !== data;
-  if (spec.name === name && isRenewed && spec.labels[renewLabel] === "auto") {
+  if (spec.name === name && isRenewed && readLabel(shoalLabels.renew, spec.labels) === "auto") {
     validateFileSpec(nouns[table], spec);
     return { group: renewFile(view, table, row, spec, random, now) };
   }
@@ -64,7 +65,7 @@ export function updateFile(
   ) {
     throw rpcError(
       "invalid",
-      `only updates to Labels are allowed; with the label ${renewLabel}=auto the content may change, too`,
+      `only updates to Labels are allowed; with the label ${shoalLabels.renew.key}=auto the content may change, too`,
     );
   }
   return { group: [updateRow(table, row, { spec: { ...row.spec, labels: spec.labels } })] };

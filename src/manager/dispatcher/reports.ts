@@ -88,6 +88,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     Object.values(value["engineLabels"]).every((label) => typeof label === "string") &&
     (value["certificate"] === undefined || isHeldCertificate(value["certificate"])) &&
     ["undefined", "string"].includes(typeof (value["encryptionProblem"] ?? "")) &&
+    Number.isSafeInteger(value["featureLevel"] ?? 0) &&
     (value["genericResources"] === undefined || isResources(value["genericResources"])) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );

@@ -1,7 +1,7 @@
 /** Rebalancing: running tasks move to nodes that joined or came back, each one only when its replacement runs. */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
-import { companyOf, isSticky, rebalanceLabel } from "../../model/placement-labels.ts";
+import { companyOf, isSticky, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { failureMemoryMs } from "../../scheduler/node-view.ts";
@@ -131,13 +131,13 @@ function rebalancing(view: View): readonly Service[] {
   if (!isAutomatic(view)) return [...view.table("services").by("rebalances", "yes")];
   return [...view.table("services").all()].filter(
     ({ spec, isRebalancing }) =>
-      isRebalancing === true || (spec.labels[rebalanceLabel] ?? "auto") === "auto",
+      isRebalancing === true || (rebalanceMode(spec) ?? "auto") === "auto",
   );
 }
 
 function isAutomatic(view: View): boolean {
   const [cluster] = view.table("clusters").all();
-  return cluster?.spec.labels[rebalanceLabel] === "auto";
+  return rebalanceMode(cluster?.spec) === "auto";
 }
 
 function matters(change: Change, view: View): boolean {
@@ -145,7 +145,7 @@ function matters(change: Change, view: View): boolean {
   if (change.table === "services") {
     const { before, after: row } = change;
     const asks = row?.isRebalancing === true && before?.isRebalancing !== true;
-    return asks || before?.spec.labels[rebalanceLabel] !== row?.spec.labels[rebalanceLabel];
+    return asks || rebalanceMode(before?.spec) !== rebalanceMode(row?.spec);
   }
   if (change.table !== "nodes" || change.after === null) return false;
   const takesTasks = ({ state, spec }: NonNullable<typeof change.after>): boolean =>

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { aDescription, aNode, instant } from "../model/testing/rows.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
-import { requireTables } from "./earlier-managers.ts";
+import { requireTables } from "./feature-levels.ts";
 
 const certificate = { trustRoot: "a", issuerKey: "b", key: "c" };
 const manager = { raftId: "1", address: "10.0.0.1:2377" };
@@ -18,7 +18,7 @@ test.each([
   [
     "a manager of an earlier release",
     { manager, description: aDescription({ hostname: "old" }) },
-    "manager old is of an earlier release, which has no secrets; upgrade it first",
+    "manager old runs an earlier release that does not support secrets; upgrade it first",
   ],
 ])("beside %s a secret is written: %o, %s", (_, node, refusal) => {
   const store = createStore();

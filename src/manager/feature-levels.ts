@@ -1,0 +1,71 @@
+/**
+ * Keeps the replicated state within what every manager supports. A manager exits when a log entry
+ * names a table that it does not have, and it ignores labels that it does not know.
+ */
+import { failure } from "../lib/errors.ts";
+import { type FeatureLevel, featureLevels, isBelowLevel } from "../model/feature-level.ts";
+import { allLabels, labelText } from "../model/labels.ts";
+import type { Node } from "../model/node.ts";
+import type { ActionGroup, TableName, View } from "../store/types.ts";
+
+const laterTables: ReadonlyMap<TableName, string> = new Map<TableName, string>([
+  ["secrets", "secrets"],
+  ["configs", "configs"],
+  ["hostedManifests", "registry"],
+]);
+
+/** Returns a manager that has reported a level below `level`, if there is one. */
+export function managerBelowLevel(view: View, level: FeatureLevel): Node | undefined {
+  for (const node of view.table("nodes").by("manager", "yes")) {
+    if (isBelowLevel(node, level)) return node;
+  }
+  return undefined;
+}
+
+/** Returns true if no manager has reported a level below `level`. */
+export function managersHaveLevel(view: View, level: FeatureLevel): boolean {
+  return managerBelowLevel(view, level) === undefined;
+}
+
+/** Throws `failed-precondition`, naming a manager that is too old for `feature`. */
+export function requireLevel(view: View, level: FeatureLevel, feature = "this feature"): void {
+  const old = managerBelowLevel(view, level);
+  if (old === undefined) return;
+  throw failure(
+    "failed-precondition",
+    `manager ${old.description?.hostname} runs an earlier release that does not support ${feature}; upgrade it first`,
+  );
+}
+
+/** Throws `failed-precondition` if a manager could not apply these groups. */
+export function requireTables(view: View, groups: readonly ActionGroup[]): void {
+  for (const table of new Set(groups.flat().map((action) => action.table))) {
+    const feature = laterTables.get(table);
+    if (feature !== undefined) requireLevel(view, featureLevels.secrets, feature);
+  }
+}
+
+/** Throws `failed-precondition` if a node of this level cannot be a manager of the swarm. */
+export function requireManagerCandidate(view: View, level: number, name: string): void {
+  const feature = unsupportedFeature(view, level);
+  if (feature === undefined) return;
+  throw failure(
+    "failed-precondition",
+    `${name} cannot become a manager: it runs an earlier release that does not support ${feature}; upgrade it first`,
+  );
+}
+
+function unsupportedFeature(view: View, level: number): string | undefined {
+  for (const [table, feature] of laterTables) {
+    // An empty table counts once all managers support it: the log may hold rows that were removed.
+    const mayBeUsed = view.table(table).size > 0 || managersHaveLevel(view, featureLevels.secrets);
+    if (level < featureLevels.secrets && mayBeUsed) return feature;
+  }
+  const newer = allLabels.filter((definition) => definition.level > level);
+  if (newer.length === 0) return undefined;
+  for (const { spec } of [...view.table("clusters").all(), ...view.table("services").all()]) {
+    const used = newer.find((definition) => labelText(definition, spec.labels) !== undefined);
+    if (used !== undefined) return `the label ${used.key}, which this swarm uses`;
+  }
+  return undefined;
+}

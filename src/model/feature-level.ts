@@ -1,0 +1,41 @@
+/**
+ * Feature levels say what the code of a node supports. They let new tables, messages and labels
+ * roll out safely while a swarm runs several releases.
+ */
+import type { Node, NodeDescription } from "./node.ts";
+
+/** Each level includes the levels below it. Add a level for the first new feature after a release. */
+export const featureLevels = {
+  /** Commit 52d8ce6: services, tasks and networks. */
+  initial: 1,
+  /** Commit 1740eea: secrets, configs, the registry, root rotation, encrypted networks and labels. */
+  secrets: 2,
+  /** Silent nodes are given up in stages, and tasks stay with their volumes. */
+  stagedFailover: 3,
+} as const;
+export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
+
+/** The level of this code. */
+export const currentLevel: FeatureLevel = featureLevels.stagedFailover;
+
+/** Returns the level of a node. It can be higher than `currentLevel`. */
+export function describedLevel(description: NodeDescription): number {
+  if (description.featureLevel !== undefined) return description.featureLevel;
+  // The first two releases report no level. Only the second one reports these fields.
+  const isSecond =
+    description.certificate !== undefined || description.encryptionProblem !== undefined;
+  return isSecond ? featureLevels.secrets : featureLevels.initial;
+}
+
+/** Returns true if the node has reported this level or a higher one. */
+export function hasLevel(
+  node: Pick<Node, "description"> | undefined,
+  level: FeatureLevel,
+): boolean {
+  return node?.description != null && describedLevel(node.description) >= level;
+}
+
+/** Returns true if the node has reported a lower level. It is false before the node's first session. */
+export function isBelowLevel(node: Pick<Node, "description">, level: number): boolean {
+  return node.description !== null && describedLevel(node.description) < level;
+}

@@ -1,0 +1,61 @@
+/** Parsers for the values of `shoal.*` labels. */
+import { goDurationNs } from "../lib/go-duration.ts";
+import { nsPerMs } from "./defaults.ts";
+
+export interface LabelParser<T> {
+  /** Completes the sentence "expected ...". */
+  readonly expected: string;
+  /** Returns undefined for an invalid value. */
+  parse(text: string): T | undefined;
+}
+
+/** Accepts any text. The module that reads the label has its own grammar and error messages. */
+export const text: LabelParser<string> = { expected: "text", parse: (value) => value };
+
+export function oneOf<const W extends string>(...words: readonly W[]): LabelParser<W> {
+  return {
+    expected: `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`,
+    parse: (value) => words.find((word) => word === value),
+  };
+}
+
+export const boolean: LabelParser<boolean> = {
+  expected: "true or false",
+  parse: (value) => (value === "true" || value === "false" ? value === "true" : undefined),
+};
+
+export function integer(min: number, max: number): LabelParser<number> {
+  return {
+    expected: `an integer from ${min} to ${max}`,
+    parse(value) {
+      const number = Number(value);
+      return /^-?\d+$/.test(value) && number >= min && number <= max ? number : undefined;
+    },
+  };
+}
+
+/** Parses a Go duration of zero or more into milliseconds. */
+export const durationMs: LabelParser<number> = {
+  expected: "a duration such as 90s or 5m",
+  parse(value) {
+    const ns = goDurationNs(value);
+    return ns === null || ns < 0 ? undefined : ns / nsPerMs;
+  },
+};
+
+export const positiveDurationMs: LabelParser<number> = {
+  expected: "a positive duration such as 90s or 5m",
+  parse: (value) => durationMs.parse(value) || undefined,
+};
+
+/** Names are converted to lower case, because services are looked up that way. */
+export const serviceNames: LabelParser<readonly string[]> = {
+  expected: "a comma-separated list of service names",
+  parse(value) {
+    const names = value
+      .split(",")
+      .map((name) => name.trim().toLowerCase())
+      .filter((name) => name !== "");
+    return names.every((name) => /^[\w.-]+$/.test(name)) ? names : undefined;
+  },
+};

@@ -1,0 +1,239 @@
+/**
+ * The table of all `shoal.*` labels. To add a label, add a row here and a row to docs/labels.md,
+ * and read it with `readLabel`. In every key, `_` and `-` are interchangeable.
+ */
+import { failure, type ShoalError } from "../lib/errors.ts";
+import { type FeatureLevel, featureLevels } from "./feature-level.ts";
+import * as parse from "./label-parsers.ts";
+import type { Labels } from "./stored.ts";
+
+/** The kinds of objects that carry labels. */
+export type LabelTarget =
+  | "service"
+  | "container"
+  | "swarm"
+  | "node"
+  | "network"
+  | "volume"
+  | "secret"
+  | "config";
+
+interface LabelRow<T> {
+  readonly key: string;
+  /** The objects on which the label has an effect. */
+  readonly targets: readonly LabelTarget[];
+  readonly parser: parse.LabelParser<NonNullable<T>>;
+  /** The value of an absent label. Null means that the code that reads the label decides. */
+  readonly fallback: T;
+  /** The level that managers need to act on the label. */
+  readonly level: FeatureLevel;
+  /** The key can also be followed by a dot and a port number. */
+  readonly hasPortSuffix?: true;
+  /** Shoal sets the label itself. */
+  readonly isInternal?: true;
+}
+export interface LabelDefinition<T = unknown> extends LabelRow<T> {
+  /** All accepted spellings, starting with `key`. */
+  readonly spellings: readonly string[];
+}
+
+const { secrets } = featureLevels;
+
+/** The value of each label. The compiler checks the table against this type. */
+interface LabelValues {
+  affinity: readonly string[] | null;
+  antiAffinity: readonly string[] | null;
+  build: string | null;
+  dependsOn: string | null;
+  devices: string | null;
+  drain: "start-first" | "stop-first" | null;
+  placement: "spread" | "binpack";
+  priority: number;
+  publish: "nat" | "keep" | "local";
+  rebalance: "auto" | "off" | null;
+  renew: "auto" | "off";
+  restartDelayMax: number | null;
+  schedule: string | null;
+  scheduleMissed: "run" | "skip";
+  scheduleOverlap: "skip" | "replace";
+  scheduleTimeZone: string;
+  sticky: boolean;
+}
+
+export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<LabelValues[N]> } = {
+  affinity: label({
+    key: "shoal.affinity",
+    targets: ["service"],
+    parser: parse.serviceNames,
+    fallback: null,
+    level: secrets,
+  }),
+  antiAffinity: label({
+    key: "shoal.anti-affinity",
+    targets: ["service"],
+    parser: parse.serviceNames,
+    fallback: null,
+    level: secrets,
+  }),
+  build: label({
+    key: "shoal.build",
+    targets: ["container"],
+    parser: parse.text,
+    fallback: null,
+    level: secrets,
+    isInternal: true,
+  }),
+  dependsOn: label({
+    key: "shoal.depends_on",
+    targets: ["service"],
+    parser: parse.text,
+    fallback: null,
+    level: secrets,
+  }),
+  devices: label({
+    key: "shoal.devices",
+    targets: ["service"],
+    parser: parse.text,
+    fallback: null,
+    level: secrets,
+  }),
+  drain: label({
+    key: "shoal.drain",
+    targets: ["service"],
+    parser: parse.oneOf("start-first", "stop-first"),
+    fallback: null,
+    level: secrets,
+  }),
+  placement: label({
+    key: "shoal.placement",
+    targets: ["service"],
+    parser: parse.oneOf("spread", "binpack"),
+    fallback: "spread",
+    level: secrets,
+  }),
+  priority: label({
+    key: "shoal.priority",
+    targets: ["service"],
+    parser: parse.integer(-1_000, 1_000),
+    fallback: 0,
+    level: secrets,
+  }),
+  publish: label({
+    key: "shoal.publish",
+    targets: ["service"],
+    parser: parse.oneOf("nat", "keep", "local"),
+    fallback: "nat",
+    level: secrets,
+    hasPortSuffix: true,
+  }),
+  rebalance: label({
+    key: "shoal.rebalance",
+    targets: ["service", "swarm"],
+    parser: parse.oneOf("auto", "off"),
+    fallback: null,
+    level: secrets,
+  }),
+  renew: label({
+    key: "shoal.renew",
+    targets: ["secret", "config"],
+    parser: parse.oneOf("auto", "off"),
+    fallback: "off",
+    level: secrets,
+  }),
+  restartDelayMax: label({
+    key: "shoal.restart.delay_max",
+    targets: ["service"],
+    parser: parse.positiveDurationMs,
+    fallback: null,
+    level: secrets,
+  }),
+  schedule: label({
+    key: "shoal.schedule",
+    targets: ["service"],
+    parser: parse.text,
+    fallback: null,
+    level: secrets,
+  }),
+  scheduleMissed: label({
+    key: "shoal.schedule.missed",
+    targets: ["service"],
+    parser: parse.oneOf("run", "skip"),
+    fallback: "run",
+    level: secrets,
+  }),
+  scheduleOverlap: label({
+    key: "shoal.schedule.overlap",
+    targets: ["service"],
+    parser: parse.oneOf("skip", "replace"),
+    fallback: "skip",
+    level: secrets,
+  }),
+  scheduleTimeZone: label({
+    key: "shoal.schedule.timezone",
+    targets: ["service"],
+    parser: parse.text,
+    fallback: "UTC",
+    level: secrets,
+  }),
+  sticky: label({
+    key: "shoal.sticky",
+    targets: ["service"],
+    parser: parse.boolean,
+    fallback: false,
+    level: secrets,
+  }),
+};
+
+export const allLabels: readonly LabelDefinition[] = Object.values(shoalLabels);
+
+/** Returns the text of a label in any spelling. The spelling of the table takes precedence. */
+export function labelText({ spellings }: LabelDefinition, labels: Labels): string | undefined {
+  for (const key of spellings) {
+    if (labels[key] !== undefined) return labels[key];
+  }
+  return undefined;
+}
+
+/**
+ * Returns the value of a label, or its default. An invalid value counts as absent, because a
+ * release that did not know the label may have stored it.
+ */
+export function readLabel<T>(definition: LabelDefinition<T>, labels: Labels): T {
+  const text = labelText(definition, labels);
+  return (text === undefined ? undefined : definition.parser.parse(text)) ?? definition.fallback;
+}
+
+/** Returns the row that a key belongs to, or undefined if the key is unknown. */
+export function findLabel(key: string): LabelDefinition | undefined {
+  return allLabels.find(
+    ({ spellings, hasPortSuffix }) =>
+      spellings.includes(key) ||
+      (hasPortSuffix === true && spellings.some((spelling) => key.startsWith(`${spelling}.`))),
+  );
+}
+
+/** Throws ShoalError("invalid") for the first label of this target that has an invalid value. */
+export function validateLabelValues(target: LabelTarget, labels: Labels): void {
+  for (const [key, text] of Object.entries(labels)) {
+    const definition = key.startsWith("shoal.") ? findLabel(key) : undefined;
+    if (definition === undefined || !definition.targets.includes(target)) continue;
+    if (definition.parser.parse(text) !== undefined) continue;
+    throw invalidLabel(key, text, `expected ${definition.parser.expected}`);
+  }
+}
+
+export function invalidLabel(key: string, text: string, reason: string): ShoalError {
+  return failure("invalid", `invalid label ${key}=${text}: ${reason}`);
+}
+
+function label<T>(row: LabelRow<NoInfer<T>>): LabelDefinition<T> {
+  const [first = "", ...rest] = row.key.split(/[-_]/);
+  const variants = rest.reduce(
+    (starts, word) => starts.flatMap((start) => [`${start}-${word}`, `${start}_${word}`]),
+    [first],
+  );
+  return {
+    ...row,
+    spellings: [...new Set([row.key, ...variants])],
+  };
+}
