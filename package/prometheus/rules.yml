@@ -69,3 +69,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less than 10 % of its disk left"
           description: docker system prune removes what nothing uses.
+      - alert: DaemonStalls
+        expr: shoal_event_loop_delay_max_seconds > 0.5
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The event loop of shoald on {{ $labels.instance }} stalls for {{ $value | humanizeDuration }}"
+          description: Requests and heartbeats are delayed, and a leader can lose its role. Check the node's CPU load and free memory.

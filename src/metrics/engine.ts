@@ -19,6 +19,10 @@ export interface EngineFigures {
     readonly cpuSeconds: number;
     readonly memoryBytes: number;
     readonly startedAtMs: number;
+    /** Delays of the event loop, in seconds. */
+    readonly loopDelays: Histogram;
+    /** The longest delay of the last minute. */
+    readonly loopDelayMaxMs: number;
   };
 }
 
@@ -84,6 +88,14 @@ export function engineFamilies(figures: EngineFigures, recorder: Recorder): read
     ]),
     gauge("process_resident_memory_bytes", "Memory of shoald.", figures.process.memoryBytes),
     gauge("process_start_time_seconds", "Start of shoald.", figures.process.startedAtMs / 1000),
+    histograms("shoal_event_loop_delay_seconds", "Delay of the event loop of shoald.", [
+      ["", figures.process.loopDelays],
+    ]),
+    gauge(
+      "shoal_event_loop_delay_max_seconds",
+      "Longest delay of the event loop in the last minute.",
+      figures.process.loopDelayMaxMs / 1000,
+    ),
   ];
 }
 

@@ -1,10 +1,12 @@
 /** The figures of this node for Prometheus, when its settings ask for them. */
+
 import type { Backend } from "../api/backend.ts";
 import type { BuildBackend } from "../api/build-backend.ts";
 import type { OnAnswered } from "../api/server.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import { diskRoom, hostLoad } from "../io/host/load.ts";
+import { loopDelay } from "../io/host/loop-delay.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import { Semaphore } from "../lib/semaphore.ts";
@@ -35,6 +37,7 @@ export interface NodeMetricsOptions {
 
 export class NodeMetrics {
   readonly #recorder = new Recorder();
+  readonly #loopDelay = loopDelay();
   readonly #options: NodeMetricsOptions;
   #tasks = new TaskRecorder();
   #unwatch: () => void = () => {};
@@ -147,6 +150,8 @@ export class NodeMetrics {
             cpuSeconds: (user + system) / 1e6,
             memoryBytes: process.memoryUsage.rss(),
             startedAtMs: info.startedAtMs,
+            loopDelays: this.#loopDelay.histogram,
+            loopDelayMaxMs: this.#loopDelay.maxMs(),
           },
         },
         this.#recorder,
