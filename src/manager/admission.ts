@@ -1,14 +1,13 @@
 /** Takes nodes into the cluster, and renews their certificates. */
 
 import type { Clock } from "../lib/clock.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { nsPerMs } from "../model/defaults.ts";
 import { featureLevels } from "../model/feature-level.ts";
 import type { Node, NodeRole } from "../model/node.ts";
-import { updateRow } from "../store/actions.ts";
 import type { Store } from "../store/types.ts";
 import type { JoinReply, JoinRequest, RenewReply, RenewRequest } from "../wire/session.ts";
 import type { CertificateAuthority, Identity } from "./ca/authority.ts";
@@ -91,7 +90,7 @@ export async function admitNode(
 
 /** A new certificate with the role that the rows give the node now. */
 export async function renewCertificate(
-  { store, raft, clock, log, authority }: ManagerParts,
+  { store, raft, clock, authority }: ManagerParts,
   request: RenewRequest,
   peer: Identity,
 ): Promise<RenewReply> {
@@ -115,12 +114,6 @@ export async function renewCertificate(
     clock,
   );
   const raftId = node.manager?.raftId ?? null;
-  if (node.role !== role) {
-    await commit(raft, [updateRow("nodes", node, { role })], node.id).catch((error: unknown) => {
-      // Another write came first; the certificate is good, and the next renewal writes the role.
-      log.info({ nodeId: node.id, error: messageOf(error) }, "role not written at renewal");
-    });
-  }
   return { certificatePem, role, raftId };
 }
 

@@ -1,6 +1,6 @@
-/** Controller of roles: gives a promoted node its Raft id, and takes a demoted one's record away once Raft let it go. */
+/** Controller of roles: keeps a node's role equal to its spec, gives a promoted node its Raft id, and removes a demoted node's manager record once Raft has removed it. */
 
-import type { Node } from "../model/node.ts";
+import { type Node, withoutManager } from "../model/node.ts";
 import type { PeerId } from "../raft/types.ts";
 import { updateRow } from "../store/actions.ts";
 import { type Controller, type Decision, noChange } from "./controller.ts";
@@ -18,11 +18,13 @@ export function createRolesController(members: () => ReadonlySet<PeerId>): Contr
     reconcile(key, view, now, random): Decision {
       const node = view.table("nodes").get(key);
       if (node === undefined) return noChange;
+      // Earlier releases wrote the role of the certificate that opened the node's session.
+      if (node.role !== node.spec.role) return update(node, { role: node.spec.role });
       if (node.spec.role === "manager" && node.manager === null && node.clusterAddress !== "") {
-        return putManager(node, { raftId: random.id(), address: node.clusterAddress });
+        return update(node, { manager: { raftId: random.id(), address: node.clusterAddress } });
       }
       if (node.spec.role === "worker" && node.manager !== null) {
-        if (!members().has(node.manager.raftId)) return putManager(node, null);
+        if (!members().has(node.manager.raftId)) return update(node, withoutManager(node));
         return { groups: [], requeueAt: (now + requeueMs) as typeof now };
       }
       if (
@@ -30,7 +32,7 @@ export function createRolesController(members: () => ReadonlySet<PeerId>): Contr
         node.clusterAddress !== "" &&
         node.manager.address !== node.clusterAddress
       ) {
-        return putManager(node, { ...node.manager, address: node.clusterAddress });
+        return update(node, { manager: { ...node.manager, address: node.clusterAddress } });
       }
       return noChange;
     },
@@ -40,6 +42,6 @@ export function createRolesController(members: () => ReadonlySet<PeerId>): Contr
 /** How soon to look whether Raft let a demoted manager go. */
 const requeueMs = 200;
 
-function putManager(node: Node, manager: Node["manager"]): Decision {
-  return { groups: [[updateRow("nodes", node, { manager })]], requeueAt: null };
+function update(node: Node, changed: Partial<Omit<Node, "id" | "meta">>): Decision {
+  return { groups: [[updateRow("nodes", node, changed)]], requeueAt: null };
 }

@@ -64,12 +64,20 @@ export interface Node extends Stored {
   readonly address: string;
   /** `host:port` where this node listens for managers. */
   readonly clusterAddress: string;
-  /** Role in its certificate; follows spec.role. */
+  /** The role that placement constraints see. It equals spec.role, except in rows that an earlier release wrote. */
   readonly role: NodeRole;
   /** While it is, or becomes, or stops being, a manager. */
   readonly manager: ManagerRecord | null;
+  /** SHA-256 of the public key that the node had when it last stopped being a manager. Absent: unknown, or never demoted. */
+  readonly demotedKey?: string;
   /** Version of the row when its spec was last changed: who read a later one knows the spec. */
   readonly changedVersion: number;
   /** Its own address on the ingress network, from which it asks tasks for clients outside; null until it has one. */
   readonly ingressAddress: string | null;
+}
+
+/** The fields of a node's row that change when it stops being a manager. */
+export function withoutManager(node: Node): Pick<Node, "role" | "manager" | "demotedKey"> {
+  const demotedKey = node.description?.certificate?.key;
+  return { role: "worker", manager: null, ...(demotedKey !== undefined && { demotedKey }) };
 }

@@ -3,6 +3,8 @@ import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { channelOf } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";
 import type { Manager } from "../manager/manager.ts";
+import { rightsOf } from "../manager/node-rights.ts";
+import type { NodeRightsReply } from "../wire/node-rights.ts";
 import type { JoinRequest, RenewRequest, ToAgent, ToManager } from "../wire/session.ts";
 import type { ImageNameServer } from "./image-names.ts";
 import type { OpenedManager } from "./open-manager.ts";
@@ -18,7 +20,7 @@ export function clusterHandlers(parts: {
   readonly imageNames: ImageNameServer;
   readonly engine: ClusterHandlers["engine"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
-}): ClusterHandlers {
+}): Omit<ClusterHandlers, "access"> {
   function managerHere(): Manager {
     const manager = parts.parts()?.manager;
     if (manager === undefined)
@@ -62,13 +64,10 @@ export function clusterHandlers(parts: {
     },
     engine: parts.engine,
     networkCheck: parts.networkCheck,
-    isRemoved(nodeId: string) {
-      const manager = parts.parts()?.manager;
-      if (manager === undefined) return false;
-      for (const cluster of manager.store.view().table("clusters").all()) {
-        if (cluster.removedNodes.includes(nodeId)) return true;
-      }
-      return false;
+    async nodeRights(nodeId: string): Promise<NodeRightsReply> {
+      const { raft, store } = managerHere();
+      await raft.linearize();
+      return { rights: rightsOf(store.view(), nodeId) };
     },
   };
 }

@@ -1,5 +1,11 @@
 /** This node's membership of one swarm: its state and certificate, and the listener, manager and agent that go with them. */
-import { openSession, openSocket, requestRenewal } from "../io/cluster/client.ts";
+import { isDeepStrictEqual } from "node:util";
+import {
+  openSession,
+  openSocket,
+  requestNodeRights,
+  requestRenewal,
+} from "../io/cluster/client.ts";
 import {
   type ClusterHandlers,
   type ClusterListener,
@@ -7,7 +13,7 @@ import {
   type TlsIdentity,
 } from "../io/cluster/listener.ts";
 import { assert, present } from "../lib/assert.ts";
-import { after, type Clock } from "../lib/clock.ts";
+import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
@@ -23,6 +29,7 @@ import { keepManagerLock } from "./manager-lock.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { type OpenedManager, openManager } from "./open-manager.ts";
 import { ownAddresses } from "./own-addresses.ts";
+import { SwarmAccess } from "./swarm-access.ts";
 import type { SwarmFiles, SwarmState } from "./swarm-state.ts";
 import { untilReady } from "./until-ready.ts";
 
@@ -37,7 +44,7 @@ export interface MembershipOptions {
   readonly describe: (dataPathAddress: string) => Promise<NodeDescription>;
   /** Reads the worker's database and does nothing yet. Throws naming it when it is damaged. */
   readonly openAgent: (options: AgentOptions) => Promise<AgentHandle>;
-  readonly handlers: ClusterHandlers;
+  readonly handlers: Omit<ClusterHandlers, "access">;
   /** Changes of the node's place run one at a time. */
   readonly changes: SerialQueue;
   /** Saves of the state: each changes other fields, and none may undo the one before. */
@@ -56,6 +63,7 @@ export class SwarmMembership {
   readonly #options: MembershipOptions;
   #state: SwarmState;
   readonly #certificate: NodeCertificate;
+  readonly #access: SwarmAccess;
   #listener: ClusterListener | null = null;
   #opened: OpenedManager | null = null;
   #agent: AgentHandle | null = null;
@@ -70,6 +78,11 @@ export class SwarmMembership {
   constructor(state: SwarmState, identity: TlsIdentity | null, options: MembershipOptions) {
     this.#state = state;
     this.#options = options;
+    this.#access = new SwarmAccess({
+      clock: monotonic(options.clock),
+      summary: state.rights,
+      ask: (nodeId) => this.askManagers((address, own) => requestNodeRights(address, own, nodeId)),
+    });
     this.#certificate = new NodeCertificate(identity, {
       ...options,
       managers: () => {
@@ -211,7 +224,7 @@ export class SwarmMembership {
       listenPort,
       this.identity,
       clusterId,
-      handlers,
+      { ...handlers, access: this.#access },
       log,
     );
   }
@@ -249,6 +262,7 @@ export class SwarmMembership {
     const { manager } = opened;
     this.#options.onManager(manager);
     manager.start();
+    this.#access.setManager(manager);
     const { clock, log, files } = this.#options;
     this.#releaseLock = keepManagerLock({
       ...{ keyFile: files.keyFile, opened, clock, log },
@@ -261,6 +275,7 @@ export class SwarmMembership {
     const opened = this.#opened;
     if (opened === null) return;
     this.#opened = null;
+    this.#access.setManager(null);
     this.#options.onManager(null);
     await this.#releaseLock();
     await opened.stop();
@@ -302,6 +317,8 @@ export class SwarmMembership {
       slowdown: this.#options.slowdown,
       connect: (address, slowdown) => this.#connect(address, slowdown),
       onMembership: (message) => {
+        // Rights change at once, although the queue may be waiting for a certificate renewal.
+        this.#access.setSummary(message.rights);
         changes
           .run(() => this.#follow(message))
           .catch((error: unknown) =>
@@ -366,7 +383,10 @@ export class SwarmMembership {
     const { files, log, isCurrent } = this.#options;
     if (!isCurrent(this)) return;
     const managers = message.managers.length > 0 ? message.managers : this.#state.managers;
-    if (managers.join() !== this.#state.managers.join()) await this.#remember({ managers });
+    const { rights } = message;
+    if (!isDeepStrictEqual([managers, rights], [this.#state.managers, this.#state.rights])) {
+      await this.#remember({ managers, rights });
+    }
     if (message.root !== undefined) await this.#certificate.follow(message.root);
     const { role, raftId } = message;
     if (role !== this.#state.role || raftId !== this.#state.raftId) {
@@ -377,6 +397,8 @@ export class SwarmMembership {
       await files.removeOtherLogs(raftId);
       // A worker has no state of the cluster to lock, and starts without anybody.
       if (role === "worker") await files.keyFile.lockWith(null);
+      // The node missed its demotion. Managers that know only of the demotion refuse the key that it had then.
+      else if (this.#isCertified()) this.#certificate.renewSoon();
     }
     await this.#settleRole();
   }

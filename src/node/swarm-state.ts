@@ -12,6 +12,7 @@ import { removeIfEmpty } from "../io/files/remove-tree.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import type { NodeRole } from "../model/node.ts";
+import type { RightsSummary } from "../wire/node-rights.ts";
 import type { AskedAddresses } from "./own-addresses.ts";
 
 export interface SwarmState {
@@ -33,6 +34,8 @@ export interface SwarmState {
   readonly dataPathPort: number;
   /** Absent in the state of earlier releases: the addresses stay as they are. */
   readonly asked?: AskedAddresses;
+  /** The managers and the removed nodes, as last heard. Absent under a leader of an earlier release. */
+  readonly rights?: RightsSummary | undefined;
 }
 export interface SwarmFiles {
   /** The identity is null while the key file is locked. */

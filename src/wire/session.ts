@@ -6,6 +6,7 @@ import type { PublishedPort } from "../model/port.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/task.ts";
+import type { RightsSummary } from "./node-rights.ts";
 
 export const sessionVersion = 1;
 
@@ -63,6 +64,8 @@ export type ToAgent =
       readonly dataPathPort: number;
       /** Absent from managers of earlier releases. */
       readonly root?: TrustedRoot;
+      /** Absent from managers of earlier releases. */
+      readonly rights?: RightsSummary;
       /** For a node that has an encrypted network; it keeps them in memory alone. Absent: it has none, or there are none yet. */
       readonly networkSecrets?: NetworkSecrets;
     }
@@ -200,6 +203,8 @@ export const clusterPaths = {
   networkCheck: "/shoal/v1/network-check",
   /** POST AttachmentRequest with any node's certificate, for containers that users made on it. */
   attachments: "/shoal/v1/attachments",
+  /** GET ?node=ID with any node's certificate, on a manager: NodeRightsReply. Earlier releases answer 404. */
+  nodeRights: "/shoal/v1/node-rights",
 } as const;
 /** Other nodes to which a node is to try its ways. */
 export interface NetworkCheckRequest {

@@ -15,6 +15,7 @@ import { type ErrorCode, failure, messageOf } from "../../lib/errors.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { connectTimeoutMs, messageBytesMax, requestTimeoutMs } from "../../wire/limits.ts";
+import type { NodeRights, NodeRightsReply } from "../../wire/node-rights.ts";
 import {
   type AttachmentRequest,
   clusterPaths,
@@ -119,6 +120,23 @@ export async function requestAttachment(
     method: "POST",
   };
   return await ask(options, request, doing);
+}
+
+/** Asks the manager at `address` for the rights of another node. Every failure is "unavailable", so that the next manager is asked. */
+export async function requestNodeRights(
+  address: string,
+  identity: TlsIdentity,
+  nodeId: string,
+): Promise<NodeRights> {
+  const { host, port } = splitAddress(address);
+  const path = `${clusterPaths.nodeRights}?${new URLSearchParams({ node: nodeId })}`;
+  const options = { ...clientOptions(identity, "manager"), host, port, path, method: "GET" };
+  try {
+    const reply = await ask(options, null, `asking ${address} for the rights of node ${nodeId}`);
+    return (reply as NodeRightsReply).rights;
+  } catch (error) {
+    throw failure("unavailable", messageOf(error), error);
+  }
 }
 
 /** Has the node at `address` try its ways to others. */

@@ -1,6 +1,7 @@
 /** Goal: who may ask for what on the cluster's port. How: a real listener on loopback, real certificates of each role, of nobody, and of another cluster. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { NodeRole } from "../../model/node.ts";
 import { pingIntervalMs } from "../../wire/limits.ts";
@@ -87,7 +88,13 @@ beforeAll(async () => {
       isKeyOf: () => false,
       networkCheck: async () => ({}),
       engine: () => {},
-      isRemoved: (nodeId) => nodeId === "removed",
+      nodeRights: async () => ({}),
+      access: {
+        async check({ nodeId }) {
+          if (nodeId === "removed") throw failure("forbidden", "was removed from the cluster");
+        },
+        onChange: () => () => {},
+      },
     },
     silentLog,
   );

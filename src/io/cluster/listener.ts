@@ -1,6 +1,6 @@
 /**
  * The port that nodes know each other by (2377): HTTPS and websockets, mutual TLS.
- * The certificate alone identifies a client; one table here says what each role may request.
+ * The certificate identifies a client. One table here says what each path needs, and `PeerAccess` says who has it now.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -18,9 +18,14 @@ import {
   raftFrameBytesMax,
 } from "../../wire/limits.ts";
 import { clusterPaths } from "../../wire/session.ts";
+import { ConnectionLimit, listenerCaps } from "../host/connection-limit.ts";
 import { keyDigest } from "./authority-keys.ts";
 import { identityFrom } from "./certificates.ts";
 import { drained } from "./drained.ts";
+import { type Need, OpenGrants, type PeerAccess } from "./open-grants.ts";
+
+/** A connection without an authorized request in progress is closed after this time, in milliseconds. */
+const unauthorizedMsMax = 60_000;
 
 /** The node's own certificate and key, and the CA that it trusts. */
 export interface TlsIdentity {
@@ -52,8 +57,9 @@ export interface ClusterHandlers {
     address: string,
     response: ServerResponse,
   ): Promise<void>;
-  /** Certificates of these nodes are refused, whatever they say. */
-  isRemoved(nodeId: string): boolean;
+  /** Answers a worker that asks for the current rights of another node. */
+  nodeRights(nodeId: string): Promise<unknown>;
+  readonly access: PeerAccess;
   /** True when the node was last heard of with this key (SHA-256 of the public one). */
   isKeyOf(nodeId: string, key: string): boolean;
 }
@@ -65,18 +71,19 @@ export interface ClusterListener {
   close(): Promise<void>;
 }
 
-/** Access by certificate: none, any node's, or a manager's. */
-const needs: Readonly<Record<string, "nothing" | "node" | "manager">> = {
+/** What each path requires of the client. */
+const needs: Readonly<Record<string, Need | "nothing">> = {
   [clusterPaths.ca]: "nothing",
   [clusterPaths.join]: "nothing",
   [clusterPaths.renew]: "node",
   [clusterPaths.attachments]: "node",
   [clusterPaths.networkCheck]: "manager",
   [clusterPaths.session]: "node",
-  [clusterPaths.raft]: "manager",
+  [clusterPaths.raft]: "raft",
   [clusterPaths.logs]: "manager",
   [clusterPaths.engine]: "manager",
-  [clusterPaths.blobs]: "node",
+  [clusterPaths.blobs]: "member",
+  [clusterPaths.nodeRights]: "node",
 };
 
 const upgradedPaths: readonly string[] = [
@@ -107,6 +114,8 @@ class MutualTlsListener implements ClusterListener {
   readonly #handlers: ClusterHandlers;
   readonly #log: Log;
   readonly #server: Server;
+  readonly #limit: ConnectionLimit;
+  readonly #grants: OpenGrants;
   readonly #sessions = webSocketServer(messageBytesMax);
   readonly #managers = webSocketServer(raftFrameBytesMax);
   /** Connections that speak another protocol than HTTP, or are being refused. */
@@ -126,6 +135,9 @@ class MutualTlsListener implements ClusterListener {
     // authorize() looks at the certificate: some paths need none.
     const access = { requestCert: true, rejectUnauthorized: false };
     this.#server = createServer({ ...tlsOptions(identity), ...access });
+    this.#limit = new ConnectionLimit(listenerCaps.cluster, log, { idleMs: unauthorizedMsMax });
+    this.#limit.guard(this.#server, false);
+    this.#grants = new OpenGrants(handlers.access, log);
   }
 
   async listen(host: string, port: number): Promise<void> {
@@ -136,9 +148,12 @@ class MutualTlsListener implements ClusterListener {
         response.destroy();
       });
     });
-    this.#server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) =>
-      this.#upgrade(request, socket, head),
-    );
+    this.#server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
+      this.#upgrade(request, socket, head).catch((error: unknown) => {
+        log.debug({ error: messageOf(error) }, "upgrading a connection failed");
+        socket.destroy();
+      });
+    });
     this.#server.on("tlsClientError", (error) =>
       log.debug({ error: error.message }, "TLS handshake failed"),
     );
@@ -151,6 +166,7 @@ class MutualTlsListener implements ClusterListener {
   }
 
   async close(): Promise<void> {
+    this.#grants.close();
     for (const { clients } of [this.#sessions, this.#managers]) {
       for (const client of clients) client.terminate();
     }
@@ -158,11 +174,19 @@ class MutualTlsListener implements ClusterListener {
     await new Promise<void>((resolve) => {
       this.#server.close(() => resolve());
       this.#server.closeAllConnections();
+      this.#limit.closeIdle();
     });
   }
 
-  /** The asker's identity as far as the path needs one. Throws what to answer. */
-  #authorize(request: IncomingMessage, path: string): Identity | null {
+  /**
+   * Returns the client's identity, or null if the path needs none, and rejects with the refusal to send.
+   * Until `exchange` closes, the connection is not idle, and it is closed if the client loses its rights.
+   */
+  async #authorize(
+    request: IncomingMessage,
+    path: string,
+    exchange: ServerResponse | Duplex,
+  ): Promise<Identity | null> {
     const need = needs[path];
     if (need === undefined) throw failure("not-found", `no such path: ${path}`);
     if (need === "nothing") return null;
@@ -179,15 +203,23 @@ class MutualTlsListener implements ClusterListener {
     if (clusterId !== this.#clusterId) {
       throw failure("unauthorized", `${path}: the certificate of ${nodeId} is of another cluster`);
     }
-    if (this.#handlers.isRemoved(nodeId)) {
-      throw failure("forbidden", `node ${nodeId} was removed from the cluster`);
-    }
-    if (need === "manager" && role !== "manager") {
+    if ((need === "manager" || need === "raft") && role !== "manager") {
       throw failure(
         "forbidden",
         `${path}: node ${nodeId} is a ${role}; this needs a manager's certificate`,
       );
     }
+    const key = () => {
+      const certificate = socket.getPeerX509Certificate();
+      return certificate === undefined ? "" : keyDigest(certificate);
+    };
+    const release = await this.#grants.grant({ ...peer, key }, need, socket);
+    if (socket.destroyed) {
+      release();
+      throw failure("unavailable", `${path}: the connection of node ${nodeId} is closed`);
+    }
+    exchange.once("close", release);
+    exchange.once("close", this.#limit.use(socket));
     return peer;
   }
 
@@ -224,7 +256,7 @@ class MutualTlsListener implements ClusterListener {
     const { pathname: path, searchParams: query } = url;
     const handlers = this.#handlers;
     const isBlob = path.startsWith(`${clusterPaths.blobs}/`);
-    const peer = this.#authorize(request, isBlob ? clusterPaths.blobs : path);
+    const peer = await this.#authorize(request, isBlob ? clusterPaths.blobs : path, response);
     const address = plainAddress(request.socket.remoteAddress);
     if (isBlob) {
       const digest = path.slice(clusterPaths.blobs.length + 1);
@@ -232,7 +264,12 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.ca) return reply(response, 200, handlers.ca());
     if (path === clusterPaths.join) {
-      return reply(response, 200, await handlers.join(await readBody(request), address));
+      const body = await readBody(request);
+      const joined = handlers.join(body, address).finally(this.#limit.use(request.socket));
+      return reply(response, 200, await joined);
+    }
+    if (path === clusterPaths.nodeRights) {
+      return reply(response, 200, await handlers.nodeRights(query.get("node") ?? ""));
     }
     if (path === clusterPaths.renew && peer !== null) {
       return reply(response, 200, await handlers.renew(await readBody(request), peer));
@@ -266,13 +303,14 @@ class MutualTlsListener implements ClusterListener {
     response.end();
   }
 
-  #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
+  async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+    socket.on("error", (error) => this.#log.debug({ error: error.message }, "upgraded connection"));
     const path = new URL(request.url ?? "/", "https://cluster").pathname;
     this.#upgraded.add(socket);
     socket.once("close", () => this.#upgraded.delete(socket));
     let peer: Identity;
     try {
-      const known = this.#authorize(request, path);
+      const known = await this.#authorize(request, path, socket);
       if (known === null || !upgradedPaths.includes(path)) {
         throw failure("not-found", `${path} is no websocket`);
       }
@@ -282,7 +320,6 @@ class MutualTlsListener implements ClusterListener {
       return;
     }
     if (path === clusterPaths.engine) {
-      socket.on("error", (error) => this.#log.debug({ error: error.message }, "engine connection"));
       // The end of what goes into a program is not the end of what it says.
       socket.allowHalfOpen = true;
       if (head.byteLength > 0) socket.unshift(head);

@@ -95,7 +95,8 @@ async function listen(store: PeerStore): Promise<string> {
     isKeyOf: () => false,
     networkCheck: async () => ({}),
     engine: () => {},
-    isRemoved: () => false,
+    nodeRights: async () => ({}),
+    access: { check: async () => {}, onChange: () => () => {} },
   };
   listeners.push(await listenForCluster("127.0.0.1", port, identity, "c", handlers, silentLog));
   return `127.0.0.1:${port}`;

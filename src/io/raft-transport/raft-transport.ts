@@ -208,9 +208,10 @@ class WebSocketTransport implements RaftTransport {
     this.#dialPeer(id, peer);
   }
 
-  /** The peer left the cluster: an open connection may still carry its last messages, for a while. */
+  /** The peer left the cluster. An open connection may carry its last messages for a while, unless its node is known to be demoted. */
   #removeAddress(id: PeerId, peer: Peer): void {
     peer.address = null;
+    if (peer.link !== null && this.#objection(peer.link.socket, id) !== null) peer.link.terminate();
     peer.farewell = setTimeout(() => {
       peer.farewell = null;
       peer.link?.terminate();

@@ -176,7 +176,8 @@ async function open(
       isKeyOf: () => false,
       networkCheck: async () => ({}),
       engine: () => {},
-      isRemoved: () => false,
+      nodeRights: async () => ({}),
+      access: { check: async () => {}, onChange: () => () => {} },
     },
     silentLog,
   );

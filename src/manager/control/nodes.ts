@@ -48,7 +48,10 @@ export function updateNode(
     }
   }
   const changedVersion = node.meta.version;
-  return { node, group: [updateRow("nodes", node, { spec, changedVersion }), ...checks] };
+  return {
+    node,
+    group: [updateRow("nodes", node, { spec, role: spec.role, changedVersion }), ...checks],
+  };
 }
 
 /** After `leaving` is gone, those that answer are still a majority. Only the leader hears the others; elsewhere their nodes' states tell. */

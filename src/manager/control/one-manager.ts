@@ -1,5 +1,5 @@
 /** A cluster that goes on with one manager, because the others are lost: pure, from the rows that this one has. */
-import type { Node } from "../../model/node.ts";
+import { type Node, withoutManager } from "../../model/node.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { nodeRow, theCluster } from "./swarm.ts";
@@ -31,7 +31,7 @@ export function withOneManager(view: View, only: OnlyManager): ActionGroup {
     ...otherManagers(view, only.nodeId).map((node) =>
       updateRow("nodes", node, {
         spec: { ...node.spec, role: "worker" },
-        manager: null,
+        ...withoutManager(node),
         changedVersion: node.meta.version,
       }),
     ),

@@ -320,7 +320,6 @@ class LeaderDispatcher implements Dispatcher {
         stateMessage: "",
         // An agent of an earlier release does not tell them.
         description: { ...{ genericResources: [] }, ...description },
-        role: session.peer.role,
       });
     };
     this.#writer.write(`node/${session.nodeId}`, write, () => {
@@ -507,7 +506,7 @@ class LeaderDispatcher implements Dispatcher {
   ): void {
     const node = view.table("nodes").get(session.nodeId);
     if (node === undefined) return;
-    const message = membershipOf(session, node, managers, cluster);
+    const message = membershipOf(session, node, managers, cluster, view);
     const text = JSON.stringify(message);
     if (text === session.membership) return;
     session.membership = text;

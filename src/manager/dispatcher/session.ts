@@ -8,6 +8,7 @@ import type { Node, NodeLoad, NodeRole } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
 import type { Channel } from "../../wire/channel.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
+import { rightsSummaryOf } from "../node-rights.ts";
 import type { MutableAssignments, Stale } from "./assignments.ts";
 import {
   heartbeatMsMax,
@@ -123,6 +124,7 @@ export function membershipOf(
   node: Node,
   managers: readonly string[],
   cluster: Cluster | null,
+  view: View,
 ): Extract<ToAgent, { readonly kind: "membership" }> {
   const own = addressOf(listening, peer.address, node).clusterAddress;
   // A node is a manager from the time it has its Raft id until Raft has let it go; its certificate follows that.
@@ -133,6 +135,7 @@ export function membershipOf(
     role: node.manager === null ? "worker" : "manager",
     raftId: node.manager?.raftId ?? null,
     dataPathPort: cluster?.dataPathPort ?? 0,
+    rights: rightsSummaryOf(view),
     ...rootOf(cluster),
     ...([...have.networks.values()].some(isEncrypted) && secretsOf(cluster)),
   };

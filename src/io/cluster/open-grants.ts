@@ -1,0 +1,82 @@
+/** Authorizes requests on the cluster port, and closes their connections when the peer loses its rights. */
+import type { Duplex } from "node:stream";
+import { ShoalError } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { Identity } from "../../manager/ca/authority.ts";
+
+/**
+ * What a path requires of a node with a valid certificate.
+ * - `node`: it is not known to be removed. The manager that handles the request checks the node's row itself.
+ * - `member`: it is in the swarm.
+ * - `manager`: it is a manager.
+ * - `raft`: it is a manager, or may have become one while this manager was away.
+ */
+export type Need = "node" | "member" | "manager" | "raft";
+
+export interface Peer extends Identity {
+  /** Returns the SHA-256 of the certificate's public key. */
+  readonly key: () => string;
+}
+
+export interface PeerAccess {
+  /** Rejects with ShoalError("forbidden") when the peer lacks the right, and with "unavailable" when that cannot be determined now. */
+  check(peer: Peer, need: Need): Promise<void>;
+  /** Reports changes of rights, with the ids of the nodes that stopped being managers. Returns a function that unsubscribes. */
+  onChange(observe: (demoted: ReadonlySet<string>) => void): () => void;
+}
+
+interface Grant {
+  readonly peer: Peer;
+  readonly need: Need;
+  readonly socket: Duplex;
+}
+
+export class OpenGrants {
+  readonly #access: PeerAccess;
+  readonly #log: Log;
+  readonly #grants = new Set<Grant>();
+  readonly close: () => void;
+
+  constructor(access: PeerAccess, log: Log) {
+    this.#access = access;
+    this.#log = log;
+    this.close = access.onChange((demoted) => this.#review(demoted));
+  }
+
+  /** Checks the peer's right now and after every change of rights, until the returned function is called. */
+  async grant(peer: Peer, need: Need, socket: Duplex): Promise<() => void> {
+    const grant = { peer, need, socket };
+    // The dispatcher closes the session of a removed node itself, after it has told the node why.
+    // Other grants are recorded before the check, so that a change during the check is not missed.
+    if (need !== "node") this.#grants.add(grant);
+    try {
+      await this.#access.check(peer, need);
+    } catch (error) {
+      this.#grants.delete(grant);
+      throw error;
+    }
+    return () => this.#grants.delete(grant);
+  }
+
+  #review(demoted: ReadonlySet<string>): void {
+    for (const grant of this.#grants) {
+      const { peer, need } = grant;
+      if (need !== "member" && demoted.has(peer.nodeId)) {
+        this.#revoke(grant, `node ${peer.nodeId} is no longer a manager`);
+        continue;
+      }
+      this.#access.check(peer, need).catch((error: unknown) => {
+        if (error instanceof ShoalError && error.code === "forbidden") {
+          this.#revoke(grant, error.message);
+        }
+      });
+    }
+  }
+
+  #revoke(grant: Grant, reason: string): void {
+    if (!this.#grants.delete(grant)) return;
+    const { nodeId } = grant.peer;
+    this.#log.info({ nodeId, reason }, "closed a connection of a node that lost its rights");
+    grant.socket.destroy();
+  }
+}

@@ -1,0 +1,250 @@
+/**
+ * Caps the connections of a listener at a share of the process's open-file limit, so that one listener cannot exhaust
+ * the file descriptors of the others. At the cap an idle connection is closed to make room for a new one.
+ */
+import { readFileSync } from "node:fs";
+import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
+import type { Server, Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { Server as TlsServer } from "node:tls";
+import type { Log } from "../../lib/log.ts";
+
+export type ListenerKind = "cluster" | "unixApi" | "tcpApi" | "registry" | "dashboard" | "metrics";
+
+export interface ListenerCap {
+  readonly name: string;
+  /** Fraction of the open-file limit. */
+  readonly share: number;
+  /** Upper bound, whatever the open-file limit is. */
+  readonly max: number;
+}
+
+/** The shares add up to three quarters. The rest is for files and outgoing connections. */
+export const listenerCaps: Readonly<Record<ListenerKind, ListenerCap>> = {
+  cluster: { name: "the cluster port", share: 0.4, max: 20_000 },
+  unixApi: { name: "the API socket", share: 0.15, max: 8_192 },
+  tcpApi: { name: "the TCP API", share: 0.08, max: 4_096 },
+  registry: { name: "the registry", share: 0.06, max: 4_096 },
+  dashboard: { name: "the dashboard", share: 0.04, max: 1_024 },
+  metrics: { name: "the metrics endpoint", share: 0.02, max: 256 },
+};
+
+/** A connection without a request in progress is closed after this time, in milliseconds. */
+const idleMsDefault = 120_000;
+/** An address with more idle connections than this loses one of them before any other address does. */
+const crowdedAbove = 8;
+/** Refused connections that stay open at once so that their clients can read the refusal, and for how long. */
+const lingeringMax = 8;
+const lingerMs = 1_000;
+const logEveryMs = 60_000;
+/** `prlimit` can change the open-file limit of a running process, so it is read again after this time. */
+const fileLimitValidMs = 1_000;
+
+interface Connection {
+  readonly key: string | Duplex;
+  readonly socket: Socket;
+  readonly address: string;
+  readonly isPlainHttp: boolean;
+  /** Requests and streams in progress. */
+  uses: number;
+  idleTimer?: NodeJS.Timeout;
+}
+
+export interface ConnectionLimitOptions {
+  readonly idleMs?: number;
+  readonly openFilesMax?: () => number;
+}
+
+export class ConnectionLimit {
+  readonly #cap: ListenerCap;
+  readonly #log: Log;
+  readonly #idleMs: number;
+  readonly #openFilesMax: () => number;
+  readonly #connections = new Map<string | Duplex, Connection>();
+  /** Idle connections, oldest first: all of them, and those of each address. */
+  readonly #idle = new Set<Connection>();
+  readonly #idleByAddress = new Map<string, Set<Connection>>();
+  readonly #crowded = new Set<string>();
+  #lingering = 0;
+  #loggedAt = Number.NEGATIVE_INFINITY;
+  #unlogged = 0;
+
+  constructor(cap: ListenerCap, log: Log, options: ConnectionLimitOptions = {}) {
+    this.#cap = cap;
+    this.#log = log;
+    this.#idleMs = options.idleMs ?? idleMsDefault;
+    this.#openFilesMax = options.openFilesMax ?? openFilesMax;
+  }
+
+  /** Limits an HTTP or HTTPS server. Call it after the server's `upgrade` handler, if any, is installed. */
+  guardHttp(server: HttpServer): void {
+    this.guard(server, !(server instanceof TlsServer));
+    this.countRequests(server);
+  }
+
+  /** Counts the server's connections. Each is idle, and so can be closed, except during use(). */
+  guard(server: Server, isPlainHttp: boolean): void {
+    const handlers = server.listeners("connection");
+    server.removeAllListeners("connection");
+    server.on("connection", (socket: Socket) => {
+      if (!this.#admit(socket, isPlainHttp)) return;
+      for (const handler of handlers) handler.call(server, socket);
+    });
+  }
+
+  /** Marks connections as in use during each request and after an upgrade. */
+  countRequests(server: HttpServer): void {
+    server.prependListener("request", (request: IncomingMessage, response: ServerResponse) => {
+      response.once("close", this.use(request.socket));
+    });
+    if (server.listenerCount("upgrade") === 0) return;
+    server.prependListener("upgrade", (request: IncomingMessage) => this.use(request.socket));
+  }
+
+  /** Keeps the connection open until the returned function is called. `socket` may be the TLS socket on top of it. */
+  use(socket: Socket): () => void {
+    const key = keyOf(socket);
+    const connection = this.#connections.get(key);
+    if (connection === undefined) return () => {};
+    connection.uses += 1;
+    this.#clearIdle(connection);
+    return () => {
+      connection.uses -= 1;
+      if (connection.uses === 0 && this.#connections.get(key) === connection) {
+        this.#setIdle(connection);
+      }
+    };
+  }
+
+  /** Closes the idle connections, including those that have not finished a TLS handshake. */
+  closeIdle(): void {
+    for (const { socket } of this.#idle) socket.destroy();
+  }
+
+  #admit(socket: Socket, isPlainHttp: boolean): boolean {
+    const { share, max } = this.#cap;
+    const limit = Math.max(1, Math.min(max, Math.floor(this.#openFilesMax() * share)));
+    const address = socket.remoteAddress ?? "";
+    while (this.#connections.size >= limit) {
+      this.#logLimit(limit, address);
+      const evicted = this.#nextToEvict(address);
+      if (evicted === undefined) {
+        this.#refuse(socket, isPlainHttp, limit);
+        return false;
+      }
+      this.#evict(evicted, limit);
+    }
+    const key = keyOf(socket);
+    const connection: Connection = { key, socket, address, isPlainHttp, uses: 0 };
+    // The client can reuse its port before the previous connection has reported its end.
+    const previous = this.#connections.get(key);
+    if (previous !== undefined) this.#forget(previous);
+    this.#connections.set(key, connection);
+    this.#setIdle(connection);
+    socket.once("close", () => this.#forget(connection));
+    return true;
+  }
+
+  /** A flood from a few addresses displaces its own connections, not the handshakes of other clients. */
+  #nextToEvict(newcomer: string): Connection | undefined {
+    const address = this.#crowded.has(newcomer) ? newcomer : first(this.#crowded);
+    return first(address === undefined ? this.#idle : (this.#idleByAddress.get(address) ?? []));
+  }
+
+  #evict(connection: Connection, limit: number): void {
+    const { socket, isPlainHttp } = connection;
+    this.#forget(connection);
+    // A client that was answered before would take the refusal for the response to its next request.
+    if (isPlainHttp && socket.bytesWritten === 0) socket.write(this.#refusal(limit));
+    socket.destroy();
+  }
+
+  #refuse(socket: Socket, isPlainHttp: boolean, limit: number): void {
+    socket.on("error", () => socket.destroy());
+    if (isPlainHttp) socket.end(this.#refusal(limit));
+    if (!isPlainHttp || this.#lingering >= lingeringMax) {
+      socket.destroy();
+      return;
+    }
+    this.#lingering += 1;
+    const timer = setTimeout(() => socket.destroy(), lingerMs).unref();
+    socket.resume().once("close", () => {
+      clearTimeout(timer);
+      this.#lingering -= 1;
+    });
+  }
+
+  #refusal(limit: number): string {
+    const message = `too many connections: ${this.#cap.name} has reached its limit of ${limit} connections; close unused connections and try again`;
+    const body = `${JSON.stringify({ message })}\n`;
+    return `HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\nRetry-After: 1\r\nConnection: close\r\n\r\n${body}`;
+  }
+
+  #logLimit(limit: number, address: string): void {
+    this.#unlogged += 1;
+    const now = performance.now();
+    if (now - this.#loggedAt < logEveryMs) return;
+    const { name } = this.#cap;
+    this.#log.warn(
+      { limit, openFilesMax: this.#openFilesMax(), address, closed: this.#unlogged },
+      `${name} has reached its connection limit; idle connections are closed first, then new ones are refused`,
+    );
+    this.#loggedAt = now;
+    this.#unlogged = 0;
+  }
+
+  #setIdle(connection: Connection): void {
+    const { address, socket } = connection;
+    const ofAddress = this.#idleByAddress.get(address) ?? new Set();
+    this.#idleByAddress.set(address, ofAddress.add(connection));
+    if (ofAddress.size > crowdedAbove) this.#crowded.add(address);
+    this.#idle.add(connection);
+    connection.idleTimer = setTimeout(() => socket.destroy(), this.#idleMs).unref();
+  }
+
+  #clearIdle(connection: Connection): void {
+    if (!this.#idle.delete(connection)) return;
+    clearTimeout(connection.idleTimer);
+    const { address } = connection;
+    const ofAddress = this.#idleByAddress.get(address);
+    ofAddress?.delete(connection);
+    const left = ofAddress?.size ?? 0;
+    if (left <= crowdedAbove) this.#crowded.delete(address);
+    if (left === 0) this.#idleByAddress.delete(address);
+  }
+
+  #forget(connection: Connection): void {
+    this.#clearIdle(connection);
+    if (this.#connections.get(connection.key) === connection) {
+      this.#connections.delete(connection.key);
+    }
+  }
+}
+
+/** A TLS socket has no public reference to the TCP socket below it, but both have the same addresses. */
+function keyOf(socket: Socket): string | Duplex {
+  const { remoteAddress, remotePort, localAddress, localPort } = socket;
+  if (remotePort === undefined) return socket;
+  return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
+}
+
+function first<T>(values: Iterable<T>): T | undefined {
+  const [value] = values;
+  return value;
+}
+
+let fileLimit = { value: 1_024, readAt: Number.NEGATIVE_INFINITY };
+
+/** The soft limit of open files of this process. */
+function openFilesMax(): number {
+  const now = performance.now();
+  if (now - fileLimit.readAt < fileLimitValidMs) return fileLimit.value;
+  try {
+    const [, soft] =
+      /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8")) ?? [];
+    fileLimit = { value: Number(soft ?? Number.POSITIVE_INFINITY), readAt: now };
+  } catch {
+    // No file descriptor is free to read the file. The last known limit applies.
+  }
+  return fileLimit.value;
+}

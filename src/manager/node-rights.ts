@@ -1,0 +1,20 @@
+/** The rights of nodes, derived from the node rows and the cluster row. */
+import type { View } from "../store/types.ts";
+import { lastRemovedMax, type NodeRights, type RightsSummary } from "../wire/node-rights.ts";
+import { clusterOf } from "./dispatcher/node-rows.ts";
+
+/** A node has a manager's rights from the time it gets its Raft id until Raft has removed it. */
+export function rightsOf(view: View, nodeId: string): NodeRights {
+  const node = view.table("nodes").get(nodeId);
+  if (node === undefined) return "none";
+  return node.manager === null ? "worker" : "manager";
+}
+
+export function rightsSummaryOf(view: View): RightsSummary {
+  const removed = clusterOf(view)?.removedNodes ?? [];
+  return {
+    managerIds: [...view.table("nodes").by("manager", "yes")].map(({ id }) => id).sort(),
+    removedCount: removed.length,
+    lastRemoved: removed.slice(-lastRemovedMax),
+  };
+}
