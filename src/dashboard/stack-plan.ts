@@ -1,7 +1,9 @@
 /** A stack file as the requests that deploy it, for the page, whose user chose files and has no environment. */
+
 import { failure, messageOf } from "../lib/errors.ts";
 import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
+import { bodyLabelWarnings } from "../specs/stack/label-warnings.ts";
 import { isDict, Part } from "../specs/stack/part.ts";
 import { fileBody, networkBody } from "../specs/stack/parts.ts";
 import { nameOf, networkNames, serviceSpec } from "../specs/stack/services.ts";
@@ -9,6 +11,7 @@ import { externalName, type Stack, stackOf } from "../specs/stack/stack.ts";
 import { readStack } from "../specs/stack/stack-file.ts";
 
 type Kind = "networks" | "secrets" | "configs";
+const nouns = { networks: "network", secrets: "secret", configs: "config" } as const;
 
 export interface StackSource {
   readonly name: string;
@@ -85,15 +88,18 @@ export function planOf(
     secretIds: withoutIds(stack, "secrets"),
     configIds: withoutIds(stack, "configs"),
   };
-  return {
-    parts,
-    services: services.map(([key]) => ({
-      name: stack.scoped(key),
-      spec: serviceSpec(stack, key, facts),
-    })),
-    ignored,
-    warnings: [...yamlWarnings, ...warnings],
-  };
+  const planned = services.map(([key]) => ({
+    name: stack.scoped(key),
+    spec: serviceSpec(stack, key, facts),
+  }));
+  const labels = [
+    ...parts.flatMap((part) => bodyLabelWarnings(nouns[part.kind], part.name, part.body)),
+    ...planned.flatMap(({ name, spec }) => [
+      ...bodyLabelWarnings("service", name, spec),
+      ...bodyLabelWarnings("container", name, spec.TaskTemplate.ContainerSpec ?? {}),
+    ]),
+  ];
+  return { parts, services: planned, ignored, warnings: [...yamlWarnings, ...warnings, ...labels] };
 }
 
 function pathOnNodes(given: string): string {

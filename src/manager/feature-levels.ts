@@ -15,7 +15,7 @@ const laterTables: ReadonlyMap<TableName, string> = new Map<TableName, string>([
 ]);
 
 /** Returns a manager that has reported a level below `level`, if there is one. */
-export function managerBelowLevel(view: View, level: FeatureLevel): Node | undefined {
+export function managerBelowLevel(view: View, level: number): Node | undefined {
   for (const node of view.table("nodes").by("manager", "yes")) {
     if (isBelowLevel(node, level)) return node;
   }

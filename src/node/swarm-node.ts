@@ -1,4 +1,5 @@
 /** This node's place in a swarm: none, joining, worker or manager; and the ways between them. */
+
 import type {
   AdvertisedAddresses,
   InitRequest,
@@ -14,6 +15,7 @@ import { digestOfToken } from "../manager/ca/join-token.ts";
 import { rotationNotes } from "../manager/ca/root-rotation.ts";
 import { readUnlockKey } from "../manager/ca/unlock-key.ts";
 import { theCluster } from "../manager/control/swarm.ts";
+import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
 import { addressesAlone } from "./addresses-alone.ts";
 import type { BackupContent } from "./backup-content.ts";
@@ -269,6 +271,7 @@ class NodeInSwarm implements SwarmNode {
   }
 
   local(): LocalSwarm {
+    const { clock } = this.#options;
     const membership = this.#membership;
     const state = membership?.state;
     const manager = membership?.refusal === null ? (membership.opened?.manager ?? null) : null;
@@ -290,7 +293,12 @@ class NodeInSwarm implements SwarmNode {
       nodeCount: nodes.length,
       managerCount: nodes.filter((row) => row.manager !== null).length,
       cluster: cluster ?? null,
-      warnings: view === undefined ? [] : rotationNotes(view, this.#options.clock.now()),
+      // The warnings scan whole tables. Only `docker info` reads them, whereas every ping reads the rest.
+      get warnings() {
+        const rows = manager?.store.view();
+        if (rows === undefined) return [];
+        return [...rotationNotes(rows, clock.now()), ...swarmLabelWarnings(rows)];
+      },
     };
   }
 

@@ -2,6 +2,7 @@
 
 import type { FastifyInstance } from "fastify";
 import { failure } from "../../lib/errors.ts";
+import { labelWarnings } from "../../model/label-warnings.ts";
 import type { StopRequest } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
@@ -49,7 +50,12 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
       host: { ...host, exposedPorts },
     });
     const ports = version.has("1.52") ? emptyBindingWarnings(body) : [];
-    return sendJson(reply, { Id: id, Warnings: [...read.warnings, ...ports, ...warnings] }, 201);
+    const labels = labelWarnings("container", asked.spec.labels);
+    return sendJson(
+      reply,
+      { Id: id, Warnings: [...read.warnings, ...ports, ...labels, ...warnings] },
+      201,
+    );
   });
 
   post("start", (id) => control.start(id));

@@ -1,4 +1,5 @@
 /** Creates what a stack file describes, in the Docker CLI's order: networks, secrets, configs, services. */
+
 import { failure, messageOf } from "../../lib/errors.ts";
 import type {
   NetworkJson,
@@ -6,6 +7,7 @@ import type {
   ServiceSpecJson,
   Version,
 } from "../../specs/engine-types.ts";
+import { bodyLabelWarnings } from "../../specs/stack/label-warnings.ts";
 import { Part } from "../../specs/stack/part.ts";
 import { fileBody, networkBody } from "../../specs/stack/parts.ts";
 import { nameOf, networkNames, serviceSpec } from "../../specs/stack/services.ts";
@@ -143,7 +145,9 @@ async function planNetworks(
     const name = nameOf(stack, network, key);
     if (externalName(network, key) !== null) await requireNetwork(cli, name);
     else if (!present.some(({ Name }) => Name === name)) {
-      missing.set(name, networkBody(stack, network, name));
+      const body = networkBody(stack, network, name);
+      for (const warning of bodyLabelWarnings("network", name, body)) warn(cli, warning);
+      missing.set(name, body);
     }
   }
   return missing;
@@ -204,8 +208,9 @@ async function writeFiles(
   cli: Cli,
   { kind, rows, bodies }: FilePlan,
 ): Promise<ReadonlyMap<string, string>> {
-  const noun = kind.slice(0, -1);
+  const noun = kind === "secrets" ? "secret" : "config";
   for (const [name, body] of bodies) {
+    for (const warning of bodyLabelWarnings(noun, name, body)) warn(cli, warning);
     const row = rows.find(({ Spec }) => Spec.Name === name);
     if (row === undefined) {
       say(cli, `Creating ${noun} ${name}`);

@@ -3,10 +3,12 @@
  * with every certificate. When each node that is here has one of those, the next root takes the place of the present
  * one. Nodes that are away do not hold it up: they are known by their key when they come back.
  */
+
 import { present } from "../../lib/assert.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { Cluster, ClusterSpec, RootCa } from "../../model/cluster.ts";
+import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
@@ -115,8 +117,7 @@ function digestOf({ keyDigest }: RootCa): string {
 /** Refuses a rotation while a node is here that could not follow it. */
 export function refuseOldNodes(view: View): void {
   const old = [...view.table("nodes").all()].filter(
-    ({ state, description }) =>
-      state !== "down" && description !== null && description.certificate === undefined,
+    (node) => node.state !== "down" && isBelowLevel(node, featureLevels.secrets),
   );
   if (old.length === 0) return;
   throw failure(

@@ -3,6 +3,7 @@
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
+import { featureLevels } from "../../model/feature-level.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { validateNetworkSpec } from "../../model/validate.ts";
@@ -10,6 +11,7 @@ import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { isAttached } from "../allocator/network-removal.ts";
 import { planNetwork } from "../allocator/plan-network.ts";
+import { managerBelowLevel } from "../feature-levels.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
@@ -83,10 +85,7 @@ function refuseUnencryptable(view: View, spec: NetworkSpec): void {
     throw failure("not-implemented", `${doing} is not supported for the ingress network`);
   }
   const nodes = [...view.table("nodes").all()].filter(({ state }) => state === "ready");
-  const old = nodes.find(
-    ({ description, manager }) =>
-      manager !== null && description !== null && description.encryptionProblem === undefined,
-  );
+  const old = managerBelowLevel(view, featureLevels.secrets);
   if (old !== undefined) {
     throw failure(
       "failed-precondition",

@@ -1,4 +1,5 @@
 /** Networks of the Engine API: those of the cluster by its managers, and those of this node alone. */
+
 import type { LocalNetwork, NetworkBackend } from "../../api/backend.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -6,6 +7,7 @@ import type { Random } from "../../lib/random.ts";
 import { usedAddresses } from "../../manager/allocator/network-addresses.ts";
 import { removedNetworkInTheWay } from "../../manager/allocator/plan-network.ts";
 import { createNetwork, removeNetwork } from "../../manager/control/networks.ts";
+import { labelWarnings } from "../../model/label-warnings.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { optionWarnings } from "../../overlay-net/plan-local.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -74,8 +76,12 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
       if (local !== undefined || others.some((network) => nameOf(network) === name)) {
         throw failure("conflict", `network with name ${name} already exists`);
       }
-      if (spec.driver === "overlay") return { id: await createOverlay(spec), warning: "" };
-      return { id: await localNetworks.create(spec), warning: optionWarnings(spec).join("; ") };
+      const warnings = labelWarnings("network", spec.labels);
+      if (spec.driver !== "overlay") warnings.push(...optionWarnings(spec));
+      const id = await (spec.driver === "overlay"
+        ? createOverlay(spec)
+        : localNetworks.create(spec));
+      return { id, warning: warnings.join("; ") };
     },
     async usedAddresses(networkId) {
       const rows = swarm.managerOrNull()?.store.view();

@@ -1,4 +1,5 @@
 /** Services of the Engine API, from this manager's rows. */
+
 import type { ServiceBackend, TaskExplanation } from "../../api/backend.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -12,6 +13,7 @@ import {
   updateService,
 } from "../../manager/control/services.ts";
 import { countTasks } from "../../manager/control/task-counts.ts";
+import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -45,20 +47,23 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       return new Map(serviceIds.map((id) => [id, countTasks(view, id)]));
     },
     async create(spec) {
-      const { id } = await change(spec.name, (view) => {
+      const { id, warnings } = await change(spec.name, (view) => {
         refuseLocalNetworks(options.localNetworks, view, spec);
-        return createService(view, withName(view, spec, random), random, clock.now());
+        const created = createService(view, withName(view, spec, random), random, clock.now());
+        return { ...created, warnings: serviceLabelWarnings(view, spec) };
       });
-      return { id, warnings: [] };
+      return { id, warnings };
     },
     async update(reference, version, spec, { rollback, registryAuthFrom }) {
-      await change(reference, (view) => {
-        if (rollback) return rollBackService(view, reference, version, clock.now());
+      const { warnings } = await change(reference, (view) => {
+        const now = clock.now();
+        if (rollback) return { ...rollBackService(view, reference, version, now), warnings: [] };
         if (spec === null) throw failure("invalid", "service update: the spec is missing");
         refuseLocalNetworks(options.localNetworks, view, spec);
-        return updateService(view, reference, version, spec, clock.now(), registryAuthFrom);
+        const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
+        return { ...updated, warnings: serviceLabelWarnings(view, spec) };
       });
-      return { warnings: [] };
+      return { warnings };
     },
     async remove(reference) {
       await change(reference, (view) => removeService(view, reference));

@@ -1,7 +1,9 @@
 /** Services of a stack file as the specs that the Engine API takes, in docker's way. */
+
 import { parseReference } from "../../image/reference.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { dependsOnLabel } from "../../model/depends-on.ts";
+import { labelText, shoalLabels } from "../../model/labels.ts";
 import type {
   ContainerSpecJson,
   PortConfig,
@@ -103,7 +105,8 @@ function dependencies(service: Part): Record<string, string> {
     .at("depends_on")
     .entries()
     .map(([name, one]) => [name, one.at("condition").text()]);
-  if (entries.length === 0) return {};
+  const own = labelText(shoalLabels.dependsOn, service.at("deploy").at("labels").map());
+  if (entries.length === 0 || own !== undefined) return {};
   const words = entries.map(([name, condition]) => (condition ? `${name}:${condition}` : name));
   return { [dependsOnLabel]: words.join(",") };
 }

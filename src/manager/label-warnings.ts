@@ -1,0 +1,75 @@
+/** Warns about labels of a swarm's objects that have no effect, or none until the managers are upgraded. */
+import { featureLevels } from "../model/feature-level.ts";
+import { labelWarnings } from "../model/label-warnings.ts";
+import { allLabels, type LabelTarget } from "../model/labels.ts";
+import type { ServiceSpec } from "../model/service.ts";
+import type { Labels } from "../model/stored.ts";
+import type { View } from "../store/types.ts";
+import { managerBelowLevel } from "./feature-levels.ts";
+
+/** The most label warnings that `docker info` shows. */
+const infoWarningsMax = 20;
+
+/** Returns the warnings for the response to a service create or update. */
+export function serviceLabelWarnings(view: View, spec: ServiceSpec): string[] {
+  const { labels, mounts } = spec.task.container;
+  const volumeLabels = Object.assign({}, ...mounts.map(({ volume }) => volume?.labels));
+  return [
+    ...warningsIn(view, "service", spec.labels),
+    ...labelWarnings("container", labels),
+    ...labelWarnings("volume", volumeLabels),
+  ];
+}
+
+/**
+ * Returns the warnings for `docker info`. The API has no field for warnings about nodes, secrets,
+ * configs or the swarm, and the docker command does not print those about networks.
+ */
+export function swarmLabelWarnings(view: View): string[] {
+  const lines: string[] = [];
+  for (const [name, warnings] of objectWarnings(view)) {
+    for (const warning of warnings) {
+      if (lines.length === infoWarningsMax) {
+        return [...lines, "WARNING: more shoal.* labels have no effect"];
+      }
+      lines.push(`WARNING: ${name}: ${warning}`);
+    }
+  }
+  return lines;
+}
+
+function* objectWarnings(view: View): Generator<readonly [name: string, warnings: string[]]> {
+  for (const { spec } of view.table("clusters").all()) {
+    yield ["swarm", warningsIn(view, "swarm", spec.labels)];
+  }
+  for (const { id, spec, description } of view.table("nodes").all()) {
+    yield [description?.hostname ?? id, warningsIn(view, "node", spec.labels)];
+  }
+  for (const { spec, removed } of view.table("networks").all()) {
+    if (!removed) yield [spec.name, warningsIn(view, "network", spec.labels)];
+  }
+  for (const noun of ["secret", "config"] as const) {
+    for (const { spec, contentOf } of view.table(`${noun}s`).all()) {
+      if (contentOf === undefined) yield [spec.name, warningsIn(view, noun, spec.labels)];
+    }
+  }
+  for (const { spec } of view.table("services").all()) {
+    yield [spec.name, serviceLabelWarnings(view, spec)];
+  }
+}
+
+function warningsIn(view: View, target: LabelTarget, labels: Labels): string[] {
+  const warnings = labelWarnings(target, labels);
+  for (const { key, spellings, targets, level } of allLabels) {
+    const used = spellings.find((spelling) => labels[spelling] !== undefined);
+    if (used === undefined || !targets.includes(target)) continue;
+    // Earlier releases know only one spelling of each label.
+    const needed = used === key ? level : Math.max(level, featureLevels.stagedFailover);
+    const old = managerBelowLevel(view, needed)?.description?.hostname;
+    if (old === undefined) continue;
+    warnings.push(
+      `${target} label "${used}" has no effect while manager ${old} is the leader, because it runs an earlier release; upgrade it`,
+    );
+  }
+  return warnings;
+}

@@ -1,0 +1,84 @@
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { labelWarnings } from "./label-warnings.ts";
+import { allLabels, readLabel, shoalLabels, validateLabelValues } from "./labels.ts";
+
+test("docs/labels.md lists every label with its targets, values and default", () => {
+  const page = readFileSync(new URL("../../docs/labels.md", import.meta.url), "utf8");
+  const rows = page
+    .split("\n")
+    .filter((line) => line.startsWith("| `shoal."))
+    .map((line) => line.split("|").map((cell) => cell.trim()));
+  const documented = allLabels.filter(({ isInternal }) => isInternal !== true);
+  expect(rows.map(([, key]) => key).sort()).toEqual(
+    documented.map(({ key }) => `\`${key}\``).sort(),
+  );
+  for (const { key, targets, parser, fallback } of documented) {
+    const [, , on, values = "", shown = ""] = rows.find((row) => row[1] === `\`${key}\``) ?? [];
+    expect(on, key).toBe(targets.join(", "));
+    for (const [, value = ""] of values.matchAll(/`(.*?)`/g)) {
+      expect(parser.parse(value), `${key}=${value}`).toBeDefined();
+    }
+    if (fallback !== null) expect(parser.parse(shown.replaceAll("`", "")), key).toEqual(fallback);
+  }
+});
+
+test.each([
+  [{}, null],
+  [{ "shoal.restart.delay_max": "2s" }, 2_000],
+  [{ "shoal.restart.delay-max": "2s" }, 2_000],
+  [{ "shoal.restart.delay-max": "2s", "shoal.restart.delay_max": "3s" }, 3_000],
+  [{ "shoal.restart.delay_max": "soon" }, null],
+])("%j is read as %s", (labels, value) => {
+  expect(readLabel(shoalLabels.restartDelayMax, labels)).toBe(value);
+});
+
+test.each([
+  ["service", "shoal.schedule.overlap", "x", "expected skip or replace"],
+  ["service", "shoal.schedule.missed", "x", "expected run or skip"],
+  ["service", "shoal.anti_affinity", "a b", "expected a comma-separated list of service names"],
+  ["service", "shoal.priority", "1001", "expected an integer from -1000 to 1000"],
+  ["swarm", "shoal.rebalance", "yes", "expected auto or off"],
+  ["config", "shoal.renew", "yes", "expected auto or off"],
+] as const)("the %s label %s=%s is refused", (target, key, value, reason) => {
+  expect(() => validateLabelValues(target, { [key]: value })).toThrow(
+    `invalid label ${key}=${value}: ${reason}`,
+  );
+  expect(() => validateLabelValues("node", { [key]: value })).not.toThrow();
+});
+
+test.each([
+  ["service", "shoal.stickey", 'the most similar label is "shoal.sticky"'],
+  ["service", "shoal.antiaffinity", '"shoal.anti-affinity"'],
+  ["service", "shoal.shedule", '"shoal.schedule"'],
+  ["service", "Shoal.Priority", '"shoal.priority"'],
+  ["service", "shoal.restart", '"shoal.restart.delay_max"'],
+  ["service", "shoal.renew", "set it on a secret or a config"],
+  ["container", "shoal.sticky", "deploy.labels in a stack file"],
+  ["container", "shoal.stiky", '"shoal.sticky" on a service'],
+  ["node", "shoal.rebalance", "set it on a service or the swarm"],
+  ["network", "shoal.\u001b[31m", '"shoal.?[31m"'],
+] as const)("the %s label %j causes a warning", (target, key, text) => {
+  expect(labelWarnings(target, { [key]: "x" })).toEqual([expect.stringContaining(text)]);
+});
+
+test.each([
+  ["service", { "shoal.depends-on": "db", "shoal.publish.80": "keep", "shoaling.x": "", a: "" }],
+  ["service", { "shoal.depends-on": "db", "shoal.depends_on": "db" }],
+  ["container", { "shoal.build": "" }],
+] as const)("the %s labels %j cause no warning", (target, labels) => {
+  expect(labelWarnings(target, labels)).toEqual([]);
+});
+
+test("the spelling that loses causes a warning", () => {
+  expect(labelWarnings("service", { "shoal.depends-on": "a", "shoal.depends_on": "b" })).toEqual([
+    'service label "shoal.depends-on" has no effect: "shoal.depends_on" overrides it',
+  ]);
+});
+
+test("the number and the length of warnings are limited", () => {
+  const keys = Array.from({ length: 1_000 }, (_, n) => [`shoal.${"x".repeat(1_000)}${n}`, ""]);
+  const warnings = labelWarnings("service", Object.fromEntries(keys));
+  expect(warnings).toHaveLength(21);
+  expect(warnings.join().length).toBeLessThan(5_000);
+});
