@@ -2,17 +2,13 @@
  * Keeps the replicated state within what every manager supports. A manager exits when a log entry
  * names a table that it does not have, and it ignores labels that it does not know.
  */
+
 import { failure } from "../lib/errors.ts";
-import { type FeatureLevel, featureLevels, isBelowLevel } from "../model/feature-level.ts";
+import { type FeatureLevel, isBelowLevel } from "../model/feature-level.ts";
 import { allLabels, labelText } from "../model/labels.ts";
 import type { Node } from "../model/node.ts";
-import type { ActionGroup, TableName, View } from "../store/types.ts";
-
-const laterTables: ReadonlyMap<TableName, string> = new Map<TableName, string>([
-  ["secrets", "secrets"],
-  ["configs", "configs"],
-  ["hostedManifests", "registry"],
-]);
+import { tableDefinitions, tableNames } from "../store/definitions.ts";
+import type { ActionGroup, View } from "../store/types.ts";
 
 /** Returns a manager that has reported a level below `level`, if there is one. */
 export function managerBelowLevel(view: View, level: number): Node | undefined {
@@ -40,8 +36,8 @@ export function requireLevel(view: View, level: FeatureLevel, feature = "this fe
 /** Throws `failed-precondition` if a manager could not apply these groups. */
 export function requireTables(view: View, groups: readonly ActionGroup[]): void {
   for (const table of new Set(groups.flat().map((action) => action.table))) {
-    const feature = laterTables.get(table);
-    if (feature !== undefined) requireLevel(view, featureLevels.secrets, feature);
+    const { level, feature } = tableDefinitions[table];
+    requireLevel(view, level, feature);
   }
 }
 
@@ -56,10 +52,11 @@ export function requireManagerCandidate(view: View, level: number, name: string)
 }
 
 function unsupportedFeature(view: View, level: number): string | undefined {
-  for (const [table, feature] of laterTables) {
+  for (const table of tableNames) {
+    const { level: needed, feature } = tableDefinitions[table];
+    if (level >= needed) continue;
     // An empty table counts once all managers support it: the log may hold rows that were removed.
-    const mayBeUsed = view.table(table).size > 0 || managersHaveLevel(view, featureLevels.secrets);
-    if (level < featureLevels.secrets && mayBeUsed) return feature;
+    if (view.table(table).size > 0 || managersHaveLevel(view, needed)) return feature;
   }
   const newer = allLabels.filter((definition) => definition.level > level);
   if (newer.length === 0) return undefined;

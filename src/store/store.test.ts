@@ -11,8 +11,8 @@ import {
   aTaskSpec,
   instant,
 } from "../model/testing/rows.ts";
+import { tableNames } from "./definitions.ts";
 import { createStore } from "./store.ts";
-import { tableNames } from "./tables.ts";
 import type { Action, ActionGroup, Change, Committed, EntryBody, Store } from "./types.ts";
 
 function body(...groups: ActionGroup[]): EntryBody {
@@ -301,7 +301,7 @@ describe("snapshots", () => {
     store.apply(1, body([putTask("a", null)]));
     const saved = store.save();
     store.apply(2, body([{ table: "tasks", kind: "remove", id: "a", expect: 1 }]));
-    expect(ids(saved.tables.tasks)).toEqual(["a"]);
+    expect(ids(saved.tables.tasks ?? [])).toEqual(["a"]);
   });
 });
 

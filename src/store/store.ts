@@ -1,10 +1,12 @@
 /** The replicated store: tables that change by log entries alone, and tell whoever watches. */
+
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
 import { applyEntry } from "./apply.ts";
+import { mapTables, tableNames } from "./definitions.ts";
 import { RowDigest } from "./digest.ts";
 import { withSharedSpec } from "./shared-spec.ts";
-import { completeRow, emptyTables, type TableSet, tableNames, tableOf } from "./tables.ts";
+import { completeRow, emptyTables, type TableSet, tableOf } from "./tables.ts";
 import type {
   Change,
   Committed,
@@ -60,16 +62,7 @@ class ReplicatedStore implements Store {
   save(): StoreSnapshot {
     return {
       index: this.#index,
-      tables: {
-        clusters: this.#rows("clusters"),
-        nodes: this.#rows("nodes"),
-        services: this.#rows("services"),
-        tasks: this.#rows("tasks"),
-        networks: this.#rows("networks"),
-        secrets: this.#rows("secrets"),
-        configs: this.#rows("configs"),
-        hostedManifests: this.#rows("hostedManifests"),
-      },
+      tables: mapTables<Required<StoreSnapshot["tables"]>>((name) => this.#rows(name)),
     };
   }
 
@@ -136,7 +129,7 @@ function tablesOf(snapshot: StoreSnapshot): TableSet {
   const tables = emptyTables();
   for (const name of tableNames) {
     const table = tableOf(tables, name);
-    for (const row of snapshot.tables[name]) {
+    for (const row of snapshot.tables[name] ?? []) {
       assert(table.get(row.id) === undefined, `a snapshot holds ${name} row ${row.id} once`);
       table.replace(undefined, withSharedSpec(tables, name, completeRow<Stored>(name, row)));
     }

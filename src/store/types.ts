@@ -8,7 +8,7 @@ import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
 
-/** The tables of the cluster. Adding a table here is the only way to add one. */
+/** The tables of the cluster. Each one has a definition in definitions.ts. */
 export interface Tables {
   clusters: Cluster;
   nodes: Node;
@@ -106,7 +106,8 @@ export interface Committed {
 /** All rows, as plain data; wire/ encodes it. */
 export interface StoreSnapshot {
   readonly index: number;
-  readonly tables: { readonly [T in TableName]: readonly Tables[T][] };
+  /** A snapshot of an earlier release lacks the tables of later levels. */
+  readonly tables: { readonly [T in TableName]?: readonly Tables[T][] };
 }
 export interface Store {
   view(): View;

@@ -1,6 +1,8 @@
 /** A live reader of the tables that notices when it is used after its time. */
+
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
+import { mapTables } from "./definitions.ts";
 import type { Table } from "./table.ts";
 import type { TableSet } from "./tables.ts";
 import type { Indexes, TableName, Tables, TableView, View } from "./types.ts";
@@ -9,16 +11,9 @@ import type { Indexes, TableName, Tables, TableView, View } from "./types.ts";
 export function createView(tables: TableSet, index: number, isCurrent: () => boolean): View {
   const fresh = (): void =>
     assert(isCurrent(), `the view of index ${index} is read before the next entry is applied`);
-  const views: { readonly [T in TableName]: TableView<T> } = {
-    clusters: createTableView<"clusters">(tables.clusters, fresh),
-    nodes: createTableView<"nodes">(tables.nodes, fresh),
-    services: createTableView<"services">(tables.services, fresh),
-    tasks: createTableView<"tasks">(tables.tasks, fresh),
-    networks: createTableView<"networks">(tables.networks, fresh),
-    secrets: createTableView<"secrets">(tables.secrets, fresh),
-    configs: createTableView<"configs">(tables.configs, fresh),
-    hostedManifests: createTableView<"hostedManifests">(tables.hostedManifests, fresh),
-  };
+  const views = mapTables<{ readonly [T in TableName]: TableView<T> }>((name) =>
+    createTableView(tables[name] as Table<Tables[TableName]>, fresh),
+  );
   return {
     index,
     table<T extends TableName>(name: T): TableView<T> {

@@ -94,9 +94,7 @@ export function decodeStore(data: Uint8Array): StoreSnapshot {
   if (!isRecord(snapshot) || !isRecord(snapshot["tables"]) || !isIndex(snapshot["index"])) {
     throw failure("invalid", "decoding a snapshot: it holds no tables");
   }
-  // Earlier releases had no tables for these.
-  const tables = { secrets: [], configs: [], hostedManifests: [], ...snapshot["tables"] };
-  return { ...snapshot, tables } as unknown as StoreSnapshot;
+  return snapshot as unknown as StoreSnapshot;
 }
 
 /** A whole number from 0 to 2^53-1. */

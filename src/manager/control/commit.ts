@@ -1,29 +1,13 @@
 /** From a use case's actions to the user's answer: proposes, and says a conflict in docker's words. */
+
 import { type ErrorCode, failure, type ShoalError } from "../../lib/errors.ts";
-import type {
-  ActionGroup,
-  Committed,
-  GroupResult,
-  Proposer,
-  TableName,
-} from "../../store/types.ts";
+import { tableDefinitions } from "../../store/definitions.ts";
+import type { ActionGroup, Committed, GroupResult, Proposer } from "../../store/types.ts";
 
 /** The dependencies of every use case. */
 export interface Control {
   readonly proposer: Proposer;
 }
-
-/** The word for one row of each table in messages. */
-const nouns: Readonly<Record<TableName, string>> = {
-  clusters: "cluster",
-  nodes: "node",
-  services: "service",
-  tasks: "task",
-  networks: "network",
-  secrets: "secret",
-  configs: "config",
-  hostedManifests: "manifest",
-};
 
 /** An error in the form in which dockerd passes on swarmkit's: scripts match on it. */
 export function rpcError(code: ErrorCode, text: string): ShoalError {
@@ -56,7 +40,7 @@ export async function commit(
 }
 
 function refusalOf(result: Extract<GroupResult, { ok: false }>, name: string): ShoalError {
-  const noun = nouns[result.table];
+  const noun = tableDefinitions[result.table].noun;
   switch (result.reason) {
     case "name-taken":
     case "exists":

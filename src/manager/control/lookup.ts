@@ -1,34 +1,21 @@
 /** Finds the row that a user's reference names: a full id, then a name, then an id prefix that fits one row only (moby daemon/cluster/helpers.go). */
 import { failure } from "../../lib/errors.ts";
-import { type Task, taskName } from "../../model/task.ts";
+import { tableDefinitions } from "../../store/definitions.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
-
-const names: {
-  readonly [T in TableName]: { readonly noun: string; readonly nameOf: (row: Tables[T]) => string };
-} = {
-  clusters: { noun: "swarm", nameOf: (row) => row.spec.name },
-  nodes: { noun: "node", nameOf: (row) => row.description?.hostname ?? "" },
-  services: { noun: "service", nameOf: (row) => row.spec.name },
-  secrets: { noun: "secret", nameOf: (row) => row.spec.name },
-  configs: { noun: "config", nameOf: (row) => row.spec.name },
-  networks: { noun: "network", nameOf: (row) => row.spec.name },
-  tasks: { noun: "task", nameOf: (row: Task) => taskName(row) },
-  hostedManifests: { noun: "manifest", nameOf: (row) => row.id },
-};
 
 /** The row that `reference` names. Throws ShoalError("not-found") or, where it fits several, ("invalid") in docker's words. */
 export function lookUp<T extends TableName>(view: View, table: T, reference: string): Tables[T] {
   const rows = view.table(table);
   const exact = rows.get(reference);
   if (exact !== undefined && !isRemoved(exact)) return exact;
-  const { noun, nameOf } = names[table];
+  const { noun, name } = tableDefinitions[table];
   if (reference === "") throw failure("invalid", `${noun} ID or name must not be empty`);
   const wanted = reference.toLowerCase();
   const named: Tables[T][] = [];
   const prefixed: Tables[T][] = [];
   for (const row of rows.all()) {
     if (isRemoved(row)) continue;
-    if (nameOf(row).toLowerCase() === wanted) named.push(row);
+    if (name(row).toLowerCase() === wanted) named.push(row);
     else if (row.id.startsWith(reference)) prefixed.push(row);
   }
   for (const found of [named, prefixed]) {

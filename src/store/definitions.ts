@@ -1,0 +1,101 @@
+/**
+ * One definition for each table. Views, snapshots, lookups, error messages and the check of feature
+ * levels are derived from it. To add a table, add it to `Tables` and `Indexes` in types.ts; the
+ * compiler then requires a definition here.
+ */
+import { completeNetwork, completeNode, completeService, completeTask } from "../model/complete.ts";
+import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
+import { taskName } from "../model/task.ts";
+import { type TableIndexes, tableIndexes } from "./indexes.ts";
+import type { TableName, Tables } from "./types.ts";
+
+interface TableDefinition<T extends TableName> {
+  /** The word for one row in messages. */
+  readonly noun: string;
+  /** The level that all managers need before the table is written. */
+  readonly level: FeatureLevel;
+  /** The feature that the table stores, for the refusal that asks for an upgrade. */
+  readonly feature: string;
+  readonly indexes: TableIndexes[T];
+  /** Returns the name by which users refer to a row. */
+  readonly name: (row: Tables[T]) => string;
+  /** Adds the fields that a row of an earlier release lacks. */
+  readonly complete?: (row: Tables[T]) => Tables[T];
+}
+
+const specName = ({ spec }: { readonly spec: { readonly name: string } }): string => spec.name;
+
+/** Snapshots store the tables in this order. Services precede tasks, which share their specs. */
+export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> } = {
+  clusters: {
+    noun: "swarm",
+    level: featureLevels.initial,
+    feature: "swarms",
+    indexes: tableIndexes.clusters,
+    name: specName,
+  },
+  nodes: {
+    noun: "node",
+    level: featureLevels.initial,
+    feature: "nodes",
+    indexes: tableIndexes.nodes,
+    name: (row) => row.description?.hostname ?? "",
+    complete: completeNode,
+  },
+  services: {
+    noun: "service",
+    level: featureLevels.initial,
+    feature: "services",
+    indexes: tableIndexes.services,
+    name: specName,
+    complete: completeService,
+  },
+  tasks: {
+    noun: "task",
+    level: featureLevels.initial,
+    feature: "tasks",
+    indexes: tableIndexes.tasks,
+    name: taskName,
+    complete: completeTask,
+  },
+  networks: {
+    noun: "network",
+    level: featureLevels.initial,
+    feature: "networks",
+    indexes: tableIndexes.networks,
+    name: specName,
+    complete: completeNetwork,
+  },
+  secrets: {
+    noun: "secret",
+    level: featureLevels.secrets,
+    feature: "secrets",
+    indexes: tableIndexes.secrets,
+    name: specName,
+  },
+  configs: {
+    noun: "config",
+    level: featureLevels.secrets,
+    feature: "configs",
+    indexes: tableIndexes.configs,
+    name: specName,
+  },
+  hostedManifests: {
+    noun: "manifest",
+    level: featureLevels.secrets,
+    feature: "the registry",
+    indexes: tableIndexes.hostedManifests,
+    name: (row) => row.id,
+  },
+};
+
+export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];
+
+/** Returns an object with one value for each table. */
+export function mapTables<R extends { readonly [T in TableName]: unknown }>(
+  create: (name: TableName) => unknown,
+): R {
+  const result: Partial<Record<TableName, unknown>> = {};
+  for (const name of tableNames) result[name] = create(name);
+  return result as R;
+}
