@@ -7,6 +7,7 @@ import { expect, test } from "vitest";
 const layers: Record<string, readonly string[]> = {
   lib: [],
   model: ["lib"],
+  patterns: ["lib", "model"],
   raft: ["lib"],
   store: ["lib", "model"],
   scheduler: ["lib", "model", "store"],
@@ -15,9 +16,9 @@ const layers: Record<string, readonly string[]> = {
   image: ["lib", "model", "build"],
   wire: ["lib", "model", "raft", "store"],
   manager: ["lib", "model", "raft", "store", "scheduler", "overlay-net", "wire", "api"],
-  engine: ["lib", "model", "overlay-net", "image", "wire", "api"],
+  engine: ["lib", "model", "patterns", "overlay-net", "image", "wire", "api"],
   worker: ["lib", "model", "overlay-net", "wire", "engine", "image"],
-  api: ["lib", "model"],
+  api: ["lib", "model", "patterns"],
   specs: ["lib", "model", "image"],
   dashboard: ["lib", "model", "api", "specs"],
   metrics: ["lib", "model", "raft", "store", "api"],
@@ -39,6 +40,7 @@ const layers: Record<string, readonly string[]> = {
   node: [
     "lib",
     "model",
+    "patterns",
     "raft",
     "store",
     "wire",
@@ -71,6 +73,7 @@ const owners: Record<string, string> = {
   "@peculiar/x509": "io",
   "reflect-metadata": "io",
   msgpackr: "wire",
+  re2js: "patterns",
   yaml: "io",
   preact: "dashboard",
 };

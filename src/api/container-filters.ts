@@ -12,8 +12,8 @@ import {
   type Filters,
   matchesExactly,
   matchesLabels,
-  matchesPattern,
   parseFilters,
+  patternFilter,
 } from "./filters.ts";
 
 const known = [
@@ -69,10 +69,15 @@ export async function matchingContainers(
     ancestorIds(backend, filters),
   ]);
   const isTask = booleanFilter(filters, "is-task");
+  const ids = containers.map(({ id }) => id);
+  const matchesId = await patternFilter(filters, "id", ids);
+  // Docker's names begin with a slash, which a pattern may include or omit.
+  const names = containers.flatMap(({ name }) => [name, `/${name}`]);
+  const matchesName = await patternFilter(filters, "name", names);
   return containers.filter(
     (container) =>
-      matchesPattern(filters, "id", container.id) &&
-      matchesName(filters, container.name) &&
+      matchesId(container.id) &&
+      (matchesName(container.name) || matchesName(`/${container.name}`)) &&
       matchesLabels(filters, "label", container.labels) &&
       matchesExactly(filters, "status", statusOf(container)) &&
       matchesExactly(filters, "health", healthStatusOf(container)) &&
@@ -104,11 +109,6 @@ export async function prunableContainers(
       matchesLabels(filters, "label", container.labels) &&
       !(filters.has("label!") && matchesLabels(filters, "label!", container.labels)),
   );
-}
-
-/** Docker's names begin with a slash; a pattern may say so or not. */
-function matchesName(filters: Filters, name: string): boolean {
-  return matchesPattern(filters, "name", name) || matchesPattern(filters, "name", `/${name}`);
 }
 
 function matchesNetwork(filters: Filters, container: Container): boolean {

@@ -1,6 +1,9 @@
 /** The `filters` parameter in both of its forms, and how values are matched (moby api/types/filters). */
 import { failure } from "../lib/errors.ts";
+import { checkJsonLimits } from "../lib/json-limits.ts";
 import type { Labels } from "../model/stored.ts";
+import { matchingValues } from "../patterns/patterns.ts";
+import { filterValuesMax } from "./limits.ts";
 
 /** The values requested for each filter. */
 export type Filters = ReadonlyMap<string, readonly string[]>;
@@ -12,6 +15,7 @@ export type Filters = ReadonlyMap<string, readonly string[]>;
 export function parseFilters(text: string | undefined, known: readonly string[]): Filters {
   const filters = new Map<string, readonly string[]>();
   if (text === undefined || text === "") return filters;
+  checkJsonLimits(text, "invalid filter: the JSON");
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
@@ -23,7 +27,14 @@ export function parseFilters(text: string | undefined, known: readonly string[])
     throw failure("invalid", "invalid filter");
   for (const [name, wanted] of Object.entries(parsed)) {
     if (!known.includes(name)) throw failure("invalid", `invalid filter '${name}'`);
-    filters.set(name, valuesOf(wanted));
+    const values = [...new Set(valuesOf(wanted))];
+    if (values.length > filterValuesMax) {
+      throw failure(
+        "invalid",
+        `invalid filter '${name}': it has more than ${filterValuesMax} values`,
+      );
+    }
+    filters.set(name, values);
   }
   return filters;
 }
@@ -57,11 +68,19 @@ export function matchesPrefix(filters: Filters, name: string, value: string): bo
   return wanted.some((start) => value.startsWith(start));
 }
 
-/** True when the filter was not given, or one of its values, a regular expression, is found in `value`. */
-export function matchesPattern(filters: Filters, name: string, value: string): boolean {
-  const wanted = filters.get(name);
-  if (wanted === undefined || wanted.length === 0) return true;
-  return wanted.some((pattern) => pattern === value || (patternOf(pattern)?.test(value) ?? false));
+/**
+ * Returns a test for the given values: it passes if the filter is absent, or if one of the filter's regular expressions
+ * is found in the value. As in Docker, an invalid expression matches only itself. Throws ShoalError("invalid") past a limit.
+ */
+export async function patternFilter(
+  filters: Filters,
+  name: string,
+  values: readonly string[],
+): Promise<(value: string) => boolean> {
+  const wanted = new Set(filters.get(name));
+  if (wanted.size === 0) return () => true;
+  const matched = await matchingValues(`${name} filter`, wanted, values);
+  return (value) => wanted.has(value) || matched.has(value);
 }
 
 /** True when every `key` and `key=value` of the filter is among the labels. */
@@ -97,22 +116,3 @@ const booleanWords: ReadonlyMap<string, boolean> = new Map([
   ["0", false],
   ["false", false],
 ]);
-
-/** Compiled once per text: lists are filtered by the same few, again and again. */
-const patterns = new Map<string, RegExp | null>();
-const patternsMax = 256;
-
-function patternOf(text: string): RegExp | null {
-  const known = patterns.get(text);
-  if (known !== undefined) return known;
-  if (patterns.size >= patternsMax) patterns.clear();
-  let pattern: RegExp | null;
-  try {
-    pattern = new RegExp(text);
-  } catch {
-    // As in docker, a value that is no regular expression matches only itself.
-    pattern = null;
-  }
-  patterns.set(text, pattern);
-  return pattern;
-}

@@ -1,7 +1,9 @@
 /** The filters of `docker images` and `docker image prune`. */
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { TimeSlices } from "../lib/time-slices.ts";
 import { type Image, isBuildCache } from "../model/image.ts";
+import { isPattern, matchingValues } from "../patterns/patterns.ts";
 import type { Backend } from "./backend.ts";
 import type { ApiContext } from "./context.ts";
 import { parseTimestamp } from "./convert/time.ts";
@@ -23,8 +25,9 @@ export async function matchingImages(
     createdAt(backend, filters, "since"),
   ]);
   const olderAndLabelled = ageAndLabels(filters, clock.now());
-  const patterns = (filters.get("reference") ?? []).map(globPattern);
+  const globs = filters.get("reference") ?? [];
   const [images, usage] = await Promise.all([backend.images.list(), backend.images.usage()]);
+  const references = globs.length === 0 ? null : await matchingReferences(globs, images);
   const matching = images.flatMap((image) => {
     const created = image.createdAt ?? 0;
     const unnamed = image.tags.length === 0;
@@ -36,10 +39,10 @@ export async function matchingImages(
       (since === null || created > since) &&
       olderAndLabelled(image);
     if (!fits) return [];
-    if (patterns.length === 0) return [image];
+    if (references === null) return [image];
     // Only the names that match are shown, as in docker.
-    const tags = image.tags.filter((tag) => matchesReference(patterns, tag));
-    const digests = image.digests.filter((digest) => matchesReference(patterns, digest));
+    const tags = image.tags.filter((tag) => references.has(tag));
+    const digests = image.digests.filter((digest) => references.has(digest));
     return tags.length + digests.length === 0 ? [] : [{ ...image, tags, digests }];
   });
   return matching.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0));
@@ -79,21 +82,30 @@ async function createdAt(backend: Backend, filters: Filters, name: string): Prom
   return (await backend.images.get(reference)).createdAt ?? 0;
 }
 
-/** With its tag, or without. */
-function matchesReference(patterns: readonly RegExp[], reference: string): boolean {
-  const withoutTag = reference.replace(/(?::[^:/@]+)?(?:@.*)?$/, "");
-  return patterns.some((pattern) => pattern.test(reference) || pattern.test(withoutTag));
+/** Returns the references that one of the globs matches, with or without their tag or digest. */
+async function matchingReferences(
+  globs: readonly string[],
+  images: readonly Image[],
+): Promise<ReadonlySet<string>> {
+  const references = images.flatMap(({ tags, digests }) => [...tags, ...digests]);
+  const repositoryOf = (reference: string) => reference.replace(/(?::[^:/@]+)?(?:@.*)?$/, "");
+  const patterns: string[] = [];
+  const slices = new TimeSlices();
+  for (const glob of globs) {
+    if (slices.isOver()) await slices.next();
+    patterns.push(await globPattern(glob));
+  }
+  const names = [...references, ...references.map(repositoryOf)];
+  const matched = await matchingValues("reference filter", patterns, names);
+  return new Set(references.filter((one) => matched.has(one) || matched.has(repositoryOf(one))));
 }
 
-/** Go's path.Match: a star and a question mark stop at a slash. */
-function globPattern(glob: string): RegExp {
+/** Translates Go's path.Match syntax, in which `*` and `?` do not match a slash. */
+async function globPattern(glob: string): Promise<string> {
   const source = glob
-    .replace(/[.+^${}()|\\]/g, "\\$&")
+    .replace(/[.+${}()|\\]|(?<!\[)\^/g, "\\$&")
     .replaceAll("*", "[^/]*")
     .replaceAll("?", "[^/]");
-  try {
-    return new RegExp(`^${source}$`);
-  } catch (error) {
-    throw failure("invalid", `invalid filter 'reference=${glob}': syntax error in pattern`, error);
-  }
+  if (await isPattern("reference filter", `^${source}$`)) return `^${source}$`;
+  throw failure("invalid", `invalid filter 'reference=${glob}': syntax error in pattern`);
 }

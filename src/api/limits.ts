@@ -16,3 +16,5 @@ export const closeGraceMs = 2_000;
 export const socketProbeMs = 1_000;
 /** How long the first output waits behind its answer for clients that would lose it, in milliseconds. */
 export const firstOutputMs = 20;
+/** Most values of one filter. Each is compared with every row of a list. */
+export const filterValuesMax = 2_000;

@@ -3,6 +3,7 @@
 import type { IncomingHttpHeaders } from "node:http";
 import type { FastifyRequest } from "fastify";
 import { failure } from "../lib/errors.ts";
+import { checkJsonLimits } from "../lib/json-limits.ts";
 import { jsonSyntaxError } from "./json-syntax.ts";
 import { jsonBodyBytesMax } from "./limits.ts";
 
@@ -85,6 +86,7 @@ export async function readJsonBody(
     if (empty) return null;
     throw failure("invalid", "invalid JSON: got EOF while reading request body");
   }
+  checkJsonLimits(text, "invalid JSON: the request body");
   try {
     return JSON.parse(text) as unknown;
   } catch (error) {

@@ -5,8 +5,9 @@ import type { Container, MountPoint } from "../model/container.ts";
 import { withoutInterfaceSysctls } from "../model/endpoint-options.ts";
 import { plainHostConfig } from "../model/host-config.ts";
 import type { Image } from "../model/image.ts";
-import { logDetailsOf, logOptionsOf } from "../model/log-options.ts";
+import { logOptionsOf } from "../model/log-options.ts";
 import type { Mount } from "../model/task.ts";
+import { logDetails } from "../patterns/log-patterns.ts";
 import type { NativeCreate, NativeLog } from "../wire/native.ts";
 import { joinedId } from "./container-joins.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./container-records.ts";
@@ -88,7 +89,10 @@ export async function prepareCreate(
       directory: `${records.directoryOf(id)}/rootfs`,
       ...(options !== undefined && { keep: true }),
     },
-    log: log === null ? null : { path: container.logPath, ...log, ...logAttributesOf(container) },
+    log:
+      log === null
+        ? null
+        : { path: container.logPath, ...log, ...(await logAttributesOf(container)) },
     stdin: !spec.openStdin ? "closed" : options?.stdinOnce === true ? "once" : "open",
     consoleSize: (spec.tty && options?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
@@ -97,8 +101,8 @@ export async function prepareCreate(
 }
 
 /** Log shippers read the tag, labels and variables from each line of the file. */
-function logAttributesOf(container: Container): Pick<NativeLog, "attributes"> {
-  const attributes = logDetailsOf(container.logDriver, container);
+async function logAttributesOf(container: Container): Promise<Pick<NativeLog, "attributes">> {
+  const attributes = await logDetails(container.logDriver, container);
   if (Object.keys(attributes).length === 0) return {};
   if (JSON.stringify(attributes).length <= logAttributesLengthMax) return { attributes };
   throw failure(

@@ -4,7 +4,7 @@ import { failure } from "../lib/errors.ts";
 import type { Image, ImageConfig, SharedStep } from "../model/image.ts";
 import type { HealthConfig } from "../model/task.ts";
 import { isDigest } from "./content-store.ts";
-import { listOf, parseJson, recordOf, recordOrNull, stringOr } from "./json.ts";
+import { listOf, parseJson, parseStoredJson, recordOf, recordOrNull, stringOr } from "./json.ts";
 import { type Platform, platformName, platformRank } from "./platform.ts";
 
 /** An image without what only its store knows: id, tags, sizes. */
@@ -17,7 +17,16 @@ const stepsField = "shoal.build.steps.v1";
 
 /** Parses and checks a configuration. `what` names it in errors. Throws ShoalError("invalid"). */
 export function parseConfig(bytes: Uint8Array, what: string): ConfigFile {
-  const json = recordOf(parseJson(bytes, what), what);
+  return configOf(parseJson(bytes, what), what);
+}
+
+/** Parses the configuration of an image that this node already has. */
+export function parseStoredConfig(bytes: Uint8Array, what: string): ConfigFile {
+  return configOf(parseStoredJson(bytes, what), what);
+}
+
+function configOf(value: unknown, what: string): ConfigFile {
+  const json = recordOf(value, what);
   const rootfs = recordOf(json["rootfs"], `${what}: rootfs`);
   if (rootfs["type"] !== undefined && rootfs["type"] !== "layers") {
     throw failure("invalid", `${what}: rootfs type ${JSON.stringify(rootfs["type"])} is unknown`);

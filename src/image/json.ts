@@ -1,8 +1,16 @@
 /** Reading JSON that strangers wrote: every access says what it expected. */
-import { failure, messageOf } from "../lib/errors.ts";
 
-/** The value of UTF-8 JSON bytes. Throws ShoalError("invalid") naming `what`. */
+import { failure, messageOf } from "../lib/errors.ts";
+import { checkJsonLimits } from "../lib/json-limits.ts";
+
+/** Parses UTF-8 JSON from a client or a registry. Throws ShoalError("invalid") naming `what`. */
 export function parseJson(bytes: Uint8Array, what: string): unknown {
+  checkJsonLimits(bytes, what);
+  return parseStoredJson(bytes, what);
+}
+
+/** Parses a stored document without the limits, because an earlier release may have accepted it. */
+export function parseStoredJson(bytes: Uint8Array, what: string): unknown {
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (error) {

@@ -11,14 +11,18 @@ const unitNs: Readonly<Record<string, number>> = {
   h: 3600e9,
 };
 
+const termPattern = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/gy;
+
 /** Nanoseconds of a Go duration such as `1h30m`; null when it is none. */
 export function goDurationNs(text: string): number | null {
-  const match = /^([+-]?)((?:\d+\.?\d*|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+$/.exec(text);
   if (text === "0") return 0;
-  if (match === null) return null;
+  const terms = text.replace(/^[+-]/, "");
   let total = 0;
-  for (const [, number, unit] of text.matchAll(/(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h)/g)) {
+  let length = 0;
+  for (const [term, number, unit] of terms.matchAll(termPattern)) {
     total += Number(number) * (unitNs[unit ?? ""] ?? 0);
+    length += term.length;
   }
+  if (length === 0 || length < terms.length) return null;
   return Math.round(text.startsWith("-") ? -total : total);
 }

@@ -1,59 +1,60 @@
 /**
- * Go's text/template, as far as people use it with docker: fields, pipes, variables, if, range, with, white space trimmed by `{{-`.
+ * Go's text/template, as far as it is used with Docker: fields, pipelines, variables, if, range, with, and `{{-` trimming.
  *
- * A template is read once into nodes and then given values. What fields a value has, and which functions there are, its dialect says.
+ * A template is parsed once and then run with values. Its dialect defines the fields of a value and the functions.
  */
+import { abbreviate } from "./abbreviate.ts";
+import { Mistake, type Place, type TemplateBudget } from "./go-template-limits.ts";
+import { type Expression, type Node, parseTemplate, placed } from "./go-template-parser.ts";
 import { entriesOf, isTrue, show } from "./go-values.ts";
 
 export type Template = (value: unknown) => string;
 export type TemplateFunction = (...args: readonly unknown[]) => unknown;
 
 export interface Dialect {
-  /** In messages: `template: NAME:1:2: …`. */
+  /** The template's name in messages: `template: NAME:1:2: …`. */
   readonly name: string;
   readonly functions: Readonly<Record<string, TemplateFunction>>;
-  /** The field or key `name` of a value. Throws a Mistake where there can be none. */
+  /** Returns the field or key `name` of a value. Throws a Mistake if there can be none. */
   readonly fieldOf: (value: unknown, name: string) => unknown;
-  /** The error that a user gets for a template that cannot be read or run. */
+  /** Creates the error that the user gets for a template that cannot be parsed or run. */
   readonly errorOf: (text: string) => Error;
+  /** Parsing and every run spend from this budget. */
+  readonly budget: TemplateBudget;
 }
 
-/** An error in a template, before its place is known. */
-export class Mistake extends Error {
-  place: Place | null = null;
-}
-interface Place {
-  readonly line: number;
-  /** Characters before it in its line. */
-  readonly column: number;
-  readonly action: string;
+interface Scope {
+  readonly dialect: Dialect;
+  readonly dot: unknown;
+  readonly variables: Map<string, unknown>;
 }
 
-/** Reads a template. Throws, as the template does when it runs, what `errorOf` makes of a mistake. */
+/** Most arguments of one function call; they are passed on the stack. */
+const argumentsMax = 10_000;
+
+/** Parses a template. Parsing and running both throw the error that `errorOf` creates. */
 export function readTemplate(text: string, dialect: Dialect): Template {
-  const { name, errorOf } = dialect;
-  const nodes = told(
-    () => {
-      const tokens = tokenize(text);
-      const read = parseNodes(tokens, 0, [], dialect.functions);
-      if (read.rest !== tokens.length) throw new Mistake("unexpected {{end}}");
-      return read.nodes;
-    },
-    ({ message, place }) => errorOf(`template: ${name}:${place?.line ?? 1}: ${message}`),
+  const { name, errorOf, functions, budget } = dialect;
+  const nodes = reporting(
+    () => parseTemplate(text, { functions, steps: budget.steps }),
+    ({ message, place }) =>
+      errorOf(`template: ${name}:${positionOf(text, place).line}: ${message}`),
   );
   return (value) =>
-    told(
+    reporting(
       () => run(nodes, { dialect, dot: value, variables: new Map([["$", value]]) }),
-      ({ message, place }) =>
-        errorOf(
-          place === null
-            ? `template: ${name}: ${message}`
-            : `template: ${name}:${place.line}:${place.column}: executing "${name}" at <${place.action}>: ${message}`,
-        ),
+      ({ message, place }) => {
+        if (place === null) return errorOf(`template: ${name}: ${message}`);
+        const { line, column } = positionOf(text, place);
+        const action = abbreviate(place.action);
+        return errorOf(
+          `template: ${name}:${line}:${column}: executing "${name}" at <${action}>: ${message}`,
+        );
+      },
     );
 }
 
-function told<T>(work: () => T, errorOf: (mistake: Mistake) => Error): T {
+function reporting<T>(work: () => T, errorOf: (mistake: Mistake) => Error): T {
   try {
     return work();
   } catch (error) {
@@ -61,289 +62,48 @@ function told<T>(work: () => T, errorOf: (mistake: Mistake) => Error): T {
   }
 }
 
-/** Mistakes that `work` makes are at `place`, unless they know better. */
-function placed<T>(place: Place, work: () => T): T {
-  try {
-    return work();
-  } catch (error) {
-    if (error instanceof Mistake) error.place ??= place;
-    throw error;
-  }
-}
-
-type Token = { readonly text: string } | { readonly action: string; readonly place: Place };
-type Expression =
-  | { readonly kind: "value"; readonly value: unknown }
-  | { readonly kind: "field"; readonly from: Expression | null; readonly path: readonly string[] }
-  | { readonly kind: "variable"; readonly name: string }
-  | { readonly kind: "call"; readonly name: string; readonly args: readonly Expression[] };
-type Node =
-  | { readonly kind: "text"; readonly text: string }
-  | { readonly kind: "print"; readonly place: Place; readonly expression: Expression }
-  | {
-      readonly kind: "set";
-      readonly place: Place;
-      readonly name: string;
-      readonly expression: Expression;
-    }
-  | {
-      readonly kind: "if" | "with";
-      readonly place: Place;
-      readonly expression: Expression;
-      readonly then: readonly Node[];
-      readonly otherwise: readonly Node[];
-    }
-  | {
-      readonly kind: "range";
-      readonly place: Place;
-      readonly names: readonly string[];
-      readonly expression: Expression;
-      readonly then: readonly Node[];
-      readonly otherwise: readonly Node[];
-    };
-interface Scope {
-  readonly dialect: Dialect;
-  readonly dot: unknown;
-  readonly variables: Map<string, unknown>;
-}
-
-function tokenize(text: string): Token[] {
-  const tokens: Token[] = [];
-  let at = 0;
-  for (;;) {
-    const open = text.indexOf("{{", at);
-    if (open < 0) return [...tokens, { text: text.slice(at) }];
-    const close = text.indexOf("}}", open);
-    if (close < 0) return placed(placeOf(text, open, ""), () => fail("unclosed action"));
-    let action = text.slice(open + 2, close);
-    let before = text.slice(at, open);
-    if (/^-\s/.test(action)) {
-      before = before.trimEnd();
-      action = action.slice(1);
-    }
-    at = close + 2;
-    if (/\s-$/.test(action)) {
-      action = action.slice(0, -1);
-      while (/\s/.test(text[at] ?? "")) at += 1;
-    }
-    tokens.push({ text: before });
-    if (/^\s*\/\*/.test(action)) continue;
-    const start = close - action.trimStart().length;
-    tokens.push({ action: action.trim(), place: placeOf(text, start, action.trim()) });
-  }
-}
-
-function placeOf(text: string, offset: number, action: string): Place {
-  const before = text.slice(0, offset);
-  const lineStart = before.lastIndexOf("\n") + 1;
-  return { line: before.split("\n").length, column: offset - lineStart, action };
-}
-
-function fail(why: string): never {
-  throw new Mistake(why);
-}
-
-/** Nodes up to an action that starts with one of `stops`; `rest` is its place. */
-function parseNodes(
-  tokens: readonly Token[],
-  start: number,
-  stops: readonly string[],
-  known: Dialect["functions"],
-): { nodes: Node[]; rest: number } {
-  const nodes: Node[] = [];
-  let at = start;
-  while (at < tokens.length) {
-    const token = tokens[at];
-    if (token === undefined) break;
-    if ("text" in token) {
-      nodes.push({ kind: "text", text: token.text });
-      at += 1;
-      continue;
-    }
-    const { action, place } = token;
-    const [word = ""] = action.split(/\s+/);
-    if (stops.includes(word)) return { nodes, rest: at };
-    at = placed(place, () => {
-      if (word === "end" || word === "else") throw new Mistake(`unexpected {{${word}}}`);
-      if (word === "if" || word === "with" || word === "range") {
-        const head = action.slice(word.length).trim();
-        const block = parseBlock(tokens, at, word, place, head, known);
-        nodes.push(block.node);
-        return block.rest;
-      }
-      const [, name, value] = /^\$(\w+)\s*:?=\s*(.+)$/s.exec(action) ?? [];
-      nodes.push(
-        name === undefined || value === undefined
-          ? { kind: "print", place, expression: parsePipe(action, known) }
-          : { kind: "set", place, name: `$${name}`, expression: parsePipe(value, known) },
-      );
-      return at + 1;
-    });
-  }
-  if (stops.length > 0) throw new Mistake("unexpected EOF");
-  return { nodes, rest: at };
-}
-
-function parseBlock(
-  tokens: readonly Token[],
-  start: number,
-  kind: "if" | "with" | "range",
-  place: Place,
-  head: string,
-  known: Dialect["functions"],
-): { node: Node; rest: number } {
-  const body = parseNodes(tokens, start + 1, ["end", "else"], known);
-  const stop = tokens[body.rest];
-  const word = stop !== undefined && "action" in stop ? stop.action : "end";
-  let otherwise: Node[] = [];
-  let rest = body.rest + 1;
-  if (word.startsWith("else")) {
-    const chained = /^else\s+(if|with)\s+(.+)$/s.exec(word);
-    if (chained !== null) {
-      const next = parseBlock(
-        tokens,
-        body.rest,
-        chained[1] === "with" ? "with" : "if",
-        place,
-        chained[2] ?? "",
-        known,
-      );
-      otherwise = [next.node];
-      rest = next.rest;
-    } else {
-      const second = parseNodes(tokens, body.rest + 1, ["end"], known);
-      otherwise = second.nodes;
-      rest = second.rest + 1;
-    }
-  }
-  const then = body.nodes;
-  if (kind !== "range") {
-    return { node: { kind, place, expression: parsePipe(head, known), then, otherwise }, rest };
-  }
-  const named = /^\$(\w+)(?:\s*,\s*\$(\w+))?\s*:=\s*(.+)$/s.exec(head);
-  const names =
-    named === null ? [] : [named[1], named[2]].flatMap((n) => (n === undefined ? [] : [`$${n}`]));
-  const expression = parsePipe(named?.[3] ?? head, known);
-  return { node: { kind: "range", place, names, expression, then, otherwise }, rest };
-}
-
-function parsePipe(text: string, known: Dialect["functions"]): Expression {
-  const words = lex(text);
-  const stages: Expression[] = [];
-  let from = 0;
-  for (let at = 0; at <= words.length; at += 1) {
-    if (at < words.length && words[at] !== "|") continue;
-    const stage = parseCommand(words.slice(from, at), known);
-    const before = stages.at(-1);
-    if (before !== undefined && stage.kind !== "call")
-      throw new Mistake(`${JSON.stringify(text)}: only a function can follow a pipe`);
-    stages.push(
-      stage.kind === "call" && before !== undefined
-        ? { ...stage, args: [...stage.args, before] }
-        : stage,
-    );
-    from = at + 1;
-  }
-  const last = stages.at(-1);
-  if (last === undefined) throw new Mistake("missing value for command");
-  return last;
-}
-
-function parseCommand(words: readonly string[], known: Dialect["functions"]): Expression {
-  const terms: Expression[] = [];
-  for (let at = 0; at < words.length; at += 1) {
-    const word = words[at] ?? "";
-    if (word !== "(") {
-      terms.push(parseTerm(word, known));
-      continue;
-    }
-    let depth = 1;
-    const start = at + 1;
-    while (depth > 0) {
-      at += 1;
-      if (at >= words.length) throw new Mistake("unclosed left paren");
-      if (words[at] === "(") depth += 1;
-      if (words[at] === ")") depth -= 1;
-    }
-    let inner = parsePipe(words.slice(start, at).join(" "), known);
-    const next = words[at + 1] ?? "";
-    if (next.startsWith(".") && next.length > 1) {
-      inner = { kind: "field", from: inner, path: next.slice(1).split(".") };
-      at += 1;
-    }
-    terms.push(inner);
-  }
-  const [first, ...args] = terms;
-  if (first === undefined) throw new Mistake("missing value for command");
-  if (first.kind === "call") return { ...first, args };
-  if (args.length > 0) throw new Mistake(`can't give argument to non-function ${words[0]}`);
-  return first;
-}
-
-function parseTerm(word: string, known: Dialect["functions"]): Expression {
-  if (word === ".") return { kind: "field", from: null, path: [] };
-  if (word.startsWith(".")) return { kind: "field", from: null, path: word.slice(1).split(".") };
-  if (word.startsWith("$")) {
-    const [name = "$", ...path] = word.split(".");
-    const variable: Expression = { kind: "variable", name };
-    return path.length === 0 ? variable : { kind: "field", from: variable, path };
-  }
-  if (word.startsWith('"')) return { kind: "value", value: textOf(word) };
-  if (word.startsWith("`")) return { kind: "value", value: word.slice(1, -1) };
-  if (/^-?\d+(\.\d+)?$/.test(word)) return { kind: "value", value: Number(word) };
-  if (word === "true" || word === "false") return { kind: "value", value: word === "true" };
-  if (word === "nil") return { kind: "value", value: null };
-  if (!Object.hasOwn(known, word))
-    throw new Mistake(`function ${JSON.stringify(word)} not defined`);
-  return { kind: "call", name: word, args: [] };
-}
-
-function lex(text: string): string[] {
-  const words: string[] = [];
-  const pattern = /\s+|"(?:[^"\\]|\\.)*"|`[^`]*`|[()|]|[^\s()|"`]+/gy;
-  let at = 0;
-  while (at < text.length) {
-    pattern.lastIndex = at;
-    const match = pattern.exec(text);
-    if (match === null) throw new Mistake(`unexpected ${JSON.stringify(text[at])} in operand`);
-    at = pattern.lastIndex;
-    if (match[0].trim() !== "") words.push(match[0]);
-  }
-  return words;
+function positionOf(text: string, place: Place | null): { line: number; column: number } {
+  const lines = text.slice(0, place?.offset ?? 0).split("\n");
+  return { line: lines.length, column: lines.at(-1)?.length ?? 0 };
 }
 
 function run(nodes: readonly Node[], scope: Scope): string {
-  return nodes.map((node) => runNode(node, scope)).join("");
+  let text = "";
+  for (const node of nodes) text += runNode(node, scope);
+  return text;
 }
 
 function runNode(node: Node, scope: Scope): string {
-  if (node.kind === "text") return node.text;
+  const { budget } = scope.dialect;
+  if (node.kind === "text") return counted(node.text, budget);
   const result = placed(node.place, () => evaluate(node.expression, scope));
+  if (node.kind === "set") {
+    scope.variables.set(node.name, result);
+    return "";
+  }
+  counted(result, budget);
   switch (node.kind) {
     case "print":
       return show(result);
-    case "set":
-      scope.variables.set(node.name, result);
-      return "";
     case "if":
-      return run(isTrue(result) ? node.then : node.otherwise, scope);
+      return run(isTrue(result) ? node.body : node.otherwise, scope);
     case "with":
       return isTrue(result)
-        ? run(node.then, { ...scope, dot: result })
+        ? run(node.body, { ...scope, dot: result })
         : run(node.otherwise, scope);
     case "range": {
       const entries = entriesOf(result);
       if (entries.length === 0) return run(node.otherwise, scope);
-      return entries
-        .map(([key, value]) => {
-          const variables = new Map(scope.variables);
-          const [first, second] = node.names;
-          if (second !== undefined && first !== undefined) variables.set(first, key);
-          const named = second ?? first;
-          if (named !== undefined) variables.set(named, value);
-          return run(node.then, { ...scope, dot: value, variables });
-        })
-        .join("");
+      const [first, second] = node.names;
+      let text = "";
+      for (const [key, value] of entries) {
+        budget.steps.spend(scope.variables.size);
+        const variables = new Map(scope.variables);
+        if (first !== undefined) variables.set(first, second === undefined ? value : key);
+        if (second !== undefined) variables.set(second, value);
+        text += run(node.body, { ...scope, dot: value, variables });
+      }
+      return text;
     }
     default:
       return node satisfies never;
@@ -351,6 +111,8 @@ function runNode(node: Node, scope: Scope): string {
 }
 
 function evaluate(expression: Expression, scope: Scope): unknown {
+  const { budget, fieldOf, functions } = scope.dialect;
+  budget.steps.spend(expression.kind === "field" ? Math.max(1, expression.path.length) : 1);
   switch (expression.kind) {
     case "value":
       return expression.value;
@@ -360,18 +122,25 @@ function evaluate(expression: Expression, scope: Scope): unknown {
       return scope.variables.get(expression.name);
     case "field": {
       let value = expression.from === null ? scope.dot : evaluate(expression.from, scope);
-      for (const name of expression.path) value = scope.dialect.fieldOf(value, name);
+      for (const name of expression.path) value = fieldOf(value, name);
       return value;
     }
     case "call": {
-      const call = scope.dialect.functions[expression.name];
-      if (call === undefined) throw new Mistake(`function "${expression.name}" not defined`);
+      const { name } = expression;
+      const call = functions[name];
+      if (call === undefined) throw new Mistake(`function "${name}" not defined`);
+      if (expression.args.length > argumentsMax) {
+        throw new Mistake(`${name} has more than ${argumentsMax} arguments`);
+      }
       const args = expression.args.map((arg) => evaluate(arg, scope));
+      // `index` reads one entry of its map, so the size of the map does not count.
+      for (const arg of name === "index" ? args.slice(1) : args) counted(arg, budget);
       try {
-        return call(...args);
+        const result = call(...args);
+        return typeof result === "string" ? counted(result, budget) : result;
       } catch (error) {
         if (!(error instanceof Mistake)) throw error;
-        throw new Mistake(`error calling ${expression.name}: ${error.message}`);
+        throw new Mistake(`error calling ${name}: ${error.message}`);
       }
     }
     default:
@@ -379,11 +148,15 @@ function evaluate(expression: Expression, scope: Scope): unknown {
   }
 }
 
-/** A Go string in its quotes. */
-function textOf(literal: string): string {
-  try {
-    return String(JSON.parse(literal));
-  } catch {
-    throw new Mistake(`invalid syntax: ${literal}`);
+/** Spends what it costs to print, sort or compare a value, and returns the value. */
+function counted<T>(value: T, budget: TemplateBudget): T {
+  if (typeof value === "string") budget.output.spend(value.length);
+  else if (typeof value === "object" && value !== null) {
+    for (const [key, inner] of value instanceof Map ? value : Object.entries(value)) {
+      budget.steps.spend(1);
+      counted(key, budget);
+      counted(inner, budget);
+    }
   }
+  return value;
 }

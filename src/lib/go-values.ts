@@ -1,4 +1,8 @@
 /** Values as Go's templates see and print them, and the functions that every template has. Values are JSON; a Map is a map whatever its keys are. */
+import { Mistake, printfWidthMax } from "./go-template-limits.ts";
+
+/** Most digits after the decimal point that `toFixed` writes. */
+const precisionMax = 100;
 
 /** A value as Go's %v prints it. */
 export function show(value: unknown): string {
@@ -41,7 +45,7 @@ export const goFunctions: Readonly<Record<string, (...args: readonly unknown[]) 
   print: (...values) => values.map(show).join(""),
   println: (...values) => `${values.map(show).join(" ")}\n`,
   printf: (format, ...values) => printf(String(format), values),
-  eq: (first, ...others) => others.some((other) => show(first) === show(other)),
+  eq: (first, ...others) => others.map(show).includes(show(first)),
   ne: (first, second) => show(first) !== show(second),
   lt: (first, second) => Number(first) < Number(second),
   le: (first, second) => Number(first) <= Number(second),
@@ -60,10 +64,19 @@ function elementOf(value: unknown, key: unknown): unknown {
 
 function printf(format: string, values: readonly unknown[]): string {
   let next = 0;
+  let widths = 0;
   return format.replace(
     /%(-?\d*)(?:\.(\d+))?([vsdqft%])/g,
     (_, width: string, digits: string, verb: string) => {
       if (verb === "%") return "%";
+      const size = Number(width) || 0;
+      widths += Math.abs(size);
+      if (widths > printfWidthMax) {
+        throw new Mistake(`the widths add up to more than ${printfWidthMax} characters`);
+      }
+      if (verb === "f" && Number(digits) > precisionMax) {
+        throw new Mistake(`the precision is more than ${precisionMax} digits`);
+      }
       const value = values[next];
       next += 1;
       const text =
@@ -72,7 +85,6 @@ function printf(format: string, values: readonly unknown[]): string {
           : verb === "f"
             ? Number(value).toFixed(Number(digits ?? 6))
             : show(value);
-      const size = Number(width || 0);
       return size < 0 ? text.padEnd(-size) : text.padStart(size);
     },
   );

@@ -1,9 +1,17 @@
 /** Templates in a service's spec, expanded for each task: what docker documents for env, hostname, mounts, secrets and configs (swarmkit template/). */
+
+import { abbreviate } from "../lib/abbreviate.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
-import { type Dialect, Mistake, readTemplate, type TemplateFunction } from "../lib/go-template.ts";
+import { type Dialect, readTemplate, type TemplateFunction } from "../lib/go-template.ts";
+import { Mistake, type TemplateBudget, templateBudget } from "../lib/go-template-limits.ts";
 import { goFunctions } from "../lib/go-values.ts";
 import type { ServiceSpec } from "./service.ts";
 import { type ContainerSpec, type Mount, placeText, type Task, taskName } from "./task.ts";
+
+/** Longest template of a host name, in characters. The leader expands it for every task. */
+export const hostnameTemplateLengthMax = 1_024;
+/** The share of the template limits that a host name may use. */
+const hostnameBudgetShare = 1 / 250;
 
 /** The part of a task that templates may name. */
 export type ExpandedTask = Pick<
@@ -24,16 +32,17 @@ export function expandContainerSpec(
   node: ExpandedNode,
 ): ContainerSpec {
   const values = valuesOf(task, node);
+  const budget = templateBudget();
   const expand = (what: string, text: string, detail = "") =>
-    expandText(what, text, values, {}, detail);
+    text.includes("{{") ? readTemplate(text, dialectOf(what, {}, budget, detail))(values) : text;
   return {
     ...spec,
     env: spec.env.map((entry) => {
       const valueAt = entry.indexOf("=") + 1;
-      const value = expand("env", entry.slice(valueAt), `expanding env ${JSON.stringify(entry)}: `);
+      const value = expand("env", entry.slice(valueAt), `expanding env ${quoted(entry)}: `);
       return entry.slice(0, valueAt) + value;
     }),
-    hostname: spec.hostname === null ? null : expand("hostname", spec.hostname),
+    hostname: spec.hostname === null ? null : expandedHostname(spec.hostname, task, node),
     mounts: spec.mounts.map((mount) =>
       expandMount(mount, (part, text) => expand("mounts", text, `expanding ${part}: `)),
     ),
@@ -47,11 +56,20 @@ export function expandHostname(
   node: ExpandedNode,
 ): string {
   try {
-    return expandText("hostname", spec.hostname ?? "", valuesOf(task, node), {});
+    return expandedHostname(spec.hostname ?? "", task, node);
   } catch (error) {
     if (error instanceof ShoalError) return "";
     throw error;
   }
+}
+
+function expandedHostname(text: string, task: ExpandedTask, node: ExpandedNode): string {
+  if (!text.includes("{{")) return text;
+  const dialect = dialectOf("hostname", {}, templateBudget(hostnameBudgetShare));
+  if (text.length > hostnameTemplateLengthMax) {
+    throw dialect.errorOf(`the template has more than ${hostnameTemplateLengthMax} characters`);
+  }
+  return readTemplate(text, dialect)(valuesOf(task, node));
 }
 
 /** Functions that only templates in secrets and configs have; the first two take the name of a target file. */
@@ -61,21 +79,24 @@ export interface FileFunctions {
   readonly env: (name: string) => string;
 }
 
-/** The content of a secret or config that is a template; `what` names it in errors. */
+/** Expands a secret or config that is a template. `what` names it in errors, and a task's files share `budget`. */
 export function expandFile(
   what: string,
   content: string,
   task: ExpandedTask,
   node: ExpandedNode,
   functions: FileFunctions,
+  budget: TemplateBudget = templateBudget(),
 ): string {
-  return expandText(what, content, valuesOf(task, node), named(functions));
+  if (!content.includes("{{")) return content;
+  return readTemplate(content, dialectOf(what, named(functions), budget))(valuesOf(task, node));
 }
 
 /** Refuses content that is no template. What it names is known only in a task. */
 export function checkFileTemplate(what: string, content: string): void {
   const nothing = () => "";
-  readTemplate(content, dialectOf(what, named({ secret: nothing, config: nothing, env: nothing })));
+  const functions = named({ secret: nothing, config: nothing, env: nothing });
+  readTemplate(content, dialectOf(what, functions, templateBudget()));
 }
 
 function named({ secret, config, env }: FileFunctions): Readonly<Record<string, TemplateFunction>> {
@@ -105,14 +126,14 @@ function expandMount(mount: Mount, expand: (part: string, text: string) => strin
   const expandAll = (part: string, texts: Readonly<Record<string, string>>) =>
     Object.fromEntries(
       Object.entries(texts).map(([key, text]) => {
-        const entry = `${JSON.stringify(key)}=${JSON.stringify(text)}`;
+        const entry = `${quoted(key)}=${quoted(text)}`;
         return [key, expand(`${part}: expanding map entry ${entry}`, text)];
       }),
     );
   return {
     ...mount,
-    source: source === null ? null : expand(`mount source ${JSON.stringify(source)}`, source),
-    target: expand(`mount target ${JSON.stringify(target)}`, target),
+    source: source === null ? null : expand(`mount source ${quoted(source)}`, source),
+    target: expand(`mount target ${quoted(target)}`, target),
     volume: volume && {
       ...volume,
       labels: expandAll("volume labels", volume.labels),
@@ -130,7 +151,7 @@ function valuesOf(task: ExpandedTask, node: ExpandedNode): object {
     Service: {
       ID: task.serviceId,
       Name: task.serviceName,
-      Labels: new Map(Object.entries(task.serviceLabels)),
+      Labels: labelMapOf(task.serviceLabels),
     },
     Node: {
       ID: task.nodeId ?? "",
@@ -145,29 +166,31 @@ function valuesOf(task: ExpandedTask, node: ExpandedNode): object {
   };
 }
 
-function expandText(
-  what: string,
-  text: string,
-  values: object,
-  functions: Readonly<Record<string, TemplateFunction>>,
-  detail = "",
-): string {
-  // Almost every text is none.
-  return text.includes("{{")
-    ? readTemplate(text, dialectOf(what, functions, detail))(values)
-    : text;
+/** A task may have many templated files, and a service many tasks; the map of their labels is built once. */
+const labelMaps = new WeakMap<object, ReadonlyMap<string, string>>();
+
+function labelMapOf(labels: ExpandedTask["serviceLabels"]): ReadonlyMap<string, string> {
+  const map = labelMaps.get(labels) ?? new Map(Object.entries(labels));
+  labelMaps.set(labels, map);
+  return map;
+}
+
+function quoted(text: string): string {
+  return JSON.stringify(abbreviate(text));
 }
 
 /** `detail` is what docker says of the place in `what` that is wrong, before the reason. */
 function dialectOf(
   what: string,
   functions: Readonly<Record<string, TemplateFunction>>,
+  budget: TemplateBudget,
   detail = "",
 ): Dialect {
   return {
     name: "expansion",
     functions: { ...goFunctions, ...functions },
     fieldOf,
+    budget,
     errorOf: (why) => failure("invalid", `expanding ${what} failed: ${detail}${why}`),
   };
 }

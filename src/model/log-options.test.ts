@@ -38,7 +38,6 @@ test.each([
   [{ name: "", options: { x: "1" } }, "unknown log opt 'x' for json-file log driver"],
   [{ name: "", options: { "max-size": "ten" } }, "invalid size: 'ten'"],
   [{ name: "", options: { "max-file": "0" } }, "max-file cannot be less than 1"],
-  [{ name: "", options: { "labels-regex": "(" } }, "invalid labels-regex"],
   [{ name: "", options: { tag: "{{.Nope}}" } }, "can't evaluate field Nope"],
   [{ name: "local", options: { tag: "x" } }, "unknown log opt 'tag' for log driver local"],
   [{ name: "", options: { mode: "x" } }, "logging mode not supported: x"],
@@ -59,7 +58,8 @@ test("details are the labels and variables that were asked for, and the tag", ()
     env: ["A=1=2", "B=3"],
   };
   const options = { labels: "lab,none", "labels-regex": "^x", env: "A", tag: "{{.Name}}/{{.ID}}" };
-  expect(logDetailsOf({ options }, container)).toEqual({
+  const matches = (option: string, name: string) => option === "labels-regex" && name[0] === "x";
+  expect(logDetailsOf({ options }, container, matches)).toEqual({
     A: "1=2",
     lab: "el",
     tag: "web.1/aaaaaaaaaaaa",

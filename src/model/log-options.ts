@@ -1,6 +1,7 @@
 /** Log drivers and their options, in docker's words (moby daemon/logger): json-file, local and none. */
 import { failure } from "../lib/errors.ts";
-import { Mistake, readTemplate } from "../lib/go-template.ts";
+import { readTemplate } from "../lib/go-template.ts";
+import { Mistake, templateBudget } from "../lib/go-template-limits.ts";
 import { goFunctions } from "../lib/go-values.ts";
 import type { Labels } from "./stored.ts";
 import type { TaskSpec } from "./task.ts";
@@ -51,7 +52,6 @@ export function logOptionsOf(driver: TaskSpec["logDriver"]): LogOptions | null {
     const whose = name === "local" ? "log driver local" : "json-file log driver";
     throw failure("invalid", `unknown log opt '${unknown}' for ${whose}`);
   }
-  for (const key of ["labels-regex", "env-regex"]) patternOf(key, given[key] ?? "");
   tagOf(given["tag"] ?? "", { id: "", name: "", imageId: "", imageRef: "" });
   const usual = name === "local" ? localDefaults : jsonFileDefaults;
   const maxSizeBytes =
@@ -67,19 +67,33 @@ export function logOptionsOf(driver: TaskSpec["logDriver"]): LogOptions | null {
   return { ...delivery, maxSizeBytes, maxFiles, compress: compress && maxFiles > 1 };
 }
 
-/** The details that `docker logs --details` adds to a container's lines: the labels and environment that its log driver asks for, by name. */
+export type LogPatternOption = "labels-regex" | "env-regex";
+export type LoggedContainer = Tagged & { readonly labels: Labels; readonly env: readonly string[] };
+
+/** Returns the driver's regular expressions by option. `patterns/log-patterns.ts` checks and runs them. */
+export function logPatternsOf(
+  driver: TaskSpec["logDriver"],
+): readonly (readonly [LogPatternOption, string])[] {
+  if (driver === null || driver.name === "none") return [];
+  return (["labels-regex", "env-regex"] as const).flatMap((option) => {
+    const text = driver.options[option] ?? "";
+    return text === "" ? [] : [[option, text] as const];
+  });
+}
+
+/** Returns the details that `docker logs --details` adds to a container's lines. `matches` tests a name against an option's pattern. */
 export function logDetailsOf(
   driver: { readonly options: Readonly<Record<string, string>> },
-  container: Tagged & { readonly labels: Labels; readonly env: readonly string[] },
+  container: LoggedContainer,
+  matches: (option: LogPatternOption, name: string) => boolean,
 ): Readonly<Record<string, string>> {
   const found = new Map<string, string>();
   const { tag } = driver.options;
   if (tag !== undefined && tag !== "") found.set("tag", tagOf(tag, container));
-  const take = (option: string, pairs: readonly (readonly [string, string])[]) => {
+  const take = (option: "labels" | "env", pairs: readonly (readonly [string, string])[]) => {
     const names = new Set((driver.options[option] ?? "").split(","));
-    const pattern = patternOf(`${option}-regex`, driver.options[`${option}-regex`] ?? "");
     for (const [name, value] of pairs) {
-      if (names.has(name) || pattern?.test(name)) found.set(name, value);
+      if (names.has(name) || matches(`${option}-regex`, name)) found.set(name, value);
     }
   };
   take("labels", Object.entries(container.labels));
@@ -121,6 +135,7 @@ function tagOf(text: string, { id, name, imageId, imageRef }: Tagged): string {
       return found;
     },
     errorOf: (why) => failure("invalid", why),
+    budget: templateBudget(),
   })({});
 }
 
@@ -140,15 +155,6 @@ function deliveryOf(
     );
   }
   return { mode, maxBufferBytes: bytesOf(buffer, 1024) };
-}
-
-function patternOf(option: string, text: string): RegExp | null {
-  if (text === "") return null;
-  try {
-    return new RegExp(text);
-  } catch (error) {
-    throw failure("invalid", `invalid ${option}: ${text} is no regular expression`, error);
-  }
 }
 
 function compressOf(text: string): boolean {

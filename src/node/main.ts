@@ -1,6 +1,7 @@
 /** The daemon's entry point: arguments, signals, exit codes. */
 import { createLog } from "../io/host/pino-log.ts";
 import { messageOf, ShoalError } from "../lib/errors.ts";
+import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
 import { parseConfig, usage, version } from "./config.ts";
 import { startDaemon } from "./daemon.ts";
 
@@ -14,6 +15,7 @@ async function main(): Promise<void> {
     process.stdout.write(`Shoal version ${version}\n`);
     return;
   }
+  await checkDefaultLogPatterns(config.logDriver);
   const log = createLog(config.logLevel);
   const die = (error: unknown): void => {
     log.error(

@@ -1,7 +1,7 @@
 /** The content of a task's container beside its image: its spec with templates expanded, its secrets and its configs. */
 import type { ContainerFile } from "../engine/container-records.ts";
 import { failure } from "../lib/errors.ts";
-import { Mistake } from "../lib/go-template.ts";
+import { Mistake, templateBudget } from "../lib/go-template-limits.ts";
 import { type ExpandedNode, expandContainerSpec, expandFile } from "../model/expand.ts";
 import type { Secret } from "../model/secret.ts";
 import type { FileReference } from "../model/task.ts";
@@ -42,16 +42,20 @@ function filesOf(
   const references = { secret: secrets, config: configs };
   const dataOf = (noun: FileNoun, reference: FileReference) =>
     Buffer.from(rowOf(noun, reference, held).spec.data, "base64");
-  const byTarget = (noun: FileNoun) => (target: string) => {
-    const reference = references[noun].find(({ file }) => file.name === target);
-    if (reference === undefined) throw new Mistake(`${noun} target ${target} not found`);
-    return dataOf(noun, reference).toString();
+  const byTarget = (noun: FileNoun) => {
+    const targets = new Map(references[noun].toReversed().map((one) => [one.file.name, one]));
+    return (target: string) => {
+      const reference = targets.get(target);
+      if (reference === undefined) throw new Mistake(`${noun} target ${target} not found`);
+      return dataOf(noun, reference).toString();
+    };
   };
+  const variables = new Map(env.toReversed().map((entry) => [entry.split("=", 1)[0], entry]));
+  const budget = templateBudget();
   const functions = {
     secret: byTarget("secret"),
     config: byTarget("config"),
-    env: (name: string) =>
-      env.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1) ?? "",
+    env: (name: string) => variables.get(name)?.slice(name.length + 1) ?? "",
   };
   const read = (noun: FileNoun) =>
     references[noun].map((reference): ContainerFile => {
@@ -61,7 +65,9 @@ function filesOf(
       return {
         target: file.name.startsWith("/") ? file.name : `${directories[noun]}/${file.name}`,
         content: isTemplate
-          ? Buffer.from(expandFile(`${noun} ${name}`, data.toString(), task, node, functions))
+          ? Buffer.from(
+              expandFile(`${noun} ${name}`, data.toString(), task, node, functions, budget),
+            )
           : data,
         uid: Number(file.uid),
         gid: Number(file.gid),

@@ -1,5 +1,7 @@
 /** `POST /build?version=2`: a build whose client lends its files over a session, and reads BuildKit's progress in the answer (docker's command from 18.09 to 20.10, Testcontainers). */
+
 import { failure } from "../../lib/errors.ts";
+import { checkJsonLimits } from "../../lib/json-limits.ts";
 import type { BuildClient, BuildRequest } from "../build-backend.ts";
 import type { ApiContext } from "../context.ts";
 import type { Query } from "../request.ts";
@@ -151,6 +153,7 @@ function clientOf(
 function readOutputs(query: Query, tags: readonly string[]): readonly Output[] {
   const image = { type: "moby", attributes: { name: tags.join(",") } };
   const text = query.get("outputs");
+  checkJsonLimits(text, "the parameter outputs");
   let given: unknown;
   try {
     given = text === "" ? null : JSON.parse(text);

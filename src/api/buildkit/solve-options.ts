@@ -1,5 +1,7 @@
 /** Options of BuildKit's Dockerfile frontend, as docker's build commands send them (buildx build/opt.go). */
+
 import { failure } from "../../lib/errors.ts";
+import { checkJsonLimits } from "../../lib/json-limits.ts";
 import type { BuildRequest } from "../build-backend.ts";
 import { hostnameArgument, inlineCacheArgument } from "../convert/build-request.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
@@ -143,6 +145,7 @@ interface CacheImport {
 }
 
 function cachesOf(value: string): readonly CacheImport[] {
+  checkJsonLimits(value, "the option cache-imports");
   let given: unknown;
   try {
     given = JSON.parse(value);

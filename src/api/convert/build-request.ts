@@ -1,5 +1,7 @@
 /** The query of `POST /build`: what docker's command makes of the options of `docker build` (moby api/server/router/build). */
+
 import { failure } from "../../lib/errors.ts";
+import { checkJsonLimits } from "../../lib/json-limits.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { readCredentials } from "../../model/registry-auth.ts";
 import type { BuildRequest } from "../build-backend.ts";
@@ -110,6 +112,7 @@ function containerOf(query: Query, machine: Machine): BuildRequest["container"] 
 function readJson(query: Query, name: string): unknown {
   const text = query.get(name);
   if (text === "") return null;
+  checkJsonLimits(text, `the parameter ${name}`);
   try {
     return JSON.parse(text);
   } catch (error) {

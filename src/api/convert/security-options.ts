@@ -1,5 +1,7 @@
 /** Security options of a container: `seccomp=…`, `no-new-privileges` and the like (moby daemon/daemon_unix.go). */
+
 import { failure } from "../../lib/errors.ts";
+import { checkJsonLimits } from "../../lib/json-limits.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 
@@ -50,6 +52,7 @@ function readOption(option: string, host: GoJsonReader): Partial<Security> {
 function readSeccomp(value: string): ContainerSpec["seccomp"] {
   if (value === "unconfined") return value;
   if (value === "" || value === "builtin") return null;
+  checkJsonLimits(value, "the seccomp profile");
   try {
     JSON.parse(value);
   } catch (error) {

@@ -4,7 +4,8 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { legacyLinks, linkNames } from "../../model/links.ts";
-import { logDetailsOf, logOptionsOf } from "../../model/log-options.ts";
+import { logOptionsOf } from "../../model/log-options.ts";
+import { logDetails } from "../../patterns/log-patterns.ts";
 import type { Backend } from "../backend.ts";
 import { listFilters, matchingContainers, prunableContainers } from "../container-filters.ts";
 import type { ApiContext } from "../context.ts";
@@ -95,15 +96,15 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
       // Before the answer begins, so that it is an error and no output.
       throw failure("not-implemented", "configured logging driver does not support reading");
     }
+    const details = format.details
+      ? Object.entries(await logDetails(container.logDriver, container))
+          .map((pair) => pair.map(encodeURIComponent).join("="))
+          .join(",")
+      : "";
     const lines = backend.containers.logs(container.id, logs);
     const terminal = container.spec.tty;
     const type = streamContentType(terminal, versionOf(request.originalUrl));
     const stream = openStream(reply, type, signal);
-    const details = format.details
-      ? Object.entries(logDetailsOf(container.logDriver, container))
-          .map((pair) => pair.map(encodeURIComponent).join("="))
-          .join(",")
-      : "";
     await writeLogs(stream, lines, format, () => details, terminal);
     return reply;
   });

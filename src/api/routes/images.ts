@@ -3,6 +3,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
+import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { RemovedImage } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeHistory, writeImage, writeImageSummary } from "../convert/image.ts";
@@ -183,7 +184,11 @@ function platformsOf(request: FastifyRequest): string | null {
 function readPlatform(text: string): string {
   if (!text.startsWith("{")) return text;
   try {
-    const { os = "", architecture = "", variant = "" } = JSON.parse(text);
+    const {
+      os = "",
+      architecture = "",
+      variant = "",
+    } = parseLimitedJson(text, "the platform") as Readonly<Record<string, string>>;
     return [os, architecture, variant].filter((part) => part !== "").join("/");
   } catch (error) {
     throw failure("invalid", `invalid platform ${text}: ${messageOf(error)}`, error);

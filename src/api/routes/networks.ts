@@ -24,8 +24,8 @@ import {
   type Filters,
   matchesExactly,
   matchesLabels,
-  matchesPattern,
   parseFilters,
+  patternFilter,
   requireValues,
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
@@ -45,8 +45,14 @@ export function networkRoutes(app: FastifyInstance, { backend, clock, log }: Api
     const [swarm, local] = await Promise.all([backend.networks.list(), backend.networks.local()]);
     const dangling = booleanFilter(filters, "dangling");
     const used = dangling === null ? null : await networksInUse(backend);
-    const found = [...swarm, ...local].filter(
+    const all = [...swarm, ...local];
+    const ids = all.map(({ id }) => id);
+    const matchesId = await patternFilter(filters, "id", ids);
+    const matchesName = await patternFilter(filters, "name", all.map(nameOf));
+    const found = all.filter(
       (network) =>
+        matchesId(network.id) &&
+        matchesName(nameOf(network)) &&
         networkMatches(network, filters) &&
         (used === null || (isCustom(network) && !used.has(network.id)) === dangling),
     );
@@ -269,15 +275,16 @@ function isCustom(network: Network | LocalNetwork): boolean {
   return isSwarmNetwork(network) ? !network.spec.ingress : network.asked !== undefined;
 }
 
+function nameOf(network: Network | LocalNetwork): string {
+  return isSwarmNetwork(network) ? network.spec.name : network.name;
+}
+
 function networkMatches(network: Network | LocalNetwork, filters: Filters): boolean {
   if (filters.size === 0) return true;
   const swarm = isSwarmNetwork(network);
-  const name = swarm ? network.spec.name : network.name;
   const asked = swarm ? network.spec : network.asked;
   return (
     matchesExactly(filters, "driver", swarm ? network.spec.driver : network.driver) &&
-    matchesPattern(filters, "id", network.id) &&
-    matchesPattern(filters, "name", name) &&
     matchesLabels(filters, "label", asked?.labels ?? {}) &&
     matchesExactly(filters, "scope", swarm ? "swarm" : "local") &&
     matchesExactly(filters, "type", isCustom(network) ? "custom" : "builtin")

@@ -1,5 +1,6 @@
 /** Shoal's own paths about placement: where tasks would go, which would move to level the nodes, and the order to move them. */
 import type { FastifyInstance } from "fastify";
+import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { RebalanceView } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
@@ -9,6 +10,7 @@ import { queryOf, readJson } from "../request.ts";
 export function placementRoutes(app: FastifyInstance, { backend }: ApiContext): void {
   app.post("/shoal/v1/placement/trial", async (request, reply) => {
     const spec = readServiceSpec(await readJson(request), "service create");
+    await checkLogPatterns(spec.task.logDriver);
     const { nodes, waiting } = await backend.placement.tryService(spec);
     return sendJson(reply, {
       Nodes: nodes.map(({ name, tasks }) => ({ Name: name, Tasks: tasks })),

@@ -1,7 +1,9 @@
 /** Services, and why their tasks are where they are. */
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { failure } from "../../lib/errors.ts";
+import { logPatternsOf } from "../../model/log-options.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
+import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { TaskExplanation } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeService } from "../convert/service.ts";
@@ -47,6 +49,7 @@ export function serviceRoutes(app: FastifyInstance, { backend, closing }: ApiCon
 
   app.post("/services/create", async (request, reply) => {
     const spec = readServiceSpec(await readJson(request), "service create");
+    await checkLogPatterns(spec.task.logDriver);
     const { id, warnings } = await backend.services.create(withRegistryAuth(spec, request));
     return sendJson(reply, { ID: id, Warnings: warnings }, 201);
   });
@@ -64,6 +67,10 @@ export function serviceRoutes(app: FastifyInstance, { backend, closing }: ApiCon
     const rollback = readRollback(query.get("rollback"));
     // With a rollback docker's command sends the present spec along; it counts for nothing.
     const spec = rollback ? null : readServiceSpec(body, "service update");
+    if (spec !== null && logPatternsOf(spec.task.logDriver).length > 0) {
+      const stored = await backend.services.get(pathPart(request, "id"));
+      await checkLogPatterns(spec.task.logDriver, stored.spec.task.logDriver);
+    }
     const wanted = spec === null ? null : withRegistryAuth(spec, request);
     const answer = await backend.services.update(pathPart(request, "id"), version, wanted, {
       rollback,

@@ -9,8 +9,8 @@ import {
   type Filters,
   matchesExactly,
   matchesLabels,
-  matchesPattern,
   parseFilters,
+  patternFilter,
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
@@ -26,9 +26,14 @@ export function volumeRoutes(app: FastifyInstance, { backend }: ApiContext): voi
     const filters = parseFilters(queryOf(request).get("filters"), listFilters);
     const dangling = booleanFilter(filters, "dangling");
     const used = dangling === null ? null : volumesOf(await containers.list());
-    const found = (await volumes.list()).filter(
+    const all = await volumes.list();
+    const names = all.map(({ name }) => name);
+    const matchesName = await patternFilter(filters, "name", names);
+    const found = all.filter(
       (volume) =>
-        volumeMatches(volume, filters) && (used === null || used.has(volume.name) !== dangling),
+        matchesName(volume.name) &&
+        volumeMatches(volume, filters) &&
+        (used === null || used.has(volume.name) !== dangling),
     );
     return sendJson(reply, { Volumes: found.map(writeVolume), Warnings: [] });
   });
@@ -63,12 +68,8 @@ export function volumeRoutes(app: FastifyInstance, { backend }: ApiContext): voi
   });
 }
 
-function volumeMatches({ name, labels }: Volume, filters: Filters): boolean {
-  return (
-    matchesExactly(filters, "driver", "local") &&
-    matchesPattern(filters, "name", name) &&
-    matchesLabels(filters, "label", labels)
-  );
+function volumeMatches({ labels }: Volume, filters: Filters): boolean {
+  return matchesExactly(filters, "driver", "local") && matchesLabels(filters, "label", labels);
 }
 
 /** Names of the volumes that containers have, ended ones too. */

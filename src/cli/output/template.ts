@@ -1,6 +1,7 @@
 /** Docker's `--format`: Go templates over the JSON that the API answers. A field that is not there is refused by name. */
 import { failure } from "../../lib/errors.ts";
-import { Mistake, readTemplate, type Template } from "../../lib/go-template.ts";
+import { readTemplate, type Template } from "../../lib/go-template.ts";
+import { Mistake, templateBudget } from "../../lib/go-template-limits.ts";
 import { goFunctions, isMapLike } from "../../lib/go-values.ts";
 
 /** Reads a template. Throws `invalid` with docker's "template parsing error" for one that cannot be read. */
@@ -9,6 +10,8 @@ export function parseTemplate(text: string): Template {
     name: "",
     functions,
     fieldOf,
+    // The template runs in the user's own process, once for each row of a list.
+    budget: templateBudget(Number.POSITIVE_INFINITY),
     errorOf: (why) => failure("invalid", `template parsing error: ${why}`),
   });
 }

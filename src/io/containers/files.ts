@@ -60,7 +60,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     const name = posix.basename(absolute) || "/";
     const root = await roots.open(container);
     try {
-      const parent = await pathInRoot(root.path, absolute.replace(/[^/]*$/, ""));
+      const parent = await pathInRoot(root.path, absolute.slice(0, absolute.lastIndexOf("/") + 1));
       // The kernel reports no sizes in these file systems, so an archive would hold empty files.
       if (/^\/(?:proc|sys)(?:\/|$)/.test(parent)) throw notThere(path, reference);
       const target = await pathInRoot(root.path, absolute);

@@ -53,7 +53,7 @@ async function matchesOptions(mount: MountEntry, { options }: Volume): Promise<b
   }
   // The kernel lists `nfs` as `nfs4`, and a link in /dev/disk as its device.
   if (type !== "auto" && !mount.type.startsWith(type)) return false;
-  const trimmed = (path: string) => path.replace(/\/+$/, "");
+  const trimmed = (path: string) => path.replace(/(?<!\/)\/+$/, "");
   if (trimmed(mount.source) === trimmed(device)) return true;
   return mount.source === (await realpath(device).catch(() => null));
 }

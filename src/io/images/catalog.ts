@@ -1,6 +1,6 @@
 /** The images that this node has: records, names, blobs and unpacked layers, which change together and one after the other. */
 import { join } from "node:path";
-import { type ConfigFile, parseConfig } from "../../image/config.ts";
+import { type ConfigFile, parseStoredConfig } from "../../image/config.ts";
 import { type ContentStore, type Digest, hexOf } from "../../image/content-store.ts";
 import type { ImageUse, LayerSize } from "../../image/image-store.ts";
 import { familiar, type Reference, withDefaultTag } from "../../image/reference.ts";
@@ -86,7 +86,7 @@ export class ImageCatalog {
     const sizes = new Map<Digest, LayerSize>();
     for (const record of await this.#records.open()) {
       const bytes = await this.content.get(record.id);
-      const config = parseConfig(bytes, `the configuration of image ${record.id}`);
+      const config = parseStoredConfig(bytes, `the configuration of image ${record.id}`);
       this.#images.set(record.id, { record, config });
       for (const layer of record.layers) sizes.set(layer.diffId, layer);
     }

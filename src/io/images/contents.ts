@@ -1,7 +1,7 @@
 /** The parts of an image that are sent to a registry or another node. */
 import type { ContentStore } from "../../image/content-store.ts";
 import type { ImageContents } from "../../image/image-store.ts";
-import { parseJson, recordOf, stringOr } from "../../image/json.ts";
+import { parseStoredJson, recordOf, stringOr } from "../../image/json.ts";
 import { parseOciManifest } from "../../image/manifest.ts";
 import { failure } from "../../lib/errors.ts";
 import type { ImageRecord } from "./records.ts";
@@ -18,7 +18,7 @@ export async function contentsOf(
 ): Promise<ImageContents> {
   const digest = manifests.at(-1);
   const bytes = digest === undefined || !content.has(digest) ? null : await content.get(digest);
-  const manifest = bytes && recordOf(parseJson(bytes, "manifest"), "manifest");
+  const manifest = bytes && recordOf(parseStoredJson(bytes, "manifest"), "manifest");
   const mediaType = stringOr(manifest?.["mediaType"], manifestType);
   const size = (await content.get(id)).byteLength;
   return {

@@ -2,7 +2,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type Digest, hexOf } from "../../image/content-store.ts";
-import { parseJson, recordOf } from "../../image/json.ts";
+import { parseStoredJson, recordOf } from "../../image/json.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
 import { spoolFile } from "../content/archive-spool.ts";
@@ -53,7 +53,7 @@ export async function withBlobs(
   // The manifest that it came with names other blobs.
   const made = { ...record, layers, manifests: [] };
   if (layers.every(({ diffId }, at) => diffId === record.layers[at]?.diffId)) return made;
-  const config = recordOf(parseJson(await content.get(id), id), id);
+  const config = recordOf(parseStoredJson(await content.get(id), id), id);
   const rootfs = { type: "layers", diff_ids: layers.map(({ diffId }) => diffId) };
   const newId = await content.put(new TextEncoder().encode(JSON.stringify({ ...config, rootfs })));
   hold.add(newId);

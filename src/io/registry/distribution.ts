@@ -1,7 +1,9 @@
 /** Resolves a tag or digest: its manifest, and the platforms that it is for. */
+
 import { recordOf, stringOr } from "../../image/json.ts";
 import { parseIndex, parseOciManifest } from "../../image/manifest.ts";
 import type { BlobSource } from "../../image/registry.ts";
+import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Distribution, Platform } from "../../model/registry.ts";
 import { readText } from "./http/read.ts";
 import { isIndexType } from "./media-type.ts";
@@ -38,7 +40,7 @@ async function platformOf(
   const { config } = parseOciManifest(manifest, "the manifest");
   const what = `configuration ${config.digest}`;
   const text = await readText(await source.blob(config, 0, signal), configBytesMax, what);
-  const json = recordOf(JSON.parse(text), what);
+  const json = recordOf(parseLimitedJson(text, what), what);
   const field = (name: string) => stringOr(json[name], "");
   return { os: field("os"), architecture: field("architecture"), variant: field("variant") };
 }

@@ -1,5 +1,7 @@
 /** Refusals of registries in docker's words (distribution registry/client/errors.go, moby distribution/errors.go). */
+
 import { type ErrorCode, failure, type ShoalError } from "../../lib/errors.ts";
+import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Challenge } from "./http/challenge.ts";
 import { retryAfterMsMax } from "./limits.ts";
 
@@ -92,7 +94,7 @@ function oauthError(challenges: readonly Challenge[]): ErrorParts | null {
 function bodyError(status: number, body: string): ErrorParts | null {
   let json: unknown;
   try {
-    json = JSON.parse(body);
+    json = parseLimitedJson(body, "the registry's error");
   } catch {
     // A proxy's page says nothing that its status does not.
     return null;

@@ -1,10 +1,12 @@
 /** One repository of a registry as a source of images. */
+
 import { createHash } from "node:crypto";
 import { type Digest, isDigest } from "../../image/content-store.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { familiar, familiarName, type Reference } from "../../image/reference.ts";
 import type { BlobSource } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
+import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
 import type { Answered, Question, RegistryClient } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
@@ -104,12 +106,14 @@ export class Repository implements BlobSource {
     while (path !== null) {
       const { answer, endpoint } = await this.#ask({ method: "GET", path, signal });
       const bytes = await this.#whole(answer, endpoint, path, answerBytesMax);
-      const page = JSON.parse(new TextDecoder().decode(bytes)) as { tags?: unknown };
+      const page = parseLimitedJson(new TextDecoder().decode(bytes), "the list of tags") as {
+        tags?: unknown;
+      };
       if (Array.isArray(page.tags)) tags.push(...page.tags.map(String));
       if (tags.length > tagsMax) {
         throw failure("invalid", `${familiarName(this.#reference)} has more than ${tagsMax} tags`);
       }
-      const next = /<[^>]*\/tags\/(list\?[^>]*)>\s*;\s*rel="?next/.exec(
+      const next = /<[^<>]{0,2048}\/tags\/(list\?[^<>]{0,2048})>\s*;\s*rel="?next/.exec(
         answer.header("link") ?? "",
       );
       path = next === null ? null : `tags/${next[1]}`;

@@ -1,6 +1,8 @@
 /** `docker search`: Docker Hub's first API; of other registries the names in their catalog. */
+
 import { familiarName, parseReference } from "../../image/reference.ts";
 import { failure } from "../../lib/errors.ts";
+import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { RegistryCredentials, SearchResult } from "../../model/registry.ts";
 import type { RegistryClient } from "./client.ts";
 import { hubDomain } from "./endpoints.ts";
@@ -36,7 +38,10 @@ export async function searchRegistry(
   if (answer.status !== 200) {
     throw failure("unavailable", `Unexpected status code ${answer.status} of ${endpoint.base}`);
   }
-  const json = JSON.parse(text) as { readonly results?: unknown; readonly repositories?: unknown };
+  const json = parseLimitedJson(text, "the registry's search result") as {
+    readonly results?: unknown;
+    readonly repositories?: unknown;
+  };
   if (isHub) return Array.isArray(json.results) ? json.results.slice(0, limit).map(resultOf) : [];
   const names = Array.isArray(json.repositories) ? json.repositories.map(String) : [];
   return names

@@ -61,7 +61,10 @@ export async function* pullImage(
   const manifest = parseOciManifest(found.bytes, `manifest ${found.digest}`);
   checkImageTypes(manifest);
   if (manifest.config.size > configBytesMax) {
-    throw failure("invalid", `configuration ${manifest.config.digest} has too many bytes`);
+    throw failure(
+      "invalid",
+      `configuration ${manifest.config.digest} has more than ${configBytesMax} bytes`,
+    );
   }
   parts.hold.add(manifest.config.digest);
   await parts.catalog.fetcher.fetch(manifest.config, source, signal, () => {});

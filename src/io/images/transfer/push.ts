@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { createGzip } from "node:zlib";
 import { compressionOf } from "../../../image/compression.ts";
-import { parseConfig } from "../../../image/config.ts";
+import { parseStoredConfig } from "../../../image/config.ts";
 import { type Digest, hexOf } from "../../../image/content-store.ts";
 import {
   familiar,
@@ -107,7 +107,7 @@ export async function* pushImage(
       if (manifest === null) {
         const configBytes = await catalog.content.get(id);
         const from = { blobs: inOrder, manifests: [digest], parent: record.parent };
-        await catalog.keep(configBytes, parseConfig(configBytes, id), from);
+        await catalog.keep(configBytes, parseStoredConfig(configBytes, id), from);
       }
       catalog.names.set({ ...reference, tag: null }, id, digest);
       await catalog.names.save();

@@ -1,7 +1,9 @@
 /** The Authorization header that a registry wants: name and password, or a token of the server that it names. */
+
 import { createHash } from "node:crypto";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
+import { parseLimitedJson } from "../../../lib/json-limits.ts";
 import type { RegistryCredentials } from "../../../model/registry.ts";
 import type { Endpoint } from "../endpoints.ts";
 import { answerBytesMax, authorizationsMax, tokenSecondsMin } from "../limits.ts";
@@ -164,7 +166,9 @@ function scopesOf(challenged: string, wanted: string): readonly string[] {
 function readToken(text: string, now: InstantMs): Authorization {
   let json: Readonly<Record<string, unknown>>;
   try {
-    json = (JSON.parse(text) ?? {}) as Readonly<Record<string, unknown>>;
+    json = (parseLimitedJson(text, "the token server's response") ?? {}) as Readonly<
+      Record<string, unknown>
+    >;
   } catch (error) {
     throw failure("unavailable", "unable to decode token response: it is no JSON", error);
   }

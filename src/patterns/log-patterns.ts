@@ -1,0 +1,57 @@
+/** The log options `labels-regex` and `env-regex`, which select the labels and variables that are added to each line. */
+import { runInNewContext } from "node:vm";
+import { failure, messageOf } from "../lib/errors.ts";
+import { type LoggedContainer, logDetailsOf, logPatternsOf } from "../model/log-options.ts";
+import type { TaskSpec } from "../model/task.ts";
+import { isPattern, matchingValues } from "./patterns.ts";
+
+/** How long a stored pattern in JavaScript's syntax may run, in milliseconds. */
+const storedPatternMsMax = 200;
+
+/** Checks the patterns of a request, except those that the `stored` driver has already. Throws ShoalError("invalid"). */
+export async function checkLogPatterns(
+  driver: TaskSpec["logDriver"],
+  stored: TaskSpec["logDriver"] = null,
+): Promise<void> {
+  for (const [option, text] of logPatternsOf(driver)) {
+    if (stored?.options[option] === text || (await isPattern(option, text))) continue;
+    throw failure("invalid", `invalid ${option}: ${text} is not a regular expression (RE2 syntax)`);
+  }
+}
+
+/** Checks the daemon's default log options, which may have been written for an earlier release. */
+export async function checkDefaultLogPatterns(driver: TaskSpec["logDriver"]): Promise<void> {
+  for (const [option, text] of logPatternsOf(driver)) {
+    if (!(await isPattern(option, text).catch(() => false))) matchStored(option, text, []);
+  }
+}
+
+/** Returns the tag, labels and variables that the container's log driver adds to each line. */
+export async function logDetails(
+  driver: NonNullable<TaskSpec["logDriver"]>,
+  container: LoggedContainer,
+): Promise<Readonly<Record<string, string>>> {
+  const matched = new Map<string, ReadonlySet<string>>();
+  for (const [option, text] of logPatternsOf(driver)) {
+    const names =
+      option === "labels-regex"
+        ? Object.keys(container.labels)
+        : container.env.map((entry) => entry.slice(0, entry.indexOf("=")));
+    const isCurrent = await isPattern(option, text).catch(() => false);
+    matched.set(
+      option,
+      isCurrent ? await matchingValues(option, [text], names) : matchStored(option, text, names),
+    );
+  }
+  return logDetailsOf(driver, container, (option, name) => matched.get(option)?.has(name) === true);
+}
+
+/** Earlier releases accepted JavaScript's syntax, such as lookaheads. Their containers must still start. */
+function matchStored(option: string, text: string, names: readonly string[]): ReadonlySet<string> {
+  const code = "const pattern = new RegExp(text); names.filter((name) => pattern.test(name))";
+  try {
+    return new Set(runInNewContext(code, { text, names }, { timeout: storedPatternMsMax }));
+  } catch (error) {
+    throw failure("invalid", `invalid ${option}: ${text}: ${messageOf(error)}`, error);
+  }
+}

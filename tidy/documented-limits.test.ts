@@ -1,0 +1,98 @@
+/** Goal: every number in the tables of docs/limits.md equals its constant. How: both are read as text. */
+import { readFileSync } from "node:fs";
+import { runInNewContext } from "node:vm";
+import { expect, test } from "vitest";
+
+/** The constant of each row, as `file#name` below src/. */
+const constants: Readonly<Record<string, string>> = {
+  "URL and headers": "api/limits.ts#headerBytesMax",
+  "Name or ID in a path": "api/limits.ts#pathParameterLengthMax",
+  "Time to send the headers": "api/limits.ts#headersTimeoutMs",
+  "JSON body": "api/limits.ts#jsonBodyBytesMax",
+  "JSON nesting": "lib/json-limits.ts#jsonDepthMax",
+  "Values in a JSON document": "lib/json-limits.ts#jsonValuesMax",
+  "Values of one filter": "api/limits.ts#filterValuesMax",
+  "Search results": "api/routes/registry.ts#searchLimitMax",
+
+  "Length of an expression": "patterns/patterns.ts#patternLengthMax",
+  "Size of a compiled expression": "patterns/patterns.ts#patternInstructionsMax",
+  "Matching one name": "patterns/patterns.ts#valueStepsMax",
+  "Matching one filter against a list": "patterns/patterns.ts#matchStepsMax",
+
+  "Length of a template": "lib/go-template-limits.ts#templateLengthMax",
+  "Length of a host name's template": "model/expand.ts#hostnameTemplateLengthMax",
+  "Nesting of a template": "lib/go-template-limits.ts#templateDepthMax",
+  "Template steps": "lib/go-template-limits.ts#templateStepsMax",
+  "Template output": "lib/go-template-limits.ts#templateOutputMax",
+  "Widths in one `printf`": "lib/go-template-limits.ts#printfWidthMax",
+
+  "Stored size of one change": "manager/limits.ts#entryBytesMax",
+  "Replicas or job completions": "model/validate.ts#replicasMax",
+  "Name of a service or network": "model/validate.ts#nameLengthMax",
+  "Name of a secret or config": "model/validate-secret.ts#nameLengthMax",
+  "Join tokens that were created": "manager/control/join-tokens.ts#tokensMax",
+  "Writes in progress on a manager": "manager/limits.ts#proposalsMax",
+
+  "Host name": "model/validate.ts#hostnameBytesMax",
+  "Name of a volume": "model/volume.ts#nameLengthMax",
+  "Tag, labels and variables on a log line": "engine/native-create.ts#logAttributesLengthMax",
+  "Past events that a node keeps": "engine/event-log.ts#eventsMax",
+
+  "Name of an image": "image/reference.ts#nameLengthMax",
+  "Layers of an image": "image/config.ts#layersMax",
+  "Manifest or index": "io/registry/limits.ts#manifestBytesMax",
+  "Image configuration": "io/images/transfer/pull.ts#configBytesMax",
+  "Archive for `docker load` or `docker import`": "io/content/archive-spool.ts#archiveBytesMax",
+  "Entries in an archive for `docker load`": "io/content/archive-spool.ts#entriesMax",
+  "Images in an archive or index": "image/manifest.ts#imagesMax",
+  "Tags for `docker pull --all-tags`": "io/registry/limits.ts#tagsMax",
+
+  "Dockerfile or `.dockerignore`": "io/build/context.ts#textBytesMax",
+  "Line of a Dockerfile": "build/parser.ts#lineCharactersMax",
+  "Word after variable expansion": "build/expand.ts#wordCharactersMax",
+  [`Pattern in \`\${name#pattern}\``]: "build/expand.ts#patternCharactersMax",
+  "File that `ADD` downloads": "io/build/remote.ts#fileBytesMax",
+  "Build secret": "io/build/steps/lent-mounts.ts#secretBytesMax",
+  "Steps in the build cache": "io/build/cache.ts#stepsMax",
+
+  "Pushed manifest": "io/registry-server/limits.ts#manifestBytesMax",
+  "Pushed blob": "io/registry-server/limits.ts#blobBytesMax",
+  "Open uploads": "io/registry-server/limits.ts#uploadsMax",
+  "Names in one page of a list": "io/registry-server/limits.ts#pageMax",
+
+  "Stack file with its secrets and configs": "dashboard/limits.ts#stackBytesMax",
+  "Stack file with its aliases expanded": "io/files/yaml.ts#expandedBytesMax",
+};
+
+/** Sizes are stored in bytes and times in milliseconds; any other unit counts as it is. */
+const factors: Readonly<Record<string, number>> = {
+  KiB: 1024,
+  MiB: 1024 ** 2,
+  GiB: 1024 ** 3,
+  s: 1_000,
+  min: 60_000,
+};
+
+function documented(): Record<string, number> {
+  const rows = readFileSync("docs/limits.md", "utf8").matchAll(/^\| ([^|]+) \| ([^|]+) \|/gm);
+  return Object.fromEntries(
+    [...rows]
+      .filter(([, name]) => name !== "Limit")
+      .map(([, name, value = ""]) => {
+        const [number = "", unit = ""] = value.split(" ");
+        return [name, Number(number.replaceAll(",", "")) * (factors[unit] ?? 1)];
+      }),
+  );
+}
+
+function constantAt(place: string): unknown {
+  const [file, name] = place.split("#");
+  const source = readFileSync(`src/${file}`, "utf8");
+  const arithmetic = new RegExp(`const ${name}(?:: number)? = ([\\d_ *+-]+);`).exec(source)?.[1];
+  return arithmetic === undefined ? `${place} is not a constant number` : runInNewContext(arithmetic);
+}
+
+test("the documented limits are those of the code", () => {
+  const actual = Object.entries(constants).map(([name, place]) => [name, constantAt(place)]);
+  expect(documented()).toEqual(Object.fromEntries(actual));
+});
