@@ -89,7 +89,9 @@ function constantAt(place: string): unknown {
   const [file, name] = place.split("#");
   const source = readFileSync(`src/${file}`, "utf8");
   const arithmetic = new RegExp(`const ${name}(?:: number)? = ([\\d_ *+-]+);`).exec(source)?.[1];
-  return arithmetic === undefined ? `${place} is not a constant number` : runInNewContext(arithmetic);
+  return arithmetic === undefined
+    ? `${place} is not a constant number`
+    : runInNewContext(arithmetic);
 }
 
 test("the documented limits are those of the code", () => {

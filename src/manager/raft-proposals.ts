@@ -91,7 +91,7 @@ export function createProposals(parts: {
         return Promise.reject(
           failure(
             "invalid",
-            `raft message is too large: ${data.byteLength} bytes, the limit is ${entryBytesMax}`,
+            `the change cannot be stored (raft message is too large): it has ${data.byteLength} bytes, and the limit is ${entryBytesMax}; use fewer or shorter labels, variables and other entries (an updated service also stores its previous spec)`,
           ),
         );
       }

@@ -66,6 +66,8 @@ const bad = [
   [aServiceSpec(""), "meta: name must be provided"],
   [aServiceSpec("a.b"), "name must be valid as a DNS name component"],
   [aServiceSpec("-a"), "name must be valid as a DNS name component"],
+  // A pattern that backtracks takes years for this name.
+  [aServiceSpec(`${"a".repeat(61)}.b`), "name must be valid as a DNS name component"],
   [aServiceSpec("é"), "name must be valid as a DNS name component"],
   [aServiceSpec("a".repeat(64)), "name must be 63 characters or fewer"],
   [aServiceSpec(`${"a-".repeat(5000)}!`), "name must be 63 characters or fewer"],

@@ -340,7 +340,7 @@ function validateUlimits(ulimits: ContainerSpec["ulimits"]): void {
 
 function validateDns(dns: ContainerSpec["dns"]): void {
   for (const server of dns?.nameservers ?? []) {
-    if (parseIpv4(server) === null && !/^[0-9a-f:.]*:[0-9a-f:.]*$/i.test(server)) {
+    if (parseIpv4(server) === null && !/^[0-9a-f.]*:[0-9a-f:.]*$/i.test(server)) {
       throw invalid(`ContainerSpec: invalid nameserver ${server}: it is no IP address`);
     }
   }
@@ -404,7 +404,7 @@ function requireVolume({ source, volume }: Mount): void {
   }
 }
 
-const namePattern = /^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$/;
+const namePattern = /^[a-zA-Z0-9](?:[\w-]*[a-zA-Z0-9])?$/;
 
 /** Swarmkit's validateAnnotations. The length comes first, so that the pattern never sees a long text. */
 function requireName(name: string): void {

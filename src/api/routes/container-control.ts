@@ -3,6 +3,7 @@
 import type { FastifyInstance } from "fastify";
 import { failure } from "../../lib/errors.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
+import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { StopRequest } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
@@ -37,6 +38,7 @@ export function containerControlRoutes(app: FastifyInstance, context: ApiContext
     if (!version.keeps("1.52")) refuseContainerMacAddress(body);
     const machine = await backend.system.info();
     const read = readCreateRequest(body, machine);
+    await checkLogPatterns(read.request.logDriver);
     if (!version.has("1.44")) refuseMultipleEndpoints(read.request.host);
     const asked = withCreateDefaults(read.request, version, machine.cgroupVersion);
     // Docker's command pulls an image that is answered with 404 here.
