@@ -1,6 +1,6 @@
 /** Sockets of the Engine API: a unix socket with its mode, or TCP, with mutual TLS or in the clear. */
 import { chmod, lstat, unlink } from "node:fs/promises";
-import { createServer, IncomingMessage, type RequestListener, type Server } from "node:http";
+import { createServer, IncomingMessage, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { connect, type Socket } from "node:net";
 import { failure, messageOf } from "../lib/errors.ts";
@@ -54,15 +54,16 @@ const options = {
   requestTimeout: 0,
 };
 
-/** Listens and answers with `handler`. Throws ShoalError("unavailable") when the address cannot be had. */
+/** Listens with a server that `prepare` has given its handlers. Throws ShoalError("unavailable") when the address cannot be had. */
 export async function openListener(
   where: UnixSocket | TcpSocket | OpenSocket,
-  handler: RequestListener,
+  prepare: (server: Server) => void,
   log: Log,
 ): Promise<Server> {
-  if ("path" in where) return openUnix(where, handler, log);
+  if ("path" in where) return openUnix(where, prepare, log);
   if ("fd" in where) {
-    const server = createServer(options, handler);
+    const server = createServer(options);
+    prepare(server);
     await listening(server, `socket ${where.fd}`, log, () => server.listen({ fd: where.fd }));
     return server;
   }
@@ -75,8 +76,9 @@ export async function openListener(
   } as const;
   const server =
     where.tls === null
-      ? createServer(options, handler)
-      : answeringPlainClients(createTlsServer({ ...options, ...where.tls, ...mutual }, handler));
+      ? createServer(options)
+      : answeringPlainClients(createTlsServer({ ...options, ...where.tls, ...mutual }));
+  prepare(server);
   await listening(server, `${where.host}:${where.port}`, log, () =>
     server.listen({ host: where.host, port: where.port }),
   );
@@ -108,9 +110,14 @@ function answeringPlainClients<T extends Server | TlsServer>(server: T): T {
   return server;
 }
 
-async function openUnix(where: UnixSocket, handler: RequestListener, log: Log): Promise<Server> {
+async function openUnix(
+  where: UnixSocket,
+  prepare: (server: Server) => void,
+  log: Log,
+): Promise<Server> {
   await removeDeadSocket(where.path);
-  const server = createServer(options, handler);
+  const server = createServer(options);
+  prepare(server);
   await listening(server, where.path, log, () => {
     // The file must never be there with wider permissions; binding a path is synchronous.
     const before = process.umask(0o777 & ~where.mode);

@@ -41,8 +41,11 @@ import { type AcceptWebSocket, Upgrades } from "./streams.ts";
 import { apiVersion, productVersion, versionOf, withoutVersion } from "./version.ts";
 
 export interface ApiServer {
-  /** Opens one more socket. Throws ShoalError("unavailable") when the address cannot be had. */
-  listen(where: UnixSocket | TcpSocket | OpenSocket): Promise<void>;
+  /** Opens one more socket. Throws ShoalError("unavailable") when the address cannot be had. `limitConnections` gets its server before the first connection. */
+  listen(
+    where: UnixSocket | TcpSocket | OpenSocket,
+    limitConnections?: (server: Server) => void,
+  ): Promise<void>;
   /** Answers another manager's requests for containers of tasks, on a connection that it has opened. */
   takeManager(connection: Duplex): void;
   /** Answers one request, for a server that has looked at it first. */
@@ -96,16 +99,18 @@ export function createApiServer(options: {
   const forManagers = serverForManagers(options.backend, answer, upgrades);
   return {
     answer: (request, response) => void app.ready().then(() => answer(request, response)),
-    async listen(where) {
+    async listen(where, limitConnections = () => {}) {
       await app.ready();
-      const server = await openListener(
-        where,
-        (request, response) => elsewhere.answer(request, response, () => answer(request, response)),
-        options.log,
-      );
-      upgrades.serve(server, answer, (request, socket, goOn) =>
-        elsewhere.upgrade(request, socket, goOn),
-      );
+      const prepare = (server: Server): void => {
+        server.on("request", (request, response) =>
+          elsewhere.answer(request, response, () => answer(request, response)),
+        );
+        upgrades.serve(server, answer, (request, socket, goOn) =>
+          elsewhere.upgrade(request, socket, goOn),
+        );
+        limitConnections(server);
+      };
+      const server = await openListener(where, prepare, options.log);
       servers.push(server);
     },
     takeManager(connection) {

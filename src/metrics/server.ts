@@ -1,5 +1,5 @@
 /** Serves the figures of this node at /metrics, for Prometheus. */
-import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { promisify } from "node:util";
 import { constants, gzip } from "node:zlib";
 import { failure, messageOf } from "../lib/errors.ts";
@@ -17,6 +17,8 @@ export async function openMetrics(options: {
   readonly port: number;
   /** Reads all figures. */
   readonly read: () => Promise<string>;
+  /** Caps the connections of the server before it listens. */
+  readonly limitConnections?: (server: Server) => void;
   readonly log: Log;
 }): Promise<MetricsServer> {
   const { host, port, log } = options;
@@ -36,6 +38,7 @@ export async function openMetrics(options: {
       response.end(`reading the metrics: ${messageOf(error)}\n`);
     });
   });
+  options.limitConnections?.(server);
   await new Promise<void>((resolve, reject) => {
     server.once("listening", resolve);
     server.on("error", (error) => {

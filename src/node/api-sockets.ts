@@ -1,8 +1,10 @@
 /** Where the Engine API is served: its sockets with their group, and docker's usual path as a link to ours. */
 import { chown, lstat, mkdir, readFile, readlink, symlink, unlink } from "node:fs/promises";
+import type { Server } from "node:http";
 import { connect } from "node:net";
 import { basename, dirname, resolve } from "node:path";
 import type { ApiServer } from "../api/server.ts";
+import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Config } from "./config.ts";
@@ -18,15 +20,19 @@ export async function openApiSockets(
   config: Pick<Config, "hosts" | "tls" | "socketGroup">,
   log: Log,
 ): Promise<() => Promise<void>> {
+  // All sockets of one kind share a limit.
+  const unixLimit = new ConnectionLimit(listenerCaps.unixApi, log);
+  const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
+  const limit = (server: Server) => unixLimit.guardHttp(server);
   let linked: string | null = null;
   for (const host of config.hosts) {
     if (host.kind === "fd") {
-      for (const fd of passedSockets(process.env, process.pid)) await api.listen({ fd });
+      for (const fd of passedSockets(process.env, process.pid)) await api.listen({ fd }, limit);
       continue;
     }
     if (host.kind === "unix") {
       await mkdir(dirname(host.path), { recursive: true });
-      await api.listen({ path: host.path, mode: 0o660 });
+      await api.listen({ path: host.path, mode: 0o660 }, limit);
       const gid = groupId(await readFile("/etc/group", "utf8").catch(() => ""), config.socketGroup);
       if (gid !== null) await chown(host.path, process.getuid?.() ?? 0, gid);
       linked ??= host.path;
@@ -38,7 +44,8 @@ export async function openApiSockets(
         "the API is served without TLS: every program and user of this machine that reaches the port is root through it",
       );
     }
-    await api.listen({ host: host.host, port: host.port, tls: await readTls(config.tls) });
+    const where = { host: host.host, port: host.port, tls: await readTls(config.tls) };
+    await api.listen(where, (server) => tcpLimit.guardHttp(server));
   }
   if (linked === null) return async () => {};
   return await linkDockerSocket(linked, dockerSocket, log);

@@ -5,6 +5,7 @@ import type { BuildBackend } from "../api/build-backend.ts";
 import type { OnAnswered } from "../api/server.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ImageStore } from "../image/image-store.ts";
+import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
 import { diskRoom, hostLoad } from "../io/host/load.ts";
 import { loopDelay } from "../io/host/loop-delay.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -115,7 +116,13 @@ export class NodeMetrics {
     const { log, config } = this.#options;
     const where = config.metrics;
     if (where === null) return;
-    this.#server = await openMetrics({ ...where, read: () => this.#read(backend), log });
+    this.#server = await openMetrics({
+      ...where,
+      read: () => this.#read(backend),
+      limitConnections: (server) =>
+        new ConnectionLimit(listenerCaps.metrics, log).guardHttp(server),
+      log,
+    });
     log.info(where, "metrics open");
   }
 

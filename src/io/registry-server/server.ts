@@ -5,6 +5,7 @@ import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { ConnectionLimit, listenerCaps } from "../host/connection-limit.ts";
 import { cleanEveryMs } from "./limits.ts";
 import type { Passwords } from "./passwords.ts";
 import { answerOf, Refusal } from "./refusal.ts";
@@ -40,6 +41,9 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
     answer(options, request, response).catch((error: unknown) => refuse(response, error, log));
   });
   const outer = certificate === null ? server : withTls(server, certificate, log);
+  const limit = new ConnectionLimit(listenerCaps.registry, log);
+  limit.guard(outer, certificate === null);
+  limit.countRequests(server);
   await listening(outer, host, port, log);
   let forget = () => {};
   const clean = () => {
