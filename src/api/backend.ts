@@ -58,6 +58,8 @@ export interface ElsewhereBackend {
 export interface DashboardBackend {
   /** An address that signs one browser in, once. Throws where there is no dashboard. */
   link(): Promise<string>;
+  /** Ends every sign-in and unused link, on all managers. */
+  signOutAll(): Promise<void>;
 }
 
 export type LocalSwarmState = "inactive" | "pending" | "active" | "error" | "locked";

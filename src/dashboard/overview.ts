@@ -148,6 +148,7 @@ function serviceRow(service: Service): ServiceRow {
         ? null
         : { state: updateStatus.state, message: updateStatus.message },
     updatedAt: service.meta.updatedAt,
+    canRollBack: service.previousSpec !== null,
     specVersion: service.specVersion,
   };
 }

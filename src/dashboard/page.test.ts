@@ -71,6 +71,14 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     expect(await browser.evaluate("window.broken === undefined")).toBe(true);
   });
 
+  test("a reload keeps the session, and signing out ends it", async () => {
+    await browser.goto(`${dashboard.origin}/?reloaded`);
+    await browser.untilShown("1 task without a node");
+    await browser.click("Sign out");
+    await browser.untilShown("Not signed in");
+    expect(dashboard.signIns.current()?.signIns?.signedOut).toHaveLength(1);
+  });
+
   test("200 nodes and 5,000 tasks are shown, on a telephone too", async () => {
     const large = await serveDashboard({ world: largeWorld(200, 5000) });
     try {

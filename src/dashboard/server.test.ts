@@ -1,8 +1,10 @@
 /** Goal: only who signed in sees the cluster, only the page's own requests are answered, and changes arrive. How: a real server over a cluster of plain arrays. */
+import { once } from "node:events";
+import { get, type IncomingMessage } from "node:http";
+import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { isAllowed } from "./allowed.ts";
 import type { FeedMessage } from "./feed.ts";
-import { SignIn } from "./sign-in.ts";
 import { type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
 let dashboard: ServedDashboard;
@@ -18,11 +20,11 @@ const post = (path: string, body: string, headers: Record<string, string> = {}) 
     headers: { origin: dashboard.origin, ...headers },
   });
 
-async function signedIn(): Promise<{ cookie: string }> {
+async function signedIn(): Promise<Record<string, string>> {
   const response = await post("/sign-in", new URL(await dashboard.link()).hash.slice(1));
   expect(response.status).toBe(204);
   const [cookie = ""] = (response.headers.get("set-cookie") ?? "").split(";");
-  return { cookie };
+  return { cookie, "shoal-token": response.headers.get("shoal-token") ?? "" };
 }
 
 test("a link signs one browser in, once", async () => {
@@ -35,19 +37,25 @@ test("a link signs one browser in, once", async () => {
   expect((await post("/sign-in", "x".repeat(5000))).status).toBe(400);
 });
 
-test("signed texts hold for their kind, their secret and their time only", () => {
-  const signIn = new SignIn();
-  const session = signIn.issue("session", "secret", 1000, 50);
-  expect(signIn.isValid("session", session, "secret", 1049)).toBe(true);
-  expect(signIn.isValid("session", session, "secret", 1050)).toBe(false);
-  expect(signIn.isValid("session", session, "other", 1000)).toBe(false);
-  expect(signIn.isValid("link", session, "secret", 1000)).toBe(false);
-  expect(signIn.isValid("session", session.replace(".1050.", ".9050."), "secret", 1000)).toBe(
-    false,
-  );
-  for (const text of ["", ".", "session", "ä.ö.ü.ß"]) {
-    expect(signIn.isValid("session", text, "secret", 1000)).toBe(false);
+test.each(["/stream", "/api/tasks"])("%s needs both the cookie and the token", async (path) => {
+  for (const [name, value] of Object.entries(await signedIn())) {
+    const response = await fetch(`${dashboard.origin}${path}`, { headers: { [name]: value } });
+    expect(response.status, `only ${name}`).toBe(401);
   }
+});
+
+test.each([
+  ["127.0.0.1:9000", 200],
+  ["[::1]:8080", 200],
+  ["LOCALHOST:8080", 200],
+  [hostname(), 200],
+  ["rebound.test:8080", 403],
+  ["localhost.rebound.test", 403],
+  ["127.0.0.1.rebound.test", 403],
+])("Host %s is answered with %i", async (host, status) => {
+  const outgoing = get(`${dashboard.origin}/icon.svg`, { headers: { host } });
+  const [response] = (await once(outgoing, "response")) as [IncomingMessage];
+  expect(response.resume().statusCode).toBe(status);
 });
 
 test("requests without a session, from other sites, and to other parts of the API are refused", async () => {

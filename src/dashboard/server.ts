@@ -8,9 +8,11 @@ import {
   createServer,
   type IncomingMessage,
   type RequestListener,
+  type Server,
   type ServerResponse,
 } from "node:http";
 import { createServer as createTlsServer } from "node:https";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Backend } from "../api/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
@@ -27,7 +29,10 @@ import {
   viewersMax,
 } from "./limits.ts";
 import { gzipHead, Message } from "./message.ts";
-import { linkMs, SignIn, sessionMs } from "./sign-in.ts";
+import { OpenResponses } from "./open-responses.ts";
+import { tokenHeader } from "./page/session.ts";
+import { requireOwnHost, requireOwnPage } from "./request-origin.ts";
+import { type Credentials, type Session, type SignInStore, SignIns, sessionMs } from "./sign-in.ts";
 import { planOf, readSource } from "./stack-plan.ts";
 
 export interface DashboardOptions {
@@ -36,6 +41,9 @@ export interface DashboardOptions {
   /** PEM texts; null: plain HTTP. */
   readonly tls: { readonly cert: string; readonly key: string } | null;
   readonly backend: Backend;
+  readonly signIns: SignInStore;
+  /** Caps the connections of the server before it listens. */
+  readonly limitConnections: (server: Server) => void;
   /** Answers requests to the Engine API. */
   readonly engineApi: RequestListener;
   /** Reads stack files. Throws ShoalError("invalid"). */
@@ -67,6 +75,7 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
     site.answer(request, response).catch((error: unknown) => refuse(response, error, log));
   };
   const server = tls === null ? createServer(answer) : createTlsServer(tls, answer);
+  options.limitConnections(server);
   await new Promise<void>((resolve, reject) => {
     server.once("listening", resolve);
     server.on("error", (error) => {
@@ -101,25 +110,29 @@ function refuse(response: ServerResponse, error: unknown, log: Log): void {
 
 class Site {
   readonly #options: DashboardOptions;
-  readonly #signIn = new SignIn();
+  readonly #signIns: SignIns;
+  readonly #open: OpenResponses;
   readonly #feed: Feed;
   readonly #viewers = new Set<ServerResponse>();
 
   constructor(options: DashboardOptions) {
     this.#options = options;
+    this.#signIns = new SignIns(options.signIns, options.clock);
+    this.#open = new OpenResponses(options.signIns, this.#signIns, options.clock);
     this.#feed = new Feed(options.backend, options.clock);
   }
 
   close(): void {
+    this.#open.close();
     for (const viewer of this.#viewers) viewer.end();
   }
 
   async link(): Promise<string> {
-    const { host, backend, clock } = this.#options;
+    const { host, backend, signIns } = this.#options;
     const { nodeId, nodeAddress } = backend.system.swarm();
-    const secret = `${await this.#secret()} ${nodeId}`;
+    const text = this.#signIns.link(await signIns.read(), nodeId);
     const shown = host === "0.0.0.0" || host === "::" ? nodeAddress || "127.0.0.1" : host;
-    return `${this.#origin(shown)}/#${this.#signIn.issue("link", secret, clock.now(), linkMs)}`;
+    return `${this.#origin(shown)}/#${text}`;
   }
 
   async answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -127,34 +140,28 @@ class Site {
     const method = request.method ?? "GET";
     response.setHeader("x-content-type-options", "nosniff");
     response.setHeader("referrer-policy", "no-referrer");
+    // With TLS the browser checks the name against the certificate.
+    if (this.#options.tls === null) requireOwnHost(request, [this.#options.host, hostname()]);
     if (method === "GET" && !path.startsWith("/api/") && path !== "/stream") {
       return await this.#file(path, response);
     }
     requireOwnPage(request, method);
     if (method === "POST" && path === "/sign-in") return await this.#enter(request, response);
-    if (!(await this.#isSignedIn(request))) {
-      throw failure(
-        "unauthorized",
-        "not signed in: run `shoal dashboard` on a manager and open its link",
-      );
-    }
+    const session = await this.#signIns.require(this.#credentialsOf(request));
+    if (method === "POST" && path === "/sign-out") return await this.#leave(session, response);
+    if (!this.#open.add(response, session)) return;
     if (method === "POST" && path === "/stack") {
       const source = readSource(await smallBody(request, stackBytesMax));
       const plan = planOf(source, this.#options.readYaml);
       response.writeHead(200, { "content-type": "application/json" });
       return void response.end(JSON.stringify(plan));
     }
-    if (method === "GET" && path === "/stream") return this.#stream(request, response);
+    if (method === "GET" && path === "/stream") return this.#stream(request, response, session);
     if (path.startsWith("/api/") && isAllowed(method, path.slice("/api".length))) {
       request.url = (request.url ?? "").slice("/api".length);
       return this.#options.engineApi(request, response);
     }
     throw failure("not-found", `${method} ${path} is nothing that the dashboard has`);
-  }
-
-  /** Signed texts hold as long as the managers' join token: who changes that signs everybody out. */
-  async #secret(): Promise<string> {
-    return (await this.#options.backend.swarm.inspect()).joinTokens.manager;
   }
 
   #origin(host: string): string {
@@ -167,39 +174,40 @@ class Site {
     return `shoal-${this.#options.port}`;
   }
 
-  async #isSignedIn(request: IncomingMessage): Promise<boolean> {
-    const name = this.#cookieName();
-    const cookie = (request.headers.cookie ?? "")
-      .split(/; */)
-      .find((one) => one.startsWith(`${name}=`))
-      ?.slice(name.length + 1);
-    if (cookie === undefined) return false;
-    return this.#signIn.isValid("session", cookie, await this.#secret(), this.#options.clock.now());
+  #credentialsOf({ headers }: IncomingMessage): Credentials {
+    const prefix = `${this.#cookieName()}=`;
+    const cookie = (headers.cookie ?? "").split(/; */).find((one) => one.startsWith(prefix));
+    return {
+      cookie: cookie?.slice(prefix.length) ?? "",
+      token: String(headers[tokenHeader] ?? ""),
+    };
+  }
+
+  #setCookie(response: ServerResponse, value: string, seconds: number): void {
+    const secure = this.#options.tls === null ? "" : "; Secure";
+    response.setHeader(
+      "set-cookie",
+      `${this.#cookieName()}=${value}; Path=/; HttpOnly; SameSite=Strict; Max-Age=${seconds}${secure}`,
+    );
   }
 
   async #enter(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { backend, clock, tls } = this.#options;
-    const secret = await this.#secret();
+    const { backend, log } = this.#options;
     const link = await smallBody(request, signInBytesMax);
-    const now = clock.now();
-    const isLink = this.#signIn.isValid(
-      "link",
-      link,
-      `${secret} ${backend.system.swarm().nodeId}`,
-      now,
-    );
-    // A page that is open goes on with its session; the cookie is made anew.
-    if (!isLink && !(link === "" && (await this.#isSignedIn(request)))) {
-      throw failure(
-        "unauthorized",
-        "this sign-in link was used before or has expired: run `shoal dashboard` for a new one",
-      );
-    }
-    const session = this.#signIn.issue("session", secret, now, sessionMs);
-    response.writeHead(204, {
-      "set-cookie": `${this.#cookieName()}=${session}; Path=/; HttpOnly; SameSite=Strict; Max-Age=${sessionMs / 1000}${tls === null ? "" : "; Secure"}`,
-    });
-    response.end();
+    // An open page renews its session with an empty link.
+    const session = await (link === ""
+      ? this.#signIns.renew(this.#credentialsOf(request))
+      : this.#signIns.enter(link, backend.system.swarm().nodeId));
+    if (link !== "") log.info({ address: request.socket.remoteAddress }, "dashboard sign-in");
+    this.#setCookie(response, session.cookie, sessionMs / 1000);
+    response.writeHead(204, { [tokenHeader]: session.token, "cache-control": "no-store" }).end();
+  }
+
+  async #leave(session: Session, response: ServerResponse): Promise<void> {
+    await this.#signIns.signOut(session);
+    this.#options.log.info({ address: response.socket?.remoteAddress }, "dashboard sign-out");
+    this.#setCookie(response, "", 0);
+    response.writeHead(204).end();
   }
 
   async #file(path: string, response: ServerResponse): Promise<void> {
@@ -247,7 +255,7 @@ class Site {
       .map((manager) => ({ ...manager, address: manager.address.replace(/:\d+$/, "") }));
   }
 
-  #stream(request: IncomingMessage, response: ServerResponse): void {
+  #stream(request: IncomingMessage, response: ServerResponse, session: Session): void {
     if (this.#viewers.size >= viewersMax) {
       throw failure("unavailable", `${viewersMax} browsers watch already; close one`);
     }
@@ -273,10 +281,8 @@ class Site {
       return () => forget();
     };
     const links = () => {
-      this.#links().then(
-        (links) => send(new Message(`data: ${JSON.stringify({ kind: "managers", links })}\n\n`)),
-        () => {},
-      );
+      const message = { kind: "managers", links: this.#failoverLinks(session) };
+      send(new Message(`data: ${JSON.stringify(message)}\n\n`));
     };
     const ends = [
       this.#feed.watch(send),
@@ -290,26 +296,14 @@ class Site {
   }
 
   /** Sign-in links to the other managers, for a page that loses this one. They serve it at the same port. */
-  async #links(): Promise<readonly string[]> {
-    const secret = await this.#secret();
-    const now = this.#options.clock.now();
+  #failoverLinks(session: Session): readonly string[] {
+    const cluster = this.#options.signIns.current();
+    if (cluster === null || this.#signIns.sessionOf(cluster, session) === null) return [];
     return this.#others().map(
       ({ nodeId, address }) =>
-        `${this.#origin(address)}/#${this.#signIn.issue("link", `${secret} ${nodeId}`, now, linkMs)}`,
+        `${this.#origin(address)}/#${this.#signIns.link(cluster, nodeId, session.id)}`,
     );
   }
-}
-
-/** Refuses requests that another site's page had a browser send. */
-function requireOwnPage(request: IncomingMessage, method: string): void {
-  const { origin, host, "sec-fetch-site": site } = request.headers;
-  const isOwn =
-    origin === undefined ? method === "GET" : URL.canParse(origin) && new URL(origin).host === host;
-  if (isOwn && (site === undefined || site === "same-origin" || site === "none")) return;
-  throw failure(
-    "forbidden",
-    "the dashboard answers its own page only, and this request came from another site",
-  );
 }
 
 async function smallBody(request: IncomingMessage, bytesMax: number): Promise<string> {

@@ -1,6 +1,7 @@
 /** The cluster itself: one row, named "default". */
 import type { StoredNetworkSecrets } from "./encryption.ts";
 import type { JoinToken } from "./join-token.ts";
+import type { SignInRecord } from "./sign-ins.ts";
 import type { Labels, Stored } from "./stored.ts";
 
 export interface ClusterSpec {
@@ -66,6 +67,8 @@ export interface Cluster extends Stored {
   readonly dataPathPort: number;
   /** For encrypted networks; null or absent while there is none. */
   readonly networkSecrets?: StoredNetworkSecrets | null;
+  /** Absent until the first sign-in to a dashboard. */
+  readonly signIns?: SignInRecord;
   /** Ids of nodes that were removed: their certificates are refused. */
   readonly removedNodes: readonly string[];
 }

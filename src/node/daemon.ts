@@ -118,7 +118,7 @@ export async function startDaemon(
     clock,
     log,
   });
-  const dashboard = new NodeDashboard(clock, log);
+  const dashboard = new NodeDashboard(swarm, clock, log);
   const own = createEngineBackend({ engine, images, files, commit, swarm, info });
   const backend = {
     dashboard,

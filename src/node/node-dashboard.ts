@@ -3,19 +3,27 @@ import { readFile } from "node:fs/promises";
 import type { RequestListener } from "node:http";
 import type { Backend, DashboardBackend } from "../api/backend.ts";
 import { type Dashboard, openDashboard } from "../dashboard/server.ts";
+import type { SignInStore } from "../dashboard/sign-in.ts";
 import { readYaml } from "../io/files/yaml.ts";
+import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Config } from "./config.ts";
 import { ownPrograms } from "./own-programs.ts";
+import { createSignInStore, signOutAll } from "./sign-in-store.ts";
+import type { SwarmNode } from "./swarm-node.ts";
 
 export class NodeDashboard implements DashboardBackend {
+  readonly #swarm: SwarmNode;
+  readonly #signIns: SignInStore;
   readonly #clock: Clock;
   readonly #log: Log;
   #dashboard: Dashboard | null = null;
 
-  constructor(clock: Clock, log: Log) {
+  constructor(swarm: SwarmNode, clock: Clock, log: Log) {
+    this.#swarm = swarm;
+    this.#signIns = createSignInStore(swarm);
     this.#clock = clock;
     this.#log = log;
   }
@@ -38,6 +46,9 @@ export class NodeDashboard implements DashboardBackend {
       ...where,
       tls: tls === null ? null : { cert: await read(tls.cert), key: await read(tls.key) },
       backend,
+      signIns: this.#signIns,
+      limitConnections: (server) =>
+        new ConnectionLimit(listenerCaps.dashboard, this.#log).guardHttp(server),
       engineApi,
       readYaml,
       folders: ownPrograms().page,
@@ -55,6 +66,11 @@ export class NodeDashboard implements DashboardBackend {
       );
     }
     return await this.#dashboard.link();
+  }
+
+  async signOutAll(): Promise<void> {
+    await signOutAll(this.#swarm, this.#signIns);
+    this.#log.info({}, "all dashboard sign-ins were ended");
   }
 
   async close(): Promise<void> {

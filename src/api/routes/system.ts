@@ -62,6 +62,11 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
     sendJson(reply, { URL: await backend.dashboard.link() }),
   );
 
+  app.delete("/shoal/v1/dashboard/sign-ins", async (_request, reply) => {
+    await backend.dashboard.signOutAll();
+    return reply.code(204).send();
+  });
+
   app.get("/version", async (_request, reply) =>
     sendJson(reply, writeVersion(await backend.system.info())),
   );

@@ -27,7 +27,7 @@ export function fakeBackend(world: World): Backend {
   };
 
   return {
-    dashboard: { link: async () => "http://192.0.2.1:8080/#link" },
+    dashboard: { link: async () => "http://192.0.2.1:8080/#link", signOutAll: async () => {} },
     system: {
       info: async () => ({
         id: "6IBQ:ZULJ",

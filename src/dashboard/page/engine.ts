@@ -1,4 +1,5 @@
 /** The page's requests to the Engine API. */
+import { request } from "./session.ts";
 
 /** As the API writes them; only what the page reads or changes. */
 export interface ServiceSpecJson {
@@ -53,7 +54,7 @@ export interface ExplanationJson {
 
 /** The answer as JSON. Throws an Error with the daemon's own words. */
 export async function ask<T>(method: string, path: string, body?: unknown): Promise<T> {
-  const response = await fetch(`/api${path}`, {
+  const response = await request(`/api${path}`, {
     method,
     ...(body !== undefined && {
       body: JSON.stringify(body),
@@ -82,7 +83,7 @@ export interface LogLine {
 /** The last lines of a service's tasks on all nodes, then new ones as they come. */
 export async function* logs(serviceId: string, signal: AbortSignal): AsyncGenerator<LogLine> {
   const query = "stdout=1&stderr=1&follow=1&tail=100&details=1";
-  const response = await fetch(`/api/services/${serviceId}/logs?${query}`, { signal });
+  const response = await request(`/api/services/${serviceId}/logs?${query}`, { signal });
   if (!response.ok || response.body === null) throw new Error(await response.text());
   const reader = response.body.getReader();
   const decoder = new TextDecoder();

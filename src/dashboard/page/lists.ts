@@ -1,6 +1,8 @@
 /** Tables of services, nodes, networks and files, and what happens in the cluster. */
+
 import { Component, type ComponentChild, h } from "preact";
 import type { Overview, ServiceRow } from "./overview.ts";
+import { request } from "./session.ts";
 import type { ClusterState } from "./state.ts";
 import { ago, counts, gibibytes, inOrder, percent, plural, shortId } from "./words.ts";
 
@@ -196,7 +198,7 @@ export class Events extends Component<object, { events: readonly EventJson[]; er
   }
   async #read(): Promise<void> {
     const since = Math.floor(Date.now() / 1000) - hourSeconds;
-    const response = await fetch(`/api/events?since=${since}`, { signal: this.#ended.signal });
+    const response = await request(`/api/events?since=${since}`, { signal: this.#ended.signal });
     const reader = response.body?.getReader();
     const decoder = new TextDecoder();
     let held = "";

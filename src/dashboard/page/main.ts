@@ -9,9 +9,10 @@ import { Events, networksView, nodesView, servicesView, storageView } from "./li
 import { NewService } from "./new-service.ts";
 import { NodeView } from "./node-view.ts";
 import { ServiceView } from "./service-view.ts";
+import { onSessionChange, signIn, signOut } from "./session.ts";
 import { StackForm } from "./stack-form.ts";
 import { ClusterState } from "./state.ts";
-import { type Connection, follow, signIn } from "./stream.ts";
+import { type Connection, follow } from "./stream.ts";
 import { plural, running } from "./words.ts";
 
 const tabs = [
@@ -48,6 +49,7 @@ class Page extends Component<object, State> {
       if (!/^#?(\/|$)/.test(location.hash)) location.reload();
       else this.setState({ path: pathOf() });
     });
+    onSessionChange(() => location.reload());
     void follow(
       (message) => {
         this.#cluster.apply(message);
@@ -72,6 +74,7 @@ class Page extends Component<object, State> {
           ),
         ),
         h("p", { class: "summary" }, this.#summary()),
+        h("button", { class: "sign-out", onClick: () => this.#signOut() }, "Sign out"),
       ]),
       connection === "lost" &&
         h(
@@ -91,6 +94,13 @@ class Page extends Component<object, State> {
       ),
       proposal !== null && h(Dialog, { proposal, close: () => this.setState({ proposal: null }) }),
     ];
+  }
+
+  #signOut(): void {
+    signOut().then(
+      () => location.reload(),
+      (error: Error) => this.setState({ trouble: `Signing out failed: ${error.message}` }),
+    );
   }
 
   #summary(): string {

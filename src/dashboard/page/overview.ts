@@ -42,6 +42,8 @@ export interface ServiceRow {
   readonly updatedAt: number;
   /** Version of its spec; tasks made from an older one are still to be replaced. */
   readonly specVersion: number;
+  /** It has a previous spec. */
+  readonly canRollBack: boolean;
 }
 export interface TaskRow {
   readonly id: string;

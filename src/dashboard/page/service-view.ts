@@ -144,7 +144,15 @@ export class ServiceView extends Component<Props, State> {
           ],
         ),
         h("button", { onClick: () => this.#propose(restarted) }, "Restart"),
-        h("button", { onClick: () => this.#propose(rolledBack) }, "Roll back"),
+        h(
+          "button",
+          {
+            disabled: !service.canRollBack,
+            title: service.canRollBack ? undefined : "This service has no earlier version.",
+            onClick: () => this.#propose(rolledBack),
+          },
+          "Roll back",
+        ),
         h("button", { class: "bad", onClick: () => propose(removed(service, tasks)) }, "Remove"),
       ]),
       h("h2", null, "Why each task is where it is"),

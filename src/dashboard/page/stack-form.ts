@@ -1,4 +1,5 @@
 /** The form that deploys a stack file, with all that it would do shown first. */
+
 import { Component, type ComponentChild, createRef, h } from "preact";
 import type { StackPlan, StackService } from "../stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
@@ -11,6 +12,7 @@ import {
   updateService,
 } from "./engine.ts";
 import type { Overview } from "./overview.ts";
+import { request } from "./session.ts";
 import { plural } from "./words.ts";
 
 type Ids = ReadonlyMap<string, string>;
@@ -162,7 +164,7 @@ export class StackForm extends Component<Props, { error: string }> {
       files,
       stackFile: isPasted ? null : stackFile?.name,
     });
-    const response = await fetch("/stack", { method: "POST", body });
+    const response = await request("/stack", { method: "POST", body });
     const answer: unknown = await response.json();
     if (!response.ok) throw new Error((answer as { message: string }).message);
     const { overview, propose } = this.props;

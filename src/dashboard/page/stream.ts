@@ -1,5 +1,6 @@
 /** The connection to the manager: it is made again when it ends, and moves to another manager when this one is gone. */
 import type { FeedMessage } from "../feed.ts";
+import { request, signIn } from "./session.ts";
 
 type Message = FeedMessage | { readonly kind: "managers"; readonly links: readonly string[] };
 export type Connection = "connecting" | "open" | "lost" | "signed-out";
@@ -28,7 +29,7 @@ export async function follow(
     };
     try {
       heard();
-      const response = await fetch("/stream", { signal: attempt.signal });
+      const response = await request("/stream", { signal: attempt.signal });
       if (response.status === 401) return onConnection("signed-out");
       if (!response.ok || response.body === null) throw new Error(`status ${response.status}`);
       onConnection("open");
@@ -50,12 +51,6 @@ export async function follow(
     if (failed >= triesMax) await moveTo(links);
     await new Promise((resolve) => setTimeout(resolve, retryMs));
   }
-}
-
-/** Exchanges a link's text for a session; with no text the present session is made longer. False: refused. */
-export async function signIn(link: string): Promise<boolean> {
-  const response = await fetch("/sign-in", { method: "POST", body: link }).catch(() => null);
-  return response?.ok ?? false;
 }
 
 /** Opens the same view at the first other manager that answers. */

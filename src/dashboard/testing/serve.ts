@@ -20,9 +20,11 @@ import {
 } from "../../model/testing/rows.ts";
 import { ownPrograms } from "../../node/own-programs.ts";
 import { type Dashboard, openDashboard } from "../server.ts";
+import { type FakeSignInStore, fakeSignInStore } from "./sign-in-store.ts";
 
 export interface ServedDashboard extends Dashboard {
   readonly world: World;
+  readonly signIns: FakeSignInStore;
   readonly origin: string;
 }
 
@@ -41,8 +43,11 @@ export async function serveDashboard(
   const { folders = ownPrograms().page } = options;
   const backend: Backend = fakeBackend(world);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
+  const signIns = fakeSignInStore(world);
   const dashboard = await openDashboard({
     ...{ host, port, tls: null, backend, folders },
+    signIns,
+    limitConnections: () => {},
     engineApi: api.answer,
     readYaml,
     clock: systemClock,
@@ -50,6 +55,7 @@ export async function serveDashboard(
   });
   return {
     ...{ world, origin: `http://${host}:${port}` },
+    signIns,
     link: () => dashboard.link(),
     async close() {
       await dashboard.close();

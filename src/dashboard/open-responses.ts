@@ -1,0 +1,39 @@
+/** Ends responses that are still being sent, such as logs and events, when the session that requested them ends. */
+import type { ServerResponse } from "node:http";
+import type { Clock, InstantMs } from "../lib/clock.ts";
+import type { Session, SignInStore, SignIns } from "./sign-in.ts";
+
+export class OpenResponses {
+  readonly #store: SignInStore;
+  readonly #signIns: SignIns;
+  readonly #clock: Clock;
+  readonly #sessions = new Map<ServerResponse, Session>();
+  readonly close: () => void;
+
+  constructor(store: SignInStore, signIns: SignIns, clock: Clock) {
+    this.#store = store;
+    this.#signIns = signIns;
+    this.#clock = clock;
+    this.close = store.watch(() => {
+      for (const [response, session] of this.#sessions) this.#check(response, session);
+    });
+  }
+
+  /** Returns false if the response is closed already, or the session has ended since it was verified. */
+  add(response: ServerResponse, session: Session): boolean {
+    this.#check(response, session);
+    if (response.destroyed) return false;
+    this.#sessions.set(response, session);
+    const cancel = this.#clock.wakeAt(session.until as InstantMs, () => response.destroy());
+    response.once("close", () => {
+      cancel();
+      this.#sessions.delete(response);
+    });
+    return true;
+  }
+
+  #check(response: ServerResponse, session: Session): void {
+    const cluster = this.#store.current();
+    if (cluster === null || this.#signIns.sessionOf(cluster, session) === null) response.destroy();
+  }
+}

@@ -1,0 +1,71 @@
+/** The dashboard's access to the cluster row, through whichever manager runs on this node. */
+import type { SignInStore } from "../dashboard/sign-in.ts";
+import { failure } from "../lib/errors.ts";
+import { commit } from "../manager/control/commit.ts";
+import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
+import { theCluster } from "../manager/control/swarm.ts";
+import { clusterOf } from "../manager/dispatcher/node-rows.ts";
+import type { Manager } from "../manager/manager.ts";
+import { featureLevels, isBelowLevel } from "../model/feature-level.ts";
+import { noSignIns, withAllSignedOut } from "../model/sign-ins.ts";
+import { updateRow } from "../store/actions.ts";
+import type { SwarmNode } from "./swarm-node.ts";
+
+export function createSignInStore(swarm: SwarmNode): SignInStore {
+  const observers = new Set<() => void>();
+  const notify = () => {
+    for (const observe of observers) observe();
+  };
+  let unwatch = () => {};
+  const follow = (manager: Manager | null) => {
+    unwatch();
+    unwatch =
+      manager?.store.watch(({ changes }) => {
+        if (changes.some(({ table }) => table === "clusters")) notify();
+      }) ?? (() => {});
+    notify();
+  };
+  swarm.onManager(follow);
+  follow(swarm.managerOrNull());
+  const read = async () => {
+    const { raft, store } = swarm.manager();
+    await raft.linearize();
+    return theCluster(store.view());
+  };
+  return {
+    current() {
+      const manager = swarm.managerOrNull();
+      return manager === null ? null : clusterOf(manager.store.view());
+    },
+    read,
+    async update(decide) {
+      await retryOnConflict(
+        async () => {
+          const cluster = await read();
+          return [updateRow("clusters", cluster, { signIns: decide(cluster) })];
+        },
+        async (group) => {
+          await commit(swarm.manager().raft, group, "default");
+        },
+      );
+    },
+    watch(observe) {
+      observers.add(observe);
+      return () => observers.delete(observe);
+    },
+  };
+}
+
+/** Ends every sign-in on all managers. Refuses while a manager would ignore that. */
+export async function signOutAll(swarm: SwarmNode, store: SignInStore): Promise<void> {
+  await store.update(({ signIns = noSignIns }) => {
+    for (const node of swarm.manager().store.view().table("nodes").by("manager", "yes")) {
+      if (!isBelowLevel(node, featureLevels.stagedFailover)) continue;
+      throw failure(
+        "failed-precondition",
+        `cannot end all dashboard sign-ins: manager ${node.description?.hostname} runs an earlier release. Upgrade it, or run \`docker swarm join-token --rotate manager\` and restart its daemon`,
+      );
+    }
+    return withAllSignedOut(signIns);
+  });
+}
