@@ -18,7 +18,10 @@ const ipv6Hosts = [
 
 /** The names of a container in its /etc/hosts: the whole one, and its first part where there are several (moby libnetwork makeHostsRecs). */
 export function hostNames(hostname: string, domain: string): string {
-  const whole = domain === "" ? hostname : `${hostname}.${domain}`;
+  const whole = [hostname, domain]
+    .map(withinLine)
+    .filter((part) => part !== "")
+    .join(".");
   const dot = whole.indexOf(".");
   return dot < 0 ? whole : `${whole} ${whole.slice(0, dot)}`;
 }
@@ -34,14 +37,16 @@ export function hostsFile(
   return lines([
     "127.0.0.1\tlocalhost",
     ...(hasIpv6 ? ipv6Hosts : []),
-    ...extra.map((line) => line.replace(hostGatewayWord, gateway).replace(/\s+/, "\t")),
-    ...addresses.map((address) => `${address}\t${hostname}`),
+    ...extra.map((line) =>
+      withinLine(line.trim()).replace(hostGatewayWord, gateway).replace(/\s+/, "\t"),
+    ),
+    ...addresses.map((address) => `${address}\t${withinLine(hostname)}`),
   ]);
 }
 
 /** Text of /etc/hostname. */
 export function hostnameFile(hostname: string): string {
-  return lines([hostname]);
+  return lines([withinLine(hostname)]);
 }
 
 export interface ResolvConf {
@@ -81,9 +86,9 @@ export function resolvConfFile(resolver: boolean, dns: ResolvConf): string {
       : dns.options;
   const nameservers = resolver ? [resolverAddress] : dns.nameservers;
   return lines([
-    ...nameservers.map((address) => `nameserver ${address}`),
-    ...(dns.search.length > 0 ? [`search ${dns.search.join(" ")}`] : []),
-    ...(options.length > 0 ? [`options ${options.join(" ")}`] : []),
+    ...nameservers.map((address) => `nameserver ${withinLine(address)}`),
+    ...(dns.search.length > 0 ? [`search ${dns.search.map(withinLine).join(" ")}`] : []),
+    ...(options.length > 0 ? [`options ${options.map(withinLine).join(" ")}`] : []),
   ]);
 }
 
@@ -119,6 +124,11 @@ export function mergeLines(
   const present = new Set(kept);
   const added = [...next].filter((line) => !old.has(line) && !present.has(line));
   return lines(position === "append" ? [...kept, ...added] : [...added, ...kept]);
+}
+
+/** Cuts a value at its first control character other than a tab. Earlier releases stored values with line breaks. */
+function withinLine(value: string): string {
+  return value.replace(/(?!\t)\p{Cc}.*/su, "");
 }
 
 function lines(list: readonly string[]): string {
