@@ -37,8 +37,9 @@ const crowdedAbove = 8;
 const lingeringMax = 8;
 const lingerMs = 1_000;
 const logEveryMs = 60_000;
-/** `prlimit` can change the open-file limit of a running process, so it is read again after this time. */
+/** `prlimit` can change the open-file limit of a running process, so it is read again after this time or this many uses. */
 const fileLimitValidMs = 1_000;
+const fileLimitUsesMax = 32;
 
 interface Connection {
   readonly key: string | Duplex;
@@ -233,16 +234,18 @@ function first<T>(values: Iterable<T>): T | undefined {
   return value;
 }
 
-let fileLimit = { value: 1_024, readAt: Number.NEGATIVE_INFINITY };
+let fileLimit = { value: 1_024, readAt: Number.NEGATIVE_INFINITY, uses: 0 };
 
 /** The soft limit of open files of this process. */
 function openFilesMax(): number {
   const now = performance.now();
-  if (now - fileLimit.readAt < fileLimitValidMs) return fileLimit.value;
+  fileLimit.uses += 1;
+  if (now - fileLimit.readAt < fileLimitValidMs && fileLimit.uses <= fileLimitUsesMax)
+    return fileLimit.value;
   try {
     const [, soft] =
       /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8")) ?? [];
-    fileLimit = { value: Number(soft ?? Number.POSITIVE_INFINITY), readAt: now };
+    fileLimit = { value: Number(soft ?? Number.POSITIVE_INFINITY), readAt: now, uses: 0 };
   } catch {
     // No file descriptor is free to read the file. The last known limit applies.
   }
