@@ -189,7 +189,7 @@ it("no daemon, an error that is not JSON, and an old daemon are each told", asyn
   expect(absent).toEqual({
     code: 1,
     out: "",
-    err: "Cannot connect to the Docker daemon at unix:///no/such.sock. Is the docker daemon running?\n",
+    err: "Cannot connect to the daemon at unix:///no/such.sock. Is shoald running? Use -H or SHOAL_HOST to choose another daemon.\n",
   });
   engine = await FixtureEngine.open({
     "GET /nodes": { status: 503, json: { message: "This node is not a swarm manager." } },

@@ -1,12 +1,13 @@
 /** The dependencies of a command: the engine, the terminal, the environment. Handed in, so that a test can give its own. */
 import type { Readable, Writable } from "node:stream";
 import type { EngineClient } from "./client.ts";
+import { escapeLine, escapeText, templateColours } from "./output/escape.ts";
 
 export interface Terminal {
   readonly out: Writable & {
     readonly isTTY?: boolean;
-    readonly columns?: number;
-    readonly rows?: number;
+    readonly columns?: number | undefined;
+    readonly rows?: number | undefined;
   };
   readonly err: Writable;
   /** Opened at the first call: that takes Node as long as a tenth of a short command. */
@@ -15,7 +16,15 @@ export interface Terminal {
   /** Milliseconds since the epoch. */
   now(): number;
 }
-export interface Cli extends Terminal {
+/** An output that escapes control characters other than line feeds and tabs. */
+export interface TextOutput {
+  write(text: string): void;
+}
+export interface Cli extends Omit<Terminal, "out" | "err"> {
+  readonly out: TextOutput & Pick<Terminal["out"], "isTTY" | "columns" | "rows">;
+  readonly err: TextOutput;
+  /** The streams without escaping, for container logs and for moving the cursor. */
+  readonly raw: Pick<Terminal, "out" | "err">;
   /** Connected on first use. Throws `invalid` when the daemon's address is not one. */
   engine(): EngineClient;
   /** Aborted by Ctrl-C. */
@@ -27,11 +36,38 @@ export function columnsOf({ out }: Cli): number | null {
   return out.isTTY === true ? (out.columns ?? null) : null;
 }
 
-/** Writes one line to the output. */
-export function say(cli: Terminal, line: string): void {
-  cli.out.write(`${line}\n`);
+/** The outputs of a command that was called with `words`. */
+export function outputsOf(
+  { out, err }: Terminal,
+  words: readonly string[],
+): Pick<Cli, "out" | "err" | "raw"> {
+  const colours = templateColours(words);
+  return {
+    out: {
+      write: (text) => void out.write(escapeText(text, colours)),
+      isTTY: out.isTTY === true,
+      get columns() {
+        return out.columns;
+      },
+      get rows() {
+        return out.rows;
+      },
+    },
+    err: { write: (text) => void err.write(escapeText(text, colours)) },
+    raw: { out, err },
+  };
 }
-/** Writes one line to the error output. */
-export function warn(cli: Terminal, line: string): void {
-  cli.err.write(`${line}\n`);
+
+/** Writes one line to the output. Line feeds at its start and end make empty lines, and others are escaped. */
+export function say(cli: Pick<Cli, "out">, line: string): void {
+  const [, before, text = "", after] = /^(\n?)(.*?)(\n?)$/s.exec(line) ?? [];
+  cli.out.write(`${before}${escapeLine(text)}${after}\n`);
+}
+/** Writes text that may have several lines to the output, and ends its last line. */
+export function sayLines(cli: Pick<Cli, "out">, text: string): void {
+  cli.out.write(`${text}\n`);
+}
+/** Writes a message to the error output. It may have several lines. */
+export function warn(cli: Pick<Cli, "err">, message: string): void {
+  cli.err.write(`${message}\n`);
 }

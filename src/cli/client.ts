@@ -1,9 +1,11 @@
 /** A small client of the Engine API: one request at a time over node:http, with docker's words for what goes wrong. */
+
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from "node:http";
 import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
 import type { Readable } from "node:stream";
 import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import type { Endpoint } from "./host.ts";
+import { escapeLine } from "./output/escape.ts";
 
 /** Newest API version that this client speaks (docker 28.2.2 has the same). */
 const apiVersion = "1.50";
@@ -24,7 +26,7 @@ export interface RequestOptions {
 export class DaemonError extends ShoalError {
   readonly status: number;
   constructor(status: number, message: string) {
-    super(codeOf(status), `Error response from daemon: ${message}`);
+    super(codeOf(status), `Error response from daemon: ${escapeLine(message)}`);
     this.status = status;
   }
 }
@@ -170,13 +172,13 @@ export class EngineClient {
       case "ENETUNREACH":
         return failure(
           "unavailable",
-          `Cannot connect to the Docker daemon at ${host}. Is the docker daemon running?`,
+          `Cannot connect to the daemon at ${host}. Is shoald running? Use -H or SHOAL_HOST to choose another daemon.`,
           error,
         );
       case "EACCES":
         return failure(
           "forbidden",
-          `permission denied while trying to connect to the Docker daemon socket at ${host}: ${error.message}`,
+          `permission denied while trying to connect to the daemon socket at ${host}: ${error.message}`,
           error,
         );
       default:

@@ -1,9 +1,11 @@
 /** Commands: commander takes the words apart, this file gives docker's wording, help and exit codes. */
+
 import { Command, CommanderError, Option } from "commander";
 import { messageOf } from "../lib/errors.ts";
 import type { Cli } from "./cli.ts";
 import { checkFlagValue, type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
+import { commandHint } from "./suggestions.ts";
 
 export interface Call {
   readonly cli: Cli;
@@ -66,8 +68,9 @@ export function buildCommand(
     group.action(async () => {
       const [word] = group.args;
       if (word !== undefined) {
+        const known = spec.commands.map(({ name }) => name);
         throw new Refusal(
-          `${path.split(" ")[0]}: unknown command: ${full} ${word}\n\nUsage:  ${full}\n\nRun '${full} --help' for more information`,
+          `${path.split(" ")[0]}: unknown command: ${full} ${word}${commandHint(full, word, known)}\n\nUsage:  ${full}\n\nRun '${full} --help' for more information`,
           1,
         );
       }
@@ -96,7 +99,7 @@ export function quietCommand(command: Command): Command {
   command.exitOverride();
   command.enablePositionalOptions();
   command.configureOutput({ writeErr: () => {}, outputError: () => {} });
-  command.helpOption("--help", "Print usage");
+  command.helpOption("-h, --help", "Print usage");
   command.helpCommand(false);
   command.showSuggestionAfterError(false);
   command.allowExcessArguments(true);

@@ -2,7 +2,7 @@
 
 import { Command, CommanderError } from "commander";
 import { defaultDataRoot } from "../model/defaults.ts";
-import type { Cli, Terminal } from "./cli.ts";
+import { type Cli, outputsOf, type Terminal } from "./cli.ts";
 import { EngineClient } from "./client.ts";
 import {
   addFlag,
@@ -27,6 +27,7 @@ import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { type HostOptions, resolveEndpoint } from "./host.ts";
 import { shoalVersion } from "./shoal-version.ts";
+import { commandHint, serviceHint } from "./suggestions.ts";
 
 /** A group that few calls name and that has much code: it is loaded when it is called, so that the others start sooner. */
 interface LateGroup extends Omit<GroupSpec, "commands"> {
@@ -111,12 +112,14 @@ const globalFlags: readonly FlagSpec[] = [
 
 /** Runs the command with these words (without `node` and the program's name). Answers the exit code; never throws but for bugs. */
 export async function runShoal(
-  words: readonly string[],
+  given: readonly string[],
   terminal: Terminal,
   signal: AbortSignal,
 ): Promise<number> {
+  const words = withHelpFlag(given);
   const root = quietCommand(new Command("shoal"));
-  root.enablePositionalOptions();
+  // Flags after an unknown command are its own, so the error names the command.
+  root.passThroughOptions();
   root.helpInformation = rootHelp;
   root.configureOutput({ writeOut: (text) => void terminal.out.write(text) });
   for (const flag of globalFlags) addFlag(root, flag);
@@ -124,6 +127,7 @@ export async function runShoal(
   let engine: EngineClient | null = null;
   const cli: Cli = {
     ...terminal,
+    ...outputsOf(terminal, words),
     get env() {
       const directory = new Flags(root.opts()).text("config");
       return directory === null ? terminal.env : { ...terminal.env, DOCKER_CONFIG: directory };
@@ -150,8 +154,9 @@ export async function runShoal(
   root.action(() => {
     const [word] = root.args;
     if (word !== undefined) {
+      const known = [...groups, ...commands].map(({ name }) => name);
       throw new Refusal(
-        `shoal: unknown command: shoal ${word}\n\nRun 'shoal --help' for more information`,
+        `shoal: unknown command: shoal ${word}${commandHint("shoal", word, known)}\n\nRun 'shoal --help' for more information`,
         1,
       );
     }
@@ -165,11 +170,19 @@ export async function runShoal(
     if (error instanceof CommanderError && error.exitCode === 0) return 0;
     if (signal.aborted) return 130;
     const refusal = refusalOf(error, called(root, specs, words));
-    terminal.err.write(`${refusal.message}\n`);
+    cli.err.write(`${refusal.message}${await serviceHint(cli, refusal.message)}\n`);
     return refusal.exitCode;
   } finally {
     (engine as EngineClient | null)?.close();
   }
+}
+
+/** Rewrites `help COMMAND` and `GROUP help COMMAND` to the flag, and docker-machine's `machine -v` to `--version`. */
+function withHelpFlag(words: readonly string[]): readonly string[] {
+  const [first, second = ""] = words;
+  if (first === "machine" && words.length === 2 && /^(-v|--version)$/.test(second)) return [second];
+  const at = groups.some(({ name }) => name === first) ? 1 : 0;
+  return words[at] === "help" ? [...words.toSpliced(at, 1), "--help"] : words;
 }
 
 async function loaded(spec: GroupSpec | LateGroup | CommandSpec): Promise<GroupSpec | CommandSpec> {

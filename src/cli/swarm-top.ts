@@ -1,7 +1,8 @@
 /** `shoal top` without a container: the swarm live in a terminal, once as plain text elsewhere. */
 
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
-import { type Cli, say } from "./cli.ts";
+import { type Cli, sayLines } from "./cli.ts";
+import { escapeLine, escapeText } from "./output/escape.ts";
 import { type SwarmState, swarmTop } from "./output/swarm-top.ts";
 
 const refreshMs = 1_000;
@@ -16,9 +17,9 @@ const clearBelow = "\x1b[J";
 const quitKeys = ["q", "Q", "\x03"];
 
 export async function showSwarm(cli: Cli): Promise<number> {
-  const { out } = cli;
+  const { out } = cli.raw;
   if (out.isTTY !== true) {
-    say(cli, swarmTop(await read(cli), { rows: null, columns: null }, cli.now()));
+    sayLines(cli, swarmTop(await read(cli), { rows: null, columns: null }, cli.now()));
     return 0;
   }
   // The first look may fail, which is told on the usual screen.
@@ -34,14 +35,16 @@ export async function showSwarm(cli: Cli): Promise<number> {
         columns: out.columns ?? 80,
       };
       const text = `${trouble}${swarmTop(state, screen, cli.now())}`;
-      out.write(`${home}${text.replaceAll("\n", `${clearLine}\n`)}${clearBelow}`);
+      out.write(
+        `${home}${escapeText(text, new Set()).replaceAll("\n", `${clearLine}\n`)}${clearBelow}`,
+      );
       await pause(refreshMs, signal);
       trouble = await read(cli).then(
         (next) => {
           state = next;
           return "";
         },
-        (error: unknown) => `${String(error).replace(/\s+/g, " ")}\n\n`,
+        (error: unknown) => `${escapeLine(String(error))}\n\n`,
       );
     }
   } finally {

@@ -1,4 +1,5 @@
 /** Finds `shoal.*` labels that have no effect. They cause warnings, not errors, because any label is valid in Docker. */
+import { editDistance } from "../lib/edit-distance.ts";
 import { allLabels, findLabel, type LabelDefinition, type LabelTarget } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
@@ -55,20 +56,6 @@ function nearestLabel(key: string): LabelDefinition {
 
 function normalized(key: string): string {
   return key.toLowerCase().replace(/[-_.]/g, "");
-}
-
-/** Returns the Levenshtein distance. */
-function editDistance(a: string, b: string): number {
-  let row = Array.from({ length: b.length + 1 }, (_, column) => column);
-  for (let i = 0; i < a.length; i++) {
-    const next = [i + 1];
-    for (let j = 0; j < b.length; j++) {
-      const replace = (row[j] ?? 0) + (a[i] === b[j] ? 0 : 1);
-      next.push(Math.min(replace, (row[j + 1] ?? 0) + 1, (next[j] ?? 0) + 1));
-    }
-    row = next;
-  }
-  return row[b.length] ?? 0;
 }
 
 /** Warnings are printed on terminals, so control characters are replaced. */

@@ -106,10 +106,10 @@ const logs: CommandSpec = {
       signal: cli.signal,
     });
     if (container.Config?.Tty === true) {
-      for await (const piece of source as AsyncIterable<Buffer>) cli.out.write(piece);
+      for await (const piece of source as AsyncIterable<Buffer>) cli.raw.out.write(piece);
     } else {
       for await (const { stream, payload } of readFrames(source)) {
-        (stream === "stdout" ? cli.out : cli.err).write(payload);
+        (stream === "stdout" ? cli.raw.out : cli.raw.err).write(payload);
       }
     }
     return 0;

@@ -1,8 +1,10 @@
 /** `shoal node drain`: takes a node out of service, and waits until its tasks have stopped. */
+
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { type Cli, say } from "../cli.ts";
 import { filterQuery } from "../client.ts";
+import { escapeLine } from "../output/escape.ts";
 import { pauseOrAbort } from "../output/progress.ts";
 import { ellipsis } from "../output/units.ts";
 
@@ -12,7 +14,7 @@ const ended = new Set(["complete", "shutdown", "failed", "rejected", "remove", "
 
 /** Waits until no task is left on the node. Throws when `timeoutMs` is over first; Ctrl-C ends the waiting, not the drain. */
 export async function untilDrained(cli: Cli, node: NodeJson, timeoutMs: number): Promise<void> {
-  const name = node.Description?.Hostname ?? node.ID;
+  const name = escapeLine(node.Description?.Hostname ?? node.ID);
   const deadline = cli.now() + timeoutMs;
   let told = "";
   for (;;) {
@@ -24,9 +26,9 @@ export async function untilDrained(cli: Cli, node: NodeJson, timeoutMs: number):
       return;
     }
     const reasons = await waitsOf(cli, left);
-    const news = [`${tasksAre(left.length)} left on ${name}`, ...reasons].join("\n");
-    if (news !== told) say(cli, news);
-    told = news;
+    const news = [`${tasksAre(left.length)} left on ${name}`, ...reasons];
+    if (news.join() !== told) for (const line of news) say(cli, line);
+    told = news.join();
     if (cli.now() >= deadline) {
       throw failure(
         "unavailable",

@@ -1,6 +1,8 @@
 /** Does one thing to each argument, also after one failed; failures are told at the end. */
+
 import { messageOf } from "../../lib/errors.ts";
 import { type Cli, warn } from "../cli.ts";
+import { serviceHint } from "../suggestions.ts";
 
 /** Answers the exit code: 1 when one failed. */
 export async function forEach(
@@ -13,7 +15,8 @@ export async function forEach(
     try {
       await work(item);
     } catch (error) {
-      warn(cli, messageOf(error));
+      const message = messageOf(error);
+      warn(cli, `${message}${await serviceHint(cli, message)}`);
       code = 1;
     }
   }

@@ -374,7 +374,7 @@ export const machineCommands: readonly CommandSpec[] = [
 /** Whether the user agrees to a removal; -y and -f say so. */
 export async function confirmed(cli: Cli, flags: Flags): Promise<boolean> {
   if (flags.on("y") || flags.on("force")) return true;
-  const questions = createInterface({ input: cli.input(), output: cli.out });
+  const questions = createInterface({ input: cli.input(), output: cli.raw.out });
   try {
     // An input that ends without an answer, as /dev/null, is a no.
     const ended = new Promise<string>((resolve) => questions.once("close", () => resolve("")));

@@ -1,7 +1,7 @@
 /** `shoal raft`: the Raft log of a manager that is not running, looked at and repaired. */
 import { messageOf } from "../../lib/errors.ts";
 import { checkRaft, type LogReport, type RaftFiles, repairRaft } from "../../node/raft-offline.ts";
-import { say } from "../cli.ts";
+import { say, sayLines } from "../cli.ts";
 import { type Call, type CommandSpec, Refusal } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
 import { raftReport } from "../output/raft-report.ts";
@@ -42,7 +42,7 @@ const check: CommandSpec = {
       throw new Refusal(`unknown format "${format}": text or json`, unreadableExitCode);
     }
     const report = await readable(async () => checkRaft(await filesOf(call)));
-    if (format === "json") say(call.cli, JSON.stringify(report, null, 2));
+    if (format === "json") sayLines(call.cli, JSON.stringify(report, null, 2));
     else call.cli.out.write(raftReport(report));
     return exitCodeOf(report);
   },

@@ -1,4 +1,5 @@
 /** `shoal service`: create, ls, ps, inspect, logs, scale, update, rm, rollback and explain. */
+
 import { failure, messageOf } from "../../lib/errors.ts";
 import type {
   ExplanationJson,
@@ -9,11 +10,12 @@ import type {
 } from "../../specs/engine-types.ts";
 import { parseNetwork } from "../../specs/service-values.ts";
 import { filterMap, timestamp } from "../../specs/values.ts";
-import { type Cli, columnsOf, say, warn } from "../cli.ts";
+import { type Cli, columnsOf, say, sayLines, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
 import { readEnvFile } from "../env-file.ts";
 import type { Flags } from "../flag.ts";
+import { escapeLine, escapeValues } from "../output/escape.ts";
 import { explainText } from "../output/explain.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
@@ -163,7 +165,7 @@ const inspect: CommandSpec = {
           .json<NetworkJson>("GET", `/networks/${Target}`, { query: { scope: "swarm" } });
         names.set(Target ?? "", network.Name);
       }
-      cli.out.write(servicePretty(service, names, cli.now()));
+      cli.out.write(servicePretty(escapeValues(service), names, cli.now()));
     });
   },
 };
@@ -355,7 +357,7 @@ const explain: CommandSpec = {
     if (format === "json") say(cli, goJson(Tasks));
     else if (format !== null) {
       const template = parseTemplate(format.replaceAll("\\t", "\t").replaceAll("\\n", "\n"));
-      for (const task of Tasks) say(cli, template(task));
+      for (const task of Tasks) sayLines(cli, template(task));
     } else {
       cli.out.write(explainText(Tasks, flags.on("verbose"), cli.now(), columnsOf(cli)));
     }
@@ -454,7 +456,7 @@ function authHeaders(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Record<
 }
 
 function sayWarnings(cli: Cli, warnings: readonly string[] | null | undefined): void {
-  for (const warning of warnings ?? []) warn(cli, warning);
+  for (const warning of warnings ?? []) warn(cli, escapeLine(warning));
 }
 
 const layout: ListLayout<ServiceJson> = {

@@ -1,4 +1,5 @@
-/** `shoal stack`: deploy, rm. The other commands of stacks are docker's. */
+/** `shoal stack`: deploy, ls, ps, rm. The other commands of stacks are docker's. */
+
 import { dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { failure } from "../../lib/errors.ts";
@@ -17,6 +18,7 @@ import { waitForStack } from "../stack/wait.ts";
 import { readUserFile } from "../user-file.ts";
 import { quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
+import { stackLs, stackPs } from "./stack-list.ts";
 
 /** The time that `--wait` gives when no other is asked for, in milliseconds. */
 const defaultWaitMs = 600_000;
@@ -123,7 +125,7 @@ interface StackRowJson {
   readonly Spec?: { readonly Name?: string };
 }
 
-export const stackCommands: readonly CommandSpec[] = [deploy, rm];
+export const stackCommands: readonly CommandSpec[] = [deploy, stackLs, stackPs, rm];
 
 /** Reads the stack files and prints their warnings. Relative paths start at the first file's directory. */
 async function loadStack(cli: Cli, name: string, paths: readonly string[]): Promise<Stack> {

@@ -1,11 +1,13 @@
 /** `shoal swarm ca`: shows the root certificate and changes it, naming the nodes that are still to follow. */
+
 import { setTimeout as pause } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, SwarmJson } from "../../specs/engine-types.ts";
-import { type Cli, say, warn } from "../cli.ts";
+import { type Cli, sayLines, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { readExternalCa, readPem } from "../external-ca.ts";
 import type { Flags } from "../flag.ts";
+import { escapeLine } from "../output/escape.ts";
 
 /** Pause between two looks at a rotation, in ms. */
 const lookMs = 200;
@@ -69,7 +71,7 @@ export const ca: CommandSpec = {
     const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
     const root = swarm.TLSInfo?.TrustRoot ?? "";
     if (root === "") throw failure("not-found", "No CA information available");
-    say(cli, root.trimEnd());
+    sayLines(cli, root.trimEnd());
     return 0;
   },
 };
@@ -129,7 +131,7 @@ async function follow(cli: Cli, quiet: boolean): Promise<void> {
     const behind = nodes.filter(isBehind);
     const awaited = behind.filter(({ Status }) => Status?.State !== "down");
     const line = `${nodes.length - behind.length} of ${nodes.length} nodes have the new root certificate${named(behind)}`;
-    if (!quiet && line !== said) warn(cli, line);
+    if (!quiet && line !== said) warn(cli, escapeLine(line));
     said = line;
     if (awaited.length === 0 && swarm.RootRotationInProgress !== true) return;
     await pause(lookMs, undefined, { signal: cli.signal });

@@ -1,12 +1,14 @@
 /** `shoal swarm recover`, `backup` and `restore`: a swarm that has lost its majority of managers, or all of them. */
+
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Readable } from "node:stream";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { InfoJson, RecoveryJson } from "../../specs/engine-types.ts";
-import { type Cli, say, warn } from "../cli.ts";
+import { type Cli, say, sayLines, warn } from "../cli.ts";
 import { type Call, type CommandSpec, Refusal } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
+import { escapeValues } from "../output/escape.ts";
 import { backupText, recoveryText } from "../output/recovery.ts";
 
 /** Nothing was done: it needs the user's word. */
@@ -50,7 +52,7 @@ export const recover: CommandSpec = {
     const { cli, flags } = call;
     const engine = cli.engine();
     const preview = await engine.plainJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery");
-    cli.out.write(recoveryText(preview, cli.now()));
+    cli.out.write(recoveryText(escapeValues(preview), cli.now()));
     if (flags.on("dry-run")) return 0;
     if (!flags.on("yes")) {
       say(cli, "\nNothing was changed. To do it, run this again with --yes.");
@@ -131,8 +133,8 @@ async function inspectBackup({ cli, flags }: Call, path: string): Promise<number
   }
   const { summaryOf } = await import("../../node/backup.ts");
   const summary = summaryOf(await contentOf(path, flags.text("passphrase-file")));
-  if (format === "json") say(cli, JSON.stringify(summary, null, 2));
-  else cli.out.write(backupText(summary, cli.now()));
+  if (format === "json") sayLines(cli, JSON.stringify(summary, null, 2));
+  else cli.out.write(backupText(escapeValues(summary), cli.now()));
   return 0;
 }
 
@@ -146,7 +148,7 @@ export const restore: CommandSpec = {
     const [path = ""] = args;
     const content = await contentOf(path, flags.text("passphrase-file"));
     const { summaryOf } = await import("../../node/backup.ts");
-    cli.out.write(backupText(summaryOf(content), cli.now()));
+    cli.out.write(backupText(escapeValues(summaryOf(content)), cli.now()));
     await restoreHere(cli, content, {
       "listen-addr": flags.text("listen-addr"),
       "advertise-addr": flags.text("advertise-addr"),

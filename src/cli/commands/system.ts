@@ -1,10 +1,12 @@
 /** `shoal version`, `shoal info` and `shoal events`. */
+
 import { messageOf } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
 import { filterMap, timestamp } from "../../specs/values.ts";
-import { say, warn } from "../cli.ts";
+import { say, sayLines, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
+import { escapeValues } from "../output/escape.ts";
 import { infoText } from "../output/info.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { renderColumns } from "../output/table.ts";
@@ -66,7 +68,8 @@ const version: CommandSpec = {
     }
     const format = flags.text("format");
     if (format === "json") say(cli, goJson({ Client: client, Server: server }));
-    else if (format !== null) say(cli, parseTemplate(format)({ Client: client, Server: server }));
+    else if (format !== null)
+      sayLines(cli, parseTemplate(format)({ Client: client, Server: server }));
     else {
       const lines = [
         ["Client: Shoal"],
@@ -95,8 +98,8 @@ const info: CommandSpec = {
     const value = await cli.engine().json<InfoJson>("GET", "/info");
     const format = flags.text("format");
     if (format === "json") say(cli, goJson(value));
-    else if (format !== null) say(cli, parseTemplate(format)(value));
-    else cli.out.write(infoText(value));
+    else if (format !== null) sayLines(cli, parseTemplate(format)(value));
+    else cli.out.write(infoText(escapeValues(value)));
     return 0;
   },
 };
@@ -127,7 +130,8 @@ const events: CommandSpec = {
     try {
       for await (const event of readJsonLines<EventJson>(source)) {
         if (format === "json") say(cli, goJson(event));
-        else say(cli, template === null ? eventLine(event) : template(event));
+        else if (template === null) say(cli, eventLine(event));
+        else sayLines(cli, template(event));
       }
     } catch (error) {
       if (!cli.signal.aborted) throw error;

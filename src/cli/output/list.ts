@@ -1,6 +1,7 @@
 /** Lists: a table by default, or what --format and --quiet say, as docker's formatter. */
 
-import { renderColumns, renderTable } from "./table.ts";
+import { escapeLine } from "./escape.ts";
+import { alignColumns, renderTable } from "./table.ts";
 import { goJsonForHtml, parseTemplate } from "./template.ts";
 
 export interface Column<Row> {
@@ -32,7 +33,7 @@ export function renderList<Row>(
   const format = how.format === null || how.format === "" ? "table" : how.format.trim();
   if (how.quiet && (format === "table" || format === "raw")) {
     const column = layout.columns[layout.quiet];
-    return rows.map((row) => `${column?.value(row) ?? ""}\n`).join("");
+    return rows.map((row) => `${escapeLine(column?.value(row) ?? "")}\n`).join("");
   }
   if (format === "table") {
     const columns = layout.table.flatMap((name) => layout.columns[name] ?? []);
@@ -53,7 +54,7 @@ export function renderList<Row>(
     const lines = [headers, ...rows.map((row) => fields(layout, row))].map((value) =>
       template(value).split("\t"),
     );
-    return renderColumns(lines, 10, 3);
+    return alignColumns(lines, 10, 3);
   }
   const template = parseTemplate(unescaped);
   return rows.map((row) => `${template(fields(layout, row))}\n`).join("");
@@ -61,7 +62,7 @@ export function renderList<Row>(
 
 function fields<Row>(layout: ListLayout<Row>, row: Row): Record<string, string> {
   return Object.fromEntries(
-    Object.entries(layout.columns).map(([name, column]) => [name, column.value(row)]),
+    Object.entries(layout.columns).map(([name, column]) => [name, escapeLine(column.value(row))]),
   );
 }
 function jsonFields<Row>(layout: ListLayout<Row>, row: Row): Record<string, string | boolean> {

@@ -1,9 +1,12 @@
 /** `node inspect --pretty`, line by line as docker's. */
+
 import type { NodeJson } from "../../specs/engine-types.ts";
+import { escapeValues } from "./escape.ts";
 import { bytesSize } from "./units.ts";
 
 /** The description of one node. */
-export function nodePretty(node: NodeJson): string {
+export function nodePretty(given: NodeJson): string {
+  const node = escapeValues(given);
   const description = node.Description ?? {};
   const lines: string[] = [`ID:\t\t\t${node.ID}`];
   if (node.Spec.Name) lines.push(`Name:\t\t\t${node.Spec.Name}`);
@@ -54,7 +57,7 @@ export function nodePretty(node: NodeJson): string {
     lines.push(
       "TLS Info:",
       " TrustRoot:",
-      tls.TrustRoot,
+      given.Description?.TLSInfo?.TrustRoot ?? "",
       ` Issuer Subject:\t${tls.CertIssuerSubject ?? ""}`,
       ` Issuer Public Key:\t${tls.CertIssuerPublicKey ?? ""}`,
     );

@@ -1,8 +1,10 @@
 /** Shows how a service converges, as docker's command does: overall count, a line for each task, then the verification. */
+
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import type { Cli } from "../cli.ts";
 import { filterQuery } from "../client.ts";
+import { escapeLine } from "./escape.ts";
 import { ellipsis } from "./units.ts";
 
 /** Between two looks at the service (docker's command has the same). */
@@ -37,7 +39,7 @@ export async function waitForService(cli: Cli, serviceId: string, quiet: boolean
       query: { insertDefaults: "false" },
     });
     const monitorMs = (service.Spec.UpdateConfig?.Monitor || defaultMonitorNs) / 1e6;
-    const message = service.UpdateStatus?.Message ?? "";
+    const message = escapeLine(service.UpdateStatus?.Message ?? "");
     switch (service.UpdateStatus?.State) {
       case "paused":
         throw failure("failed-precondition", `service update paused: ${message}`);
@@ -190,9 +192,9 @@ class ProgressLines {
     this.#quiet = quiet;
   }
   set(id: string, text: string): void {
-    const line = `${id}: ${text}`;
+    const line = escapeLine(`${id}: ${text}`);
     if (this.#quiet || this.#lines.get(id) === line) return;
-    const out = this.#cli.out;
+    const { out } = this.#cli.raw;
     if (out.isTTY !== true) {
       this.#lines.set(id, line);
       out.write(`${line} \n`);

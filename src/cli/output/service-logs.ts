@@ -2,6 +2,7 @@
 
 import type { TaskJson } from "../../specs/engine-types.ts";
 import type { Cli } from "../cli.ts";
+import { escapeLine } from "./escape.ts";
 import { readFrames } from "./stdcopy.ts";
 import { NameResolver } from "./tasks.ts";
 import { shortId } from "./units.ts";
@@ -33,12 +34,14 @@ export async function writeServiceLogs(
   for await (const { stream, payload } of readFrames(source)) {
     const lines = (held[stream] + payload.toString("utf8")).split("\n");
     held[stream] = lines.pop() ?? "";
-    const out = stream === "stdout" ? cli.out : cli.err;
+    const out = stream === "stdout" ? cli.raw.out : cli.raw.err;
     for (const line of lines) out.write(`${await formatLine(line, names, options)}\n`);
   }
   for (const stream of ["stdout", "stderr"] as const) {
     if (held[stream] === "") continue;
-    (stream === "stdout" ? cli.out : cli.err).write(await formatLine(held[stream], names, options));
+    (stream === "stdout" ? cli.raw.out : cli.raw.err).write(
+      await formatLine(held[stream], names, options),
+    );
   }
 }
 
@@ -66,7 +69,7 @@ async function formatLine(
     options.details && details.size > 0
       ? `${[...details].map(([key, value]) => `${key}=${value}`).join(",")} `
       : "";
-  return `${time}${name}    | ${more}${message}`;
+  return `${time}${escapeLine(`${name}    | ${more}`)}${message}`;
 }
 
 /** `web.1.abcdefghijkl@host`, padded so that slots of different length line up; asked for once a task. */

@@ -1,6 +1,7 @@
 /** `service inspect --pretty`, line by line as docker's. */
 import type { ContainerSpecJson, ServiceJson, UpdateConfigJson } from "../../specs/engine-types.ts";
 import { formatGoDuration } from "../../specs/values.ts";
+import { escapeLine } from "./escape.ts";
 import { ago, bytesSize } from "./units.ts";
 
 /** The description of one service. `networkNames` by id. */
@@ -21,8 +22,8 @@ export function servicePretty(
   lines.push(...configLines("RollbackConfig", "rollback", spec.RollbackConfig));
   lines.push(...containerLines(spec.TaskTemplate.ContainerSpec ?? {}));
   lines.push(...resourceLines(service));
-  const networks = (spec.TaskTemplate.Networks ?? []).map(
-    ({ Target }) => networkNames.get(Target ?? "") ?? Target,
+  const networks = (spec.TaskTemplate.Networks ?? []).map(({ Target }) =>
+    escapeLine(networkNames.get(Target ?? "") ?? Target ?? ""),
   );
   if (networks.length > 0) lines.push(`Networks: ${networks.join(" ")} `);
   if (spec.EndpointSpec?.Mode) lines.push(`Endpoint Mode:\t${spec.EndpointSpec.Mode}`);

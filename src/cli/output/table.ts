@@ -1,4 +1,5 @@
 /** Tables as Go's tabwriter lays them out for docker: columns at least 10 wide, 3 spaces between. */
+import { escapeValues } from "./escape.ts";
 
 const columnWidthMin = 10;
 const padding = 3;
@@ -18,9 +19,10 @@ const lastColumnMin = 20;
 /** As `renderTable`, with the last column's texts broken between words so that no line is longer than `columns`; null: no limit. */
 export function renderFitted(
   header: readonly string[],
-  rows: readonly (readonly string[])[],
+  given: readonly (readonly string[])[],
   columns: number | null,
 ): string {
+  const rows = escapeValues(given);
   const before = [header, ...rows].map((cells) => cells.slice(0, -1));
   const taken = header
     .slice(0, -1)
@@ -51,11 +53,20 @@ function linesOf(text: string, length: number): readonly string[] {
   return [...lines, line];
 }
 
+/** Cells in aligned columns, each within one line. */
+export function renderColumns(
+  lines: readonly (readonly string[])[],
+  minimum: number,
+  pad: number,
+): string {
+  return alignColumns(escapeValues(lines), minimum, pad);
+}
+
 /**
- * Cells in aligned columns. As in tabwriter a column is made of the lines that follow each other and have it:
+ * Aligns cells that are escaped already. As in tabwriter a column is made of the lines that follow each other and have it:
  * a line with fewer cells ends the columns beyond.
  */
-export function renderColumns(
+export function alignColumns(
   lines: readonly (readonly string[])[],
   minimum: number,
   pad: number,

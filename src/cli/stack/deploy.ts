@@ -14,6 +14,7 @@ import { nameOf, networkNames, serviceSpec } from "../../specs/stack/services.ts
 import { externalName, type Stack, stackLabel } from "../../specs/stack/stack.ts";
 import { type Cli, say, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
+import { escapeLine } from "../output/escape.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
 import { readUserFile } from "../user-file.ts";
 import { ImageResolver, type ResolveMode } from "./images.ts";
@@ -128,7 +129,7 @@ async function writeService(
       }),
     );
   }
-  for (const warning of answer?.Warnings ?? []) warn(cli, warning);
+  for (const warning of answer?.Warnings ?? []) warn(cli, escapeLine(warning));
 }
 
 /** Checks the external networks, and returns the request bodies of the missing ones by name. */

@@ -1,10 +1,12 @@
 /** Waits until all services of a stack run, and says on the way what they wait for. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { stackLabel } from "../../specs/stack/stack.ts";
 import { type Cli, say } from "../cli.ts";
 import { filterQuery } from "../client.ts";
+import { escapeLine } from "../output/escape.ts";
 import { progressOf, type ServiceProgress } from "./progress.ts";
 
 /** Between two looks, in milliseconds. */
@@ -66,5 +68,5 @@ async function look(cli: Cli, stack: string): Promise<readonly ServiceProgress[]
 }
 
 function listOf(services: readonly ServiceProgress[]): string {
-  return services.map(({ name, text }) => `${name}: ${text}`).join("; ");
+  return escapeLine(services.map(({ name, text }) => `${name}: ${text}`).join("; "));
 }

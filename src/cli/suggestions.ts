@@ -1,0 +1,44 @@
+/** Hints for a command or a service that does not exist. */
+import { closestNames } from "../lib/edit-distance.ts";
+import type { ServiceJson } from "../specs/engine-types.ts";
+import type { Cli } from "./cli.ts";
+import { escapeLine } from "./output/escape.ts";
+
+/** Commands that the daemon supports and only the Docker CLI has, by the command that they would belong to. */
+const dockerCommands: Readonly<Record<string, string>> = {
+  shoal:
+    "attach build buildx commit compose config container cp create diff exec export history kill login logout pause port pull push rename restart rm run save search secret start stats stop system unpause update volume wait",
+  "shoal image": "build history prune pull push save",
+  "shoal network": "connect disconnect prune",
+  "shoal stack": "config services",
+};
+
+/** A paragraph for the error about the unknown command `word` below `path`. Empty if there is no hint. */
+export function commandHint(path: string, word: string, known: readonly string[]): string {
+  if (dockerCommands[path]?.split(" ").includes(word)) {
+    const command = `${path.replace("shoal", "docker")} ${word}`;
+    return `\n\nUse '${command}': the Docker CLI works with the same daemon.`;
+  }
+  return didYouMean(closestNames(word, known).map((name) => `${path} ${name}`));
+}
+
+/** A paragraph for an error that says that a service does not exist. Empty if no service has a similar name. */
+export async function serviceHint(cli: Cli, message: string): Promise<string> {
+  const [, ...found] =
+    /no such (?:task or )?service: (\S+)$|\bservice (\S+) not found$/.exec(message) ?? [];
+  const given = found.find((name) => name !== undefined);
+  if (given === undefined) return "";
+  // The error is reported whether or not the list can be read.
+  const services = await cli
+    .engine()
+    .json<ServiceJson[]>("GET", "/services")
+    .catch(() => []);
+  const names = services.map(({ Spec }) => Spec.Name ?? "").filter((name) => name !== given);
+  const inStacks = names.filter((name) => name.endsWith(`_${given}`));
+  return didYouMean(inStacks.length > 0 ? inStacks : closestNames(given, names));
+}
+
+function didYouMean(names: readonly string[]): string {
+  const quoted = names.slice(0, 3).map((name) => `'${escapeLine(name)}'`);
+  return quoted.length === 0 ? "" : `\n\nDid you mean ${quoted.join(" or ")}?`;
+}
