@@ -5,6 +5,16 @@ import { expect, test } from "vitest";
 
 /** The constant of each row, as `file#name` below src/. */
 const constants: Readonly<Record<string, string>> = {
+  "Connections to the cluster port": "io/host/connection-limit.ts#clusterConnectionsMax",
+  "Connections to API sockets": "io/host/connection-limit.ts#unixApiConnectionsMax",
+  "Connections to the TCP API": "io/host/connection-limit.ts#tcpApiConnectionsMax",
+  "Connections to the registry": "io/host/connection-limit.ts#registryConnectionsMax",
+  "Connections to the dashboard": "io/host/connection-limit.ts#dashboardConnectionsMax",
+  "Connections to the metrics endpoint": "io/host/connection-limit.ts#metricsConnectionsMax",
+  "Time without a request": "io/host/connection-limit.ts#idleMsDefault",
+  "Time without an authorized request on the cluster port":
+    "io/cluster/listener.ts#unauthorizedMsMax",
+
   "URL and headers": "api/limits.ts#headerBytesMax",
   "Name or ID in a path": "api/limits.ts#pathParameterLengthMax",
   "Time to send the headers": "api/limits.ts#headersTimeoutMs",
@@ -60,6 +70,8 @@ const constants: Readonly<Record<string, string>> = {
   "Open uploads": "io/registry-server/limits.ts#uploadsMax",
   "Names in one page of a list": "io/registry-server/limits.ts#pageMax",
 
+  "Live views": "dashboard/limits.ts#viewersMax",
+  "Sign-ins in 20 minutes": "model/sign-ins.ts#signInEntriesMax",
   "Stack file with its secrets and configs": "dashboard/limits.ts#stackBytesMax",
   "Stack file with its aliases expanded": "io/files/yaml.ts#expandedBytesMax",
 };

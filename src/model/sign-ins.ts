@@ -1,4 +1,4 @@
-/** What the cluster row records about dashboard sign-ins, so that it holds on all managers and across restarts. */
+/** The record of dashboard sign-ins. It is part of the cluster row, so it holds on all managers and across restarts. */
 
 export interface SignInRecord {
   /** Part of the signing key. Raising it ends every sign-in and every unused link. */

@@ -1,4 +1,4 @@
-/** What managers tell other nodes about the rights of a node's certificate. */
+/** Messages in which managers tell other nodes the rights of a node's certificate. */
 
 /** Removed nodes that a summary names. Nodes ask a manager about older removals. */
 export const lastRemovedMax = 32;

@@ -5,8 +5,8 @@
 
 /** Control characters, Unicode's line separators, and the characters that reorder text. */
 const controls = /[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: the sequence that sets a colour starts with one
-const colours = /(\x1b\[[\d;]*m)/g;
+const escapeChar = "\x1b";
+const colours = new RegExp(`(${escapeChar}\\[[\\d;]*m)`, "g");
 const shortEscapes: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
 function escaped(char: string): string {

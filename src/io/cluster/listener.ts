@@ -9,6 +9,7 @@ import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import { type WebSocket, WebSocketServer } from "ws";
 import { failure, messageOf, ShoalError, statusOf } from "../../lib/errors.ts";
+import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
 import {
@@ -71,7 +72,7 @@ export interface ClusterListener {
   close(): Promise<void>;
 }
 
-/** What each path requires of the client. */
+/** The right that each path requires of the client. */
 const needs: Readonly<Record<string, Need | "nothing">> = {
   [clusterPaths.ca]: "nothing",
   [clusterPaths.join]: "nothing",
@@ -405,7 +406,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
     }
   }
   try {
-    return JSON.parse(text);
+    return parseLimitedJson(text, "the request");
   } catch (error) {
     throw failure("invalid", `the request is no JSON: ${messageOf(error)}`, error);
   }

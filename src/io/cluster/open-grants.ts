@@ -5,7 +5,7 @@ import type { Log } from "../../lib/log.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
 
 /**
- * What a path requires of a node with a valid certificate.
+ * The right that a path requires of a node with a valid certificate.
  * - `node`: it is not known to be removed. The manager that handles the request checks the node's row itself.
  * - `member`: it is in the swarm.
  * - `manager`: it is a manager.
@@ -60,7 +60,12 @@ export class OpenGrants {
 
   #review(demoted: ReadonlySet<string>): void {
     for (const grant of this.#grants) {
-      const { peer, need } = grant;
+      const { peer, need, socket } = grant;
+      // A pipelined request that was never answered does not report its end.
+      if (socket.destroyed) {
+        this.#grants.delete(grant);
+        continue;
+      }
       if (need !== "member" && demoted.has(peer.nodeId)) {
         this.#revoke(grant, `node ${peer.nodeId} is no longer a manager`);
         continue;

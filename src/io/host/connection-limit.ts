@@ -19,14 +19,21 @@ export interface ListenerCap {
   readonly max: number;
 }
 
+const clusterConnectionsMax = 20_000;
+const unixApiConnectionsMax = 8_192;
+const tcpApiConnectionsMax = 4_096;
+const registryConnectionsMax = 4_096;
+const dashboardConnectionsMax = 1_024;
+const metricsConnectionsMax = 256;
+
 /** The shares add up to three quarters. The rest is for files and outgoing connections. */
 export const listenerCaps: Readonly<Record<ListenerKind, ListenerCap>> = {
-  cluster: { name: "the cluster port", share: 0.4, max: 20_000 },
-  unixApi: { name: "the API socket", share: 0.15, max: 8_192 },
-  tcpApi: { name: "the TCP API", share: 0.08, max: 4_096 },
-  registry: { name: "the registry", share: 0.06, max: 4_096 },
-  dashboard: { name: "the dashboard", share: 0.04, max: 1_024 },
-  metrics: { name: "the metrics endpoint", share: 0.02, max: 256 },
+  cluster: { name: "the cluster port", share: 0.4, max: clusterConnectionsMax },
+  unixApi: { name: "the API socket", share: 0.15, max: unixApiConnectionsMax },
+  tcpApi: { name: "the TCP API", share: 0.08, max: tcpApiConnectionsMax },
+  registry: { name: "the registry", share: 0.06, max: registryConnectionsMax },
+  dashboard: { name: "the dashboard", share: 0.04, max: dashboardConnectionsMax },
+  metrics: { name: "the metrics endpoint", share: 0.02, max: metricsConnectionsMax },
 };
 
 /** A connection without a request in progress is closed after this time, in milliseconds. */
