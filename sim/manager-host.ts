@@ -116,6 +116,14 @@ function observed(store: Store, host: string, safety: SafetyChecker): Store {
       store.load(snapshot);
       safety.digest(host, store);
     },
+    pin: () => store.pin(),
+    *prepareLoad(snapshot) {
+      const load = yield* store.prepareLoad(snapshot);
+      return () => {
+        load();
+        safety.digest(host, store);
+      };
+    },
     digest: () => store.digest(),
   };
 }

@@ -306,7 +306,8 @@ export interface ServiceBackend {
   ): Promise<{ readonly warnings: readonly string[] }>;
   remove(reference: string): Promise<void>;
   logs(reference: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
-  explain(reference: string): Promise<readonly TaskExplanation[]>;
+  /** Each explanation is computed when it is read. */
+  explain(reference: string): Promise<Iterable<TaskExplanation>>;
 }
 /** Moves that would level the tasks of some services, and those under way. */
 export interface RebalanceView {
@@ -339,7 +340,8 @@ export interface PlacementBackend {
   rebalance(services: readonly string[]): Promise<RebalanceView>;
 }
 export interface TaskBackend {
-  list(): Promise<readonly Task[]>;
+  /** With `serviceId`, the tasks of other services may be left out. */
+  list(serviceId?: string): Promise<readonly Task[]>;
   /** Those of `tasks` that still are what their service wants, however it was changed since (swarmkit orchestrator.IsTaskDirty). */
   upToDate(tasks: readonly Task[]): Promise<readonly Task[]>;
   get(reference: string): Promise<Task>;

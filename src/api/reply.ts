@@ -8,7 +8,7 @@ import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 
 /** Exactly this: with a charset behind it, docker's command prints the raw JSON of an error. */
-const jsonType = "application/json";
+export const jsonType = "application/json";
 
 /** Answers `body` as JSON. */
 export function sendJson(reply: FastifyReply, body: unknown, status = 200): FastifyReply {

@@ -1,11 +1,19 @@
 /** One look at the cluster for all browsers that watch it, and what has changed since the last. */
+
 import type { Backend } from "../api/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { messageOf } from "../lib/errors.ts";
+import { runInSlices } from "../lib/time-slices.ts";
 import type { NodeLoad } from "../model/node.ts";
 import { loadEveryMs, lookEveryMs } from "./limits.ts";
 import { Message } from "./message.ts";
-import { changeBetween, type OverviewMaps, OverviewWriter, overviewOf } from "./overview.ts";
+import {
+  changeBetween,
+  type OverviewEntries,
+  type OverviewMaps,
+  OverviewWriter,
+  overviewText,
+} from "./overview.ts";
 import type { Overview, OverviewChange } from "./page/overview.ts";
 
 export type FeedMessage =
@@ -19,6 +27,8 @@ export class Feed {
   readonly #backend: Backend;
   readonly #clock: Clock;
   readonly #viewers = new Set<Viewer>();
+  /** Viewers that wait for the whole overview. They get no changes until then. */
+  readonly #newViewers = new Set<Viewer>();
   readonly #writer = new OverviewWriter();
   #last: OverviewMaps | null = null;
   /** The whole for those who come next; null: to be written. */
@@ -37,10 +47,12 @@ export class Feed {
   /** Tells the whole at once, or as soon as it is known, and each change after that. Returns what ends it. */
   watch(viewer: Viewer): () => void {
     this.#viewers.add(viewer);
-    if (this.#last !== null) viewer(this.#wholeOf(this.#last));
+    if (this.#last !== null && this.#whole !== null) viewer(this.#whole);
+    else this.#newViewers.add(viewer);
     if (!this.#looking) void this.#look();
     return () => {
       this.#viewers.delete(viewer);
+      this.#newViewers.delete(viewer);
       if (this.#viewers.size > 0) return;
       this.#forget();
       this.#last = null;
@@ -52,7 +64,7 @@ export class Feed {
     this.#forget();
     const started = this.#clock.now();
     try {
-      this.#tell(this.#writer.write(await this.#rows()));
+      await this.#tell(await runInSlices(this.#writer.write(await this.#rows())));
     } catch (error) {
       const message = messageOf(error);
       if (message !== this.#trouble) this.#send(written({ kind: "trouble", message }));
@@ -67,19 +79,24 @@ export class Feed {
     this.#forget = this.#clock.wakeAt(after(started, lookEveryMs), () => void this.#look());
   }
 
-  #tell(now: OverviewMaps): void {
+  async #tell(now: OverviewMaps): Promise<void> {
     const last = this.#last;
+    const change = last === null ? null : await runInSlices(changeBetween(last, now));
+    if (change === null || change.size > 0) {
+      this.#whole = null;
+      const message = change === null ? null : await writtenInSlices("change", change);
+      for (const viewer of this.#viewers) {
+        if (message === null) this.#newViewers.add(viewer);
+        else if (!this.#newViewers.has(viewer)) viewer(message);
+      }
+    }
     this.#last = now;
     this.#trouble = "";
-    const change = last === null ? null : changeBetween(last, now);
-    if (last !== null && change === null) return;
-    this.#whole = null;
-    this.#send(change === null ? this.#wholeOf(now) : written({ kind: "change", change }));
-  }
-
-  #wholeOf(maps: OverviewMaps): Message {
-    this.#whole ??= written({ kind: "overview", overview: overviewOf(maps) });
-    return this.#whole;
+    if (this.#newViewers.size === 0) return;
+    const whole = this.#whole ?? (await writtenInSlices("overview", new Map(Object.entries(now))));
+    this.#whole = whole;
+    for (const viewer of this.#newViewers) viewer(whole);
+    this.#newViewers.clear();
   }
 
   #send(message: Message): void {
@@ -124,4 +141,12 @@ export class Feed {
 
 function written(message: FeedMessage): Message {
   return new Message(`data: ${JSON.stringify(message)}\n\n`);
+}
+
+async function writtenInSlices(
+  kind: "overview" | "change",
+  rows: OverviewEntries,
+): Promise<Message> {
+  const text = await runInSlices(overviewText(rows));
+  return await Message.compressed(`data: {"kind":"${kind}","${kind}":${text}}\n\n`);
 }

@@ -1,5 +1,7 @@
 /** Makes the overview that browsers get from the managers' own rows, and finds what has changed since the last. */
+
 import type { ManagerStatus } from "../api/backend.ts";
+import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
@@ -13,7 +15,6 @@ import {
   type NetworkRow,
   type NodeRow,
   type Overview,
-  type OverviewChange,
   type ServiceRow,
   type TaskRow,
 } from "./page/overview.ts";
@@ -39,7 +40,7 @@ export class OverviewWriter {
   readonly #made = new WeakMap<object, unknown>();
   #loads: { readonly of: ClusterRows["loads"]; readonly rows: OverviewMaps["loads"] } | null = null;
 
-  write(rows: ClusterRows): OverviewMaps {
+  *write(rows: ClusterRows): Steps<OverviewMaps> {
     const managers = new Map(rows.managers.map((status) => [status.nodeId, status]));
     if (this.#loads?.of !== rows.loads) {
       this.#loads = { of: rows.loads, rows: byId([...rows.loads].map(loadRow)) };
@@ -47,12 +48,21 @@ export class OverviewWriter {
     return {
       nodes: byId(rows.nodes.map((node) => nodeRow(node, managers.get(node.id)))),
       loads: this.#loads.rows,
-      services: byId(rows.services.map((one) => this.#once(one, serviceRow))),
-      tasks: byId(rows.tasks.filter(isShown).map((one) => this.#once(one, taskRow))),
-      networks: byId(rows.networks.map((one) => this.#once(one, networkRow))),
-      secrets: byId(rows.secrets.map((one) => this.#once(one, fileRow))),
-      configs: byId(rows.configs.map((one) => this.#once(one, fileRow))),
+      services: yield* this.#rowsById(rows.services, serviceRow),
+      tasks: yield* this.#rowsById(yield* filterInSteps(rows.tasks, isShown), taskRow),
+      networks: yield* this.#rowsById(rows.networks, networkRow),
+      secrets: yield* this.#rowsById(rows.secrets, fileRow),
+      configs: yield* this.#rowsById(rows.configs, fileRow),
     };
+  }
+
+  *#rowsById<From extends { readonly id: string }, Row>(
+    rows: readonly From[],
+    make: (from: From) => Row,
+  ): Steps<ReadonlyMap<string, Row>> {
+    const made = new Map<string, Row>();
+    yield* eachInSteps(rows, (row) => made.set(row.id, this.#once(row, make)));
+    return made;
   }
 
   #once<From extends object, Row>(from: From, make: (from: From) => Row): Row {
@@ -64,28 +74,37 @@ export class OverviewWriter {
   }
 }
 
-/** As browsers get it. */
-export function overviewOf(maps: OverviewMaps): Overview {
-  const overview: Record<string, unknown> = {};
-  for (const kind of kinds) overview[kind] = Object.fromEntries(maps[kind]);
-  return overview as unknown as Overview;
+/** Rows by kind and id. Null stands for a row that was removed. */
+export type OverviewEntries = ReadonlyMap<string, Iterable<readonly [id: string, row: unknown]>>;
+
+/** Returns the JSON text of an `Overview` or an `OverviewChange`. */
+export function* overviewText(entries: OverviewEntries): Steps<string> {
+  const parts: string[] = [];
+  for (const [kind, rows] of entries) {
+    const texts = yield* mapInSteps(
+      rows,
+      ([id, row]) => `${JSON.stringify(id)}:${JSON.stringify(row)}`,
+    );
+    parts.push(`"${kind}":{${texts.join(",")}}`);
+  }
+  return `{${parts.join(",")}}`;
 }
 
-/** The rows that lead from `before` to `after`; null when nothing changed. */
-export function changeBetween(before: OverviewMaps, after: OverviewMaps): OverviewChange | null {
-  const change: Record<string, Record<string, unknown>> = {};
+/** Returns the rows that lead from `before` to `after`. The result is empty if nothing changed. */
+export function* changeBetween(before: OverviewMaps, after: OverviewMaps): Steps<OverviewEntries> {
+  const change = new Map<string, [string, unknown][]>();
   for (const kind of kinds) {
     const [old, now]: ReadonlyMap<string, unknown>[] = [before[kind], after[kind]];
     if (old === undefined || now === undefined || old === now) continue;
     const rows: [string, unknown][] = [];
-    for (const [id, row] of now) {
+    yield* eachInSteps(now, ([id, row]) => {
       const last = old.get(id);
       if (last !== row && !isSame(last, row)) rows.push([id, row]);
-    }
-    for (const id of old.keys()) if (!now.has(id)) rows.push([id, null]);
-    if (rows.length > 0) change[kind] = Object.fromEntries(rows);
+    });
+    yield* eachInSteps(old.keys(), (id) => now.has(id) || rows.push([id, null]));
+    if (rows.length > 0) change.set(kind, rows);
   }
-  return Object.keys(change).length === 0 ? null : change;
+  return change;
 }
 
 /** Tasks that run, are to run, or still stop; the past is on the page of their service. */

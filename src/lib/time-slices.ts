@@ -1,4 +1,5 @@
 /** Splits long work into slices, so that the event loop serves other requests in between. */
+import type { Steps } from "./steps.ts";
 
 /** How long one slice may hold the event loop, in milliseconds. */
 const sliceMs = 10;
@@ -19,8 +20,33 @@ export class TimeSlices {
 
   /** Lets timers and I/O run, then starts the next slice. Throws if the signal is aborted. */
   async next(): Promise<void> {
-    await new Promise((resolve) => setImmediate(resolve));
+    await nextTurn();
     this.#signal?.throwIfAborted();
     this.#endsAt = performance.now() + sliceMs;
   }
+}
+
+/** Runs the steps in slices and returns their result. */
+export async function runInSlices<T>(steps: Steps<T>, signal?: AbortSignal): Promise<T> {
+  const slices = new TimeSlices(signal);
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    if (slices.isOver()) await slices.next();
+  }
+}
+
+/** All long work takes turns, one slice for each turn of the event loop, so that the slices of many requests do not add up. */
+const waiting: (() => void)[] = [];
+
+/** Resolves in a later turn of the event loop, after the work that was already waiting. */
+export function nextTurn(): Promise<void> {
+  return new Promise((resolve) => {
+    if (waiting.push(resolve) === 1) setImmediate(resumeFirst);
+  });
+}
+
+function resumeFirst(): void {
+  waiting.shift()?.();
+  if (waiting.length > 0) setImmediate(resumeFirst);
 }

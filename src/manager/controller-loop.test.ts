@@ -1,10 +1,11 @@
 import { describe, expect, test } from "vitest";
+import { present } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { silentLog } from "../lib/log.ts";
 import { insertRow, updateRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
 import type { ActionGroup } from "../store/types.ts";
-import type { Controller, Decision } from "./controller.ts";
+import { type Controller, type Decision, inSteps } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import {
   entriesInFlightMax,
@@ -76,6 +77,52 @@ describe("the controller loop", () => {
     t.loop.start();
     await settle();
     expect(looked.slice(keysPerPassMax - 1)).toEqual(["first", "second"]);
+  });
+
+  test("pauses a long reconciliation on one view, and repeats it after a change", async () => {
+    const clock = createTestClock();
+    const store = createStore();
+    const proposer = createTestProposer(store, clock);
+    proposer.commit([insertRow("nodes", testNode("a", { stateMessage: "old" }))]);
+    const seen: string[] = [];
+    let elapsedMs = 0;
+    const slow = inSteps(function* (key, view) {
+      for (let step = 0; step < 3; step++) {
+        seen.push(view.table("nodes").get(key)?.stateMessage ?? "");
+        elapsedMs += 1_000;
+        yield;
+      }
+      return { groups: [], requeueAt: null };
+    });
+    const loop = createControllerLoop({
+      store,
+      proposer,
+      clock,
+      random: createTestRandom(),
+      log: silentLog,
+      controllers: [{ ...nodesController(() => ({})), ...slow }],
+      stopwatch: () => elapsedMs,
+    });
+    loop.start();
+    await settle();
+    expect([seen, loop.isIdle()]).toEqual([["old"], false]);
+    const [node] = store.view().table("nodes").all();
+    proposer.commit([updateRow("nodes", present(node, "the node"), { stateMessage: "new" })]);
+    await clock.advance(100);
+    expect([seen, loop.isIdle()]).toEqual([["old", "old", "old", "new", "new", "new"], true]);
+  });
+
+  test("reconciles every key of a change that concerns more keys than one pass takes", async () => {
+    const looked = new Set<string>();
+    const keys = Array.from({ length: 3 * keysPerPassMax }, (_, at) => `k${at}`);
+    const controller = nodesController((id) => {
+      looked.add(id);
+      return {};
+    });
+    const t = setUp({ ...controller, keysAtStart: () => keys });
+    t.loop.start();
+    await t.clock.advance(100);
+    expect([[...looked], t.loop.isIdle()]).toEqual([keys, true]);
   });
 
   test("looks at the keys of a change, and again at what it wrote itself", async () => {

@@ -1,10 +1,13 @@
 /** Runs every controller on the leader: changes wake keys, keys are reconciled over one view, and what they decide is proposed together. */
+
 import { AssertionError, assert } from "../lib/assert.ts";
-import { after, type Clock } from "../lib/clock.ts";
+import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
-import type { ActionGroup, Committed, Proposer, Store, View } from "../store/types.ts";
+import { eachInSteps, type Steps } from "../lib/steps.ts";
+import { readPinned } from "../store/pinned-reads.ts";
+import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
 import type { Controller, Decision } from "./controller.ts";
 import {
   entriesInFlightMax,
@@ -13,6 +16,7 @@ import {
   keysPerPassMax,
   passMsMax,
   proposeRetryMs,
+  sliceMsMax,
 } from "./loop-limits.ts";
 import { createTimerQueue, type TimerQueue } from "./timer-queue.ts";
 
@@ -24,6 +28,8 @@ export interface ControllerLoopParts {
   readonly log: Log;
   /** Asked in this order in each pass. */
   readonly controllers: readonly Controller[];
+  /** Measures how long a pass has held the event loop, in milliseconds. The default is the clock. */
+  readonly stopwatch?: () => number;
   /** A controller threw: a bug, and the loop has stopped. Left out, the error is thrown where nobody catches it, which ends the process. */
   readonly onBug?: (error: Error) => void;
 }
@@ -83,19 +89,27 @@ class Leadership {
   readonly #unwatch: () => void;
   readonly #queued: Entry[] = [];
   readonly #retries = new Set<() => void>();
+  /** Keys of one change beyond `keysPerPassMax`, last first. They are woken a part at a time. */
+  readonly #deferred: { readonly controller: Controller; readonly keys: string[] }[] = [];
+  readonly #stopwatch: () => number;
+  /** The pass that is paused until the next turn of the event loop. */
+  #paused: Steps | null = null;
   #inFlight = 0;
   #passScheduled = false;
+  /** The latest pass left keys for the next one. */
+  #isCutShort = false;
   #ended = false;
 
   constructor(parts: ControllerLoopParts) {
     this.#parts = parts;
+    this.#stopwatch = parts.stopwatch ?? (() => monotonic(parts.clock).now());
     this.#works = new Map(parts.controllers.map((controller) => [controller, new Map()]));
     this.#ready = new Map(parts.controllers.map((controller) => [controller, new Set()]));
     this.#timers = createTimerQueue(parts.clock, (work) => this.#wake(work));
     this.#unwatch = parts.store.watch((committed) => this.#observe(committed));
     const view = parts.store.view();
     for (const controller of parts.controllers) {
-      for (const key of controller.keysAtStart(view)) this.#wake(this.#workOf(controller, key));
+      this.#wakeKeys(controller, controller.keysAtStart(view));
     }
   }
 
@@ -106,10 +120,12 @@ class Leadership {
     for (const cancel of this.#retries) cancel();
     this.#retries.clear();
     this.#queued.length = 0;
+    this.#paused?.return();
   }
 
   isIdle(): boolean {
     if (this.#inFlight > 0 || this.#queued.length > 0 || this.#retries.size > 0) return false;
+    if (this.#paused !== null || this.#deferred.length > 0) return false;
     return [...this.#ready.values()].every((works) => works.size === 0);
   }
 
@@ -118,15 +134,31 @@ class Leadership {
     for (const controller of this.#parts.controllers) {
       try {
         for (const change of committed.changes) {
-          for (const key of controller.keysForChange(change, view)) {
-            this.#wake(this.#workOf(controller, key));
-          }
+          this.#wakeKeys(controller, controller.keysForChange(change, view));
         }
       } catch (error) {
         this.#die(`keys of controller ${controller.name} at index ${view.index}`, error);
         return;
       }
     }
+  }
+
+  #wakeKeys(controller: Controller, all: Iterable<string>): void {
+    let woken = 0;
+    const keys: string[] = [];
+    for (const key of all) {
+      if (woken++ < keysPerPassMax) this.#wake(this.#workOf(controller, key));
+      else keys.push(key);
+    }
+    if (keys.length > 0) this.#deferred.push({ controller, keys: keys.reverse() });
+  }
+
+  #wakeDeferred(): void {
+    const [first] = this.#deferred;
+    if (first === undefined) return;
+    const room = keysPerPassMax - (this.#ready.get(first.controller)?.size ?? 0);
+    if (room > 0) this.#wakeKeys(first.controller, first.keys.splice(-room).reverse());
+    if (first.keys.length === 0) this.#deferred.shift();
   }
 
   #workOf(controller: Controller, key: string): Work {
@@ -158,37 +190,27 @@ class Leadership {
       this.#passScheduled = false;
       if (this.#ended) return;
       this.#send();
-      if (this.#queued.length === 0 && this.#inFlight < entriesInFlightMax) this.#pass();
+      const hasRoom = this.#queued.length === 0 && this.#inFlight < entriesInFlightMax;
+      if (this.#paused !== null || hasRoom) this.#runSlice();
     });
   }
 
-  /** Looks at ready keys over one view and sends what they decide. */
-  #pass(): void {
-    const { store, clock } = this.#parts;
-    const view = store.view();
-    const now = clock.now();
-    let looks = 0;
-    let isCutShort = false;
-    for (const controller of this.#parts.controllers) {
-      const ready = this.#ready.get(controller);
-      assert(ready !== undefined, `controller ${controller.name} has its keys`);
-      const before = looks;
-      for (const work of ready) {
-        // Each controller has one key in every pass, so that tasks are placed and started while more are still being made.
-        if (isCutShort && looks > before) break;
-        looks += 1;
-        ready.delete(work);
-        work.ready = false;
-        const decision = this.#reconcile(work, view, now);
-        if (decision === null) return;
-        this.#timers.set(work, decision.requeueAt);
-        this.#enqueue(work, decision.groups);
-        this.#forgetIfIdle(work);
-        isCutShort = looks >= keysPerPassMax || clock.now() - now >= passMsMax;
-      }
-    }
+  /** Runs a pass until it ends or has used up its time. No other pass starts while one is paused. */
+  #runSlice(): void {
+    const pass = this.#paused ?? this.#pass();
+    this.#paused = null;
+    const began = this.#stopwatch();
+    let isDone = false;
+    do isDone = pass.next().done === true;
+    while (!isDone && this.#stopwatch() - began < sliceMsMax);
+    if (this.#ended) return void pass.return();
     this.#send();
-    if (!isCutShort) return;
+    if (!isDone) this.#paused = pass;
+    if (!isDone || this.#isCutShort || this.#deferred.length > 0) this.#continueNextTurn();
+  }
+
+  #continueNextTurn(): void {
+    const { clock } = this.#parts;
     // A timer, because a microtask would come before any socket is read.
     this.#passScheduled = true;
     clock.wakeAt(clock.now(), () => {
@@ -197,36 +219,65 @@ class Leadership {
     });
   }
 
-  #reconcile(work: Work, view: View, now: ReturnType<Clock["now"]>): Decision | null {
+  /** Reconciles the keys that are ready and queues what they decide. */
+  *#pass(): Steps {
+    this.#wakeDeferred();
+    const began = this.#stopwatch();
+    let looks = 0;
+    this.#isCutShort = false;
+    for (const controller of this.#parts.controllers) {
+      const ready = this.#ready.get(controller);
+      assert(ready !== undefined, `controller ${controller.name} has its keys`);
+      const before = looks;
+      for (const work of ready) {
+        // Each controller has one key in every pass, so that tasks are placed and started while more are still being made.
+        if (this.#isCutShort && looks > before) break;
+        if (looks > 0) yield;
+        looks += 1;
+        ready.delete(work);
+        work.ready = false;
+        // While the key counts as in flight, a change during a pause causes another reconciliation afterwards.
+        work.inFlight += 1;
+        const decision = yield* this.#reconcile(work);
+        if (decision === null) return;
+        this.#timers.set(work, decision.requeueAt);
+        yield* eachInSteps(decision.groups, (group) => this.#enqueue(work, group));
+        this.#release(work, false);
+        this.#isCutShort = looks >= keysPerPassMax || this.#stopwatch() - began >= passMsMax;
+      }
+    }
+  }
+
+  *#reconcile({ controller, key }: Work): Steps<Decision | null> {
+    const { store, clock, random } = this.#parts;
+    const view = store.view();
+    const now = clock.now();
+    const inSteps = controller.reconcileInSteps?.bind(controller);
     try {
-      return work.controller.reconcile(work.key, view, now, this.#parts.random);
+      if (inSteps === undefined) return controller.reconcile(key, view, now, random);
+      return yield* readPinned(store, (pinned) => inSteps(key, pinned, now, random));
     } catch (error) {
-      this.#die(
-        `controller ${work.controller.name} reconciles ${work.key} at index ${view.index}`,
-        error,
-      );
+      this.#die(`controller ${controller.name} reconciles ${key} at index ${view.index}`, error);
       return null;
     }
   }
 
-  /** Packs the groups into entries behind those that wait already; a key's groups stay in their order. */
-  #enqueue(work: Work, groups: readonly ActionGroup[]): void {
-    for (const group of groups) {
-      const bytes = JSON.stringify(group).length;
-      let entry = this.#queued.at(-1);
-      const isFull =
-        entry === undefined ||
-        entry.groups.length >= groupsPerEntryMax ||
-        entry.bytes + bytes > jsonBytesPerEntryMax;
-      if (entry === undefined || isFull) {
-        entry = { groups: [], owners: [], bytes: 0 };
-        this.#queued.push(entry);
-      }
-      if (entry.owners.at(-1) !== work) work.inFlight += 1;
-      entry.groups.push(group);
-      entry.owners.push(work);
-      entry.bytes += bytes;
+  /** Packs a group into an entry behind those that wait already; a key's groups stay in their order. */
+  #enqueue(work: Work, group: ActionGroup): void {
+    const bytes = JSON.stringify(group).length;
+    let entry = this.#queued.at(-1);
+    const isFull =
+      entry === undefined ||
+      entry.groups.length >= groupsPerEntryMax ||
+      entry.bytes + bytes > jsonBytesPerEntryMax;
+    if (entry === undefined || isFull) {
+      entry = { groups: [], owners: [], bytes: 0 };
+      this.#queued.push(entry);
     }
+    if (entry.owners.at(-1) !== work) work.inFlight += 1;
+    entry.groups.push(group);
+    entry.owners.push(work);
+    entry.bytes += bytes;
   }
 
   /** Forgets a key without work or timer, since keys come and go with their rows. */

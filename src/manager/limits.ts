@@ -38,3 +38,5 @@ export const deferEntriesMax = 4;
 export const deferAppendsMs = 20;
 /** Sends deferred entries after this time, in ms, if the first quorum has not committed them. About ten times a usual commit. */
 export const hedgeMs = 2;
+/** A larger snapshot from the leader is decoded in slices. */
+export const snapshotBytesAtOnceMax: number = 1024 * 1024;

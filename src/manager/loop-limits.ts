@@ -12,3 +12,5 @@ export const proposeRetryMs = 200;
 export const keysPerPassMax = 4_096;
 /** Time after which a pass takes no further key, so that Raft's heartbeats go on. */
 export const passMsMax = 50;
+/** Time after which a pass pauses until the next turn of the event loop. */
+export const sliceMsMax = 20;

@@ -32,6 +32,8 @@ export interface RaftMachine {
   apply(entries: readonly Entry[]): void;
   /** Replaces the whole state by a snapshot from the leader; it is durable. Entries that it covers are not applied any more. */
   install(snapshot: Snapshot): void;
+  /** Does the slow part of `install` while the snapshot is being saved. Null means that there is nothing to wait for. */
+  prepare?(snapshot: Snapshot): Promise<void> | null;
   /** These reads may be answered from the state as it is now. */
   reads(readIds: readonly number[]): void;
   /** The pump of this turn is over: role, leader, membership and applied index may have changed. */
@@ -390,6 +392,12 @@ class CoreDriver implements RaftDriver {
     const alone =
       this.#underWay.length === 0 && job.awaiting.some(({ messages }) => messages.length > 0);
     this.#underWay.push(job);
+    const prepared = change.snapshot === null ? null : this.#machine.prepare?.(change.snapshot);
+    if (prepared != null) {
+      // To Raft this looks like a slow disk.
+      Promise.all([this.#storage.save(change), prepared]).then(() => this.#finish(job), this.fail);
+      return;
+    }
     // A follower has nothing to do until its reply may leave: with a fast disk it saves in place and replies before it applies.
     if (alone && this.#storage.saveNow?.(change) === true) this.#finish(job);
     else this.#storage.save(change).then(() => this.#finish(job), this.fail);

@@ -1,6 +1,7 @@
 /** A manager's Raft: the replicated store as the driver's state machine, with writes, reads, leadership and snapshots. */
+
 import { assert, present } from "../lib/assert.ts";
-import { after, type Clock, slowed } from "../lib/clock.ts";
+import { after, type Clock, sleep, slowed } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { Histogram } from "../lib/histogram.ts";
 import type { Log } from "../lib/log.ts";
@@ -16,10 +17,11 @@ import type {
   Storage,
   Transport,
 } from "../raft/types.ts";
+import { saveInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
-import { decodeBody, decodeStore, encodingStore } from "../wire/codec.ts";
+import { decodeBody, decodeStore, decodingStore, encodingStore } from "../wire/codec.ts";
 import { requireTables } from "./feature-levels.ts";
-import { diskLookMs, diskReserveBytes, tickMs } from "./limits.ts";
+import { diskLookMs, diskReserveBytes, snapshotBytesAtOnceMax, tickMs } from "./limits.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
@@ -86,6 +88,8 @@ class StoreRaftNode implements RaftNode {
   #diskFull = false;
   #encoding = false;
   #lastSnapshotIndex: number;
+  /** Functions that complete the loading of a snapshot that was decoded in slices. */
+  readonly #prepared = new WeakMap<Snapshot, () => void>();
   #cancelDiskLook: () => void = () => {};
 
   constructor(options: RaftNodeOptions) {
@@ -105,6 +109,7 @@ class StoreRaftNode implements RaftNode {
           for (const entry of entries) this.#apply(entry);
         },
         install: (snapshot) => this.#install(snapshot),
+        prepare: (snapshot) => this.#prepare(snapshot),
         reads: (readIds) => this.#reads.confirmed(readIds),
         turned: () => this.#turned(),
       },
@@ -206,8 +211,26 @@ class StoreRaftNode implements RaftNode {
     this.#proposals.skipped();
   }
 
+  #prepare(snapshot: Snapshot): Promise<void> | null {
+    if (snapshot.data.byteLength <= snapshotBytesAtOnceMax) return null;
+    const { store, clock } = this.#options;
+    const steps = (function* () {
+      return yield* store.prepareLoad(yield* decodingStore(snapshot.data));
+    })();
+    return (async () => {
+      while (this.#driver.running) {
+        const step = steps.next();
+        if (step.done === true) return void this.#prepared.set(snapshot, step.value);
+        await sleep(clock, 0);
+      }
+    })();
+  }
+
   #loadSnapshot(snapshot: Snapshot): void {
-    loadSnapshot(this.#options.store, snapshot);
+    const load = this.#prepared.get(snapshot);
+    this.#prepared.delete(snapshot);
+    if (load === undefined) loadSnapshot(this.#options.store, snapshot);
+    else load();
     this.#appliedTerm = Math.max(this.#appliedTerm, snapshot.term);
     this.#lastSnapshotIndex = snapshot.index;
   }
@@ -248,8 +271,9 @@ class StoreRaftNode implements RaftNode {
     }
     const term = this.#appliedTerm;
     this.#lastSnapshotIndex = applied;
-    // Rows never change, so entries may be applied between the slices.
-    const slices = encodingStore(store.save());
+    const slices = (function* () {
+      return yield* encodingStore(yield* saveInSteps(store));
+    })();
     const encodeSlice = (): void => {
       const { done, value: data } = slices.next();
       if (done === true) {
@@ -261,6 +285,7 @@ class StoreRaftNode implements RaftNode {
         this.#encoding = false;
         // A leader's snapshot that came meanwhile is newer than this one.
         if (this.#driver.running && this.status().firstIndex <= applied) encodeSlice();
+        else slices.return(new Uint8Array());
       });
     };
     encodeSlice();

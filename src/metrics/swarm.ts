@@ -1,7 +1,9 @@
 /** The swarm as one manager knows it: nodes, services, tasks, networks and its Raft, with swarmkit's names where it has them. */
+
 import type { ServiceCounts } from "../api/backend.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { Histogram } from "../lib/histogram.ts";
+import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import type { Service } from "../model/service.ts";
 import { taskStates } from "../model/task-state.ts";
 import type { RaftStatus } from "../raft/types.ts";
@@ -55,7 +57,10 @@ export function membershipFamilies(
   ];
 }
 
-export function managerFamilies(figures: ManagerFigures, tasks: TaskRecorder): readonly Family[] {
+export function* managerFamilies(
+  figures: ManagerFigures,
+  tasks: TaskRecorder,
+): Steps<readonly Family[]> {
   const { view, raft, leads, proposals } = figures;
   const total = (name: TableName) =>
     gauge(`swarm_manager_${name}_total`, `Number of ${name}.`, view.table(name).size);
@@ -63,9 +68,9 @@ export function managerFamilies(figures: ManagerFigures, tasks: TaskRecorder): r
     gauge("swarm_manager_leader", "Whether this manager leads.", Number(leads)),
     ...(["services", "networks", "secrets", "configs"] as const).map(total),
     ...nodeFamilies(view),
-    ...taskFamilies(view, figures.now),
+    ...(yield* taskFamilies(view, figures.now)),
     ...serviceFamilies(view, figures.counts),
-    networkFamily(view),
+    yield* networkFamily(view),
     histograms(
       "swarm_dispatcher_scheduling_delay_seconds",
       "From a task's creation until it runs.",
@@ -108,13 +113,13 @@ function nodeFamilies(view: View): readonly Family[] {
   ];
 }
 
-function taskFamilies(view: View, now: InstantMs): readonly Family[] {
+function* taskFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
   const counts = new Map(taskStates.map((state) => [state, 0]));
   let waitsSince = now;
-  for (const { status, meta } of view.table("tasks").all()) {
+  yield* eachInSteps(view.table("tasks").all(), ({ status, meta }) => {
     counts.set(status.state, (counts.get(status.state) ?? 0) + 1);
     if (status.state === "pending" && meta.createdAt < waitsSince) waitsSince = meta.createdAt;
-  }
+  });
   return [
     family(
       "gauge",
@@ -166,17 +171,13 @@ function labelsOf({ id, spec }: Service): string {
   });
 }
 
-function networkFamily(view: View): Family {
-  const tasks = view.table("tasks");
-  return family(
-    "gauge",
-    "shoal_network_tasks",
-    "Tasks with an address on a network.",
-    [...view.table("networks").all()].map(({ id, spec, subnet }) => [
-      writeLabels({ network_name: spec.name, subnet }),
-      [...tasks.by("network", id)].length,
-    ]),
-  );
+function* networkFamily(view: View): Steps<Family> {
+  const samples: [string, number][] = [];
+  for (const { id, spec, subnet } of view.table("networks").all()) {
+    const tasks = yield* mapInSteps(view.table("tasks").by("network", id), (task) => task);
+    samples.push([writeLabels({ network_name: spec.name, subnet }), tasks.length]);
+  }
+  return family("gauge", "shoal_network_tasks", "Tasks with an address on a network.", samples);
 }
 
 function raftFamilies(raft: RaftStatus): readonly Family[] {

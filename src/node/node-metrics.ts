@@ -8,10 +8,12 @@ import type { ImageStore } from "../image/image-store.ts";
 import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
 import { diskRoom, hostLoad } from "../io/host/load.ts";
 import { loopDelay } from "../io/host/loop-delay.ts";
+import { present } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import { Semaphore } from "../lib/semaphore.ts";
-import { countTasks } from "../manager/control/task-counts.ts";
+import { runInSlices } from "../lib/time-slices.ts";
+import { countTasksInSteps } from "../manager/control/task-counts.ts";
 import type { Manager } from "../manager/manager.ts";
 import { containerFamilies, type MeasuredContainer } from "../metrics/containers.ts";
 import { engineFamilies } from "../metrics/engine.ts";
@@ -20,6 +22,7 @@ import { type MetricsServer, openMetrics } from "../metrics/server.ts";
 import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/swarm.ts";
 import { writeText } from "../metrics/text.ts";
 import type { Container } from "../model/container.ts";
+import { readPinned } from "../store/pinned-reads.ts";
 import type { Config } from "./config.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
@@ -147,6 +150,7 @@ export class NodeMetrics {
     const node = swarm();
     const state = node.state();
     const manager = node.managerOrNull();
+    const ofManager = manager === null ? [] : await runInSlices(this.#ofManager(manager, clock));
     return writeText([
       ...engineFamilies(
         {
@@ -165,23 +169,27 @@ export class NodeMetrics {
       ),
       ...containerFamilies(measured, load, config.cgroupParent),
       ...membershipFamilies(state?.nodeId ?? "", state?.clusterId ?? "", manager !== null),
-      ...(manager === null ? [] : this.#ofManager(manager, clock)),
+      ...ofManager,
     ]);
   }
 
   #ofManager(manager: Manager, clock: Clock) {
-    const view = manager.store.view();
-    return managerFamilies(
-      {
-        view,
-        raft: manager.raft.status(),
-        leads: manager.raft.isLeader(),
-        proposals: manager.raft.latency,
-        counts: (serviceId) => countTasks(view, serviceId),
-        now: clock.now(),
-      },
-      this.#tasks,
-    );
+    const tasks = this.#tasks;
+    return readPinned(manager.store, function* (view) {
+      const ids = [...view.table("services").all()].map(({ id }) => id);
+      const counts = yield* countTasksInSteps(view, ids);
+      return yield* managerFamilies(
+        {
+          view,
+          raft: manager.raft.status(),
+          leads: manager.raft.isLeader(),
+          proposals: manager.raft.latency,
+          counts: (id) => present(counts.get(id), `the task counts of service ${id}`),
+          now: clock.now(),
+        },
+        tasks,
+      );
+    });
   }
 
   async #measure(containers: readonly Container[]): Promise<readonly MeasuredContainer[]> {

@@ -6,13 +6,17 @@ import type { TableName } from "./types.ts";
 
 const texts = new WeakMap<TaskSpec, string>();
 
-/** A row equal to `row`; a task has its service's own spec object where that says the same. */
+/** Returns a row equal to `row`. A task shares the spec object of its service or of its previous version if that is equal. */
 export function withSharedSpec(tables: TableSet, name: TableName, row: Stored): Stored {
   if (name !== "tasks") return row;
   const task = row as Task;
-  const spec = tables.services.get(task.serviceId)?.spec.task;
-  if (spec === undefined || spec === task.spec) return row;
-  if (!texts.has(spec)) texts.set(spec, JSON.stringify(spec));
-  if (texts.get(spec) !== JSON.stringify(task.spec)) return row;
-  return Object.assign({}, task, { spec });
+  const current = tables.services.get(task.serviceId)?.spec.task;
+  if (current === task.spec) return row;
+  const text = JSON.stringify(task.spec);
+  for (const spec of [current, tables.tasks.get(task.id)?.spec]) {
+    if (spec === undefined) continue;
+    if (!texts.has(spec)) texts.set(spec, JSON.stringify(spec));
+    if (texts.get(spec) === text) return Object.assign({}, task, { spec });
+  }
+  return row;
 }

@@ -13,7 +13,7 @@ import {
 } from "../model/testing/rows.ts";
 import { tableNames } from "./definitions.ts";
 import { createStore } from "./store.ts";
-import type { Action, ActionGroup, Change, Committed, EntryBody, Store } from "./types.ts";
+import type { Action, ActionGroup, Change, Committed, EntryBody, Store, View } from "./types.ts";
 
 function body(...groups: ActionGroup[]): EntryBody {
   return { proposalId: "p", at: instant(1000), groups };
@@ -417,4 +417,41 @@ test("50,000 tasks are applied, read in order, saved and loaded", () => {
   expect(copy.digest()).toBe(store.digest());
   const sizes = tableNames.map((name) => copy.view().table(name).size);
   expect(sizes).toEqual([0, 0, 0, count, 0, 0, 0, 0]);
+});
+
+test("a pinned view keeps its rows and indexes while entries are applied", () => {
+  const write = fc.record({
+    id: fc.constantFrom("a", "b", "c", "d", "e"),
+    nodeId: fc.constantFrom("n1", "n2", null),
+  });
+  fc.assert(
+    fc.property(fc.array(write), fc.array(write), (early, late) => {
+      const store = createStore();
+      const apply = ({ id, nodeId }: (typeof early)[number]) => {
+        const { index } = store.view();
+        const version = store.view().table("tasks").get(id)?.meta.version ?? null;
+        const action: Action =
+          nodeId === null && version !== null
+            ? { table: "tasks", kind: "remove", id, expect: version }
+            : putTask(id, version, { nodeId });
+        store.apply(index + 1, body([action]));
+      };
+      const read = (view: View) => {
+        const tasks = view.table("tasks");
+        return [tasks.size, [...tasks.all()], [...tasks.by("node", "n1")], tasks.get("a")];
+      };
+      early.forEach(apply);
+      const before = read(store.view());
+      const { view, release } = store.pin();
+      const begun = view.table("tasks").all();
+      for (const one of late) {
+        apply(one);
+        read(store.view());
+      }
+      expect(read(view)).toEqual(before);
+      expect([...begun]).toEqual(before[1]);
+      release();
+      expect(() => read(view)).toThrow();
+    }),
+  );
 });

@@ -1,16 +1,19 @@
 /** The replicated store: tables that change by log entries alone, and tell whoever watches. */
 
 import { assert } from "../lib/assert.ts";
+import { eachInSteps, finish, type Steps } from "../lib/steps.ts";
 import type { Stored } from "../model/stored.ts";
 import { applyEntry } from "./apply.ts";
 import { mapTables, tableNames } from "./definitions.ts";
 import { RowDigest } from "./digest.ts";
+import { PinnedTable } from "./pinned-table.ts";
 import { withSharedSpec } from "./shared-spec.ts";
 import { completeRow, emptyTables, type TableSet, tableOf } from "./tables.ts";
 import type {
   Change,
   Committed,
   EntryBody,
+  PinnedView,
   Store,
   StoreSnapshot,
   TableName,
@@ -34,6 +37,24 @@ class ReplicatedStore implements Store {
   view(): View {
     this.#view ??= this.#createView();
     return this.#view;
+  }
+
+  pin(): PinnedView {
+    const pinned = mapTables<Record<TableName, PinnedTable<Stored>>>(
+      (name) => new PinnedTable(tableOf(this.#tables, name)),
+    );
+    let isHeld = true;
+    return {
+      view: createView(
+        (name) => pinned[name],
+        this.#index,
+        () => isHeld,
+      ),
+      release() {
+        isHeld = false;
+        for (const name of tableNames) pinned[name].release();
+      },
+    };
   }
 
   apply(index: number, body: EntryBody): Committed {
@@ -67,15 +88,21 @@ class ReplicatedStore implements Store {
   }
 
   load(snapshot: StoreSnapshot): void {
-    assert(
-      snapshot.index >= this.#index,
-      `snapshot ${snapshot.index} is not older than ${this.#index}`,
-    );
-    this.#change(snapshot.index, () => {
+    finish(this.prepareLoad(snapshot))();
+  }
+
+  *prepareLoad(snapshot: StoreSnapshot): Steps<() => void> {
+    const tables = yield* tablesOf(snapshot);
+    return () => this.#replaceTables(snapshot.index, tables);
+  }
+
+  #replaceTables(index: number, tables: TableSet): void {
+    assert(index >= this.#index, `snapshot ${index} is not older than ${this.#index}`);
+    this.#change(index, () => {
       const before = this.#tables;
-      this.#tables = tablesOf(snapshot);
-      const changes = difference(before, this.#tables);
-      return { index: snapshot.index, proposalId: "", results: [], changes };
+      this.#tables = tables;
+      const changes = this.#observers.size === 0 ? [] : difference(before, tables);
+      return { index, proposalId: "", results: [], changes };
     });
   }
 
@@ -110,7 +137,11 @@ class ReplicatedStore implements Store {
   }
 
   #createView(): View {
-    const view = createView(this.#tables, this.#index, () => this.#view === view);
+    const view = createView(
+      (name) => tableOf(this.#tables, name),
+      this.#index,
+      () => this.#view === view,
+    );
     return view;
   }
 
@@ -125,14 +156,14 @@ function rowOf<R extends Stored>(row: R | undefined, id: string): R {
   return row;
 }
 
-function tablesOf(snapshot: StoreSnapshot): TableSet {
+function* tablesOf(snapshot: StoreSnapshot): Steps<TableSet> {
   const tables = emptyTables();
   for (const name of tableNames) {
     const table = tableOf(tables, name);
-    for (const row of snapshot.tables[name] ?? []) {
+    yield* eachInSteps<Stored>(snapshot.tables[name] ?? [], (row) => {
       assert(table.get(row.id) === undefined, `a snapshot holds ${name} row ${row.id} once`);
       table.replace(undefined, withSharedSpec(tables, name, completeRow<Stored>(name, row)));
-    }
+    });
   }
   return tables;
 }

@@ -4,12 +4,22 @@ import type { Stored } from "../model/stored.ts";
 import type { IndexDefinition } from "./indexes.ts";
 import { SortedIds } from "./sorted-ids.ts";
 
+/** The part of a table that a view reads. */
+export type TableReader<R extends Stored> = Pick<
+  Table<R>,
+  "size" | "get" | "ids" | "idsBy" | "stampBy"
+>;
+type ChangeObserver<R> = (id: string, before: R | undefined) => void;
+
 export class Table<R extends Stored> {
+  readonly #observers = new Set<ChangeObserver<R>>();
+  readonly #definitions: Readonly<Record<string, IndexDefinition<R>>>;
   readonly #rows = new Map<string, R>();
   readonly #ids = new SortedIds();
   readonly #indexes: ReadonlyMap<string, Index<R>>;
 
   constructor(definitions: Readonly<Record<string, IndexDefinition<R>>>) {
+    this.#definitions = definitions;
     this.#indexes = new Map(
       Object.entries(definitions).map(([name, definition]) => [
         name,
@@ -56,8 +66,20 @@ export class Table<R extends Stored> {
     return null;
   }
 
+  /** Returns an empty table with the same indexes. */
+  emptyCopy(): Table<R> {
+    return new Table(this.#definitions);
+  }
+
+  /** Calls `observe` before each change of a row, until the returned function is called. */
+  beforeChange(observe: ChangeObserver<R>): () => void {
+    this.#observers.add(observe);
+    return () => void this.#observers.delete(observe);
+  }
+
   /** Puts `after` where `before` was; either may be absent. */
   replace(before: R | undefined, after: R | undefined): void {
+    for (const observe of this.#observers) observe(before?.id ?? after?.id ?? "", before);
     for (const index of this.#indexes.values()) reindex(index, before, after);
     if (after === undefined) {
       assert(before !== undefined, "a replacement names a row");

@@ -1,5 +1,7 @@
 /** The replicated tables as everybody sees them: rows, actions, changes, views. */
+
 import type { InstantMs } from "../lib/clock.ts";
+import type { Steps } from "../lib/steps.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
@@ -109,8 +111,16 @@ export interface StoreSnapshot {
   /** A snapshot of an earlier release lacks the tables of later levels. */
   readonly tables: { readonly [T in TableName]?: readonly Tables[T][] };
 }
+/** A view that stays at its index while later entries are applied. */
+export interface PinnedView {
+  readonly view: View;
+  /** Must be called: until then the store keeps the old version of every row that changes. */
+  release(): void;
+}
 export interface Store {
   view(): View;
+  /** Returns the current view for work that runs in slices. */
+  pin(): PinnedView;
   /** Deterministic; called by the raft driver for each committed entry on every manager, with rising indexes. */
   apply(index: number, body: EntryBody): Committed;
   /** An index without rows (an empty or membership entry). */
@@ -120,6 +130,8 @@ export interface Store {
   save(): StoreSnapshot;
   /** Replaces everything; watchers get one Committed with the difference. */
   load(snapshot: StoreSnapshot): void;
+  /** Does most of the work of `load` in steps, without changing the store. The result, called once, does the rest. */
+  prepareLoad(snapshot: StoreSnapshot): Steps<() => void>;
   /** A hash of all rows, alike on every manager at the same index. */
   digest(): string;
 }

@@ -3,16 +3,19 @@
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
 import { mapTables } from "./definitions.ts";
-import type { Table } from "./table.ts";
-import type { TableSet } from "./tables.ts";
+import type { TableReader } from "./table.ts";
 import type { Indexes, TableName, Tables, TableView, View } from "./types.ts";
 
-/** Reads `tables` as they are at `index`; `isCurrent` says whether they still are. */
-export function createView(tables: TableSet, index: number, isCurrent: () => boolean): View {
+/** Reads the tables as they are at `index`; `isCurrent` says whether they still are. */
+export function createView(
+  readerOf: (name: TableName) => TableReader<Stored>,
+  index: number,
+  isCurrent: () => boolean,
+): View {
   const fresh = (): void =>
     assert(isCurrent(), `the view of index ${index} is read before the next entry is applied`);
   const views = mapTables<{ readonly [T in TableName]: TableView<T> }>((name) =>
-    createTableView(tables[name] as Table<Tables[TableName]>, fresh),
+    createTableView(readerOf(name) as TableReader<Tables[TableName]>, fresh),
   );
   return {
     index,
@@ -24,7 +27,7 @@ export function createView(tables: TableSet, index: number, isCurrent: () => boo
 }
 
 function createTableView<T extends TableName>(
-  table: Table<Tables[T]>,
+  table: TableReader<Tables[T]>,
   fresh: () => void,
 ): TableView<T> {
   return {
@@ -52,7 +55,7 @@ function createTableView<T extends TableName>(
 }
 
 function* rowsOf<R extends Stored>(
-  table: Table<R>,
+  table: TableReader<R>,
   ids: readonly string[],
   fresh: () => void,
 ): Generator<R, void, undefined> {

@@ -1,10 +1,14 @@
 /** Values to bytes and back, with msgpack. Log entries and snapshots stand alone; nothing here shares state between messages. */
+
 import { Packr } from "msgpackr";
 import { failure } from "../lib/errors.ts";
+import { finish, type Steps } from "../lib/steps.ts";
 import type { EntryBody, StoreSnapshot } from "../store/types.ts";
 import { snapshotRowsPerSliceMax } from "./limits.ts";
 
 /** Formats of msgpack. */
+const fixMap = 0x80;
+const fixArray = 0x90;
 const array32 = 0xdd;
 const map32 = 0xdf;
 
@@ -54,7 +58,7 @@ export function encodeStore(snapshot: StoreSnapshot): Uint8Array {
 }
 
 /** The store as a snapshot's data, encoded with a pause after every `snapshotRowsPerSliceMax` rows. */
-export function* encodingStore({ index, tables }: StoreSnapshot): Generator<undefined, Uint8Array> {
+export function* encodingStore({ index, tables }: StoreSnapshot): Steps<Uint8Array> {
   const named = Object.entries<readonly unknown[]>(tables);
   const slices: Uint8Array[] = [];
   let parts = [
@@ -90,11 +94,82 @@ function header(format: number, count: number): Uint8Array {
 
 /** The store of a snapshot's data. */
 export function decodeStore(data: Uint8Array): StoreSnapshot {
-  const snapshot = decode(data, "a snapshot");
-  if (!isRecord(snapshot) || !isRecord(snapshot["tables"]) || !isIndex(snapshot["index"])) {
-    throw failure("invalid", "decoding a snapshot: it holds no tables");
+  return finish(decodingStore(data));
+}
+
+/** Like `decodeStore`, with a pause after every `snapshotRowsPerSliceMax` rows. */
+export function* decodingStore(data: Uint8Array): Steps<StoreSnapshot> {
+  const reader = new SnapshotReader(data);
+  let index: unknown;
+  let tables: Record<string, unknown[]> | undefined;
+  for (let members = reader.header("map"); members > 0; members--) {
+    const [key] = reader.values(1);
+    if (key === "tables") tables = yield* readTables(reader);
+    else if (key === "index") [index] = reader.values(1);
+    else reader.values(1);
   }
-  return snapshot as unknown as StoreSnapshot;
+  if (tables === undefined || !isIndex(index)) throw reader.invalid("it holds no tables");
+  if (!reader.isAtEnd()) throw reader.invalid("data follows its end");
+  return { index, tables } as StoreSnapshot;
+}
+
+function* readTables(reader: SnapshotReader): Steps<Record<string, unknown[]>> {
+  const tables: Record<string, unknown[]> = {};
+  for (let count = reader.header("map"); count > 0; count--) {
+    const rows: unknown[] = [];
+    tables[String(reader.values(1)[0])] = rows;
+    const length = reader.header("array");
+    while (rows.length < length) {
+      if (rows.length > 0) yield;
+      rows.push(...reader.values(Math.min(length - rows.length, snapshotRowsPerSliceMax)));
+    }
+  }
+  return tables;
+}
+
+/** Reads the outer maps and arrays of a snapshot itself, so that msgpackr can decode the rows in batches. */
+class SnapshotReader {
+  readonly #data: Buffer;
+  #at = 0;
+
+  constructor(data: Uint8Array) {
+    this.#data = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+  }
+
+  /** Returns the number of members of the map or array that begins here. */
+  header(kind: "map" | "array"): number {
+    const [short, long] = kind === "map" ? [fixMap, map32] : [fixArray, array32];
+    const format = this.#data[this.#at++] ?? 0;
+    if ((format & 0xf0) === short) return format & 0x0f;
+    // The format with a 16-bit length precedes the one with a 32-bit length.
+    const bytes = format === long ? 4 : format === long - 1 ? 2 : 0;
+    this.#at += bytes;
+    if (bytes === 0 || this.#at > this.#data.length) throw this.invalid("it holds no tables");
+    return this.#data.readUIntBE(this.#at - bytes, bytes);
+  }
+
+  values(count: number): unknown[] {
+    const values: unknown[] = [];
+    const start = this.#at;
+    try {
+      packr.unpackMultiple(this.#data.subarray(start), (value, _start, end = 0) => {
+        this.#at = start + end;
+        return values.push(value) < count;
+      });
+    } catch (error) {
+      throw this.invalid(String(error));
+    }
+    if (values.length < count) throw this.invalid("it is truncated");
+    return values;
+  }
+
+  isAtEnd(): boolean {
+    return this.#at === this.#data.length;
+  }
+
+  invalid(reason: string): Error {
+    return failure("invalid", `decoding a snapshot of ${this.#data.length} bytes: ${reason}`);
+  }
 }
 
 /** A whole number from 0 to 2^53-1. */

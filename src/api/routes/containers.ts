@@ -1,7 +1,9 @@
 /** Containers of this node as they are looked at; routes/container-control.ts changes them. */
+
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { TimeSlices } from "../../lib/time-slices.ts";
 import type { Container } from "../../model/container.ts";
 import { legacyLinks, linkNames } from "../../model/links.ts";
 import { logOptionsOf } from "../../model/log-options.ts";
@@ -13,11 +15,15 @@ import { writeContainer, writeContainerSummary } from "../convert/container.ts";
 import type { NodeNetworkIds } from "../convert/container-networks.ts";
 import { isActive } from "../convert/container-state.ts";
 import { containerForVersion, containerSummaryForVersion } from "../convert/versioned.ts";
+import { sendJsonList } from "../json-list.ts";
 import { readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
 import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { pathPart, queryOf } from "../request.ts";
 import { clientVersion, versionOf } from "../version.ts";
+
+/** Containers of a listing that are summarized concurrently. */
+const summariesAtOnce = 128;
 
 export function containerRoutes(app: FastifyInstance, context: ApiContext): void {
   const { backend, clock, closing, log } = context;
@@ -38,15 +44,22 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     const imageOf = currentImages(backend);
     const version = clientVersion(request.originalUrl);
     const links = linkNames(await backend.containers.list());
-    const written = (limit > 0 ? shown.slice(0, limit) : shown).map(async (container) => {
+    const summarize = async (container: (typeof shown)[number]) => {
       const one = await withCurrentImage(imageOf, container);
       const summary = withSize
         ? await summaryWithSizes(backend, one, now, ids)
         : writeContainerSummary(one, now, ids);
       const Names = [`/${one.name}`, ...(links.get(one.name) ?? [])];
       return containerSummaryForVersion({ ...summary, Names }, one, version);
-    });
-    return sendJson(reply, await Promise.all(written));
+    };
+    const listed = limit > 0 ? shown.slice(0, limit) : shown;
+    const summaries: unknown[] = [];
+    const slices = new TimeSlices();
+    for (let at = 0; at < listed.length; at += summariesAtOnce) {
+      if (slices.isOver()) await slices.next();
+      summaries.push(...(await Promise.all(listed.slice(at, at + summariesAtOnce).map(summarize))));
+    }
+    return sendJsonList(reply, summaries, (summary) => summary);
   });
 
   app.post("/containers/prune", async (request, reply) => {

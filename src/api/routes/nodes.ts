@@ -1,4 +1,5 @@
 /** The nodes of the swarm. */
+
 import type { FastifyInstance } from "fastify";
 import { failure } from "../../lib/errors.ts";
 import type { Node } from "../../model/node.ts";
@@ -14,6 +15,7 @@ import {
   parseFilters,
   requireValues,
 } from "../filters.ts";
+import { sendJsonList } from "../json-list.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
 import { nodeLoadsPath } from "../task-requests.ts";
@@ -21,12 +23,15 @@ import { nodeLoadsPath } from "../task-requests.ts";
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
 
 export function nodeRoutes(app: FastifyInstance, { backend }: ApiContext): void {
-  const write = (node: Node, managers: readonly ManagerStatus[]) =>
-    writeNode(
-      node,
-      managers.find((manager) => manager.nodeId === node.id),
-      backend.system.swarm().cluster,
-    );
+  const writer = (managers: readonly ManagerStatus[]) => {
+    const { cluster } = backend.system.swarm();
+    return (node: Node) =>
+      writeNode(
+        node,
+        managers.find((manager) => manager.nodeId === node.id),
+        cluster,
+      );
+  };
 
   app.get("/nodes", async (request, reply) => {
     const given = parseFilters(queryOf(request).get("filters"), nodeFilters);
@@ -35,10 +40,7 @@ export function nodeRoutes(app: FastifyInstance, { backend }: ApiContext): void 
     requireValues(filters, "membership", ["accepted", "pending"]);
     const [nodes, managers] = await Promise.all([backend.nodes.list(), backend.nodes.managers()]);
     const found = nodes.filter((node) => nodeMatches(node, filters));
-    return sendJson(
-      reply,
-      found.map((node) => write(node, managers)),
-    );
+    return sendJsonList(reply, found, writer(managers));
   });
 
   app.get(nodeLoadsPath, async (_request, reply) => {
@@ -53,22 +55,20 @@ export function nodeRoutes(app: FastifyInstance, { backend }: ApiContext): void 
     const lost = queryOf(request).all("without");
     if (lost.length === 0) throw failure("invalid", "without: name the nodes to do without");
     const { keepsMajority, tasks } = await backend.nodes.forecast(lost);
-    return sendJson(reply, {
-      KeepsMajority: keepsMajority,
-      Tasks: tasks.map((task) => ({
-        Name: task.name,
-        From: task.fromNodeId,
-        To: task.toNodeId,
-        AfterMs: task.afterMs,
-        Reason: task.reason,
-        Volumes: task.volumes,
-      })),
+    const write = (task: (typeof tasks)[number]) => ({
+      Name: task.name,
+      From: task.fromNodeId,
+      To: task.toNodeId,
+      AfterMs: task.afterMs,
+      Reason: task.reason,
+      Volumes: task.volumes,
     });
+    return sendJsonList(reply, tasks, write, [`{"KeepsMajority":${keepsMajority},"Tasks":[`, "]}"]);
   });
 
   app.get("/nodes/:id", async (request, reply) => {
     const node = await backend.nodes.get(pathPart(request, "id"));
-    return sendJson(reply, write(node, await backend.nodes.managers()));
+    return sendJson(reply, writer(await backend.nodes.managers())(node));
   });
 
   app.post("/nodes/:id/update", async (request, reply) => {

@@ -1,4 +1,5 @@
 /** Secrets and configs: files of the swarm. The two differ in their words, and in that a secret's data is never shown. */
+
 import type { FastifyInstance } from "fastify";
 import type { Secret } from "../../model/secret.ts";
 import { type ApiContext, requireManager } from "../context.ts";
@@ -10,6 +11,7 @@ import {
   matchesPrefix,
   parseFilters,
 } from "../filters.ts";
+import { sendJsonList } from "../json-list.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
 
@@ -26,10 +28,7 @@ export function secretRoutes(app: FastifyInstance, { backend }: ApiContext): voi
       ]);
       requireManager(backend);
       const found = (await files.list()).filter((row) => fileMatches(row, filters));
-      return sendJson(
-        reply,
-        found.map((row) => writeFile(row, noun)),
-      );
+      return sendJsonList(reply, found, (row) => writeFile(row, noun));
     });
 
     app.get(`/${noun}s/:id`, async (request, reply) => {

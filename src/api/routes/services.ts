@@ -1,6 +1,9 @@
 /** Services, and why their tasks are where they are. */
+
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { failure } from "../../lib/errors.ts";
+import { filterInSteps } from "../../lib/steps.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
 import { logPatternsOf } from "../../model/log-options.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
@@ -16,6 +19,7 @@ import {
   matchesPrefix,
   parseFilters,
 } from "../filters.ts";
+import { sendJsonList } from "../json-list.ts";
 import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs.ts";
 import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
@@ -28,22 +32,18 @@ export function serviceRoutes(app: FastifyInstance, { backend, closing }: ApiCon
   app.get("/services", async (request, reply) => {
     const query = queryOf(request);
     const filters = parseFilters(query.get("filters"), serviceFilters);
-    const services = (await backend.services.list()).filter((service) =>
-      serviceMatches(service, filters),
-    );
+    const all = await backend.services.list();
+    const services = await runInSlices(filterInSteps(all, (one) => serviceMatches(one, filters)));
     const counts = query.flag("status")
       ? await backend.services.counts(services.map(({ id }) => id))
       : null;
     const none = { running: 0, desired: 0, completed: 0 };
     const defaults = query.flag("insertDefaults");
-    return sendJson(
-      reply,
-      services.map((service) =>
-        writeService(service, {
-          counts: counts === null ? null : (counts.get(service.id) ?? none),
-          defaults,
-        }),
-      ),
+    return sendJsonList(reply, services, (service) =>
+      writeService(service, {
+        counts: counts === null ? null : (counts.get(service.id) ?? none),
+        defaults,
+      }),
     );
   });
 
@@ -98,7 +98,7 @@ export function serviceRoutes(app: FastifyInstance, { backend, closing }: ApiCon
 
   app.get("/shoal/v1/services/:id/explain", async (request, reply) => {
     const tasks = await backend.services.explain(pathPart(request, "id"));
-    return sendJson(reply, { Tasks: tasks.map(writeExplanation) });
+    return sendJsonList(reply, tasks, writeExplanation, ['{"Tasks":[', "]}"]);
   });
 }
 

@@ -1,5 +1,8 @@
 /** Tasks. A waiting `docker service create` asks for them five times a second. */
+
 import type { FastifyInstance } from "fastify";
+import { filterInSteps } from "../../lib/steps.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
 import type { Network } from "../../model/network.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { taskStates } from "../../model/task-state.ts";
@@ -16,6 +19,7 @@ import {
   parseFilters,
   requireValues,
 } from "../filters.ts";
+import { sendJsonTexts } from "../json-list.ts";
 import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs.ts";
 import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJsonText } from "../reply.ts";
@@ -42,18 +46,19 @@ export function taskRoutes(app: FastifyInstance, { backend, closing }: ApiContex
       idsOf(filters, "service", async (name) => (await backend.services.get(name)).id),
       idsOf(filters, "node", async (name) => (await nodeNamed(backend, name)).id),
     ]);
-    const matching = (await backend.tasks.list()).filter(
-      (task) =>
-        (serviceIds === null || serviceIds.has(task.serviceId)) &&
-        (nodeIds === null || (task.nodeId !== null && nodeIds.has(task.nodeId))) &&
-        taskMatches(task, filters),
-    );
+    const isWanted = (task: Task) =>
+      (serviceIds === null || serviceIds.has(task.serviceId)) &&
+      (nodeIds === null || (task.nodeId !== null && nodeIds.has(task.nodeId))) &&
+      taskMatches(task, filters);
+    const [onlyService] = serviceIds?.size === 1 ? serviceIds : [];
+    const listed = await backend.tasks.list(onlyService);
+    const matching = await runInSlices(filterInSteps(listed, isWanted));
     const tasks =
       booleanFilter(filters, "_up-to-date") === true
         ? await backend.tasks.upToDate(matching)
         : matching;
     const networks = await networksOf(backend, tasks);
-    return sendJsonText(reply, `[${tasks.map((task) => taskText(task, networks)).join(",")}]`);
+    return sendJsonTexts(reply, tasks, (task) => taskText(task, networks));
   });
 
   app.get("/tasks/:id", async (request, reply) => {
@@ -104,7 +109,9 @@ async function networksOf(
   backend: Backend,
   tasks: readonly Task[],
 ): Promise<ReadonlyMap<string, Network>> {
-  if (tasks.every((task) => task.attachments.length === 0)) return new Map();
+  // The networks are skipped only where that is quicker to find out than to list them.
+  if (tasks.length <= 1_000 && tasks.every((task) => task.attachments.length === 0))
+    return new Map();
   const networks = await backend.networks.list();
   return new Map(networks.map((network) => [network.id, network]));
 }

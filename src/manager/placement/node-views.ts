@@ -14,11 +14,13 @@ export function nodeViews(view: View, now: InstantMs): readonly NodeView[] {
 
 /** The view as if the task with this id were not there. */
 export function nodeViewsWithout(view: View, now: InstantMs, taskId: string): readonly NodeView[] {
-  const views: NodeView[] = [];
-  for (const node of view.table("nodes").all()) {
-    views.push(nodeViewOf(node, without(view.table("tasks").by("node", node.id), taskId), now));
-  }
-  return views;
+  const tasks = view.table("tasks");
+  const nodeId = tasks.get(taskId)?.nodeId;
+  return [...view.table("nodes").all()].map((node) =>
+    node.id === nodeId
+      ? nodeViewOf(node, without(tasks.by("node", node.id), taskId), now)
+      : remembered(view, node, now),
+  );
 }
 
 interface Known {

@@ -1,5 +1,7 @@
 /** A service that is tried goes where it would go if it were created, and nothing of it stays. */
+
 import { expect, test } from "vitest";
+import { finish } from "../../lib/steps.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNode, aServiceSpec, aTaskSpec, instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
@@ -30,7 +32,9 @@ test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, 
     { table: "nodes", kind: "put", row: aNode(id), expect: null } as const,
   ]);
   store.apply(1, { proposalId: "p", at: now, groups: nodes });
-  const trial = tryService(store.view(), aServiceSpec("web", over), createTestRandom(), now);
+  const trial = finish(
+    tryService(store.view(), aServiceSpec("web", over), createTestRandom(), now),
+  );
   expect(Object.fromEntries(trial.placed)).toEqual(placed);
   expect(Object.fromEntries(trial.waiting)).toEqual(waiting);
   expect(store.view().table("services").size).toBe(0);

@@ -1,7 +1,9 @@
 /** Where the tasks of a service would go if it were created, with nothing written. */
+
 import { assert } from "../../lib/assert.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { mapInSteps, type Steps } from "../../lib/steps.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { schedule } from "../../scheduler/place.ts";
@@ -19,16 +21,21 @@ export interface Trial {
 }
 
 /** Throws what creating the service would throw. */
-export function tryService(view: View, spec: ServiceSpec, random: Random, now: InstantMs): Trial {
+export function* tryService(
+  view: View,
+  spec: ServiceSpec,
+  random: Random,
+  now: InstantMs,
+): Steps<Trial> {
   const [made] = createService(view, spec, random, now).group;
   assert(made?.table === "services" && made.kind === "put", "a new service is a row");
   const meta = { version: 0, createdVersion: view.index + 1, createdAt: now, updatedAt: now };
   const service = { ...made.row, meta };
-  const tasks = placesOf(view, service).map((place): Task => {
+  const tasks = yield* mapInSteps(placesOf(view, service), (place): Task => {
     const start = { desired: "running", startNotBefore: null, waitsFor: null } as const;
     const task = createTask(service, { ...place, ...start }, now, random);
     assert(task.table === "tasks" && task.kind === "put", "a new task is a row");
-    return { ...task.row, meta };
+    return Object.assign({}, task.row, { meta });
   });
   const { placements, unplaced } = schedule(tasks, nodeViews(view, now));
   return {

@@ -1,4 +1,5 @@
 /** The swarm's part of the Engine API: reads of this manager's store, writes through its Raft. */
+
 import type {
   Backend,
   ManagerStatus,
@@ -8,6 +9,8 @@ import type {
 } from "../../api/backend.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { filterInSteps, type Steps } from "../../lib/steps.ts";
+import { nextTurn, runInSlices } from "../../lib/time-slices.ts";
 import { changeOfRoot } from "../../manager/ca/root-rotation.ts";
 import { commit } from "../../manager/control/commit.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
@@ -17,6 +20,7 @@ import { theCluster, updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { isDirty } from "../../manager/orchestrator/dirty.ts";
 import { keepsMajority, rehearse } from "../../manager/rehearsal.ts";
+import { readPinned, saveInSteps } from "../../store/pinned-reads.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 import { createJoinTokenBackend } from "./join-tokens.ts";
@@ -54,6 +58,11 @@ export function createClusterBackend(
     const manager = swarm.manager();
     await manager.raft.linearize();
     return { manager, view: manager.store.view() };
+  }
+
+  /** Runs a long read in slices, on one view with everything that was committed when it was asked. */
+  async function read<T>(steps: (view: View) => Steps<T>): Promise<T> {
+    return await runInSlices(readPinned((await current()).manager.store, steps));
   }
 
   /** Decides on the current view and commits; decides again when another write came between. */
@@ -115,9 +124,12 @@ export function createClusterBackend(
       if (!keepsMajority(nodes, membership.voters, lost))
         return { keepsMajority: false, tasks: [] };
       const tasks = await rehearse({
-        ...{ rows: manager.store.save(), lost, now: clock.now(), random },
+        rows: await runInSlices(saveInSteps(manager.store)),
+        lost,
+        now: clock.now(),
+        random,
         losesLeader: nodes.some(({ id, manager: of }) => lost.has(id) && of?.raftId === leader),
-        turn: () => new Promise((resolve) => setImmediate(resolve)),
+        turn: nextTurn,
       });
       return { keepsMajority: true, tasks };
     },
@@ -134,18 +146,20 @@ export function createClusterBackend(
   };
 
   const tasks: TaskBackend = {
-    async list() {
-      const { view } = await current();
-      // Those that hold places of users' containers are the managers' own affair.
-      return [...view.table("tasks").all()].filter(({ attached }) => attached === undefined);
-    },
-    async upToDate(some) {
-      const { view } = await current();
-      return some.filter((task) => {
-        const service = view.table("services").get(task.serviceId);
-        return service !== undefined && !isDirty(task, service, view);
-      });
-    },
+    list: (serviceId) =>
+      read((view) => {
+        const table = view.table("tasks");
+        const rows = serviceId === undefined ? table.all() : table.by("service", serviceId);
+        // Tasks that only hold the address of a standalone container are internal.
+        return filterInSteps(rows, ({ attached }) => attached === undefined);
+      }),
+    upToDate: (some) =>
+      read((view) =>
+        filterInSteps(some, (task) => {
+          const service = view.table("services").get(task.serviceId);
+          return service !== undefined && !isDirty(task, service, view);
+        }),
+      ),
     get: async (reference) => lookUp((await current()).view, "tasks", reference),
     async *logs(reference, query) {
       const task = lookUp((await current()).view, "tasks", reference);
@@ -162,8 +176,9 @@ export function createClusterBackend(
     logs,
     change,
     view,
+    read,
   });
-  const placement = createPlacementBackend({ clock, random, change, view });
+  const placement = createPlacementBackend({ clock, random, change, view, read });
   const networks = createNetworkBackend({ swarm, clock, random, localNetworks, change, view });
   const files = createFileBackends({ clock, random, change, view });
   return { swarm: swarmBackend, nodes, services, placement, tasks, networks, ...files };

@@ -1,7 +1,9 @@
 /** Where tasks would move, and would be placed, by this manager's rows. */
+
 import type { PlacementBackend, RebalanceView } from "../../api/backend.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import type { Steps } from "../../lib/steps.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { withName } from "../../manager/control/service-name.ts";
 import { movesOf, planRebalance, type ServiceMove } from "../../manager/placement/rebalance.ts";
@@ -18,6 +20,8 @@ export interface PlacementBackendOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly view: () => Promise<View>;
+  /** Runs a long read of those rows in slices. */
+  readonly read: <T>(steps: (view: View) => Steps<T>) => Promise<T>;
   readonly change: <T extends { readonly group: ActionGroup }>(
     name: string,
     decide: (view: View) => T,
@@ -25,22 +29,22 @@ export interface PlacementBackendOptions {
 }
 
 export function createPlacementBackend(options: PlacementBackendOptions): PlacementBackend {
-  const { clock, random, view: current, change } = options;
+  const { clock, random, view: current, change, read } = options;
   const plan = (view: View, references: readonly string[]): Plan => {
     const services = servicesNamed(view, references);
     const moves = planRebalance(view, services, clock.now(), movesShownMax);
     return { services, moves };
   };
   return {
-    async tryService(spec) {
-      const view = await current();
-      const named = withName(view, spec, random);
-      const { placed, waiting } = tryService(view, named, random, clock.now());
-      return {
-        nodes: [...placed].map(([nodeId, tasks]) => ({ name: nameOf(view, nodeId), tasks })),
-        waiting: [...waiting].map(([reason, tasks]) => ({ tasks, reason })),
-      };
-    },
+    tryService: (spec) =>
+      read(function* (view) {
+        const named = withName(view, spec, random);
+        const { placed, waiting } = yield* tryService(view, named, random, clock.now());
+        return {
+          nodes: [...placed].map(([nodeId, tasks]) => ({ name: nameOf(view, nodeId), tasks })),
+          waiting: [...waiting].map(([reason, tasks]) => ({ tasks, reason })),
+        };
+      }),
     async rebalancePlan(references) {
       const view = await current();
       return viewOf(view, plan(view, references));

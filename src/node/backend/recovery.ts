@@ -1,8 +1,10 @@
 /** A swarm after a disaster: a preview of it with this manager alone, and its backup. */
+
 import type { RecoveryPreview } from "../../api/backend.ts";
 import { answers } from "../../io/cluster/client.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
 import type { Manager } from "../../manager/manager.ts";
 import {
@@ -59,7 +61,9 @@ export async function takeBackup(
     isCurrent = false;
   }
   const { term } = raft.status();
-  return encodeBackup({ store, term, nodeId, release: version, takenAtMs: now, isCurrent });
+  return await runInSlices(
+    encodeBackup({ store, term, nodeId, release: version, takenAtMs: now, isCurrent }),
+  );
 }
 
 export async function readBackup(pieces: AsyncIterable<Uint8Array>): Promise<BackupContent> {

@@ -4,6 +4,7 @@ import type { ServiceBackend, TaskExplanation } from "../../api/backend.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { filterInSteps, type Steps } from "../../lib/steps.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { withName } from "../../manager/control/service-name.ts";
 import {
@@ -12,7 +13,7 @@ import {
   rollBackService,
   updateService,
 } from "../../manager/control/services.ts";
-import { countTasks } from "../../manager/control/task-counts.ts";
+import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import { type Task, taskName } from "../../model/task.ts";
@@ -30,6 +31,8 @@ export interface ServiceBackendOptions {
   readonly localNetworks: LocalNetworks;
   /** This manager's rows with everything that is committed. */
   readonly view: () => Promise<View>;
+  /** Runs a long read of those rows in slices. */
+  readonly read: <T>(steps: (view: View) => Steps<T>) => Promise<T>;
   readonly change: <T extends { readonly group: ActionGroup }>(
     name: string,
     decide: (view: View) => T,
@@ -37,15 +40,12 @@ export interface ServiceBackendOptions {
 }
 
 export function createServiceBackend(options: ServiceBackendOptions): ServiceBackend {
-  const { swarm, clock, random, logs, change, view: current } = options;
+  const { swarm, clock, random, logs, change, read, view: current } = options;
 
   return {
     list: async () => [...(await current()).table("services").all()],
     get: async (reference) => lookUp(await current(), "services", reference),
-    async counts(serviceIds) {
-      const view = await current();
-      return new Map(serviceIds.map((id) => [id, countTasks(view, id)]));
-    },
+    counts: (serviceIds) => read((view) => countTasksInSteps(view, serviceIds)),
     async create(spec) {
       const { id, warnings } = await change(spec.name, (view) => {
         refuseLocalNetworks(options.localNetworks, view, spec);
@@ -73,11 +73,21 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       yield* logs.ofService(swarm.manager(), service.id, query);
     },
     async explain(reference) {
-      const view = await current();
-      const service = lookUp(view, "services", reference);
-      return [...view.table("tasks").by("service", service.id)]
-        .filter((task) => task.nodeId !== null || !isTerminal(task.status.state))
-        .map((task) => explanationOf(view, task, clock.now()));
+      const { store } = swarm.manager();
+      const tasks = await read((view) =>
+        filterInSteps(
+          view.table("tasks").by("service", lookUp(view, "services", reference).id),
+          (task) => task.nodeId !== null || !isTerminal(task.status.state),
+        ),
+      );
+      // A slow client must not keep a view pinned, so each task is explained from the latest rows.
+      return (function* () {
+        for (const { id } of tasks) {
+          const view = store.view();
+          const task = view.table("tasks").get(id);
+          if (task !== undefined) yield explanationOf(view, task, clock.now());
+        }
+      })();
     },
   };
 }

@@ -1,0 +1,25 @@
+/** Long reads of the store that let entries be applied between their steps. */
+import { mapInSteps, type Steps } from "../lib/steps.ts";
+import { tableNames } from "./definitions.ts";
+import type { Store, StoreSnapshot, View } from "./types.ts";
+
+/** Runs `read` on a view that stays at the index of the first step. The steps must be run to their end, or closed. */
+export function* readPinned<T>(store: Store, read: (view: View) => Steps<T>): Steps<T> {
+  const { view, release } = store.pin();
+  try {
+    return yield* read(view);
+  } finally {
+    release();
+  }
+}
+
+/** Returns what `Store.save` returns. */
+export function saveInSteps(store: Store): Steps<StoreSnapshot> {
+  return readPinned(store, function* (view) {
+    const tables: Record<string, unknown> = {};
+    for (const name of tableNames) {
+      tables[name] = yield* mapInSteps(view.table(name).all(), (row) => row);
+    }
+    return { index: view.index, tables } as StoreSnapshot;
+  });
+}

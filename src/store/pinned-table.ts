@@ -1,0 +1,56 @@
+/** Keeps a table readable as it was, by recording the old version of each row that changes. */
+import type { Stored } from "../model/stored.ts";
+import { mergeIds } from "./sorted-ids.ts";
+import type { Table, TableReader } from "./table.ts";
+
+export class PinnedTable<R extends Stored> implements TableReader<R> {
+  readonly size: number;
+  /** Stops recording. The table must not be read afterwards. */
+  readonly release: () => void;
+  readonly #live: Table<R>;
+  /** Ids of the rows that were created, changed or removed since the pin. */
+  readonly #changed = new Set<string>();
+  /** The old versions of those rows; null until the first change. */
+  #old: Table<R> | null = null;
+
+  constructor(live: Table<R>) {
+    this.#live = live;
+    this.size = live.size;
+    this.release = live.beforeChange((id, before) => {
+      if (this.#changed.has(id)) return;
+      this.#changed.add(id);
+      this.#old ??= live.emptyCopy();
+      if (before !== undefined) this.#old.replace(undefined, before);
+    });
+  }
+
+  get(id: string): R | undefined {
+    return this.#old !== null && this.#changed.has(id) ? this.#old.get(id) : this.#live.get(id);
+  }
+
+  ids(): readonly string[] {
+    return this.#combine(this.#live.ids(), this.#old?.ids());
+  }
+
+  idsBy(index: string, value: string): readonly string[] {
+    return this.#combine(this.#live.idsBy(index, value), this.#old?.idsBy(index, value));
+  }
+
+  stampBy(index: string, value: string): object {
+    const hasChanged =
+      this.#old !== null &&
+      (this.#old.idsBy(index, value).length > 0 ||
+        this.#live.idsBy(index, value).some((id) => this.#changed.has(id)));
+    // A new object matches no cached result.
+    return hasChanged ? {} : this.#live.stampBy(index, value);
+  }
+
+  /** Returns a copy, because the live table changes its arrays in place. */
+  #combine(live: readonly string[], old: readonly string[] | undefined): readonly string[] {
+    if (old === undefined) return live.slice();
+    return mergeIds(
+      live.filter((id) => !this.#changed.has(id)),
+      old,
+    );
+  }
+}
