@@ -1,7 +1,7 @@
 /** Variables of a build: what `--build-arg` gives, ARG declares, and ENV overrides. */
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
-import { type Escape, expandWord, type Variables } from "./expand.ts";
+import { derivedLookup, type Escape, expandWord, type Lookup, type Variables } from "./expand.ts";
 import type { Instruction } from "./instructions.ts";
 import { onLine } from "./parse-error.ts";
 import type { Dockerfile } from "./stages.ts";
@@ -54,14 +54,12 @@ export function declared(
   instruction: Extract<Instruction, { readonly kind: "arg" }>,
   given: Variables,
   inherited: Variables,
-  known: Variables,
+  known: Lookup,
   escapeToken: Escape,
 ): ReadonlyMap<string, string | null> {
   const found = new Map<string, string | null>();
+  const seen = derivedLookup(known, (name) => known.get(name) ?? found.get(name) ?? undefined);
   for (const { name, value } of instruction.args) {
-    const seen = new Map(known);
-    for (const [other, text] of found)
-      if (text !== null && !known.has(other)) seen.set(other, text);
     const usual = () =>
       value === null
         ? (inherited.get(name) ?? null)

@@ -1,7 +1,9 @@
 /** Changes that instructions make in an image's configuration. */
+
 import type { ImageConfig } from "../model/image.ts";
-import { type Escape, expandWord, expandWords, type Variables } from "./expand.ts";
+import { type Escape, expandWord, expandWords, type Lookup } from "./expand.ts";
 import type { Command, Instruction } from "./instructions.ts";
+import { exposedPortsMax } from "./limits.ts";
 import { onLine, Refusal } from "./parse-error.ts";
 
 const usualShell: readonly string[] = ["/bin/sh", "-c"];
@@ -25,23 +27,12 @@ export function pathFrom(directory: string, path: string): string {
   return `/${parts.join("/")}`;
 }
 
-/** The environment with one more variable, in the place of an earlier one of that name. */
-export function withVariable(
-  env: readonly string[],
-  name: string,
-  value: string,
-): readonly string[] {
-  const at = env.findIndex((entry) => entry.startsWith(`${name}=`));
-  const entry = `${name}=${value}`;
-  return at < 0 ? [...env, entry] : env.with(at, entry);
-}
-
 /** The configuration after an instruction that changes no file. `hasCommand`: a CMD of the same stage stays at an ENTRYPOINT. */
 export function configured(
   config: ImageConfig,
   instruction: Instruction,
   options: {
-    readonly variables: Variables;
+    readonly variables: Lookup;
     readonly escape: Escape;
     readonly hasCommand: boolean;
   },
@@ -69,7 +60,7 @@ export function configured(
         };
       }
       case "expose": {
-        const ports = expandWords(instruction.ports, variables, escapeToken).flatMap(portsOf);
+        const ports = allPortsOf(expandWords(instruction.ports, variables, escapeToken));
         return { ...config, exposedPorts: union(config.exposedPorts, ports) };
       }
       case "healthcheck":
@@ -104,7 +95,28 @@ export function withVariables(
   env: readonly string[],
   pairs: readonly (readonly [string, string])[],
 ): readonly string[] {
-  return pairs.reduce((all, [name, value]) => withVariable(all, name, value), env);
+  const entries = new Map(pairs.map(([name, value]) => [name, `${name}=${value}`]));
+  const [only] = entries.size === 1 ? entries.keys() : [];
+  // A variable that is set again keeps its position.
+  const updated = env.map((entry) => {
+    // Most instructions set one variable, which needs no copy of every name.
+    if (only !== undefined && !entry.startsWith(only)) return entry;
+    const name = entry.slice(0, Math.max(0, entry.indexOf("=")));
+    const replacement = entries.get(name);
+    entries.delete(name);
+    return replacement ?? entry;
+  });
+  return updated.concat([...entries.values()]);
+}
+
+function allPortsOf(words: readonly string[]): readonly string[] {
+  let count = 0;
+  return words.flatMap((word) => {
+    const ports = portsOf(word);
+    count += ports.length;
+    if (count <= exposedPortsMax) return ports;
+    throw new Refusal(`EXPOSE can name at most ${exposedPortsMax} ports`);
+  });
 }
 
 /** `80`, `53/udp` or `8000-8010`, each port by itself. */

@@ -1,65 +1,89 @@
 /** Variables, quotes and escapes in a Dockerfile's words (BuildKit frontend/dockerfile/shell). */
+import { WorkBudget } from "../lib/work-budget.ts";
+import {
+  expansionDepthMax,
+  expansionStepsMax,
+  patternCharactersMax,
+  wordCharactersMax,
+} from "./limits.ts";
 import { Refusal } from "./parse-error.ts";
 import { anyOne, literal, matchEnds, type Part, run } from "./pattern.ts";
 
-/** Longest text that one word may become: variables that name each other can double with each line. */
-const wordCharactersMax = 1_000_000;
-/** Longest pattern in `${name#pattern}`. */
-const patternCharactersMax = 256;
+/** The steps that one character counts when a text is split into characters. */
+const splitSteps = 8;
 
 export type Variables = ReadonlyMap<string, string>;
 export type Escape = "\\" | "`";
 
-/** The word with its variables, without its quotes. Throws a Refusal for what is no word. */
-export function expandWord(word: string, variables: Variables, escapeToken: Escape): string {
-  return new Expansion(word, variables, escapeToken).all().text;
+/** Variables that can be read by name. All words that are expanded with one such object share a budget. */
+export type Lookup = Pick<Variables, "get">;
+
+const budgets = new WeakMap<Lookup, WorkBudget>();
+
+function budgetOf(variables: Lookup): WorkBudget {
+  const exceeded = () =>
+    new Refusal(`expanding the variables takes more than ${expansionStepsMax} steps`);
+  const budget = budgets.get(variables) ?? new WorkBudget(expansionStepsMax, exceeded);
+  budgets.set(variables, budget);
+  return budget;
 }
 
-/** Words of an expanded line: it is split at blanks, also at those that its variables bring. */
+/** Returns variables that are read with `get` and share the budget of `base`. */
+export function derivedLookup(base: Lookup, get: Lookup["get"]): Lookup {
+  const lookup = { get };
+  budgets.set(lookup, budgetOf(base));
+  return lookup;
+}
+
+/** Expands the variables of a word and removes its quotes. Throws a Refusal for invalid syntax, and past a limit. */
+export function expandWord(word: string, variables: Lookup, escapeToken: Escape): string {
+  return new Expansion(word, variables, escapeToken).all(null);
+}
+
+/** Expands a line and splits it at whitespace, including the whitespace in its variables. */
 export function expandWords(
   line: string,
-  variables: Variables,
+  variables: Lookup,
   escapeToken: Escape,
 ): readonly string[] {
-  return new Expansion(line, variables, escapeToken).all().words;
-}
-
-interface Expanded {
-  readonly text: string;
-  readonly words: readonly string[];
+  const words = new Words();
+  new Expansion(line, variables, escapeToken).all(words);
+  return words.all();
 }
 
 class Expansion {
   readonly #chars: readonly string[];
-  readonly #variables: Variables;
+  readonly #variables: Lookup;
+  readonly #budget: WorkBudget;
   readonly #escape: Escape;
   #at = 0;
+  #depth = 0;
 
-  constructor(text: string, variables: Variables, escapeToken: Escape) {
-    this.#chars = [...text];
+  constructor(text: string, variables: Lookup, escapeToken: Escape) {
+    this.#budget = budgetOf(variables);
+    this.#chars = this.#split(text);
     this.#variables = variables;
     this.#escape = escapeToken;
   }
 
-  all(): Expanded {
-    return this.#until(null);
+  all(words: Words | null): string {
+    return this.#until(null, false, words);
   }
 
   /** Reads up to `stop`, or to the end. A pattern keeps its escapes. */
-  #until(stop: string | null, isPattern = false): Expanded {
-    const words = new Words();
+  #until(stop: string | null, isPattern: boolean, words: Words | null): string {
     let text = "";
     const add = (more: string, splits: boolean) => {
       text += more;
       if (text.length > wordCharactersMax) {
         throw new Refusal(`a word has more than ${wordCharactersMax} characters once expanded`);
       }
-      words.add(more, splits);
+      words?.add(more, splits);
     };
     for (let char = this.#peek(); char !== undefined; char = this.#peek()) {
       if (char === stop) {
         this.#at++;
-        return { text, words: words.all() };
+        return text;
       }
       if (char === "'") add(this.#singleQuoted(), false);
       else if (char === '"') add(this.#doubleQuoted(isPattern), false);
@@ -75,7 +99,7 @@ class Expansion {
         if (next !== undefined) add(next, false);
       }
     }
-    if (stop === null) return { text, words: words.all() };
+    if (stop === null) return text;
     throw new Refusal(`unexpected end of statement while looking for matching ${stop}`);
   }
 
@@ -114,6 +138,17 @@ class Expansion {
   }
 
   #variable(): string {
+    const value = this.#substitution();
+    this.#budget.spend(value.length);
+    return value;
+  }
+
+  #split(text: string): string[] {
+    this.#budget.spend(text.length * splitSteps);
+    return [...text];
+  }
+
+  #substitution(): string {
     this.#at++;
     if (this.#peek() !== "{") {
       const name = this.#name();
@@ -137,7 +172,7 @@ class Expansion {
       const shown = `${countsEmpty ? ":" : ""}${kind ?? ""}`;
       throw new Refusal(`unsupported modifier (${shown}) in substitution`);
     }
-    const word = this.#closed("}").text;
+    const word = this.#closed("}");
     const isThere = value !== undefined && !(countsEmpty && value === "");
     if (kind === "+") return isThere ? word : "";
     if (isThere) return value;
@@ -150,11 +185,11 @@ class Expansion {
   #trimmed(value: string, operator: "#" | "%"): string {
     const longest = this.#peek() === operator;
     if (longest) this.#at++;
-    const pattern = patternOf(this.#closed("}", true).text);
+    const pattern = patternOf(this.#closed("}", true));
     const fromStart = operator === "#";
     // The end of a text is the start of the same text backwards.
-    const chars = fromStart ? [...value] : [...value].reverse();
-    const ends = matchEnds(fromStart ? pattern : pattern.toReversed(), chars, 0);
+    const chars = fromStart ? this.#split(value) : this.#split(value).reverse();
+    const ends = matchEnds(fromStart ? pattern : pattern.toReversed(), chars, 0, this.#budget);
     const rest = chars.slice((longest ? ends.at(-1) : ends[0]) ?? 0);
     return (fromStart ? rest : rest.reverse()).join("");
   }
@@ -163,19 +198,20 @@ class Expansion {
   #replaced(value: string): string {
     const isAll = this.#peek() === "/";
     if (isAll) this.#at++;
-    const pattern = patternOf(this.#closed("/", true).text);
-    const replacement = this.#closed("}").text;
-    const chars = [...value];
+    const pattern = patternOf(this.#closed("/", true));
+    const replacement = this.#closed("}");
+    const chars = this.#split(value);
     // Where matches begin is where those of the reversed text end.
-    const starts = matchEnds(pattern.toReversed(), chars.toReversed(), 0, true)
+    const starts = matchEnds(pattern.toReversed(), chars.toReversed(), 0, this.#budget, true)
       .map((end) => chars.length - end)
       .reverse();
     let text = "";
     let done = 0;
     for (const start of starts) {
       if (start < done) continue;
-      const end = matchEnds(pattern, chars, start).at(-1) ?? start;
+      const end = matchEnds(pattern, chars, start, this.#budget).at(-1) ?? start;
       if (end === start) continue;
+      this.#budget.spend(replacement.length);
       text += chars.slice(done, start).join("") + replacement;
       done = end;
       if (!isAll) break;
@@ -183,10 +219,15 @@ class Expansion {
     return text + chars.slice(done).join("");
   }
 
-  #closed(stop: string, isPattern = false): Expanded {
+  #closed(stop: string, isPattern = false): string {
     const found = this.#chars.indexOf(stop, this.#at);
     if (found < 0) throw new Refusal(`syntax error: missing '${stop}'`);
-    return this.#until(stop, isPattern);
+    if (++this.#depth > expansionDepthMax) {
+      throw new Refusal(`substitutions are nested more than ${expansionDepthMax} levels deep`);
+    }
+    const text = this.#until(stop, isPattern, null);
+    this.#depth -= 1;
+    return text;
   }
 
   /** Letters, digits and `_`; a number alone; or one of the shell's own. */

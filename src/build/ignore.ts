@@ -1,12 +1,15 @@
 /** `.dockerignore`: files of a context that a build does not see. */
+
 import { failure } from "../lib/errors.ts";
+import type { WorkBudget } from "../lib/work-budget.ts";
+import { ignoreCharactersMax } from "./limits.ts";
 import { Refusal } from "./parse-error.ts";
-import { namePattern } from "./path-match.ts";
+import { isPathPattern, namePattern, pathBudget } from "./path-match.ts";
 import { matchesWhole, type Part } from "./pattern.ts";
 
 interface Rule {
-  /** Null stands for any number of names: `**`. */
-  readonly names: readonly (readonly Part[] | null)[];
+  /** A string is a literal name. Null is `**`, which matches any number of names and is never last. */
+  readonly names: readonly (string | readonly Part[] | null)[];
   /** `!`: brings back what rules before took away. */
   readonly keeps: boolean;
 }
@@ -16,18 +19,25 @@ export type Ignored = (path: string) => boolean;
 
 /** Reads the patterns of a file. Throws ShoalError("invalid") naming a broken one. */
 export function parseIgnore(text: string): Ignored {
-  return ignoring(text.split("\n").filter((line) => !line.startsWith("#")));
+  return ignoring(text.split("\n").filter((line) => line !== "" && !line.startsWith("#")));
 }
 
 /** The last pattern that fits a path, or a directory above it, decides. */
 export function ignoring(patterns: readonly string[]): Ignored {
+  if (patterns.reduce((sum, { length }) => sum + length, 0) > ignoreCharactersMax) {
+    throw failure(
+      "invalid",
+      `the exclusion patterns have more than ${ignoreCharactersMax} characters`,
+    );
+  }
   const rules = patterns.flatMap(ruleOf);
   if (rules.length === 0) return () => false;
   return (path) => {
     const names = path.split("/").filter((name) => name !== "");
+    const subject = { names, chars: names.map((name) => [...name]), budget: pathBudget(path) };
     let ignored = false;
     for (const { names: wanted, keeps } of rules) {
-      if (keeps === ignored && fitsAnyStart(wanted, names)) ignored = !keeps;
+      if (keeps === ignored && fitsAnyStart(wanted, subject)) ignored = !keeps;
     }
     return ignored;
   };
@@ -48,38 +58,45 @@ function ruleOf(line: string): readonly Rule[] {
   }
   // `/` and `.` stand for the context itself, which is always there.
   if (parts.length === 0) return [];
+  // A final `**` matches at least one name, and a match of a directory covers everything below it.
+  if (parts.at(-1) === "**") parts[parts.length - 1] = "*";
+  const compiled = (part: string) => (isPathPattern(part) ? namePattern(part) : part);
   try {
-    return [{ names: parts.map((part) => (part === "**" ? null : namePattern(part))), keeps }];
+    return [{ names: parts.map((part) => (part === "**" ? null : compiled(part))), keeps }];
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
     throw failure("invalid", `error checking .dockerignore: ${error.message}`);
   }
 }
 
-/** Whether the pattern fits the path or a directory above it. */
-function fitsAnyStart(wanted: Rule["names"], names: readonly string[]): boolean {
-  // Places in the pattern that the names so far can have led to.
-  let places = skipped(wanted, [0]);
-  for (const name of names) {
-    const next: number[] = [];
-    for (const place of places) {
-      const part = wanted[place];
-      if (part === null) next.push(place, place + 1);
-      else if (part !== undefined && matchesWhole(part, name)) next.push(place + 1);
-    }
-    places = skipped(wanted, next);
-    if (places.has(wanted.length)) return true;
-  }
-  return false;
+interface Subject {
+  readonly names: readonly string[];
+  /** The characters of each name. */
+  readonly chars: readonly (readonly string[])[];
+  readonly budget: WorkBudget;
 }
 
-/** The places, and those behind a `**` that stands for nothing; one at the end stands for something. */
-function skipped(wanted: Rule["names"], places: readonly number[]): ReadonlySet<number> {
-  const all = new Set<number>();
-  for (const first of places) {
-    let place = first;
-    all.add(place);
-    while (wanted[place] === null && place < wanted.length - 1) all.add(++place);
+/** Returns whether the pattern matches the path or a directory above it. Only the latest `**` is ever retried. */
+function fitsAnyStart(wanted: Rule["names"], { names, chars, budget }: Subject): boolean {
+  let retryPlace = -1;
+  let retryAt = 0;
+  for (let place = 0, at = 0; ; ) {
+    budget.spend(1);
+    const part = wanted[place];
+    if (part === undefined) return true;
+    if (at === names.length) return false;
+    if (part === null) {
+      retryPlace = ++place;
+      retryAt = at;
+    } else if (
+      typeof part === "string" ? part === names[at] : matchesWhole(part, chars[at] ?? [], budget)
+    ) {
+      place += 1;
+      at += 1;
+    } else if (retryPlace < 0) return false;
+    else {
+      place = retryPlace;
+      at = ++retryAt;
+    }
   }
-  return all;
 }

@@ -25,7 +25,8 @@ export function readFlags(
     }
     if (kind === "flag") checkFlag(name, value);
     else if (value === undefined) throw new Refusal(`missing a value on flag: --${name}`);
-    found.set(name, [...(before ?? []), value ?? "true"]);
+    if (before === undefined) found.set(name, [value ?? "true"]);
+    else before.push(value ?? "true");
   }
   return {
     text: (name) => found.get(name)?.[0] ?? null,

@@ -1,5 +1,7 @@
 /** Advice about a Dockerfile, by BuildKit's rules and in its words (frontend/dockerfile/linter); rules that need the base image are left out. */
-import { expandWord, type Variables } from "./expand.ts";
+
+import { derivedLookup, expandWord } from "./expand.ts";
+import { onLine } from "./parse-error.ts";
 import { type Node, parseFile } from "./parser.ts";
 import { readDockerfile } from "./stages.ts";
 
@@ -57,9 +59,13 @@ export function adviceOn(text: string): readonly Advice[] {
     if (node.name === "from") {
       stage = new StageAdvice(say);
       adviseOnFrom(node, stageNames, say);
-      const missing = new MissingNames(fromArgs);
-      expandWord(node.args[0] ?? "", missing, escapeToken);
-      for (const name of missing.names) {
+      const missing = new Set<string>();
+      const recording = derivedLookup(fromArgs, (name) => {
+        if (!fromArgs.has(name)) missing.add(name);
+        return fromArgs.get(name);
+      });
+      onLine(node.line, () => expandWord(node.args[0] ?? "", recording, escapeToken));
+      for (const name of missing) {
         say("UndefinedArgInFrom", node, `FROM argument '${name}' is not declared`);
       }
     } else if (stage !== null) stage.look(node);
@@ -72,17 +78,6 @@ export function adviceOn(text: string): readonly Advice[] {
 }
 
 type Say = (rule: Rule, node: Node, detail: string) => void;
-
-/** Remembers names that are asked for and not there. */
-class MissingNames extends Map<string, string> implements Variables {
-  readonly names = new Set<string>();
-
-  override get(name: string): string | undefined {
-    const value = super.get(name);
-    if (value === undefined) this.names?.add(name);
-    return value;
-  }
-}
 
 /** Looks at the instructions of one stage. */
 class StageAdvice {

@@ -38,10 +38,11 @@ export interface Outline {
 
 export function targetsOf(text: string): readonly Target[] {
   const { stages } = readDockerfile(text);
+  const lines = text.split("\n");
   return stages.map(({ name, base, platform, line, lastLine }, at) => ({
     name,
     isDefault: at === stages.length - 1,
-    description: commentOn(text, line, name),
+    description: commentsBefore(lines, line).get(name) ?? "",
     ...{ base, platform, first: line, last: lastLine },
   }));
 }
@@ -56,13 +57,16 @@ export function outlineOf(
   const file = readDockerfile(text);
   const global = variablesOfFrom(file, given, known);
   const stages = stagesFor(file, target, global);
+  const lines = text.split("\n");
+  const noVariables: Variables = new Map();
   const args = new Map<string, Argument>();
   const lent = { secret: new Map<string, Lent>(), ssh: new Map<string, Lent>() };
   const declare = (instruction: Instruction, inherited: Variables, seen: Variables) => {
     if (instruction.kind !== "arg") return;
     const { line: first, lastLine: last } = instruction;
+    const comments = commentsBefore(lines, first);
     for (const [name, value] of declared(instruction, given, inherited, seen, file.escape)) {
-      const description = commentOn(text, first, name);
+      const description = comments.get(name) ?? "";
       args.set(name, args.get(name) ?? { name, value, description, first, last });
     }
   };
@@ -73,7 +77,7 @@ export function outlineOf(
   }
   for (const { instructions } of stages) {
     for (const instruction of instructions) {
-      declare(instruction, global, new Map());
+      declare(instruction, global, noVariables);
       for (const [kind, one] of lentTo(instruction)) {
         const before = lent[kind].get(one.name);
         const isRequired = one.isRequired || before?.isRequired === true;
@@ -87,7 +91,7 @@ export function outlineOf(
     [...found.values()].sort((a, b) => a.first - b.first);
   return {
     name,
-    description: commentOn(text, wanted?.line ?? 0, name),
+    description: commentsBefore(lines, wanted?.line ?? 0).get(name) ?? "",
     args: inOrder(args),
     secrets: inOrder(lent.secret),
     agents: inOrder(lent.ssh),
@@ -135,15 +139,15 @@ function lentTo(instruction: Instruction): readonly (readonly ["secret" | "ssh",
   });
 }
 
-/** The rest of a comment right before a line that begins with the name: `# NAME says what it is`. */
-function commentOn(text: string, line: number, name: string): string {
-  const lines = text.split("\n");
-  const said: string[] = [];
+/** Returns the comments directly above a line by their first word: `# NAME describes the name`. The topmost one counts. */
+function commentsBefore(lines: readonly string[], line: number): ReadonlyMap<string, string> {
+  const comments = new Map<string, string>();
   for (let at = line - 2; at >= 0; at--) {
-    const comment = /^\s*#(.*)$/.exec(lines[at] ?? "")?.[1];
-    if (comment === undefined) break;
-    said.unshift(comment.trim());
+    const text = lines[at]?.trim() ?? "";
+    if (!text.startsWith("#")) break;
+    const comment = text.slice(1).trim();
+    const space = comment.indexOf(" ");
+    if (space > 0) comments.set(comment.slice(0, space), comment.slice(space + 1));
   }
-  const found = said.find((comment) => name !== "" && comment.startsWith(`${name} `));
-  return found?.slice(name.length + 1) ?? "";
+  return comments;
 }

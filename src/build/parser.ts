@@ -1,15 +1,16 @@
 /** A Dockerfile as instructions with their raw arguments (BuildKit frontend/dockerfile/parser). */
+
 import { failure } from "../lib/errors.ts";
 import type { Escape } from "./expand.ts";
 import { type HeredocText, heredocsOf } from "./heredoc.ts";
+import {
+  instructionCharactersMax,
+  instructionsMax,
+  lineCharactersMax,
+  linesMax,
+} from "./limits.ts";
 import { onLine, parseError, Refusal } from "./parse-error.ts";
 import { builderFlags, nameValues, quotedWords } from "./raw-words.ts";
-
-/** How far the delimiter of a heredoc written as `<< EOF` is searched for, in lines. */
-const heredocSearchLinesMax = 1_000;
-
-/** Longest line, in characters. */
-const lineCharactersMax = 65_535;
 
 export interface Node {
   /** Lower case. */
@@ -40,7 +41,11 @@ export interface ParsedFile {
 export function parseFile(text: string): ParsedFile {
   const reader = new Reader(text);
   const nodes: Node[] = [];
-  for (let node = reader.next(); node !== null; node = reader.next()) nodes.push(node);
+  for (let node = reader.next(); node !== null; node = reader.next()) {
+    if (nodes.push(node) > instructionsMax) {
+      throw parseError(node.line, `a Dockerfile can have at most ${instructionsMax} instructions`);
+    }
+  }
   if (nodes.length === 0) throw failure("invalid", "file with no instructions");
   const { syntax, warnings } = reader;
   return { nodes, escape: reader.escape, syntax, warnings };
@@ -59,9 +64,15 @@ class Reader {
   #at = 0;
   readonly #directives = new Set<string>();
   #inDirectives = true;
+  #characters = 0;
+  /** The index of the last line with each text, built when a heredoc delimiter is first looked up. */
+  #lastLines: ReadonlyMap<string, number> | null = null;
 
   constructor(text: string) {
-    this.#lines = (text.endsWith("\n") ? text.slice(0, -1) : text).split("\n");
+    this.#lines = (text.endsWith("\n") ? text.slice(0, -1) : text).split("\n", linesMax + 1);
+    if (this.#lines.length > linesMax) {
+      throw parseError(linesMax + 1, `a Dockerfile can have at most ${linesMax} lines`);
+    }
   }
 
   next(): Node | null {
@@ -69,6 +80,11 @@ class Reader {
       const start = this.#at + 1;
       const line = this.#joined();
       if (line.trim() === "") continue;
+      this.#characters += line.length;
+      if (this.#characters > instructionCharactersMax) {
+        const limit = `${instructionCharactersMax} characters without comments and heredocs`;
+        throw parseError(start, `the instructions of a Dockerfile can have at most ${limit}`);
+      }
       const lastLine = this.#at;
       const node = { ...onLine(start, () => nodeOf(line, this.escape, start)), lastLine };
       const subject = node.trigger ?? node;
@@ -101,7 +117,7 @@ class Reader {
 
   /** The line without the escape that continues it, and whether one did. */
   #continued(line: string): [string, boolean] {
-    const trimmed = line.replace(/[ \t]+$/, "");
+    const trimmed = line.replace(/(?<![ \t])[ \t]+$/, "");
     const before = trimmed.slice(0, -1);
     const goesOn = trimmed.endsWith(this.escape) && !before.endsWith(this.escape);
     return goesOn ? [before, true] : [line, false];
@@ -110,7 +126,7 @@ class Reader {
   /** `# escape=` and its like count only before everything else. */
   #readDirective(line: string): void {
     if (!this.#inDirectives) return;
-    const match = /^#\s*([a-zA-Z][a-zA-Z0-9]*)\s*=\s*(.+?)\s*$/.exec(line);
+    const match = /^#\s*([a-zA-Z][a-zA-Z0-9]*)\s*=(.+)$/s.exec(line);
     this.#inDirectives = match !== null;
     const name = match?.[1]?.toLowerCase() ?? "";
     if (!["check", "escape", "syntax"].includes(name)) return;
@@ -118,7 +134,7 @@ class Reader {
       throw parseError(this.#at, `only one ${name} parser directive can be used`);
     }
     this.#directives.add(name);
-    const value = match?.[2] ?? "";
+    const value = match?.[2]?.trim() ?? "";
     if (name === "syntax") this.syntax = value;
     if (name !== "escape") return;
     if (value !== "\\" && value !== "`") {
@@ -128,10 +144,10 @@ class Reader {
   }
 
   #withHeredocs(node: Node, start: number): Node {
-    const hasLine = (text: string) =>
-      this.#lines
-        .slice(this.#at, this.#at + heredocSearchLinesMax)
-        .some((line) => line.trim() === text);
+    const hasLine = (text: string) => {
+      this.#lastLines ??= new Map(this.#lines.map((line, at) => [line.trim(), at]));
+      return (this.#lastLines.get(text) ?? -1) >= this.#at;
+    };
     const heredocs = heredocsOf(node.text, hasLine).map((heredoc) => {
       let text = "";
       let hint = "";
@@ -164,7 +180,7 @@ class Reader {
   }
 }
 
-function nodeOf(text: string, escapeToken: Escape, line: number): Node {
+function nodeOf(text: string, escapeToken: Escape, line: number, isTrigger = false): Node {
   const [, word = "", rest = ""] = /^\s*(\S+)\s*([\s\S]*)$/.exec(text) ?? [];
   const name = word.toLowerCase();
   const { flags, after } = builderFlags(rest);
@@ -208,7 +224,9 @@ function nodeOf(text: string, escapeToken: Escape, line: number): Node {
       return { ...base, args: kind === "" ? [] : [kind, ...commands], isJson: list !== null };
     }
     case "onbuild":
-      return { ...base, args: [], trigger: args === "" ? null : nodeOf(args, escapeToken, line) };
+      // A trigger that is ONBUILD itself is refused later, so its own trigger is not parsed.
+      if (args === "" || isTrigger) return { ...base, args: [] };
+      return { ...base, args: [], trigger: nodeOf(args, escapeToken, line, true) };
     default:
       return { ...base, args: args === "" ? [] : [args] };
   }

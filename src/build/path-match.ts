@@ -1,6 +1,10 @@
 /** File names with `*`, `?` and `[a-z]`, as Go's filepath.Match takes them. */
+import { abbreviate } from "../lib/abbreviate.ts";
+import { failure } from "../lib/errors.ts";
+import { WorkBudget } from "../lib/work-budget.ts";
+import { pathStepsMax } from "./limits.ts";
 import { Refusal } from "./parse-error.ts";
-import { anyOne, literal, matchesWhole, type Part, run } from "./pattern.ts";
+import { anyOne, literal, type Part, run } from "./pattern.ts";
 
 /** Whether `text` has a character that makes it a pattern. */
 export function isPathPattern(text: string): boolean {
@@ -23,20 +27,20 @@ export function namePattern(text: string): readonly Part[] {
       parts.push(literal(next));
     } else if (char === "[") {
       const found = readClass(chars, at + 1, text);
-      parts.push({ kind: "one", fits: found.fits });
+      parts.push({ kind: "one", fits: found.fits, steps: found.steps });
       at = found.end;
     } else parts.push(literal(char));
   }
   return parts;
 }
 
-/** Whether a path fits a pattern, name by name. */
-export function pathMatches(pattern: string, path: string): boolean {
-  const wanted = pattern.split("/");
-  const names = path.split("/");
-  return (
-    wanted.length === names.length &&
-    wanted.every((part, at) => matchesWhole(namePattern(part), names[at] ?? ""))
+/** Creates the budget for matching one path against patterns. */
+export function pathBudget(path: string): WorkBudget {
+  return new WorkBudget(pathStepsMax, () =>
+    failure(
+      "invalid",
+      `matching the path ${abbreviate(path)} takes more than ${pathStepsMax} steps; use fewer or simpler patterns`,
+    ),
   );
 }
 
@@ -62,5 +66,5 @@ function readClass(chars: readonly string[], start: number, text: string) {
   }
   const fits = (char: string) =>
     ranges.some(([low, high]) => low <= char && char <= high) !== negated;
-  return { fits, end: at };
+  return { fits, steps: ranges.length, end: at };
 }

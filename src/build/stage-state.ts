@@ -1,7 +1,8 @@
 /** An image in the making: its configuration and history after each instruction of a stage. */
 import type { InstantMs } from "../lib/clock.ts";
 import type { Image, ImageConfig } from "../model/image.ts";
-import type { Variables } from "./expand.ts";
+import type { Lookup } from "./expand.ts";
+import { checkConfigSize, imageSize } from "./image-size.ts";
 
 /** An image's configuration as its store writes it. */
 export type ImageFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes">;
@@ -14,6 +15,8 @@ export interface StageState {
   readonly parentId: string | null;
   /** Stands for all that its files depend on. */
   readonly key: string;
+  /** The cache key of the last step that changed no file, once the configuration is too large to hash for each step. */
+  readonly configKey?: string;
   /** This stage has a CMD of its own. */
   readonly hasCommand: boolean;
   /** Declared so far; null: without a value. */
@@ -62,7 +65,7 @@ export function scratch(
   };
 }
 
-/** The state with another configuration and one more line of history. */
+/** The state with another configuration and one more line of history. Throws ShoalError("invalid") if that is too large. */
 export function afterStep(
   state: StageState,
   createdBy: string,
@@ -71,6 +74,8 @@ export function afterStep(
 ): StageState {
   const { file } = state;
   const step = { createdAt, createdBy, comment: buildComment, emptyLayer: diffId === null };
+  const history = file.history.concat(step);
+  checkConfigSize(imageSize({ config, history }));
   return {
     ...state,
     imageId: null,
@@ -81,7 +86,7 @@ export function afterStep(
       comment: buildComment,
       config,
       diffIds: diffId === null ? file.diffIds : [...file.diffIds, diffId],
-      history: [...file.history, step],
+      history,
     },
   };
 }
@@ -92,15 +97,43 @@ export function timeless(file: ImageFile): ImageFile {
   return { ...file, createdAt: null, history };
 }
 
-/** The variables that instructions see: ENV wins over ARG. */
-export function variablesOf({ file, args }: StageState): Variables {
-  const variables = new Map<string, string>();
-  for (const [name, value] of args) if (value !== null) variables.set(name, value);
-  for (const entry of file.config.env) {
-    const equals = entry.indexOf("=");
-    if (equals > 0) variables.set(entry.slice(0, equals), entry.slice(equals + 1));
-  }
-  return variables;
+/** Returns the stage's arguments with those of one more ARG. RUN records them in the history, so the image's size limit applies. */
+export function withArguments(
+  args: StageState["args"],
+  added: StageState["args"],
+): StageState["args"] {
+  const all = new Map(args);
+  for (const [name, value] of added) all.set(name, value);
+  let bytes = 0;
+  for (const value of all.values()) bytes += value?.length ?? 0;
+  checkConfigSize(bytes);
+  return all;
+}
+
+/** Lookups of one instruction that scan the environment. Later ones use an index. */
+const scansMax = 8;
+
+/** Returns the variables that one instruction sees. ENV takes precedence over ARG. */
+export function variablesOf({
+  file,
+  args,
+}: Pick<StageState, "args"> & { readonly file: Pick<ImageFile, "config"> }): Lookup {
+  const { env } = file.config;
+  let scans = 0;
+  let index: ReadonlyMap<string, string> | null = null;
+  const entryOf = (name: string) => {
+    if (scans++ < scansMax) {
+      return env.findLast((entry) => entry[name.length] === "=" && entry.startsWith(name));
+    }
+    index ??= new Map(env.map((entry) => [entry.slice(0, Math.max(0, entry.indexOf("="))), entry]));
+    return index.get(name);
+  };
+  return {
+    get: (name) =>
+      name === ""
+        ? undefined
+        : (entryOf(name)?.slice(name.length + 1) ?? args.get(name) ?? undefined),
+  };
 }
 
 /** The arguments that a command finds in its environment, where ENV does not have them. */

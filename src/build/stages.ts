@@ -1,9 +1,11 @@
 /** The stages of a Dockerfile, and those that a target needs. */
+
 import { failure } from "../lib/errors.ts";
 import { type Escape, expandWord, type Variables } from "./expand.ts";
 import { readFlags } from "./instruction-flags.ts";
 import { type Instruction, readInstruction } from "./instructions.ts";
-import { onLine, Refusal } from "./parse-error.ts";
+import { stagesMax } from "./limits.ts";
+import { onLine, parseError, Refusal } from "./parse-error.ts";
 import { type ParsedFile, parseFile } from "./parser.ts";
 import { readRunMount } from "./run-mount.ts";
 
@@ -37,6 +39,9 @@ export function readDockerfile(text: string): Dockerfile {
   const stages: (Stage & { readonly instructions: Instruction[] })[] = [];
   for (const node of file.nodes) {
     if (node.name === "from") {
+      if (stages.length === stagesMax) {
+        throw parseError(node.line, `a Dockerfile can have at most ${stagesMax} stages`);
+      }
       const from = onLine(node.line, () => fromOf(node.args, node.flags));
       const { line, lastLine, text: original } = node;
       const place = { line, lastLine, text: original };
@@ -80,9 +85,12 @@ export function findStage(
   reference: string,
   before: number,
 ): Stage | null {
-  const earlier = stages.slice(0, before);
-  const named = earlier.findLast(({ name }) => name !== "" && name === reference.toLowerCase());
-  return named ?? (/^\d+$/.test(reference) ? (earlier[Number(reference)] ?? null) : null);
+  const wanted = reference.toLowerCase();
+  for (let at = before - 1; at >= 0 && wanted !== ""; at--) {
+    if (stages[at]?.name === wanted) return stages[at] ?? null;
+  }
+  const isNumber = /^\d+$/.test(reference) && Number(reference) < before;
+  return isNumber ? (stages[Number(reference)] ?? null) : null;
 }
 
 /** The stages that `target` needs, itself last; empty: the last one. `variables` are those that FROM sees. */
@@ -100,7 +108,7 @@ export function stagesFor(
     if (needed.has(stage)) return;
     needed.add(stage);
     const base = onLine(stage.line, () => expandWord(stage.base, variables, escapeToken));
-    const references = [base, ...stage.instructions.flatMap(sourcesOf)];
+    const references = new Set([base, ...stage.instructions.flatMap(sourcesOf)]);
     for (const reference of references) {
       const found = findStage(stages, reference, stage.index);
       // A number means an image where an image is asked for.

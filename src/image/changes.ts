@@ -1,9 +1,16 @@
 /** `docker import --change` and `docker commit --change`: Dockerfile instructions that change an image's configuration. */
+
 import { configured } from "../build/configure.ts";
+import { derivedLookup, type Lookup } from "../build/expand.ts";
+import { checkConfigSize, imageSize } from "../build/image-size.ts";
 import { readInstruction } from "../build/instructions.ts";
 import { parseLine } from "../build/parser.ts";
+import { variablesOf } from "../build/stage-state.ts";
 import { failure } from "../lib/errors.ts";
 import type { ImageConfig } from "../model/image.ts";
+
+/** Most entries that the changes of one request copy: each change copies the configuration. */
+const copiedEntriesMax = 400_000;
 
 const known: ReadonlySet<string> = new Set([
   "cmd",
@@ -21,21 +28,28 @@ const known: ReadonlySet<string> = new Set([
 
 /** The configuration after `instructions`, in order. Throws ShoalError("invalid") in docker's words. */
 export function applyChanges(config: ImageConfig, instructions: readonly string[]): ImageConfig {
-  return instructions.reduce(applyChange, config);
+  const shared = new Map<string, string>();
+  let entries = 0;
+  return instructions.reduce((before, text) => {
+    const after = applyChange(before, text, shared);
+    checkConfigSize(imageSize({ config: after, history: [] }));
+    const { env, exposedPorts, volumes, labels } = after;
+    entries += env.length + exposedPorts.length + volumes.length + Object.keys(labels).length;
+    if (entries <= copiedEntriesMax) return after;
+    const limit = `changes times variables, labels, ports and volumes can be at most ${copiedEntriesMax}`;
+    throw failure("invalid", `there are too many changes for this configuration: ${limit}`);
+  }, config);
 }
 
-function applyChange(config: ImageConfig, text: string): ImageConfig {
+/** All changes of a request expand their variables within the budget of `shared`. */
+function applyChange(config: ImageConfig, text: string, shared: Lookup): ImageConfig {
   if (text.trim() === "") throw failure("invalid", "an empty change was given");
   const node = parseLine(text, "\\", 1);
   if (!known.has(node.name)) {
     throw failure("invalid", `${node.name} is not a valid change command`);
   }
-  const variables = new Map(
-    config.env.map((entry) => {
-      const equals = entry.indexOf("=");
-      return [entry.slice(0, equals), entry.slice(equals + 1)];
-    }),
-  );
+  const { get } = variablesOf({ file: { config }, args: new Map() });
+  const variables = derivedLookup(shared, get);
   // Whether a command goes with its entrypoint is for whoever makes the image.
   return configured(config, readInstruction(node), { variables, escape: "\\", hasCommand: true });
 }

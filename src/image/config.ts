@@ -1,6 +1,9 @@
 /** An image's configuration (OCI image-spec config.md, docker's v1 format is the same): read from JSON, and written for an import. */
+
+import { checkConfigSize } from "../build/image-size.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { checkJsonLimits } from "../lib/json-limits.ts";
 import type { Image, ImageConfig, SharedStep } from "../model/image.ts";
 import type { HealthConfig } from "../model/task.ts";
 import { isDigest } from "./content-store.ts";
@@ -97,6 +100,14 @@ export function writeConfig(file: ConfigFile): Uint8Array {
     [stepsField]: file.buildSteps,
   };
   return new TextEncoder().encode(JSON.stringify(json));
+}
+
+/** Serializes the configuration of a new image. Throws ShoalError("invalid") if other nodes would refuse to pull it. */
+export function writeNewConfig(file: ConfigFile): Uint8Array {
+  const bytes = writeConfig(file);
+  checkConfigSize(bytes.byteLength);
+  checkJsonLimits(bytes, "the image configuration");
+  return bytes;
 }
 
 /** The settings of an image that has no configuration. */

@@ -1,4 +1,5 @@
 /** The daemon's entry point: arguments, signals, exit codes. */
+import { containFault } from "../io/faults/fault-scope.ts";
 import { createLog } from "../io/host/pino-log.ts";
 import { messageOf, ShoalError } from "../lib/errors.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
@@ -24,8 +25,12 @@ async function main(): Promise<void> {
     );
     process.exit(70);
   };
-  process.on("uncaughtException", die);
-  process.on("unhandledRejection", die);
+  // A fault of one request to the builder or the registry fails that request. Any other fault stops the daemon.
+  const onFault = (error: unknown): void => {
+    if (!containFault(error)) die(error);
+  };
+  process.on("uncaughtException", onFault);
+  process.on("unhandledRejection", onFault);
   const daemon = await startDaemon(config, log, (error) => {
     log.error({ error: error.message }, "shoald stops: the manager's log cannot be written");
     process.exit(74);

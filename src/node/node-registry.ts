@@ -1,8 +1,10 @@
 /** The registry of a node: its server, when the settings ask for one, and a manager's part in keeping what was pushed to any of them. */
+
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { ImageStore } from "../image/image-store.ts";
 import { findPeers } from "../io/content/peer-images.ts";
+import { outsideFaultScopes } from "../io/faults/fault-scope.ts";
 import type { RegistryClient } from "../io/registry/client.ts";
 import { hubDomain } from "../io/registry/endpoints.ts";
 import { Repository } from "../io/registry/repository.ts";
@@ -116,7 +118,8 @@ function managerAccess(swarm: SwarmNode): ManagerAccess | null {
     await manager.raft.linearize();
     return manager.store.view();
   };
-  return {
+  // A fault in Raft or the store must stop the daemon, also when a request to the registry led to it.
+  return outsideFaultScopes<ManagerAccess>({
     swarmId: state.clusterId,
     nodeId: state.nodeId,
     view,
@@ -128,5 +131,5 @@ function managerAccess(swarm: SwarmNode): ManagerAccess | null {
         },
       );
     },
-  };
+  });
 }

@@ -12,6 +12,7 @@ import {
 } from "node:http2";
 import { Socket } from "node:net";
 import { Duplex } from "node:stream";
+import { abbreviate } from "../../lib/abbreviate.ts";
 import { type ErrorCode, ShoalError } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { type DecodedOf, decode, type EncodableOf, encode, type MessageName } from "./protobuf.ts";
@@ -22,6 +23,10 @@ const messageBytesMax: number = 16 * 1024 * 1024;
 const windowBytes: number = 8 * 1024 * 1024;
 /** Longest headers of a call, in bytes: the patterns of an ignore file travel in them. */
 const headerBytesMax: number = 4 * 1024 * 1024;
+/** Longest error message, in characters. Errors travel in trailers, and a stream with oversized trailers is reset. */
+const errorLengthMax: number = 16 * 1024;
+/** Most bytes of an error's details, such as the Dockerfile that clients quote. Larger details are left out. */
+const detailBytesMax: number = 256 * 1024;
 const prefixBytes = 5;
 
 const codes = {
@@ -87,12 +92,13 @@ export async function firstOf(messages: AsyncIterable<Uint8Array>): Promise<Uint
 export function serveCalls(connection: Duplex, methods: Methods): ServerHttp2Session {
   const session = performServerHandshake(connection, {
     settings: { initialWindowSize: windowBytes, maxHeaderListSize: headerBytesMax },
+    maxSendHeaderBlockLength: headerBytesMax,
   });
   // A client that is done cuts its connection; whoever waits for it sees the end of its call.
   session.on("error", () => {});
   endWithClient(connection);
   session.on("stream", (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
-    void answer(stream, headers, methods);
+    answer(stream, headers, methods).catch((error: Error) => stream.destroy(error));
   });
   return session;
 }
@@ -133,7 +139,11 @@ async function answer(
 }
 
 function statusOf(error: unknown): OutgoingHttpHeaders {
-  const { code, message, details } = rpcErrorOf(error);
+  const { code, message: whole, details: all } = rpcErrorOf(error);
+  // The round trip through UTF-8 replaces lone surrogates, which encodeURIComponent refuses.
+  const message = Buffer.from(abbreviate(whole, errorLengthMax)).toString();
+  const detailBytes = all.reduce((sum, { value }) => sum + value.byteLength, 0);
+  const details = detailBytes > detailBytesMax ? [] : all;
   return {
     "grpc-status": String(code),
     "grpc-message": encodeURIComponent(message),

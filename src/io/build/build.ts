@@ -15,14 +15,15 @@ import { contextPaths } from "../../build/context-paths.ts";
 import { expandWord, type Variables } from "../../build/expand.ts";
 import { requireBuiltInFrontend } from "../../build/frontend.ts";
 import { type Instruction, readInstruction } from "../../build/instructions.ts";
+import { instructionCharactersMax, instructionsMax } from "../../build/limits.ts";
 import { onLine, ParseFailure, parseError } from "../../build/parse-error.ts";
 import { parseFile } from "../../build/parser.ts";
 import {
   afterStep,
   type StageState,
   scratch,
-  timeless,
   variablesOf,
+  withArguments,
   withPath,
 } from "../../build/stage-state.ts";
 import {
@@ -34,16 +35,16 @@ import {
 } from "../../build/stages.ts";
 import { stepNames } from "../../build/step-names.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
-import { emptyRun, writeConfig } from "../../image/config.ts";
+import { emptyRun } from "../../image/config.ts";
 import type { ImageWork } from "../../image/image-store.ts";
 import { type Platform, parsePlatform, platformName } from "../../image/platform.ts";
 import { canonicalName, familiar, parseReference, withDefaultTag } from "../../image/reference.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { signalName } from "../../lib/signals.ts";
+import { TimeSlices } from "../../lib/time-slices.ts";
 import type { Container } from "../../model/container.ts";
 import { buildCacheComment, type Image, type ImageConfig } from "../../model/image.ts";
-import { digestOf } from "../content/content-store.ts";
 import { type BaseImageParts, baseImage } from "./base-image.ts";
 import { builtImage } from "./built-image.ts";
 import type { BuildCache } from "./cache.ts";
@@ -55,6 +56,7 @@ import { copyFiles, makeDirectories } from "./steps/copy-instruction.ts";
 import { type BuilderParts, LayerMaker } from "./steps/layer-maker.ts";
 import { runInstruction } from "./steps/run-instruction.ts";
 import type { CacheMounts } from "./steps/run-mounts.ts";
+import { configStepKey, idOf, shownId } from "./steps/step-ids.ts";
 import { withStoredImage } from "./stored-image.ts";
 
 export interface BuilderOptions extends BuilderParts, BaseImageParts {
@@ -76,6 +78,7 @@ export class Build {
   /** Instructions that ran, triggers of base images among them. */
   readonly #ran: Instruction[] = [];
   readonly #report: BuildReport;
+  readonly #slices: TimeSlices;
   readonly #parts: {
     readonly native: NativeCore;
     readonly place: () => string;
@@ -108,6 +111,7 @@ export class Build {
       throw failure("invalid", why);
     }
     this.#tell = tell;
+    this.#slices = new TimeSlices(request.signal);
     this.#report = new BuildReport(tell, () => options.clock.now());
     let places = 0;
     const place = () => join(work.directory, `files-${places++}`);
@@ -135,6 +139,7 @@ export class Build {
       else if (this.#place.first > 0) await this.#report.place(this.#place);
       throw error;
     }
+    await this.#betweenSteps();
     if (this.#request.client !== null && this.#request.platform !== null) {
       state = forPlatform(state, this.#target);
     }
@@ -165,6 +170,7 @@ export class Build {
     const { args, client, labels, target } = this.#request;
     const file = readDockerfile(source.dockerfile);
     if (client !== null) requireBuiltInFrontend(args.get("BUILDKIT_SYNTAX") ?? file.syntax);
+    await this.#betweenSteps();
     const known = platformArguments(this.#options.platform, target, this.#target);
     const global = variablesOfFrom(file, args, known);
     const needed = stagesFor(file, target, global);
@@ -309,31 +315,32 @@ export class Build {
     const { usesCache, uncachedStages } = this.#request;
     this.#usesCache = usesCache && !uncachedStages.includes(stage.name);
     let state = await this.#named(stage, () => this.#from(stage, file, global));
-    const triggers = state.file.config.onBuild.map((text) => triggerOf(text, stage.line));
+    const triggers = triggersOf(state.file.config.onBuild, stage.line);
     if (triggers.length > 0) {
       const s = triggers.length === 1 ? "" : "s";
       await this.#say(`# Executing ${triggers.length} build trigger${s}\n`);
       const config = { ...state.file.config, onBuild: [] };
       state = { ...state, imageId: null, file: { ...state.file, config } };
     }
-    const shownId = () => (state.key === "scratch" ? "" : idOf(state).slice(7, 19));
     try {
       this.#isTriggered = triggers.length > 0;
       for (const trigger of triggers) {
+        await this.#betweenSteps();
         const before = state;
         const run = () => this.#instruction(before, trigger, file, global, maker);
         state = await this.#report.step(`[ONBUILD] ${trigger.text}`, run);
       }
       this.#isTriggered = false;
-      await this.#say(` ---> ${shownId()}\n`);
-      for (const instruction of stage.instructions) {
-        this.#request.signal.throwIfAborted();
+      await this.#say(` ---> ${state.key === "scratch" ? "" : idOf(state).slice(7, 19)}\n`);
+      for (const [at, instruction] of stage.instructions.entries()) {
         await this.#step(instruction.text);
         this.#at(instruction.line, instruction.lastLine);
         const before = state;
         const run = () => this.#instruction(before, instruction, file, global, maker);
         state = await this.#named(instruction, run);
-        await this.#say(` ---> ${idOf(state).slice(7, 19)}\n`);
+        // Only the classic builder prints IDs.
+        if (this.#request.client !== null) continue;
+        await this.#say(` ---> ${shownId(state, stage.instructions[at + 1])}\n`);
       }
     } catch (error) {
       // For the next build, and for a look at it: `docker run -it ID sh`.
@@ -411,8 +418,9 @@ export class Build {
     const variables = variablesOf(state);
     if (kind === "arg") {
       const found = declared(instruction, this.#request.args, global, variables, file.escape);
-      const after = await this.#configured(state, text, config);
-      return { ...after, args: new Map([...state.args, ...found]) };
+      const args = withArguments(state.args, found);
+      const after = await this.#configured(state, text, config, [...found]);
+      return { ...after, args };
     }
     const { hasCommand } = state;
     const next = configured(config, instruction, { variables, escape: file.escape, hasCommand });
@@ -435,19 +443,26 @@ export class Build {
   }
 
   /** A step that changes no file. It has the time at which it was first done after the same maker. */
-  async #configured(state: StageState, text: string, config: ImageConfig): Promise<StageState> {
+  async #configured(
+    state: StageState,
+    text: string,
+    config: ImageConfig,
+    inputs: readonly unknown[] = [],
+  ): Promise<StageState> {
     const { key } = state;
     const epoch = epochOf(this.#request.args);
     const step = { key, diffId: null, createdAt: epoch ?? this.#options.clock.now() };
     const after = afterStep(state, text, config, step);
-    const id = digestOf(writeConfig(timeless(after.file)));
+    const { key: id, isChained } = configStepKey(state, after, [text, ...inputs]);
+    const chain = isChained && { configKey: id };
     const known = this.#usesCache ? this.#cache.use(id) : null;
     if (known === null) {
       this.#cache.add(id, { diffId: null, bytes: 0, createdAt: step.createdAt, description: text });
-      return after;
+      return { ...after, ...chain };
     }
     await this.#report.cached();
-    return afterStep(state, text, config, { ...step, createdAt: epoch ?? known.createdAt });
+    const createdAt = epoch ?? known.createdAt;
+    return { ...afterStep(state, text, config, { ...step, createdAt }), ...chain };
   }
 
   /** Keeps the layers of a state for later builds: as an image to look into, as the classic builder has it, or as none to be seen. */
@@ -480,7 +495,14 @@ export class Build {
     return await baseImage(this.#options, meant, platform, this.#request, this.#report);
   }
 
+  /** Lets the daemon serve other requests, and stops the build if its client has gone. */
+  async #betweenSteps(): Promise<void> {
+    if (this.#slices.isOver()) await this.#slices.next();
+    this.#request.signal.throwIfAborted();
+  }
+
   async #step(text: string): Promise<void> {
+    await this.#betweenSteps();
     await this.#say(`Step ${++this.#maker}/${this.#stepsMax} : ${text}\n`);
   }
 
@@ -508,9 +530,14 @@ function passing({ parentId }: StageState) {
   return { parentId, isPassing: true } as const;
 }
 
-/** The id that the image has, or would have. */
-function idOf({ imageId, file }: StageState): string {
-  return imageId ?? digestOf(writeConfig(file));
+/** Parses the ONBUILD triggers of a base image, which have the limits of a Dockerfile. */
+function triggersOf(texts: readonly string[], line: number): readonly Instruction[] {
+  const characters = texts.reduce((sum, { length }) => sum + length, 0);
+  if (texts.length > instructionsMax || characters > instructionCharactersMax) {
+    const limit = `${instructionsMax} instructions or ${instructionCharactersMax} characters`;
+    throw parseError(line, `the ONBUILD triggers of the base image exceed ${limit}`);
+  }
+  return texts.map((text) => triggerOf(text, line));
 }
 
 /** An instruction that a base image has for those that are built on it. */

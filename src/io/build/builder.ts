@@ -1,7 +1,11 @@
 /** `docker build`: opens the builder, with the steps that earlier builds left. */
+
 import { join } from "node:path";
-import type { BuildBackend, BuildLine } from "../../api/build-backend.ts";
-import { messageOf } from "../../lib/errors.ts";
+import type { BuildBackend, BuildLine, BuildRequest } from "../../api/build-backend.ts";
+import { Refusal } from "../../build/parse-error.ts";
+import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import { inFaultScope, outsideFaultScopes, reportFault } from "../faults/fault-scope.ts";
 import { Build, type BuilderOptions } from "./build.ts";
 import { BuildCache } from "./cache.ts";
 import { checkDockerfile, describeDockerfile } from "./check.ts";
@@ -33,26 +37,57 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
       await work.release();
     }
   };
+  const parts = { ...options, control: outsideFaultScopes(options.control) };
+  const build: BuildBackend["build"] = async (request, tell) => {
+    const work = await options.images.work();
+    try {
+      return await new Build(parts, request, tell, work, cache, cacheMounts).run();
+    } catch (error) {
+      if (!(error instanceof CommandFailure)) throw error;
+      const { exitCode, message, reason } = error;
+      return { exitCode, message, reason };
+    } finally {
+      await cache.save();
+      await work.release();
+    }
+  };
+  const { log, platform } = options;
   return {
-    async build(request, tell) {
-      const work = await options.images.work();
-      try {
-        return await new Build(options, request, tell, work, cache, cacheMounts).run();
-      } catch (error) {
-        if (!(error instanceof CommandFailure)) throw error;
-        const { exitCode, message, reason } = error;
-        return { exitCode, message, reason };
-      } finally {
-        await cache.save();
-        await work.release();
-      }
-    },
-    check: (request, tell) => reading(tell, (parts) => checkDockerfile(request, parts)),
+    build: (request, tell) => contained(request, log, (own) => build(own, tell)),
+    check: (request, tell) =>
+      contained(request, log, (own) => reading(tell, (source) => checkDockerfile(own, source))),
     describe: (request, tell) =>
-      reading(tell, (parts) => describeDockerfile(request, parts, options.platform)),
+      contained(request, log, (own) =>
+        reading(tell, (source) => describeDockerfile(own, source, platform)),
+      ),
     cache: () => stepsOf(options.images, cache),
     prune: (how) => pruneBuilds(options.images, cache, how),
   };
+}
+
+/** Runs one request to the builder. A fault is logged, stops the request's work and fails only that request. */
+function contained<T>(
+  request: BuildRequest,
+  log: Log,
+  work: (request: BuildRequest) => Promise<T>,
+): Promise<T> {
+  return inFaultScope("builder", log, async (faulted) => {
+    try {
+      return await work({ ...request, signal: AbortSignal.any([request.signal, faulted]) });
+    } catch (error) {
+      if (error instanceof Refusal) throw failure("invalid", error.message, error);
+      throw isProgramFault(error) && !request.signal.aborted
+        ? reportFault("builder", log, error)
+        : error;
+    }
+  });
+}
+
+/** Errors of the system and of the client carry a code; errors of this program do not. */
+function isProgramFault(error: unknown): boolean {
+  if (error instanceof ShoalError) return false;
+  const code = (error as { readonly code?: unknown } | null)?.code;
+  return code === undefined || String(code).startsWith("ERR_");
 }
 
 /** Containers of builds that a crash of the daemon ended. */

@@ -1,5 +1,7 @@
 /** Steps of earlier builds by all that they depended on: DATA_ROOT/images/build-cache.json. */
+
 import type { Digest } from "../../image/content-store.ts";
+import { abbreviate } from "../../lib/abbreviate.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -7,6 +9,8 @@ import { readChecked, writeChecked } from "../files/checked-json.ts";
 
 /** Steps that are remembered; then the one that was used longest ago goes. */
 const stepsMax = 10_000;
+/** Longest description that is kept for a step, in characters. The whole cache is written after each build. */
+const descriptionLengthMax = 1_024;
 
 export interface CacheEntry {
   /** The layer that the step made; null: it changed no file. */
@@ -53,7 +57,8 @@ export class BuildCache {
   }
 
   add(key: string, step: Omit<CacheEntry, "lastUsedAt" | "uses">): void {
-    this.#put(key, { ...step, lastUsedAt: step.createdAt, uses: 0 });
+    const description = abbreviate(step.description, descriptionLengthMax);
+    this.#put(key, { ...step, description, lastUsedAt: step.createdAt, uses: 0 });
     const [oldest] = this.#entries.keys();
     if (this.#entries.size > stepsMax && oldest !== undefined) this.#entries.delete(oldest);
   }

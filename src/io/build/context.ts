@@ -1,18 +1,24 @@
 /** The files of a build: its client sends them, or they are fetched for it. */
-import { lstat, mkdir, readdir, readFile, rm, rmdir } from "node:fs/promises";
+
+import { lstat, mkdir, opendir, readFile, unlink } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { type Ignored, parseIgnore } from "../../build/ignore.ts";
 import { sourceText } from "../../build/source-text.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { compressionOf } from "../../image/compression.ts";
 import { failure } from "../../lib/errors.ts";
+import { TimeSlices } from "../../lib/time-slices.ts";
 import { peeked } from "../content/archive-spool.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
+import { removeIfEmpty } from "../files/remove-tree.ts";
 import { unpackStream } from "../native/archives.ts";
 import { indexedArchive } from "../tar/tar-entries.ts";
 
 /** Largest Dockerfile or `.dockerignore`, in bytes. */
 export const textBytesMax: number = 4 * 1024 * 1024;
+
+/** Most files whose digests are kept in memory. COPY reads the files of a larger context again. */
+const digestsMax = 200_000;
 
 export interface BuildContext {
   readonly directory: string;
@@ -34,8 +40,8 @@ export async function unpackFiles(
   const digests = compressionOf(head) === "none" ? new Map<string, string>() : null;
   let isWhole = digests !== null;
   const tell = (path: string, digest: string | null) => {
-    isWhole &&= digest !== null;
-    if (digest !== null) digests?.set(plainPath(path), digest);
+    isWhole &&= digest !== null && digests !== null && digests.size < digestsMax;
+    if (isWhole && digest !== null) digests?.set(plainPath(path), digest);
   };
   await unpackStream(native, fields, digests === null ? all : indexedArchive(all, tell));
   return { directory, digests: isWhole ? digests : null };
@@ -56,15 +62,23 @@ export async function dockerfileOf(directory: string, dockerfile: string): Promi
 export async function withoutIgnored(
   { directory, digests }: BuildContext,
   dockerfile: string,
+  signal: AbortSignal,
 ): Promise<BuildContext> {
   const ignore =
     (await textAt(directory, `${dockerfile || "Dockerfile"}.dockerignore`)) ??
     (await textAt(directory, ".dockerignore"));
   if (ignore === null) return { directory, digests };
   const isIgnored = parseIgnore(ignore);
-  await removeIgnored(directory, "", isIgnored);
-  const left = digests === null ? null : [...digests].filter(([path]) => !isIgnored(path));
-  return { directory, digests: left === null ? null : new Map(left) };
+  const slices = new TimeSlices(signal);
+  const ignored = new Set<string>();
+  await removeIgnored({ root: directory, isIgnored, slices, ignored }, "");
+  if (digests === null || ignored.size === 0) return { directory, digests };
+  const left = new Map<string, string>();
+  for (const [path, digest] of digests) {
+    if (slices.isOver()) await slices.next();
+    if (!ignored.has(path)) left.set(path, digest);
+  }
+  return { directory, digests: left };
 }
 
 /** `./a/b/` and `../a/b` as `a/b`. */
@@ -82,14 +96,31 @@ async function textAt(directory: string, path: string): Promise<string | null> {
   return sourceText(await readFile(found));
 }
 
-async function removeIgnored(root: string, below: string, isIgnored: Ignored): Promise<void> {
-  for (const entry of await readdir(join(root, below), { withFileTypes: true })) {
+interface Removal {
+  readonly root: string;
+  readonly isIgnored: Ignored;
+  readonly slices: TimeSlices;
+  /** Collects the ignored paths. */
+  readonly ignored: Set<string>;
+}
+
+async function removeIgnored(removal: Removal, below: string): Promise<void> {
+  const { root, isIgnored, slices, ignored } = removal;
+  const directories: string[] = [];
+  for await (const entry of await opendir(join(root, below), { bufferSize: 256 })) {
+    if (slices.isOver()) await slices.next();
     const path = below === "" ? entry.name : `${below}/${entry.name}`;
-    const isDirectory = entry.isDirectory();
+    if (entry.isDirectory()) directories.push(path);
+    else if (isIgnored(path)) {
+      ignored.add(path);
+      await unlink(join(root, path));
+    }
+  }
+  for (const path of directories) {
     // A later rule may bring back something below an ignored directory.
-    if (isDirectory) await removeIgnored(root, path, isIgnored);
+    await removeIgnored(removal, path);
     if (!isIgnored(path)) continue;
-    if (!isDirectory) await rm(join(root, path));
-    else if ((await readdir(join(root, path))).length === 0) await rmdir(join(root, path));
+    ignored.add(path);
+    await removeIfEmpty(join(root, path));
   }
 }

@@ -1,10 +1,12 @@
 /** Git repositories as build contexts and sources of ADD, fetched by the node's `git`. */
+
 import { execFile } from "node:child_process";
-import { lstat, mkdir, rm } from "node:fs/promises";
+import { lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { failure } from "../../lib/errors.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
+import { removeRecursively } from "../files/remove-tree.ts";
 
 const run = promisify(execFile);
 /** Longest output of git that is read, in bytes. */
@@ -63,7 +65,7 @@ export async function fetchRepository(
     const why = code === "ENOENT" ? "git is not installed on this node" : stderr?.trim();
     throw failure("invalid", `fetching ${address}: ${why}`, error);
   }
-  if (!keepsHistory) await rm(join(into, ".git"), { recursive: true });
+  if (!keepsHistory) await removeRecursively(join(into, ".git"));
   const found = await resolveWithin(into, directory);
   if (found !== null && (await lstat(found)).isDirectory()) return found;
   throw failure("invalid", `${address}: the repository has no directory ${directory}`);

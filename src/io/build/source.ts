@@ -46,7 +46,7 @@ export async function openSource(request: BuildRequest, parts: SourceParts): Pro
   if (text !== null) return { dockerfile: text, files: async () => context };
   const own = sent?.text ?? (await dockerfileOf(context.directory, dockerfile));
   // Docker's command has left these files out already, but for the two that the builder itself reads.
-  const left = await withoutIgnored(context, dockerfile);
+  const left = await withoutIgnored(context, dockerfile, request.signal);
   return { dockerfile: own, files: async () => left };
 }
 
@@ -157,7 +157,8 @@ function clientSource(client: BuildClient, sent: SentDockerfile, parts: SourcePa
   return {
     dockerfile: sent.text,
     async files(paths) {
-      const isThere = known?.paths === null || paths?.every((path) => known?.paths?.includes(path));
+      // A build asks for one list of paths, or for everything.
+      const isThere = known?.paths === null || known?.paths === paths;
       if (known !== null && isThere) return known.context;
       ignored ??= await patterns();
       const wanted = { paths: paths ?? [], ignored };

@@ -1,5 +1,6 @@
 /** Container records under DATA_ROOT/containers/ID/config.json, with the container's own files beside. */
-import { lstat, mkdir, open, rename, rm, statfs, writeFile } from "node:fs/promises";
+
+import { lstat, mkdir, open, rename, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerRecords } from "../../engine/container-records.ts";
 import { failure } from "../../lib/errors.ts";
@@ -13,7 +14,7 @@ import {
   writeCheckedQuickly,
 } from "../files/checked-json.ts";
 import { entriesOf, ownEntries } from "../files/own-files.ts";
-import { refuseIfMounted, removeTree } from "../files/remove-tree.ts";
+import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
 import { makeBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
 import { SharedMemory } from "./shared-memory.ts";
@@ -104,14 +105,14 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       await shared.close(containerId);
       // Out of the way first, so that a crash in the middle leaves nothing that looks like a container.
       const gone = join(root, `${containerId}.removing`);
-      await rm(gone, { recursive: true, force: true });
+      await removeRecursively(gone);
       try {
         await rename(directory, gone);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
         throw failure("internal", `removing ${directory}: ${String(error)}`, error);
       }
-      await rm(gone, { recursive: true, force: true });
+      await removeRecursively(gone);
     },
   };
   return {

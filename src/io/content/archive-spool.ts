@@ -1,7 +1,7 @@
 /** An image archive, a tar of any compression that docker takes, spooled entry by entry into a directory: bounded, hashed, every path checked. */
 import { createHash } from "node:crypto";
-import { createReadStream } from "node:fs";
-import { open, readdir, readFile, readlink } from "node:fs/promises";
+import { createReadStream, type Dirent } from "node:fs";
+import { open, opendir, readFile, readlink } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
@@ -113,7 +113,9 @@ async function unpackedContents(
   const root = join(directory, "unpacked");
   await unpack((await spoolFile(join(directory, "archive"), all)).path, root);
   const contents: Contents = { files: new Map(), links: new Map() };
-  for (const entry of await readdir(root, { withFileTypes: true, recursive: true })) {
+  let entries = 0;
+  for await (const entry of entriesBelow(root)) {
+    if (++entries > entriesMax) throw failure("invalid", `more than ${entriesMax} entries`);
     const path = join(entry.parentPath, entry.name);
     const name = relative(root, path);
     if (entry.isFile()) {
@@ -123,6 +125,13 @@ async function unpackedContents(
     }
   }
   return contents;
+}
+
+async function* entriesBelow(directory: string): AsyncGenerator<Dirent> {
+  for await (const entry of await opendir(directory)) {
+    yield entry;
+    if (entry.isDirectory()) yield* entriesBelow(join(directory, entry.name));
+  }
 }
 
 function spooled({ files, links }: Contents): SpooledArchive {

@@ -1,7 +1,13 @@
 /** Removal of directory trees that never descends into a mounted file system. */
-import { rm, rmdir } from "node:fs/promises";
+import { lstat, opendir, rmdir, unlink } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
 import { mountsBelow } from "./mount.ts";
+
+/** Directories of one tree that are removed at the same time. */
+const removersMax = 4;
+/** Files of one directory that are removed at the same time. */
+const batchFilesMax = 16;
+const slash = Buffer.from("/");
 
 /** Throws "conflict" when a file system is mounted at `path` or below it. */
 export async function refuseIfMounted(path: string): Promise<void> {
@@ -16,7 +22,56 @@ export async function refuseIfMounted(path: string): Promise<void> {
 /** Removes a file or a tree, if it exists. Throws "conflict", and removes nothing, when it contains a mount. */
 export async function removeTree(path: string): Promise<void> {
   await refuseIfMounted(path);
-  await rm(path, { recursive: true, force: true });
+  await removeRecursively(path);
+}
+
+/**
+ * Removes a file or a tree, if it exists, without following symbolic links. The caller ensures that it contains no mount.
+ * `fs.rm` starts on all files at once: for a large tree, that holds the event loop and makes Raft's writes wait in the thread pool.
+ */
+export async function removeRecursively(path: string): Promise<void> {
+  const status = await lstat(path).catch(unlessMissing);
+  if (status === undefined) return;
+  if (status.isDirectory()) await removeDirectory(Buffer.from(path), { free: removersMax - 1 });
+  else await unlink(path).catch(unlessMissing);
+}
+
+/** Paths are bytes, because a file name need not be UTF-8. `parallel` counts the directories that may still be started. */
+async function removeDirectory(path: Buffer, parallel: { free: number }): Promise<void> {
+  const directories = await removeFiles(path);
+  const work = async () => {
+    for (let next = directories.pop(); next !== undefined; next = directories.pop()) {
+      await removeDirectory(next, parallel);
+    }
+  };
+  const taken = Math.max(0, Math.min(parallel.free, directories.length - 1));
+  parallel.free -= taken;
+  const others = Array.from({ length: taken }, () => work().finally(() => parallel.free++));
+  for (const result of await Promise.allSettled([work(), ...others])) {
+    if (result.status === "rejected") throw result.reason;
+  }
+  await rmdir(path).catch(unlessMissing);
+}
+
+/** Removes all entries of a directory except its subdirectories, which it returns. */
+async function removeFiles(path: Buffer): Promise<Buffer[]> {
+  const directories: Buffer[] = [];
+  const options = { encoding: "buffer" as BufferEncoding, bufferSize: 256 };
+  let batch: Buffer[] = [];
+  const flush = () => Promise.all(batch.map((file) => unlink(file).catch(unlessMissing)));
+  for await (const entry of (await opendir(path, options).catch(unlessMissing)) ?? []) {
+    const child = Buffer.concat([path, slash, Buffer.from(entry.name)]);
+    (entry.isDirectory() ? directories : batch).push(child);
+    if (batch.length < batchFilesMax) continue;
+    await flush();
+    batch = [];
+  }
+  await flush();
+  return directories;
+}
+
+function unlessMissing(error: NodeJS.ErrnoException): undefined {
+  if (error.code !== "ENOENT") throw error;
 }
 
 /** Removes a directory unless it has entries, is a mount point, or is a link. */

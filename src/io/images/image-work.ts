@@ -1,13 +1,13 @@
 /** Layers and images in the making: they stay while the work goes on, and after it those that an image has. */
 
-import { rm } from "node:fs/promises";
-import { type ConfigFile, layersMax, writeConfig } from "../../image/config.ts";
+import { type ConfigFile, layersMax, writeNewConfig } from "../../image/config.ts";
 import type { Digest } from "../../image/content-store.ts";
 import type { ImageWork, LayerSize } from "../../image/image-store.ts";
 import type { Descriptor } from "../../image/registry.ts";
 import { failure } from "../../lib/errors.ts";
 import { isBuildCache } from "../../model/image.ts";
 import { syncFileSystem } from "../files/mount.ts";
+import { removeRecursively } from "../files/remove-tree.ts";
 import type { ImageCatalog } from "./catalog.ts";
 import type { Hold } from "./holds.ts";
 
@@ -65,7 +65,7 @@ export class CatalogWork implements ImageWork {
       // One that was removed meanwhile is nobody's parent.
       const parent = parentId !== null && catalog.has(parentId) ? parentId : null;
       const from = { blobs, manifests: [], parent };
-      const id = await catalog.keep(writeConfig(config), config, from);
+      const id = await catalog.keep(writeNewConfig(config), config, from);
       const isNew = !before.has(id) || this.#passing.has(id);
       if (!isPassing && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
       if (!isPassing) this.#passing.delete(id);
@@ -85,7 +85,7 @@ export class CatalogWork implements ImageWork {
       this.#hold.release();
       await catalog.dropUnused(this.#hold.digests());
     });
-    await rm(this.directory, { recursive: true, force: true });
+    await removeRecursively(this.directory);
   }
 
   /** The archive that a layer came as, with any image that has it. */

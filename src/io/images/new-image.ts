@@ -1,7 +1,7 @@
 /** Images that are made on this node: a root that is imported, or a layer over an image that is here. */
 
 import { join } from "node:path";
-import { type ConfigFile, layersMax, writeConfig } from "../../image/config.ts";
+import { type ConfigFile, layersMax, writeNewConfig } from "../../image/config.ts";
 import type { Digest } from "../../image/content-store.ts";
 import type { LayerSize } from "../../image/image-store.ts";
 import type { Reference } from "../../image/reference.ts";
@@ -51,7 +51,6 @@ export async function makeImage(context: MakeContext, made: NewImage): Promise<D
   return await catalog.alone(async () => {
     const below = parent === null ? [] : catalog.record(parent.id)?.layers;
     if (below === undefined) throw failure("not-found", `No such image: ${parent?.id}`);
-    if (top !== null) await catalog.layers.adopt(top.unpacked, top.diffId, top);
     const now = clock.now();
     const step = { createdAt: now, createdBy, comment, emptyLayer: top === null };
     const config: ConfigFile = {
@@ -64,9 +63,11 @@ export async function makeImage(context: MakeContext, made: NewImage): Promise<D
       ...(made.container && { container: made.container }),
       history: [...(parent?.history ?? []), step],
     };
+    const bytes = writeNewConfig(config);
+    if (top !== null) await catalog.layers.adopt(top.unpacked, top.diffId, top);
     const blob = top === null ? null : layerBlob(top.file);
     if (top !== null && blob !== null) await catalog.content.adopt(top.file.path, blob.digest);
-    const id = await catalog.keep(writeConfig(config), config, {
+    const id = await catalog.keep(bytes, config, {
       blobs: [...below.map((layer) => layer.blob), ...(top === null ? [] : [blob])],
       manifests: [],
       parent: parent?.id ?? null,

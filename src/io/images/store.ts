@@ -1,7 +1,7 @@
 /** The image store: operations on this node's images over their catalog, each whole or not at all. */
 
 import { randomBytes } from "node:crypto";
-import { mkdir, rm } from "node:fs/promises";
+import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { applyChanges } from "../../image/changes.ts";
 import { emptyRun, platformProblem, requirePlatforms } from "../../image/config.ts";
@@ -39,7 +39,7 @@ import { spoolArchive } from "../content/archive-spool.ts";
 import { diskError, isDiskFull } from "../files/disk-full.ts";
 import { unmountAllBelow } from "../files/mount.ts";
 import { ownEntries } from "../files/own-files.ts";
-import { removeTree } from "../files/remove-tree.ts";
+import { removeRecursively, removeTree } from "../files/remove-tree.ts";
 import { systemRandom } from "../host/system-random.ts";
 import { type Pack, withBlobs } from "../layers/layer-blobs.ts";
 import { readLayeredFile } from "../layers/layered-files.ts";
@@ -172,7 +172,7 @@ class DiskImageStore implements ImageStore {
       this.#release(hold);
       throw error;
     } finally {
-      await rm(directory, { recursive: true, force: true });
+      await removeRecursively(directory);
     }
   }
 
@@ -282,7 +282,7 @@ class DiskImageStore implements ImageStore {
         throw diskError(error, `pushing ${familiar(named)}`);
       } finally {
         this.#release(hold);
-        await rm(directory, { recursive: true, force: true });
+        await removeRecursively(directory);
       }
     }
   }
@@ -308,7 +308,7 @@ class DiskImageStore implements ImageStore {
         }
       }
     } finally {
-      await rm(directory, { recursive: true, force: true });
+      await removeRecursively(directory);
     }
   }
 
@@ -352,7 +352,7 @@ class DiskImageStore implements ImageStore {
       }
     } finally {
       this.#release(hold);
-      await rm(directory, { recursive: true, force: true });
+      await removeRecursively(directory);
     }
   }
 
@@ -497,7 +497,7 @@ class DiskImageStore implements ImageStore {
     } catch (error) {
       throw diskError(error, doing);
     } finally {
-      await rm(directory, { recursive: true, force: true });
+      await removeRecursively(directory);
     }
   }
 

@@ -1,6 +1,6 @@
 /** Unpacked layers, ROOT/HEX for each diffId: each is unpacked once, whoever asks, and can be made again from its blob. */
 
-import { access, mkdir, readdir, rename, rm } from "node:fs/promises";
+import { access, mkdir, readdir, rename } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { type Digest, hexOf } from "../../image/content-store.ts";
@@ -10,7 +10,7 @@ import type { Log } from "../../lib/log.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { syncDirectory } from "../files/atomic-files.ts";
 import { ownEntries } from "../files/own-files.ts";
-import { removeTree } from "../files/remove-tree.ts";
+import { removeRecursively, removeTree } from "../files/remove-tree.ts";
 
 /** Unpacks a layer into `destination`, checking the digest of its tar and, unless it is null, that of the archive (the core's `unpack`). */
 export type Unpack = (
@@ -88,7 +88,7 @@ export class LayerCache {
       await work;
       return true;
     } finally {
-      await rm(scratch, { recursive: true, force: true });
+      await removeRecursively(scratch);
       this.#unpacking.delete(`sha256:${name}`);
     }
   }

@@ -1,4 +1,5 @@
 /** The registry of this node: its listener, who may come in, and the cleaning behind it. */
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createTcpServer, type Socket, type Server as TcpServer } from "node:net";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
@@ -6,11 +7,21 @@ import { after, type Clock } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { ConnectionLimit, listenerCaps } from "../host/connection-limit.ts";
+import { inFaultScope, reportFault } from "../faults/fault-scope.ts";
 import { cleanEveryMs } from "./limits.ts";
 import type { Passwords } from "./passwords.ts";
 import { answerOf, Refusal } from "./refusal.ts";
 import type { HostedRegistry } from "./registry.ts";
 import type { RegistryRoutes } from "./routes.ts";
+
+const disconnectCodes: ReadonlySet<string> = new Set([
+  "ABORT_ERR",
+  "ECONNRESET",
+  "EPIPE",
+  "ERR_STREAM_DESTROYED",
+  "ERR_STREAM_PREMATURE_CLOSE",
+  "ERR_STREAM_UNABLE_TO_PIPE",
+]);
 
 export interface ServerCertificate {
   readonly certificatePem: string;
@@ -38,7 +49,9 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
   await options.passwords?.open();
   // Blobs take as long as they take.
   const server = createServer({ requestTimeout: 0 }, (request, response) => {
-    answer(options, request, response).catch((error: unknown) => refuse(response, error, log));
+    inFaultScope("registry", log, () => answer(options, request, response)).catch(
+      (error: unknown) => refuse(response, error, log),
+    );
   });
   const outer = certificate === null ? server : withTls(server, certificate, log);
   const limit = new ConnectionLimit(listenerCaps.registry, log);
@@ -47,7 +60,7 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
   await listening(outer, host, port, log);
   let forget = () => {};
   const clean = () => {
-    registry.clean().catch((error: unknown) => {
+    inFaultScope("registry", log, () => registry.clean()).catch((error: unknown) => {
       log.warn({ error: messageOf(error) }, "cleaning the registry failed");
     });
     forget = clock.wakeAt(after(clock.now(), cleanEveryMs), clean);
@@ -79,11 +92,13 @@ async function answer(
 }
 
 function refuse(response: ServerResponse, error: unknown, log: Log): void {
-  // The client has gone, most often in the middle of a blob.
-  if (response.destroyed || response.headersSent) return void response.destroy();
-  if (!(error instanceof Refusal || error instanceof ShoalError)) {
-    log.error({ error: messageOf(error) }, "answering a client of the registry failed");
+  // A client that disconnects, most often in the middle of a blob, is not a fault.
+  const code = (error as NodeJS.ErrnoException | null)?.code ?? "";
+  const hasGone = response.destroyed && disconnectCodes.has(code);
+  if (!(hasGone || error instanceof Refusal || error instanceof ShoalError)) {
+    reportFault("registry", log, error);
   }
+  if (response.destroyed || response.headersSent) return void response.destroy();
   const { status, headers, body } = answerOf(error);
   const length = Buffer.byteLength(body);
   response.writeHead(status, {

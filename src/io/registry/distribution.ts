@@ -1,5 +1,6 @@
 /** Resolves a tag or digest: its manifest, and the platforms that it is for. */
 
+import { configBytesMax } from "../../build/image-size.ts";
 import { recordOf, stringOr } from "../../image/json.ts";
 import { parseIndex, parseOciManifest } from "../../image/manifest.ts";
 import type { BlobSource } from "../../image/registry.ts";
@@ -7,9 +8,6 @@ import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Distribution, Platform } from "../../model/registry.ts";
 import { readText } from "./http/read.ts";
 import { isIndexType } from "./media-type.ts";
-
-/** Largest configuration of an image, in bytes. */
-const configBytesMax: number = 8 * 1024 * 1024;
 
 export async function distributionOf(
   source: BlobSource,

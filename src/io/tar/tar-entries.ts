@@ -1,6 +1,8 @@
 /** The entries of a tar while it comes: to be hashed by what they say, or changed. */
+
 import { createHash } from "node:crypto";
 import { failure } from "../../lib/errors.ts";
+import { TimeSlices } from "../../lib/time-slices.ts";
 
 const blockBytes = 512;
 /** Longest records before one entry, in bytes. */
@@ -93,7 +95,10 @@ async function* piecesOf(archive: AsyncIterable<Uint8Array>): AsyncGenerator<Pie
   try {
     let records = new Map<string, string>();
     let before: readonly Buffer[] = [];
+    const slices = new TimeSlices();
     for (;;) {
+      // A connection delivers megabytes in one turn of the event loop, which can be thousands of entries.
+      if (slices.isOver()) await slices.next();
       const block = await bytes.take(blockBytes);
       // Blocks of zeros are the end.
       if (block === null || block[0] === 0) return;
@@ -222,6 +227,11 @@ class Bytes {
 
   /** Exactly so many; null at the end. */
   async take(length: number): Promise<Buffer | null> {
+    if (length > 0 && this.#held.byteLength >= length) {
+      const part = this.#held.subarray(0, length);
+      this.#held = this.#held.subarray(length);
+      return part;
+    }
     const parts: Buffer[] = [];
     for await (const part of this.pass(length, true)) parts.push(part);
     return parts.length === 0 && length > 0 ? null : Buffer.concat(parts);

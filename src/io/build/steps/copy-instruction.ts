@@ -50,7 +50,7 @@ async function copied(
   state: StageState,
   copy: CopyInstruction & Instruction,
 ): Promise<StageState> {
-  const { native, work, escape: escapeToken } = maker.context;
+  const { native, work, run, escape: escapeToken } = maker.context;
   const variables = variablesOf(state);
   const expand = (word: string) => expandWord(word, variables, escapeToken);
   const directories = work.layerDirectories(state.file.diffIds);
@@ -65,13 +65,13 @@ async function copied(
   };
   if (maker.context.client === null) checkClassicCopy(step);
   const { target, owner, keepsParents, exclude } = step;
-  const keys = await sourcesKey(native, step);
+  const keys = await sourcesKey(native, step, run.signal);
   const key = keyOf(state, ["copy", target, owner, mode, keepsParents, exclude, ...keys]);
   const layer = await maker.once(key, copy.text, async () => {
     // BuildKit lets a wildcard match nothing, which makes a copy optional.
     if (step.sources.length === 0) return null;
     const root = await maker.mount(directories);
-    await copyInto(native, root.path, step);
+    await copyInto(native, root.path, step, run.signal);
     await maker.close(root);
     return root.upper;
   });
@@ -98,6 +98,7 @@ async function sourcesOf(
   const tree = await maker.treeOf(copy.from);
   const found: CopySource[] = [];
   for (const source of copy.sources.map(expand)) {
+    run.signal.throwIfAborted();
     if (copy.kind === "add" && isGitAddress(source)) {
       const place = maker.place("repository");
       const root = await fetchRepository(source, place, copy.keepsHistory, run.signal);

@@ -1,14 +1,17 @@
 /** Sources of COPY and ADD: paths, patterns, texts, addresses and archives as files below a root. */
+
 import { lstat, mkdir, open, readdir, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { pathFrom } from "../../../build/configure.ts";
 import { contentOf, type HeredocText } from "../../../build/heredoc.ts";
-import { isPathPattern, namePattern } from "../../../build/path-match.ts";
+import { isPathPattern, namePattern, pathBudget } from "../../../build/path-match.ts";
 import { matchesWhole } from "../../../build/pattern.ts";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { isNative } from "../../../engine/native-core.ts";
 import { compressionOf } from "../../../image/compression.ts";
 import { failure } from "../../../lib/errors.ts";
+import { sortedInSlices } from "../../../lib/sliced-sort.ts";
+import { TimeSlices } from "../../../lib/time-slices.ts";
 import { resolveWithin } from "../../files/link-free-path.ts";
 import { download } from "../remote.ts";
 
@@ -60,15 +63,23 @@ export async function findSources(
 }
 
 async function matching(root: string, pattern: string): Promise<readonly string[]> {
+  const slices = new TimeSlices();
   let paths: readonly string[] = ["/"];
   for (const part of pattern.split("/").slice(1)) {
+    if (paths.length === 0) break;
+    const parts = namePattern(part);
     const next: string[] = [];
     for (const path of paths) {
       const directory = await resolveWithin(root, path);
       const names = directory === null ? [] : await readdir(directory).catch(() => []);
-      const parts = namePattern(part);
-      const fitting = names.filter((name) => matchesWhole(parts, name)).sort();
-      next.push(...fitting.map((name) => join(path, name)));
+      const fitting: string[] = [];
+      for (const name of names) {
+        if (slices.isOver()) await slices.next();
+        if (matchesWhole(parts, [...name], pathBudget(name))) fitting.push(name);
+      }
+      for (const name of await sortedInSlices(fitting, slices)) {
+        next.push(path === "/" ? `/${name}` : `${path}/${name}`);
+      }
     }
     paths = next;
   }

@@ -8,6 +8,8 @@ import type { ModeChange } from "../../../build/file-mode.ts";
 import { ignoring } from "../../../build/ignore.ts";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { failure } from "../../../lib/errors.ts";
+import { sortedInSlices } from "../../../lib/sliced-sort.ts";
+import { TimeSlices } from "../../../lib/time-slices.ts";
 import { resolveWithin } from "../../files/link-free-path.ts";
 import { packed, unpackStream } from "../../native/archives.ts";
 import { archiveKey, changedArchive } from "../../tar/tar-entries.ts";
@@ -35,13 +37,19 @@ export function targetFrom(directory: string, target: string): string {
 }
 
 /** A digest of everything that the sources bring, their times aside. */
-export async function sourcesKey(native: NativeCore, step: CopyStep): Promise<readonly string[]> {
+export async function sourcesKey(
+  native: NativeCore,
+  step: CopyStep,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
   const isIgnored = ignoring(step.exclude);
   const keys: string[] = [];
+  const slices = new TimeSlices(signal);
   for (const source of step.sources) {
+    if (slices.isOver()) await slices.next();
     const isWanted = (path: string) => !isIgnored(path);
     const key =
-      knownKey(source, isWanted) ??
+      (await knownKey(source, isWanted, slices)) ??
       (await archiveKey(await archiveOf(native, source), source.keepsOwner, isWanted));
     keys.push(`${source.isDirectory ? "" : source.name} ${key}`);
   }
@@ -49,27 +57,43 @@ export async function sourcesKey(native: NativeCore, step: CopyStep): Promise<re
 }
 
 /** The key of files whose digests are known, without reading them again. */
-function knownKey(
+async function knownKey(
   { digests, path, isDirectory }: CopySource,
   isWanted: (path: string) => boolean,
-): string | null {
+  slices: TimeSlices,
+): Promise<string | null> {
   if (digests === null) return null;
   const own = path.slice(1);
   if (!isDirectory) return digests.get(own) ?? null;
   const start = own === "" ? "" : `${own}/`;
-  const below = [...digests]
-    .filter(([name]) => name.startsWith(start) && isWanted(name.slice(start.length)))
-    .map(([name, digest]) => `${name.slice(start.length)} ${digest}\n`);
-  return createHash("sha256").update(below.sort().join("")).digest("hex");
+  const lines: string[] = [];
+  for (const [name, digest] of digests) {
+    if (!name.startsWith(start)) continue;
+    if (slices.isOver()) await slices.next();
+    const below = name.slice(start.length);
+    if (isWanted(below)) lines.push(`${below} ${digest}\n`);
+  }
+  const hash = createHash("sha256");
+  for (const line of await sortedInSlices(lines, slices)) {
+    if (slices.isOver()) await slices.next();
+    hash.update(line);
+  }
+  return hash.digest("hex");
 }
 
 /** Copies the sources into a mounted root. */
-export async function copyInto(native: NativeCore, root: string, step: CopyStep): Promise<void> {
+export async function copyInto(
+  native: NativeCore,
+  root: string,
+  step: CopyStep,
+  signal: AbortSignal,
+): Promise<void> {
   const { sources, target, keepsParents } = step;
   const isDirectory = target.endsWith("/") || keepsParents;
   const owner = step.owner ?? { uid: 0, gid: 0 };
   const isIgnored = ignoring(step.exclude);
   for (const source of sources) {
+    signal.throwIfAborted();
     const below = keepsParents ? join(target, source.parent) : target;
     const place = source.isDirectory
       ? { directory: keepsParents ? join(below, source.name) : below, name: "" }
@@ -77,6 +101,7 @@ export async function copyInto(native: NativeCore, root: string, step: CopyStep)
     const directory = await makeDirectory(root, place.directory, owner);
     const archive = await archiveOf(native, { ...source, name: place.name });
     const changed = changedArchive(archive, ({ path, kind, mode, uid, gid }) => {
+      signal.throwIfAborted();
       if (isIgnored(path)) return null;
       if (source.isUnpacked) return { uid, gid, mode };
       const its = step.owner ?? (source.keepsOwner ? { uid, gid } : owner);

@@ -127,5 +127,5 @@ async function mountKey(maker: LayerMaker, mount: RunMount): Promise<unknown> {
     keepsParents: false,
     exclude: [],
   };
-  return await sourcesKey(maker.context.native, step);
+  return await sourcesKey(maker.context.native, step, maker.context.run.signal);
 }

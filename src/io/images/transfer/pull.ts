@@ -1,4 +1,5 @@
 /** An image from a registry or another node: from its name to its manifest, then configuration and layers side by side, told in docker's words. */
+import { configBytesMax } from "../../../build/image-size.ts";
 import { type ConfigFile, parseConfig } from "../../../image/config.ts";
 import { type Digest, hexOf } from "../../../image/content-store.ts";
 import {
@@ -21,8 +22,6 @@ import { ProgressLines } from "./progress-lines.ts";
 
 /** Largest manifest or index that a registry may send, in bytes. */
 const manifestBytesMax: number = 4 * 1024 * 1024;
-/** Largest configuration, in bytes. */
-const configBytesMax: number = 8 * 1024 * 1024;
 
 export interface PullParts {
   readonly catalog: ImageCatalog;

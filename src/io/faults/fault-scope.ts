@@ -1,0 +1,80 @@
+/**
+ * Confines the faults of one request to that request. An exception in a callback, an `error` event without a listener and
+ * an unhandled rejection all reach the process, which normally stops. If they come from work in a scope, only that work fails.
+ */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+
+/** How long faults are still attributed to a scope after its work has ended, in milliseconds. */
+const lingerMs = 2_000;
+
+interface Scope {
+  isOpen: boolean;
+  fail(error: unknown): void;
+}
+
+const scopes = new AsyncLocalStorage<Scope | null>();
+let openScopes = 0;
+
+/**
+ * Runs `work` in a scope. After a stray fault, its signal is aborted and the result rejects with ShoalError("internal").
+ * `component` names the part of the daemon in the log and in the error.
+ */
+export function inFaultScope<T>(
+  component: string,
+  log: Log,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const faulted = new AbortController();
+    const scope: Scope = {
+      isOpen: true,
+      fail(error) {
+        const reported = reportFault(component, log, error);
+        reject(reported);
+        faulted.abort(reported);
+      },
+    };
+    const close = () => {
+      scope.isOpen = false;
+      // Tracking slows down every promise of the process, so it is on only while a scope is open.
+      if (--openScopes === 0) scopes.disable();
+    };
+    openScopes += 1;
+    const result = scopes.run(scope, async () => await work(faulted.signal));
+    result.then(resolve, reject);
+    const aborted = new Promise((end) => faulted.signal.addEventListener("abort", end));
+    const linger = () => void setTimeout(close, lingerMs).unref();
+    Promise.race([result, aborted]).then(linger, linger);
+  });
+}
+
+/** Logs an unexpected error with its stack, and returns the error for the client. */
+export function reportFault(component: string, log: Log, error: unknown): ShoalError {
+  log.error({ error }, `a request to the ${component} failed unexpectedly`);
+  if (error instanceof ShoalError) return error;
+  return failure("internal", `the ${component} failed unexpectedly: ${messageOf(error)}`, error);
+}
+
+/** For the process's handlers of uncaught errors. Returns false if the error belongs to no scope and must stop the daemon. */
+export function containFault(error: unknown): boolean {
+  const scope = scopes.getStore();
+  if (!scope?.isOpen) return false;
+  scope.fail(error);
+  return true;
+}
+
+/** Returns `shared` with methods that run outside any scope. Faults in state that all requests share must stop the daemon. */
+export function outsideFaultScopes<T extends object>(shared: T): T {
+  return new Proxy(shared, {
+    get(target, name) {
+      const member: unknown = Reflect.get(target, name);
+      if (typeof member !== "function") return member;
+      return (...args: unknown[]) => {
+        const call = () => Reflect.apply(member, target, args);
+        return scopes.getStore() ? scopes.run(null, call) : call();
+      };
+    },
+  });
+}
