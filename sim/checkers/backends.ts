@@ -32,10 +32,8 @@ export class BackendChecker {
       }
       if (change.table !== "tasks") continue;
       const id = (before ?? after)?.id ?? "";
-      if (after === null) this.#stoppingSince.delete(id);
-      else if (isTerminal(change.after?.desired ?? "new") && !this.#stoppingSince.has(id)) {
-        this.#stoppingSince.set(id, now);
-      }
+      if (!isTerminal(change.after?.desired ?? "new")) this.#stoppingSince.delete(id);
+      else if (!this.#stoppingSince.has(id)) this.#stoppingSince.set(id, now);
     }
   }
 

@@ -1,6 +1,6 @@
 /** Checks the rows as each entry changes them: nothing goes back, nothing is given out twice. */
 import type { Network } from "../../src/model/network.ts";
-import type { Task } from "../../src/model/task.ts";
+import { isSuspended, type Task } from "../../src/model/task.ts";
 import { isBefore, isTerminal } from "../../src/model/task-state.ts";
 import type { Committed } from "../../src/store/types.ts";
 import type { World } from "../world.ts";
@@ -60,7 +60,7 @@ export class RowChecker {
     }
     this.tasks.set(id, now);
     if (before !== null) {
-      if (isBefore(now.desired, before.desired)) {
+      if (isBefore(now.desired, before.desired) && !isSuspended(before)) {
         bad(`is desired ${now.desired} after ${before.desired}`);
       }
       if (isBefore(now.status.state, before.status.state)) {

@@ -18,6 +18,7 @@ import { useJoinToken } from "./control/join-tokens.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";
 import { joinNode, theCluster } from "./control/swarm.ts";
 import { managersOf } from "./dispatcher/node-rows.ts";
+import type { ProbeHost } from "./dispatcher/stopped-daemons.ts";
 import { requireManagerCandidate } from "./feature-levels.ts";
 import type { RaftNode } from "./raft-node.ts";
 
@@ -29,6 +30,8 @@ export interface ManagerParts {
   readonly random: Random;
   readonly log: Log;
   readonly authority: CertificateAuthority;
+  /** Checks the host of a stopped daemon. */
+  readonly probeHost?: ProbeHost;
   /** The daemon's `--slowdown`. Absent: 1. */
   readonly slowdown?: number | undefined;
 }

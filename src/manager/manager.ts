@@ -31,6 +31,7 @@ import { rebalanceController } from "./placement/rebalance.ts";
 import { nextMembershipStep } from "./raft-membership.ts";
 import type { RaftNode } from "./raft-node.ts";
 import { createRolesController } from "./roles.ts";
+import { createSilenceController } from "./silence-controller.ts";
 
 export interface Manager {
   readonly store: Store;
@@ -81,6 +82,7 @@ class ClusterManager implements Manager {
     this.authority = options.authority;
     this.#options = options;
     this.#controllers = [
+      createSilenceController(options.clock),
       ...orchestratorControllers,
       allocatorController,
       nodeAddressController,
@@ -165,7 +167,8 @@ class ClusterManager implements Manager {
       const proposer: Proposer = { propose: (groups) => raft.propose(groups, term) };
       const parts = { store, proposer, clock, random, log };
       const loop = createControllerLoop({ ...parts, controllers: this.#controllers });
-      const dispatcher = createDispatcher({ ...parts, slowdown: this.#options.slowdown });
+      const { slowdown, probeHost } = this.#options;
+      const dispatcher = createDispatcher({ ...parts, slowdown, probeHost });
       this.#leadership = { loop, dispatcher };
       loop.start();
       dispatcher.start();

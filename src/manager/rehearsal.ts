@@ -15,9 +15,10 @@ import { leaderGraceMs } from "./dispatcher/limits.ts";
 import { silenceMs, slowdownOf } from "./dispatcher/session.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
+import { createSilenceController } from "./silence-controller.ts";
 
-/** Longest time that is tried. Whatever waits then, waits for something that no time brings. */
-const triedMsMax = 5 * 60_000;
+/** The longest simulated time. It exceeds the default wait for a node that has a task's data. */
+const triedMsMax = 10 * 60_000;
 /** Start of a task whose service has none that ran yet. */
 const startMsUsual = 1_000;
 const stopMsUsual = 100;
@@ -49,7 +50,12 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   const nodes = new StandInNodes(store, clock, write, lost);
   const loop = createControllerLoop({
     ...{ store, clock, random, log: silentLog },
-    controllers: [...orchestratorControllers, allocatorController, placementController],
+    controllers: [
+      createSilenceController(clock),
+      ...orchestratorControllers,
+      allocatorController,
+      placementController,
+    ],
     proposer: { propose: async (groups) => write(groups) },
     onBug: (error) => {
       throw error;
@@ -64,7 +70,8 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   clock.wakeAt(after(options.now, noticedMs), () => {
     const view = store.view();
     const rowsOf = [...lost].flatMap((id) => view.table("nodes").get(id) ?? []);
-    write(rowsOf.map((node) => [updateRow("nodes", node, { state: "down" })]));
+    const silence = { elapsedMs: 0, isMassOutage: false };
+    write(rowsOf.map((node) => [updateRow("nodes", node, { state: "down", silence })]));
   });
   const end = after(options.now, triedMsMax);
   const isDone = () =>

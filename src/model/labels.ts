@@ -37,16 +37,18 @@ export interface LabelDefinition<T = unknown> extends LabelRow<T> {
   readonly spellings: readonly string[];
 }
 
-const { secrets } = featureLevels;
+const { secrets, stagedFailover } = featureLevels;
 
 /** The value of each label. The compiler checks the table against this type. */
 interface LabelValues {
   affinity: readonly string[] | null;
   antiAffinity: readonly string[] | null;
   build: string | null;
+  dataWait: number | null;
   dependsOn: string | null;
   devices: string | null;
   drain: "start-first" | "stop-first" | null;
+  nodeGrace: number | null;
   placement: "spread" | "binpack";
   priority: number;
   publish: "nat" | "keep" | "local";
@@ -83,6 +85,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     level: secrets,
     isInternal: true,
   }),
+  dataWait: label({
+    key: "shoal.data-wait",
+    targets: ["service", "swarm"],
+    parser: parse.durationMs,
+    fallback: null,
+    level: stagedFailover,
+  }),
   dependsOn: label({
     key: "shoal.depends_on",
     targets: ["service"],
@@ -103,6 +112,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.oneOf("start-first", "stop-first"),
     fallback: null,
     level: secrets,
+  }),
+  nodeGrace: label({
+    key: "shoal.node-grace",
+    targets: ["service", "swarm"],
+    parser: parse.durationMs,
+    fallback: null,
+    level: stagedFailover,
   }),
   placement: label({
     key: "shoal.placement",

@@ -55,10 +55,22 @@ export interface ManagerRecord {
   /** `host:port` of its cluster listener. */
   readonly address: string;
 }
+/** What the leader has recorded about a node that is down. */
+export interface NodeSilence {
+  /** The node has been down for at least this long. See manager/silence-controller.ts. */
+  readonly elapsedMs: number;
+  /** More than a third of the nodes fell silent together, and this is one of them. */
+  readonly isMassOutage: boolean;
+  /** The node announced that it leaves the swarm, so no task waits for it. */
+  readonly hasLeft?: true;
+}
 export interface Node extends Stored {
   readonly spec: NodeSpec;
   readonly description: NodeDescription | null;
+  /** A `disconnected` node has stopped its daemon. Its tasks stay in service, and it gets no new ones. */
   readonly state: "unknown" | "ready" | "down" | "disconnected";
+  /** Set while the node is down. */
+  readonly silence?: NodeSilence | null;
   readonly stateMessage: string;
   /** Address the managers see it under: IPv4. */
   readonly address: string;

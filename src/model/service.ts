@@ -3,7 +3,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import { scheduleLabel } from "./schedule.ts";
 import type { Labels, Stored } from "./stored.ts";
-import type { TaskSpec } from "./task.ts";
+import type { DataLocation, TaskSpec } from "./task.ts";
 
 export type ServiceMode =
   | { readonly kind: "replicated"; readonly replicas: number }
@@ -122,6 +122,8 @@ export interface Service extends Stored {
   readonly renewedAt?: InstantMs | null;
   /** By slot, the node that it stays on (label shoal.sticky). Absent: none. */
   readonly homes?: Readonly<Record<string, string>>;
+  /** By slot, where its data was when the slot was last scaled away. */
+  readonly dataLocations?: Readonly<Record<string, DataLocation>>;
   /** A user asked for its tasks to be moved to where there is room, and some are still to move. Absent: false. */
   readonly isRebalancing?: boolean;
 }

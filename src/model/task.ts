@@ -3,7 +3,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
-import type { TaskState } from "./task-state.ts";
+import { isTerminal, type TaskState } from "./task-state.ts";
 
 export interface Mount {
   readonly kind: "bind" | "volume" | "tmpfs";
@@ -204,6 +204,21 @@ export interface AttachedContainer {
   readonly name: string;
   readonly hostname: string;
 }
+/** The node that has the local volumes of a slot. */
+export interface DataLocation {
+  readonly nodeId: string;
+  /** The hostname is copied, because the node may be removed. */
+  readonly nodeName: string;
+  /** The volume names as the spec has them, with templates not expanded. */
+  readonly volumes: readonly string[];
+}
+/** The state of a task that counts as stopped, but whose silent node is not told to stop it. */
+export interface Suspension {
+  /** The desired state that the task gets back if it continues. */
+  readonly desired: TaskState;
+  /** A replacement ran after the node's grace period had ended, so it wins when the node returns. */
+  readonly isOverdue: boolean;
+}
 export interface Task extends Stored {
   readonly serviceId: string;
   readonly serviceName: string;
@@ -227,6 +242,12 @@ export interface Task extends Stored {
   readonly madeRoomFor?: { readonly name: string; readonly priority: number };
   /** Recent failures of earlier tasks of its slot and spec, whose rows may be gone; absent: none. */
   readonly pastFailures?: readonly PastFailure[];
+  /** Where the slot's data was when this task was created. Absent if the slot had none. */
+  readonly data?: DataLocation;
+  /** Read it with `isSuspended`: it can remain on a task that has ended. */
+  readonly suspension?: Suspension | null;
+  /** Set if the task stopped because of a silent node. Such a task uses no restart attempt. */
+  readonly stopReason?: "node-silent" | "original-returned" | null;
   readonly status: TaskStatus;
   /** When a manager stored that it runs, by its own clock; null or absent before. Update monitoring counts from it. */
   readonly runningAt?: InstantMs | null;
@@ -237,6 +258,11 @@ export interface Task extends Stored {
   readonly genericResources: readonly GenericResource[];
   /** Of a task without service: it runs nothing, but holds the place of this container on a network (swarmkit's NetworkAttachmentSpec). Absent: a service's task. */
   readonly attached?: AttachedContainer;
+}
+
+/** Returns true if the task continues when its silent node returns in time. */
+export function isSuspended({ suspension, desired, status }: Task): boolean {
+  return suspension != null && desired === "shutdown" && !isTerminal(status.state);
 }
 
 /** The place of a task in its service: its slot, or the node of a global one. */

@@ -13,6 +13,8 @@ export interface AgentHandle {
   problem(): string | null;
   /** Tells the managers what this node is now. */
   describe(): void;
+  /** Tells the leader that this daemon stops, so that its tasks stay in service. */
+  announceStop(): Promise<void>;
   /** The process ends; containers go on. */
   stop(): Promise<void>;
   /** The node leaves the swarm: its tasks are ended and removed first. */

@@ -76,6 +76,7 @@ export function createWorkerOpener(parts: {
         connected,
         problem: () => opened.problem,
         describe: () => opened.describe(),
+        announceStop: () => opened.announceStop(),
         async start() {
           agent = opened;
           await opened.start();

@@ -185,6 +185,11 @@ export class SwarmMembership {
     this.#agent = null;
   }
 
+  /** Tells the leader that this daemon stops, so that its tasks stay in service. */
+  async announceStop(): Promise<void> {
+    await this.#agent?.announceStop();
+  }
+
   /** The answer of the first manager that can be asked: this node itself, then the one that was reached last. */
   async askManagers<T>(ask: (address: string, identity: TlsIdentity) => Promise<T>): Promise<T> {
     const { clusterAddress, managers } = this.#state;

@@ -66,6 +66,7 @@ function open(dataRoot: string): SwarmNode {
         connected: Promise.resolve(),
         problem: () => unreachable,
         describe: () => {},
+        announceStop: async () => {},
         stop: async () => {},
         leave: async () => {},
       };

@@ -17,6 +17,7 @@ import { readUnlockKey } from "../manager/ca/unlock-key.ts";
 import { theCluster } from "../manager/control/swarm.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
+import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { addressesAlone } from "./addresses-alone.ts";
 import type { BackupContent } from "./backup-content.ts";
 import { clusterHandlers } from "./cluster-handlers.ts";
@@ -266,6 +267,7 @@ class NodeInSwarm implements SwarmNode {
     return this.#changes.run(async () => {
       const membership = this.#membership;
       this.#membership = null;
+      await membership?.announceStop();
       await membership?.close();
     });
   }
@@ -297,7 +299,11 @@ class NodeInSwarm implements SwarmNode {
       get warnings() {
         const rows = manager?.store.view();
         if (rows === undefined) return [];
-        return [...rotationNotes(rows, clock.now()), ...swarmLabelWarnings(rows)];
+        return [
+          ...massOutageWarnings(rows),
+          ...rotationNotes(rows, clock.now()),
+          ...swarmLabelWarnings(rows),
+        ];
       },
     };
   }

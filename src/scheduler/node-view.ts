@@ -5,7 +5,7 @@ import type { Node } from "../model/node.ts";
 import { companyOf } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
 import { type GenericResource, noResources, type Resources } from "../model/resources.ts";
-import type { Task } from "../model/task.ts";
+import { isSuspended, type Task } from "../model/task.ts";
 import { isBefore, rankOf } from "../model/task-state.ts";
 
 /** A failure on a node is held against it for so long (swarmkit scheduler/scheduler.go monitorFailures). */
@@ -75,7 +75,8 @@ export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): N
       memoryBytes -= task.spec.reservations?.memoryBytes ?? 0;
       taken.push(...task.genericResources);
       for (const port of hostPortsOf(task)) hostPorts.add(port);
-      if (isMeantToRun(task)) {
+      // The suspended tasks of a node that has returned are about to continue.
+      if (isMeantToRun(task) || (node.state !== "down" && isSuspended(task))) {
         activeTasks++;
         count(tasksOf, task.serviceId);
         services.add(task.serviceName.toLowerCase());

@@ -25,6 +25,7 @@ export interface ScheduleResult {
 
 /**
  * Places the tasks. Those that name a node already (global services) are held against that node, before all others.
+ * Then tasks return to the node that has their data, if it admits them.
  * The rest is planned group by group (service and spec version), in the order in which each group's first task comes;
  * what one group takes, the next one finds taken.
  */
@@ -33,14 +34,14 @@ export function schedule(tasks: readonly Task[], nodes: readonly NodeView[]): Sc
   for (const task of tasks) {
     if (task.nodeId !== null) plan.confirm(task, task.nodeId);
   }
-  for (const group of companyLast([...groupsOf(tasks)])) plan.spread(group);
+  const rest = tasks.filter((task) => task.nodeId === null && !plan.placeWithData(task));
+  for (const group of companyLast([...groupsOf(rest)])) plan.spread(group);
   return plan;
 }
 
 function groupsOf(tasks: readonly Task[]): Iterable<readonly Task[]> {
   const groups = new Map<string, Task[]>();
   for (const task of tasks) {
-    if (task.nodeId !== null) continue;
     const key = groupKey(task);
     const group = groups.get(key);
     if (group === undefined) groups.set(key, [task]);
@@ -113,6 +114,17 @@ class Plan implements ScheduleResult {
     } else {
       this.unplaced.push({ taskId: task.id, reason: explainRefusals(requirements, [candidate]) });
     }
+  }
+
+  /** Places a task on the node that has its data. Returns false if there is none, or if a filter refuses it. */
+  placeWithData(task: Task): boolean {
+    const view = task.data === undefined ? undefined : this.#nodes.get(task.data.nodeId);
+    if (view === undefined) return false;
+    const requirements = requirementsOf(task);
+    const candidate = this.#candidateOf(view, requirements);
+    if (refusingFilter(requirements, candidate) !== null) return false;
+    this.#assign(task, withTask(candidate, requirements), requirements);
+    return true;
   }
 
   /** Tasks of one group. */

@@ -1,24 +1,10 @@
 /** Values as Go's and docker's programs write them: durations, sizes, times, key=value. */
 
 import { failure } from "../lib/errors.ts";
+import { formatGoDuration } from "../lib/format-duration.ts";
 import { goDurationNs } from "../lib/go-duration.ts";
 
-export { goDurationNs };
-
-/** Go's writing of a duration, e.g. `1m30s`, `5s`, `0s`. */
-export function formatGoDuration(ns: number): string {
-  if (ns === 0) return "0s";
-  if (ns < 0) return `-${formatGoDuration(-ns)}`;
-  if (ns < 1e3) return `${ns}ns`;
-  if (ns < 1e6) return `${ns / 1e3}µs`;
-  if (ns < 1e9) return `${ns / 1e6}ms`;
-  const seconds = ns / 1e9;
-  const hours = Math.floor(seconds / 3600);
-  const minutes = Math.floor((seconds % 3600) / 60);
-  const rest = Number((seconds % 60).toFixed(9));
-  if (hours > 0) return `${hours}h${minutes}m${rest}s`;
-  return minutes > 0 ? `${minutes}m${rest}s` : `${rest}s`;
-}
+export { formatGoDuration, goDurationNs };
 
 /** Bytes of a size such as `64m` or `1.5GiB` (powers of 1024, as docker's units.RAMInBytes); null when it is none. */
 export function ramBytes(text: string): number | null {

@@ -27,6 +27,8 @@ export type ToManager =
   | { readonly kind: "heartbeat"; readonly sequence: number; readonly load?: NodeLoad }
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
+  /** The daemon stops and its containers keep running, or the node leaves the swarm. Earlier releases ignore it. */
+  | { readonly kind: "stopping"; readonly leavesSwarm: boolean }
   /** Asks for the image that the managers have by a name; only after a welcome with `findsImages`. */
   | {
       readonly kind: "find-image";
@@ -55,6 +57,8 @@ export type ToAgent =
   | { readonly kind: "pace"; readonly slowdown: number }
   /** Once a session: the cluster has on record that this node is here, ready, and what it says of itself. */
   | { readonly kind: "registered" }
+  /** The node's `stopping` message is committed. */
+  | { readonly kind: "stopping-stored" }
   /** Where managers are now (`host:port`), and what this node is meant to be. Sent on welcome and on change. */
   | {
       readonly kind: "membership";

@@ -348,6 +348,7 @@ describe("agent", () => {
     last().say(all(1, [anAssigned("a"), anAssigned("b")]));
     await clock.pass(10);
     await agent.leave();
+    expect(last().heard.at(-1)).toEqual({ kind: "stopping", leavesSwarm: true });
     expect(executor.containers.size).toBe(0);
     expect(db.tasks.size).toBe(0);
   });

@@ -8,8 +8,13 @@ import { defaultDataPathPort } from "../model/defaults.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
-import { isBefore } from "../model/task-state.ts";
-import { type AssignedTask, sessionVersion, type ToAgent } from "../wire/session.ts";
+import { isBefore, isTerminal } from "../model/task-state.ts";
+import {
+  type AssignedTask,
+  sessionVersion,
+  type ToAgent,
+  type ToManager,
+} from "../wire/session.ts";
 import {
   type AssignmentState,
   type AssignmentUpdate,
@@ -22,12 +27,17 @@ import type { Executor } from "./executor.ts";
 import { describeMs, leaveNetworksMs, removedTasksMax, startsAtOnceMax } from "./limits.ts";
 import type { HeldPlace, Networks } from "./networks.ts";
 import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
+import { Signal } from "./signal.ts";
 import { StatusReports } from "./status-reports.ts";
 import { contentOf } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
 import { volumeOfPredecessor } from "./volume-handover.ts";
 import type { WorkerDb } from "./worker-db.ts";
 
+/** How long a stopping daemon waits for the leader to store its notice. It covers an election. */
+const stopNoticeMs = 3_000;
+/** How long a starting agent waits for the exit statuses of containers that ended while no daemon ran. */
+const endsReportedMs = 5_000;
 /** Revision of the assignment of nothing when a node leaves; managers count from 1. */
 const leftRevision = 0;
 
@@ -65,6 +75,8 @@ export interface AgentOptions {
 export interface Agent {
   /** Takes up what ran before, then looks for a manager. Rejects when the database is damaged. */
   start(): Promise<void>;
+  /** Tells the leader that this daemon stops. Resolves when that is stored, or after a short time. */
+  announceStop(): Promise<void>;
   /** This process ends: containers go on. */
   stop(): Promise<void>;
   /** This node leaves the swarm: every task is shut down and removed. Resolves when nothing is left. */
@@ -116,6 +128,11 @@ class WorkerAgent implements Agent {
   #orphansKnown = false;
   #stopped = false;
   #leaving: (() => void) | null = null;
+  /** Tasks whose last status is running, but whose container ended while no daemon ran. */
+  readonly #ended = new Set<string>();
+  readonly #endsReported = new Signal();
+  #stopNotice: ToManager | null = null;
+  readonly #stopStored = new Signal();
   #cancelDescribe: () => void = () => {};
   #forgetAvailable: () => void = () => {};
 
@@ -130,6 +147,9 @@ class WorkerAgent implements Agent {
     this.#session = new Session({
       slowdown: options.slowdown,
       connect: async (address, slowdown) => {
+        // If the hello called a dead container running, the leader would stop its replacement.
+        if (this.#ended.size > 0) await this.#endsReported.wait(options.clock, endsReportedMs);
+        this.#ended.clear();
         // Describe the node anew for each session: the last one may have ended because its address changed.
         await this.#describe().catch((error: unknown) => this.#describeFailed(error));
         return await options.connect(address, slowdown);
@@ -149,6 +169,7 @@ class WorkerAgent implements Agent {
         options.log.info({ connected }, "session");
         this.#isAssigned = false;
         if (connected) this.#reports.restarted();
+        if (connected && this.#stopNotice !== null) this.#session.send(this.#stopNotice);
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
       load: options.load ?? (() => null),
@@ -182,12 +203,15 @@ class WorkerAgent implements Agent {
     this.#assignments = restoredState(state);
     this.#dataPathPort = state.dataPathPort;
     for (const { taskId, status } of state.statuses) {
-      if (this.#assignments.tasks.has(taskId)) this.#reports.restore(taskId, status);
+      if (!this.#assignments.tasks.has(taskId)) continue;
+      this.#reports.restore(taskId, status);
+      if (status.state === "running") this.#ended.add(taskId);
     }
     // The kernel's networks are compared with what is wanted only when all that runs is known.
     for (const item of await executor.list()) {
       const task = this.#assignments.tasks.get(item.taskId);
       if (task === undefined || item.state === "exited") continue;
+      this.#ended.delete(task.id);
       networks.adopt(task, { ...item.networking, running: item.state === "running" });
     }
     this.#forgetAvailable = executor.onAvailable(() => {
@@ -208,6 +232,12 @@ class WorkerAgent implements Agent {
     this.#describe().catch((error: unknown) => this.#describeFailed(error));
   }
 
+  announceStop(): Promise<void> {
+    this.#stopNotice = { kind: "stopping", leavesSwarm: false };
+    this.#session.send(this.#stopNotice);
+    return this.#stopStored.wait(this.#options.clock, stopNoticeMs);
+  }
+
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#forgetAvailable();
@@ -221,6 +251,7 @@ class WorkerAgent implements Agent {
   }
 
   async leave(): Promise<void> {
+    this.#session.send({ kind: "stopping", leavesSwarm: true });
     this.#session.stop();
     this.#cancelDescribe();
     await this.#last;
@@ -254,6 +285,9 @@ class WorkerAgent implements Agent {
       }
       case "registered":
         this.#options.onRegistered?.();
+        return;
+      case "stopping-stored":
+        this.#stopStored.fire();
         return;
       case "status-stored":
         this.#reports.stored(message.taskIds);
@@ -325,6 +359,9 @@ class WorkerAgent implements Agent {
       const isWanted = this.#assignments.tasks.get(taskId)?.desired === "running";
       const isPassing = isWanted && status.error === null && isBefore(status.state, "running");
       this.#reports.put(taskId, status, isPassing);
+      if (isTerminal(status.state) && this.#ended.delete(taskId) && this.#ended.size === 0) {
+        this.#endsReported.fire();
+      }
       this.#write(`the status of task ${taskId}`, db.saveStatus(taskId, status));
     };
     const last = this.#removed.get(task.id);

@@ -2,6 +2,7 @@
 import { inGoWords } from "../../lib/go-errors.ts";
 import type { Network } from "../../model/network.ts";
 import { shownSlot, type Task } from "../../model/task.ts";
+import { errorWithNotice } from "../../model/task-notice.ts";
 import type { TaskState } from "../../model/task-state.ts";
 import { writeGenericResource } from "./generic-resource.ts";
 import { writeAttachedNetwork } from "./network.ts";
@@ -66,11 +67,8 @@ export function shownDesired({ jobIteration, desired, status }: Task): TaskState
   return desired === "running" || status.state === "complete" ? "complete" : desired;
 }
 
-function writeTaskStatus({ status, madeRoomFor }: Task): object {
-  const yielded =
-    madeRoomFor === undefined
-      ? null
-      : `made room for ${madeRoomFor.name}, whose priority is ${madeRoomFor.priority}`;
+function writeTaskStatus(task: Task): object {
+  const { status } = task;
   const container =
     status.containerId === null && status.exitCode === null
       ? null
@@ -83,7 +81,7 @@ function writeTaskStatus({ status, madeRoomFor }: Task): object {
     Timestamp: timeText(status.at),
     State: status.state,
     Message: status.message,
-    Err: inGoWords(status.error ?? "") || yielded,
+    Err: errorWithNotice(inGoWords(status.error ?? ""), task),
     ContainerStatus: container,
     PortStatus: omitEmpty({ Ports: status.ports?.map(writePort) }),
   });

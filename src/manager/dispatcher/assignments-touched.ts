@@ -2,7 +2,7 @@
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
-import type { Task } from "../../model/task.ts";
+import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
@@ -121,6 +121,7 @@ function isSameForItsNode(before: Task | null, after: Task | null): boolean {
   return (
     before.nodeId === after.nodeId &&
     before.desired === after.desired &&
+    isSuspended(before) === isSuspended(after) &&
     isSamePlain(before.attachments, after.attachments) &&
     isTerminal(before.status.state) === isTerminal(after.status.state) &&
     isBefore(before.status.state, "assigned") === isBefore(after.status.state, "assigned")

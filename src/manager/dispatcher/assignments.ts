@@ -1,6 +1,6 @@
 /** The assignments of one node as a value, and their difference from what it was sent. */
 import type { Network } from "../../model/network.ts";
-import type { Task } from "../../model/task.ts";
+import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import type {
@@ -267,7 +267,7 @@ function assignedTask(task: Task): AssignedTask {
     ...(task.jobIteration === undefined ? {} : { jobIteration: task.jobIteration }),
     nodeId: task.nodeId ?? "",
     spec: task.spec,
-    desired: task.desired,
+    desired: desiredOnNode(task),
     attachments: task.attachments,
     serviceLabels: task.serviceLabels,
     hostPorts: task.hostPorts,
@@ -278,6 +278,12 @@ function assignedTask(task: Task): AssignedTask {
   return made;
 }
 const assigned = new WeakMap<Task, AssignedTask>();
+
+/** The node of a suspended task leaves it as it is: it neither stops it nor starts it. */
+function desiredOnNode(task: Task): Task["desired"] {
+  if (!isSuspended(task)) return task.desired;
+  return task.status.state === "running" ? "running" : "ready";
+}
 
 /** The spec, name and slot of a task never change. */
 function isSameTask(have: AssignedTask, want: AssignedTask): boolean {

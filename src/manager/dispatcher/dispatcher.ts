@@ -5,10 +5,9 @@ import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import type { NodeDescription } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import type { Action, Change, Committed, Proposer, Store, View } from "../../store/types.ts";
+import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
 import { AbsentNodes } from "./absent-nodes.ts";
 import { Arrivals, type Hello } from "./arrivals.ts";
@@ -23,7 +22,8 @@ import {
 import { touchedBy } from "./assignments-touched.ts";
 import { isToldToStop, LeavingTasks, nodesOn } from "./leaving-tasks.ts";
 import { assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
-import { addressOf, clusterOf, managersOf, updateNodeIfOther } from "./node-rows.ts";
+import { clusterOf, managersOf } from "./node-rows.ts";
+import { NodeStates } from "./node-states.ts";
 import { checkedReport, isDescription, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
 import {
@@ -37,6 +37,7 @@ import {
   type SessionPeer,
   silenceMs,
 } from "./session.ts";
+import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
 
 export interface DispatcherParts {
@@ -45,6 +46,7 @@ export interface DispatcherParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly probeHost?: ProbeHost | undefined;
   /** The daemon's `--slowdown`. Absent: 1. */
   readonly slowdown?: number | undefined;
 }
@@ -80,6 +82,7 @@ class LeaderDispatcher implements Dispatcher {
   /** Sessions that know a network. */
   readonly #byNetwork = new Map<string, Set<Session>>();
   readonly #absent: AbsentNodes;
+  readonly #states: NodeStates;
   readonly #stale = new Set<Session>();
   readonly #leaving = new LeavingTasks();
   readonly #isHeld = (taskId: string): boolean => this.#leaving.isHeld(taskId);
@@ -96,7 +99,12 @@ class LeaderDispatcher implements Dispatcher {
     this.#parts = parts;
     this.#wallClock = given.clock;
     this.#writer = createRowWriter(parts);
-    this.#absent = new AbsentNodes(parts, (nodeId) => this.#declareDown(nodeId));
+    this.#states = new NodeStates({
+      ...parts,
+      writer: this.#writer,
+      sessionOf: (nodeId) => this.#sessions.get(nodeId),
+    });
+    this.#absent = new AbsentNodes(parts, (nodeId) => this.#states.declareDown(nodeId));
     this.#arrivals = new Arrivals({
       clock: parts.clock,
       log: parts.log,
@@ -111,6 +119,7 @@ class LeaderDispatcher implements Dispatcher {
     const view = this.#parts.store.view();
     this.#networkOfAll = networkOfAll(view)?.id ?? null;
     this.#absent.expectAll();
+    this.#states.start();
     // An earlier leader may have been waiting for the nodes, or not even have told them.
     const running = [...view.table("tasks").by("state", "running")];
     this.#hold(running.filter(({ desired }) => isTerminal(desired)));
@@ -124,6 +133,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#cancelFlush?.();
     this.#writer.stop();
     this.#absent.forgetAll();
+    this.#states.stop();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
   }
@@ -222,8 +232,8 @@ class LeaderDispatcher implements Dispatcher {
     adjustPace(session, view, this.#parts.slowdown);
     this.#tellMembership(session, view, managersOf(view), cluster);
     channel.send({ kind: "assign-all", revision: session.revision, set: setOf(session.have) });
-    this.#register(session, hello.description);
     this.#takeStatuses(session, hello.statuses);
+    this.#states.register(session, hello.description);
     log.info({ nodeId: node.id, session: session.id }, "session opened");
     return session;
   }
@@ -247,7 +257,10 @@ class LeaderDispatcher implements Dispatcher {
         }
         return;
       case "describe":
-        if (isDescription(message.description)) this.#register(session, message.description);
+        if (isDescription(message.description)) this.#states.register(session, message.description);
+        return;
+      case "stopping":
+        this.#states.declareStopping(session, message.leavesSwarm === true);
         return;
       case "hello":
         session.channel.close("hello is said once");
@@ -285,47 +298,6 @@ class LeaderDispatcher implements Dispatcher {
       this.#drop(session);
       session.channel.close("heartbeats missed");
       this.#absent.giveUp(session.nodeId);
-    });
-  }
-
-  #declareDown(nodeId: string): void {
-    this.#write(`node/${nodeId}`, (view) => {
-      const node = view.table("nodes").get(nodeId);
-      if (node === undefined || node.state === "down" || this.#sessions.has(nodeId)) return null;
-      return updateNodeIfOther(node, {
-        state: "down",
-        stateMessage: `heartbeat failure for node in "${node.state}" state`,
-      });
-    });
-  }
-
-  #declareReady(nodeId: string): void {
-    const session = this.#sessions.get(nodeId);
-    if (session === undefined || this.#writer.isPending(`node/${nodeId}`)) return;
-    const { description } = this.#parts.store.view().table("nodes").get(nodeId) ?? {};
-    if (description != null) this.#register(session, description);
-  }
-
-  /** Writes that the node is here, and what it says of itself. */
-  #register(session: Session, description: NodeDescription): void {
-    const isCurrent = (): boolean => this.#sessions.get(session.nodeId) === session;
-    const write = (view: View): Action | null => {
-      const node = view.table("nodes").get(session.nodeId);
-      if (node === undefined || !isCurrent()) return null;
-      const seen = addressOf(session.listening, session.peer.address, node);
-      return updateNodeIfOther(node, {
-        ...seen,
-        manager: node.manager && { ...node.manager, address: seen.clusterAddress },
-        state: "ready",
-        stateMessage: "",
-        // An agent of an earlier release does not tell them.
-        description: { ...{ genericResources: [] }, ...description },
-      });
-    };
-    this.#writer.write(`node/${session.nodeId}`, write, () => {
-      if (!isCurrent() || session.registered) return;
-      session.registered = true;
-      session.channel.send({ kind: "registered" });
     });
   }
 
@@ -432,14 +404,11 @@ class LeaderDispatcher implements Dispatcher {
       this.#release(this.#leaving.lost(id));
       const session = this.#sessions.get(id);
       if (session !== undefined) this.#closeSession(session, "removed");
-    } else if (now.state !== "ready" && before !== null) {
-      if (now.state === "down") {
-        this.#absent.forget(now.id);
-        this.#release(this.#leaving.lost(now.id));
-      }
-      // A previous leader's "down" was committed after the node reconnected: write "ready" again.
-      this.#declareReady(now.id);
+    } else if (now.state === "down") {
+      this.#absent.forget(now.id);
+      this.#release(this.#leaving.lost(now.id));
     }
+    if (before !== null) this.#states.observe(before.id, now);
     if (JSON.stringify(before?.manager ?? null) !== JSON.stringify(now?.manager ?? null)) {
       this.#changeMembership();
     }
@@ -554,9 +523,5 @@ class LeaderDispatcher implements Dispatcher {
     channel.send({ kind: "goodbye", reason, leader: this.#leader });
     channel.close(reason);
     return null;
-  }
-
-  #write(key: string, write: (view: View) => Action | null): void {
-    this.#writer.write(key, write, () => {});
   }
 }

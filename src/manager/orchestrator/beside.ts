@@ -1,10 +1,16 @@
 /** Whether a new task can run beside the old one, as start-first wants it. */
+import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
 import { portKey } from "../../model/port.ts";
 import type { Service } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { candidateOf } from "../../scheduler/candidate.ts";
+import { refusingFilter } from "../../scheduler/filters.ts";
+import { nodeViewOf } from "../../scheduler/node-view.ts";
+import { requirementsOf } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "./constraints.ts";
+import { dataLocation } from "./data-location.ts";
 import { homeOf } from "./homes.ts";
 import type { Slot } from "./slots.ts";
 
@@ -12,7 +18,12 @@ import type { Slot } from "./slots.ts";
  * False when the service's own tasks keep the slot's next one off every node, by a port in host mode or by the most replicas
  * a node may have: it would wait for the old one to stop, and the old one for it to run.
  */
-export function fitsBeside(service: Service, slot: Slot, view: View): boolean {
+export function fitsBeside(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
+  const dataNode = view.table("nodes").get(dataLocation(service, slot.number, view)?.nodeId ?? "");
+  // The new task must not leave its data only because the old one is in its way.
+  if (dataNode !== undefined && isEligible(service, dataNode)) {
+    return fitsOn(service, dataNode, view, now);
+  }
   const ports = service.spec.ports.filter(
     ({ mode, published }) => mode === "host" && published > 0,
   );
@@ -36,10 +47,30 @@ function nodesFor(service: Service, slot: Slot, view: View): readonly Node[] {
   const nodes = [...view.table("nodes").all()];
   const only = slot.number === 0 ? slot.key : homeOf(service, slot.number, view);
   if (only !== null) return nodes.filter(({ id }) => id === only);
-  return nodes.filter(
-    (node) =>
-      node.state === "ready" &&
-      node.spec.availability === "active" &&
-      meetsConstraints(service.spec.task.placement, node),
-  );
+  return nodes.filter((node) => node.state === "ready" && isEligible(service, node));
+}
+
+function isEligible({ spec }: Service, node: Node): boolean {
+  return node.spec.availability === "active" && meetsConstraints(spec.task.placement, node);
+}
+
+function fitsOn(
+  { id, spec, specVersion }: Service,
+  node: Node,
+  view: View,
+  now: InstantMs,
+): boolean {
+  const requirements = requirementsOf({
+    serviceId: id,
+    serviceName: spec.name,
+    serviceLabels: spec.labels,
+    specVersion,
+    spec: spec.task,
+    hostPorts: spec.ports.filter(({ mode }) => mode === "host"),
+    attachments: [],
+  });
+  // If the node is not ready, the new task waits for it, and the old task keeps serving meanwhile.
+  const ready = { ...node, state: "ready" } as const;
+  const nodeView = nodeViewOf(ready, view.table("tasks").by("node", node.id), now);
+  return refusingFilter(requirements, candidateOf(nodeView, requirements)) === null;
 }

@@ -4,7 +4,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { holds, without } from "../../model/generic-resources.ts";
 import type { Node } from "../../model/node.ts";
 import { noResources, type Resources } from "../../model/resources.ts";
-import type { Task, TaskStatus } from "../../model/task.ts";
+import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -37,7 +37,8 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
   let freeGeneric = node.description?.genericResources ?? [];
   const tasks = [...view.table("tasks").by("node", node.id)].sort(byAge);
   for (const task of tasks) {
-    if (!isPresent(task) || !isLive(task) || task.attached !== undefined) continue;
+    const mayContinue = isLive(task) || isSuspended(task);
+    if (!isPresent(task) || !mayContinue || task.attached !== undefined) continue;
     const service = view.table("services").get(task.serviceId);
     const placement = (service?.spec.task ?? task.spec).placement;
     const wants = task.spec.reservations ?? noResources;

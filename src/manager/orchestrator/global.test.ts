@@ -75,7 +75,7 @@ describe("a global service", () => {
     expect(world.running("web").every(({ spec }) => spec.forceUpdate === 1)).toBe(true);
   });
 
-  test("gets a new task on a node that was down, once the old one stopped", async () => {
+  test("keeps its task on a node that was down", async () => {
     const world = await worldOf();
     world.plan = { ...healthy, stopMs: () => 500 };
     world.dark.add("n1");
@@ -86,8 +86,9 @@ describe("a global service", () => {
     const old = world.tasks("web").find(({ nodeId }) => nodeId === "n1");
     expect(old?.desired).toBe("shutdown");
     await world.clock.advance(100);
-    const next = world.tasks("web").find(({ nodeId, id }) => nodeId === "n1" && id !== old?.id);
-    expect([next?.desired, next?.waitsFor]).toEqual(["ready", old?.id]);
+    expect(world.tasks("web").filter(({ nodeId }) => nodeId === "n1")).toMatchObject([
+      { id: old?.id, desired: "running", status: { state: "running" } },
+    ]);
   });
 
   test("loses the tasks of a node that is removed", async () => {

@@ -13,6 +13,7 @@ import { isFinished, type ReconcileContext, successor } from "./restart.ts";
 import { DecisionBuilder, desire } from "./rows.ts";
 import { serviceKeysForChange, servicesOf } from "./service-keys.ts";
 import { type Slot, slotsOf } from "./slots.ts";
+import { stopOrSuspend } from "./suspension.ts";
 
 /** Keys are ids of services. */
 export const globalController: Controller = {
@@ -63,7 +64,7 @@ function fill(
   let created = 0;
   for (const node of wanted.values()) {
     const slot = slots.get(node.id);
-    if (slot !== undefined && (slot.live.length > 0 || isFinished(slot))) {
+    if (slot !== undefined && (slot.live.length + slot.suspended.length > 0 || isFinished(slot))) {
       kept.push(slot);
     } else if (node.spec.availability === "active") {
       if (created === createsPerDecisionMax) {
@@ -78,9 +79,14 @@ function fill(
   return kept;
 }
 
-/** A node that may no longer have a task: stop it; nothing of a node that is gone is kept. */
-export function leave(context: ReconcileContext, slot: Slot): void {
-  const gone = context.view.table("nodes").get(slot.key) === undefined;
-  const concerned = gone ? slot.tasks.filter((task) => task.desired !== "remove") : slot.live;
-  context.out.add(concerned.map((task) => desire(task, gone ? "remove" : "shutdown", context.now)));
+/** Stops the tasks of a node that may no longer have one. A silent node's tasks are suspended, and a removed node's are deleted. */
+export function leave({ view, now, out }: ReconcileContext, slot: Slot): void {
+  const node = view.table("nodes").get(slot.key);
+  if (node === undefined) {
+    const present = slot.tasks.filter((task) => task.desired !== "remove");
+    out.add(present.map((task) => desire(task, "remove", now)));
+    return;
+  }
+  const concerned = node.state === "down" ? slot.live : [...slot.live, ...slot.suspended];
+  out.add(concerned.map((task) => stopOrSuspend(task, view, now)));
 }

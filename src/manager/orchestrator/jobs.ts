@@ -15,6 +15,7 @@ import { DecisionBuilder, desire } from "./rows.ts";
 import { freeNumbers } from "./scale.ts";
 import { serviceKeysForChange, servicesOf } from "./service-keys.ts";
 import { givenUpAt, isLive, isOver, type Slot, slotsAmong } from "./slots.ts";
+import { stepSuspended } from "./suspension.ts";
 
 /** Keys are ids of services. */
 export const replicatedJobController: Controller = {
@@ -119,8 +120,9 @@ function dropEarlierRuns(context: ReconcileContext, { slots }: Run): boolean {
 /** One step of a slot. Once one of its tasks has completed, the others stop: a node that was thought lost may tell so late. */
 function stepJobSlot(context: ReconcileContext, run: Run, slot: Slot, mayReplace: boolean): void {
   if (hasCompleted(run, slot)) {
-    context.out.add(slot.live.map((task) => desire(task, "shutdown", context.now)));
-  } else {
+    const others = [...slot.live, ...slot.suspended];
+    context.out.add(others.map((task) => desire(task, "shutdown", context.now)));
+  } else if (!stepSuspended(context, slot)) {
     stepSlot(context, slot, mayReplace);
   }
 }
@@ -186,7 +188,7 @@ function runOnNodes(context: ReconcileContext, run: Run): void {
     const slot = run.slots.get(node.id);
     left.delete(node.id);
     const isActive = node.spec.availability === "active";
-    if (slot !== undefined && isTaken(run, slot)) {
+    if (slot !== undefined && (slot.suspended.length > 0 || isTaken(run, slot))) {
       stepJobSlot(context, run, slot, isActive);
       continue;
     }

@@ -6,8 +6,8 @@ export const stopMarginMs = 60_000;
 export const progressDeadlineMs = 600_000;
 /** Tasks of one service that one decision may create; the rest follow in the next one. */
 export const createsPerDecisionMax = 1_000;
-/** A node that is down for so long has lost its tasks: they are orphaned, and what they hold is free. */
-export const orphanAfterMs = 86_400_000;
+/** The highest slot whose data location is kept while it is scaled away. The locations are part of the service's row. */
+export const rememberedSlotsMax = 1_000;
 /** Failures that a slot's next task is told of: more than placement needs to prefer another node. */
 export const pastFailuresMax = 10;
 /** Time after which a job's scheduled run counts as missed: enough for a new leader. */

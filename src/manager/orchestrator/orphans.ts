@@ -1,26 +1,23 @@
 /** Orphans the tasks of nodes that are gone or long down: nobody will report them any more. */
-import { after, type InstantMs } from "../../lib/clock.ts";
-import type { TaskStatus } from "../../model/task.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import type { Node } from "../../model/node.ts";
+import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
+import type { ActionGroup } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
+import { mayGiveUp, orphanAfterMs } from "../silence-policy.ts";
 import { isPresent } from "./enforcer.ts";
-import { orphanAfterMs } from "./limits.ts";
-import { changesFitness } from "./service-keys.ts";
 
 /** Keys are ids of nodes, also of those that are gone. */
 export const orphanController: Controller = {
   name: "orphans",
   *keysForChange(change, view) {
-    if (change.table === "nodes") {
-      const node = change.after ?? change.before;
-      if (node !== null && changesFitness(change.before, change.after)) yield node.id;
-      return;
-    }
-    // A task that was assigned while its node was being removed.
-    if (change.table !== "tasks" || change.after === null) return;
-    const { nodeId } = change.after;
-    if (nodeId !== null && view.table("nodes").get(nodeId) === undefined) yield nodeId;
+    // A task can be assigned while its node is being removed, and its suspension can end at any time.
+    const nodeId =
+      change.table === "tasks"
+        ? change.after?.nodeId
+        : change.table === "nodes" && (change.after ?? change.before)?.id;
+    if (nodeId && isLost(view.table("nodes").get(nodeId))) yield nodeId;
   },
   *keysAtStart(view) {
     const ids = new Set<string>();
@@ -30,20 +27,25 @@ export const orphanController: Controller = {
   },
   reconcile(key, view, now): Decision {
     const node = view.table("nodes").get(key);
-    if (node === undefined) return orphan(key, view, now);
-    if (node.state === "down") {
-      const at = after(node.meta.updatedAt, orphanAfterMs);
-      return at <= now ? orphan(key, view, now) : { groups: [], requeueAt: at };
-    }
-    return noChange;
+    if (!isLost(node)) return noChange;
+    const tasks = [...view.table("tasks").by("node", key)].filter(isPresent);
+    return orphan(node === undefined ? tasks : tasks.filter((task) => !isAwaited(task)), now);
   },
 };
 
+function isLost(node: Node | undefined): boolean {
+  return node === undefined || mayGiveUp(node, orphanAfterMs);
+}
+
+/** A task that was never replaced continues however long its node was silent. */
+function isAwaited(task: Task): boolean {
+  return isSuspended(task) && task.suspension?.isOverdue !== true;
+}
+
 /** Orphans the tasks of a node that will not report any more, which frees their resources. */
-function orphan(nodeId: string, view: View, now: InstantMs): Decision {
+function orphan(tasks: readonly Task[], now: InstantMs): Decision {
   const groups: ActionGroup[] = [];
-  for (const task of view.table("tasks").by("node", nodeId)) {
-    if (!isPresent(task)) continue;
+  for (const task of tasks) {
     const status: TaskStatus = {
       ...task.status,
       state: "orphaned",

@@ -8,6 +8,7 @@ import { removeRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { defaultTaskHistoryLimit } from "./limits.ts";
+import { countsAsAttempt } from "./restart.ts";
 import { desire } from "./rows.ts";
 import { isLive, type Slot, slotOf } from "./slots.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
@@ -96,9 +97,8 @@ function removeSlot(slot: Slot, view: View, now: InstantMs): Action[] {
 function trim(slot: Slot, service: Service, view: View): Action[] {
   const doomed = slot.tasks.filter((task) => task.desired === "remove" && isRemovable(task, view));
   const limit = historyLimit(service, view);
-  if (limit >= 0) {
-    const kept = slot.tasks.filter((task) => task.desired !== "remove");
-    const pinned = pinnedOf(slot, service);
+  const pinned = pinnedOf(slot, service);
+  for (const kept of limit < 0 ? [] : historiesOf(slot, service)) {
     let surplus = kept.length - limit;
     for (const task of kept) {
       if (surplus <= 0) break;
@@ -109,6 +109,13 @@ function trim(slot: Slot, service: Service, view: View): Action[] {
     }
   }
   return doomed.map((task) => removeRow("tasks", task));
+}
+
+/** Restart attempts are counted from rows, so other rows must not push those out of the history. */
+function historiesOf(slot: Slot, service: Service): readonly (readonly Task[])[] {
+  const kept = slot.tasks.filter((task) => task.desired !== "remove");
+  if (attemptsOf(service) === 0) return [kept];
+  return [kept.filter(countsAsAttempt), kept.filter((task) => !countsAsAttempt(task))];
 }
 
 /** Without this row its slot would look as if it had never been run, and would be run again. */

@@ -2,6 +2,7 @@
 import { checkRow } from "../../store/actions.ts";
 import type { Controller, Decision } from "../controller.ts";
 import { noChange } from "../controller.ts";
+import { keepDataLocations } from "./data-location.ts";
 import { isDirty } from "./dirty.ts";
 import { keepHomes } from "./homes.ts";
 import { createsPerDecisionMax } from "./limits.ts";
@@ -11,6 +12,7 @@ import { DecisionBuilder, desire } from "./rows.ts";
 import { freeNumbers, keepOrder } from "./scale.ts";
 import { serviceKeysForChange, servicesOf } from "./service-keys.ts";
 import { type Slot, slotsOf } from "./slots.ts";
+import { stepSuspended } from "./suspension.ts";
 import { planUpdate, startSlot } from "./update.ts";
 
 /** Keys are ids of services. */
@@ -33,7 +35,11 @@ export const replicatedController: Controller = {
     const homes = keepHomes(service, slots, view);
     if (homes !== null) return { groups: [[homes]], requeueAt: now };
     const counted = [...slots.values()].filter((slot) => slot.live.length > 0 || isFinished(slot));
-    const kept = scale(context, slots, counted, service.spec.mode.replicas);
+    const { replicas } = service.spec.mode;
+    const order = counted.length > replicas ? keepOrder(counted) : counted;
+    const locations = keepDataLocations(service, order.slice(replicas), view);
+    if (locations !== null) return { groups: [[locations]], requeueAt: now };
+    const kept = scale(context, slots, order, replicas);
     stepSlots(context, kept, () => true);
     return context.out.decision();
   },
@@ -48,6 +54,7 @@ export function stepSlots(
   const plan = planUpdate(context, slots.filter(mayReplace));
   if (!plan.rollsBack) {
     for (const slot of slots) {
+      if (stepSuspended(context, slot)) continue;
       if (plan.start.has(slot)) startSlot(context, slot);
       else if (!stepMove(context, slot)) stepSlot(context, slot, mayReplace(slot));
     }
@@ -56,16 +63,15 @@ export function stepSlots(
   if (plan.service !== null) context.out.add([plan.service]);
 }
 
-/** Adds or removes slots; returns those that stay, by number. */
+/** Adds or removes slots, and returns those that stay, by number. The last of `counted` are removed first. */
 function scale(
   context: ReconcileContext,
   slots: ReadonlyMap<string, Slot>,
   counted: readonly Slot[],
   replicas: number,
 ): readonly Slot[] {
-  const order = counted.length > replicas ? keepOrder(counted) : counted;
-  for (const victim of order.slice(replicas)) remove(context, victim);
-  const kept = [...order.slice(0, replicas)].sort((a, b) => a.number - b.number);
+  for (const victim of counted.slice(replicas)) remove(context, victim);
+  const kept = counted.slice(0, replicas).sort((a, b) => a.number - b.number);
 
   const missing = Math.max(0, replicas - counted.length);
   const now = Math.min(missing, createsPerDecisionMax);

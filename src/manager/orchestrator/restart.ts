@@ -11,11 +11,13 @@ import { isTerminal } from "../../model/task-state.ts";
 import { failureMemoryMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { dataLocation } from "./data-location.ts";
 import { dependencyWait } from "./dependencies.ts";
 import { homeOf } from "./homes.ts";
 import { pastFailuresMax } from "./limits.ts";
 import { createTask, type DecisionBuilder, desire, type NewTask } from "./rows.ts";
 import { isOver, lossOf, type Slot, startTime, stoppingOf } from "./slots.ts";
+import { isOnDownNode, stopOrSuspend } from "./suspension.ts";
 
 /** The input and output of reconciling one service. */
 export interface ReconcileContext {
@@ -32,16 +34,15 @@ export interface ReconcileContext {
  * Whether the policy of `task` lets it be replaced. Attempts are counted from the rows of its slot: those of its spec
  * version, and of its job's run, but the first; the reaper keeps as many as this needs.
  */
-function shouldRestart(task: Task, slot: Slot): boolean {
+function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null): boolean {
   if (task.madeRoomFor !== undefined) return true;
   const policy = { ...defaultRestart, ...withoutNulls(task.spec.restart) };
   if (policy.condition === "none") return false;
   if (policy.condition === "on-failure" && task.status.state === "complete") return false;
-  if (policy.maxAttempts === 0) return true;
+  if (policy.maxAttempts === 0 || isLost) return true;
   const restarts = slot.tasks
     .filter((row) => row.specVersion === task.specVersion && row.jobIteration === task.jobIteration)
-    // A task that was moved, or made room, did not fail.
-    .filter((row) => row.replaces === undefined && row.madeRoomFor === undefined)
+    .filter(countsAsAttempt)
     .slice(1);
   if (policy.windowNs === 0) return restarts.length < policy.maxAttempts;
   const failedAt = endedAt(task);
@@ -50,6 +51,11 @@ function shouldRestart(task: Task, slot: Slot): boolean {
     ({ meta }) => meta.createdAt > from && meta.createdAt <= failedAt,
   );
   return counted.length < policy.maxAttempts;
+}
+
+/** Returns false for a task that did not fail: it was moved, made room, or stopped because of a silent node. */
+export function countsAsAttempt({ replaces, madeRoomFor, stopReason }: Task): boolean {
+  return replaces === undefined && madeRoomFor === undefined && stopReason == null;
 }
 
 /** Whether a slot without live task stays so: its youngest task ended and is not to be restarted. */
@@ -93,6 +99,7 @@ export function successor(
     startNotBefore,
     waitsFor,
     pastFailures: pastFailuresOf(slot?.newest ?? null, context),
+    data: dataLocation(context.service, place.slot, view),
   } as const;
   return createTask(context.service, task, now, context.random);
 }
@@ -132,9 +139,9 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
       out.lookAt(mayEndAt);
       continue;
     }
-    actions.push(desire(task, "shutdown", context.now));
+    actions.push(stopOrSuspend(task, view, now));
     if (!mayReplace || replacement !== null || !isNeeded(context, task, sound)) continue;
-    if (!shouldRestart(task, slot)) continue;
+    if (!shouldRestart(task, slot, isOnDownNode(task, view))) continue;
     const startNotBefore = ended ? restartTime(task, context) : now;
     const place = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
     replacement = successor(context, slot, place, broken, startNotBefore);

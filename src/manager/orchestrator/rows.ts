@@ -3,7 +3,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Service } from "../../model/service.ts";
-import type { PastFailure, Task, TaskStatus } from "../../model/task.ts";
+import type { DataLocation, PastFailure, Task, TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup } from "../../store/types.ts";
@@ -38,6 +38,7 @@ export interface NewTask {
   readonly waitsFor: string | null;
   readonly pastFailures?: readonly PastFailure[];
   readonly replaces?: string;
+  readonly data?: DataLocation | null;
 }
 
 /** A task without networks and ports is pending from the start, which saves a write on every manager. */
@@ -48,7 +49,7 @@ function needsAllocator({ spec }: Service): boolean {
 /** Creates a task from the service's spec as it is now. */
 export function createTask(
   service: Service,
-  { slot, nodeId, desired, startNotBefore, waitsFor, pastFailures = [], replaces }: NewTask,
+  { slot, nodeId, desired, startNotBefore, waitsFor, pastFailures = [], replaces, data }: NewTask,
   now: InstantMs,
   random: Random,
 ): Action {
@@ -67,6 +68,7 @@ export function createTask(
     waitsFor,
     ...(replaces === undefined ? {} : { replaces }),
     ...(pastFailures.length === 0 ? {} : { pastFailures }),
+    ...(data == null ? {} : { data }),
     status: {
       ...(needsAllocator(service)
         ? { state: "new", message: "created" }
@@ -84,10 +86,19 @@ export function createTask(
   });
 }
 
-/** Changes a task's desired state. A task that is to stop before it had a node ends here, since no node will report it. */
-export function desire(task: Task, desired: TaskState, now: InstantMs): Action {
+/**
+ * Changes a task's desired state, which also ends its suspension. A task that is to stop before
+ * it had a node ends here, since no node will report it.
+ */
+export function desire(
+  task: Task,
+  desired: TaskState,
+  now: InstantMs,
+  reason: Pick<Task, "stopReason"> = {},
+): Action {
+  const changed = { desired, ...reason, ...(task.suspension != null && { suspension: null }) };
   if (!isTerminal(desired) || !isBefore(task.status.state, "assigned")) {
-    return updateRow("tasks", task, { desired });
+    return updateRow("tasks", task, changed);
   }
   const status: TaskStatus = {
     ...task.status,
@@ -97,5 +108,5 @@ export function desire(task: Task, desired: TaskState, now: InstantMs): Action {
     at: now,
     appliedAt: now,
   };
-  return updateRow("tasks", task, { desired, status });
+  return updateRow("tasks", task, { ...changed, status });
 }

@@ -2,9 +2,10 @@
 import type { Node } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
 import type { ServiceMode } from "../../model/service.ts";
-import { slotKey, type Task } from "../../model/task.ts";
+import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
+import { waitsDiffer } from "../silence-policy.ts";
 import { dependentsOf } from "./dependencies.ts";
 import { isSame } from "./dirty.ts";
 import { lossOf } from "./slots.ts";
@@ -26,6 +27,10 @@ export function* serviceKeysForChange(
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
   } else if (change.table === "nodes") {
     yield* servicesOfNode(change.before, change.after, view, mode);
+  } else if (change.table === "clusters") {
+    if (waitsDiffer(change.before?.spec.labels, change.after?.spec.labels)) {
+      yield* servicesOf(view, mode);
+    }
   }
 }
 
@@ -39,6 +44,7 @@ export function* servicesOf(view: View, mode: ServiceMode["kind"]): Iterable<str
 /** Most of a task's start decides nothing, and makes no work: a look at a service costs as much as it has tasks. */
 function matters(before: Task | null, after: Task | null, view: View): boolean {
   if (before === null || after === null || before.desired !== after.desired) return true;
+  if (isSuspended(before) || isSuspended(after)) return true;
   // Prepared, and not told yet what else it waits for.
   const isHeld = after.desired === "ready" && after.status.state === "ready";
   if (isHeld && after.status.error === null) return true;
@@ -85,12 +91,15 @@ function* servicesOfNode(
   mode: ServiceMode["kind"],
 ): Iterable<string> {
   const node = after ?? before;
-  if (node === null || !changesFitness(before, after)) return;
+  if (node === null) return;
+  const isFitnessChange = changesFitness(before, after);
   if (mode === "global" || mode === "global-job") {
-    yield* servicesOf(view, mode);
+    if (isFitnessChange) yield* servicesOf(view, mode);
     return;
   }
+  if (!isFitnessChange && isSame(before?.silence, after?.silence)) return;
   for (const task of view.table("tasks").by("node", node.id)) {
+    if (!isFitnessChange && (!isSuspended(task) || task.suspension?.isOverdue === true)) continue;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
   }
 }

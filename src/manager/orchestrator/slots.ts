@@ -4,7 +4,7 @@ import { after, type InstantMs } from "../../lib/clock.ts";
 import { defaultStopGraceNs, nsPerMs } from "../../model/defaults.ts";
 import { isSticky, leavesStartFirst } from "../../model/placement-labels.ts";
 import { compareCreation } from "../../model/stored.ts";
-import { slotKey, type Task } from "../../model/task.ts";
+import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import { clockSkewMsMax, stopMarginMs } from "./limits.ts";
@@ -18,7 +18,9 @@ export interface Slot {
   readonly tasks: readonly Task[];
   /** Tasks that are meant to run, now or later. */
   readonly live: readonly Task[];
-  /** The youngest that is not being removed; null when all are. */
+  /** Tasks of silent nodes that may continue, oldest first. */
+  readonly suspended: readonly Task[];
+  /** The youngest task that is not being removed and did not give way to an older one, or null. */
   readonly newest: Task | null;
 }
 
@@ -50,7 +52,8 @@ export function slotOf(key: string, rows: readonly Task[]): Slot {
     number: tasks[0]?.slot ?? 0,
     tasks,
     live: kept.filter(isLive),
-    newest: kept.at(-1) ?? null,
+    suspended: kept.filter(isSuspended),
+    newest: kept.findLast(({ stopReason }) => stopReason !== "original-returned") ?? null,
   };
 }
 

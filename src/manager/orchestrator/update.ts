@@ -117,7 +117,8 @@ function spared(tried: readonly Progress[]): number {
 export function startSlot(context: ReconcileContext, slot: Slot): void {
   const { service, view, now } = context;
   const serving = slot.live.filter((task) => serves(task, view));
-  const startsFirst = configOf(service).order === "start-first" && fitsBeside(service, slot, view);
+  const startsFirst =
+    configOf(service).order === "start-first" && fitsBeside(service, slot, view, now);
   const kept = startsFirst ? servingBest(serving) : null;
   const stopped = slot.live.filter((task) => task !== kept);
   const any = slot.live[0] ?? slot.newest;

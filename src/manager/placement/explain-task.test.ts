@@ -2,27 +2,24 @@
 import { expect, test } from "vitest";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld } from "../testing/world.ts";
+import { createWorld, healthy } from "../testing/world.ts";
 import { explainTask } from "./explain-task.ts";
 
 test.each([
-  ["any", 1, "its restart attempts are used up (--restart-max-attempts 1;"],
+  ["any", 1, "its restart attempts are used up (--restart-max-attempts 1)"],
   ["none", 0, "the restart condition is none"],
 ] as const)(
-  "condition %s with %i attempts, after nodes are lost",
+  "condition %s with %i attempts, after tasks fail",
   async (condition, maxAttempts, cause) => {
     const world = createWorld(orchestratorControllers);
     world.addNodes("n1", "n2", "n3");
     const restart = { condition, delayNs: 0, maxAttempts, windowNs: 0 };
     const specOf = (forceUpdate: number) =>
       testServiceSpec({ name: "once", task: testTaskSpec({ restart, forceUpdate }) });
+    const failure = { afterMs: 500, state: "failed" } as const;
+    world.plan = { ...healthy, end: ({ spec }) => (spec.forceUpdate === 0 ? failure : null) };
     world.createService("once", specOf(0));
-    await world.clock.advance(1_000);
-    for (let lost = 0; lost <= maxAttempts; lost += 1) {
-      const task = world.tasks("once").find(({ desired }) => desired === "running");
-      world.setNode(task?.nodeId ?? "", { state: "down" });
-      await world.clock.advance(5_000);
-    }
+    await world.clock.advance(5_000);
     const advice = () =>
       world
         .tasks("once")

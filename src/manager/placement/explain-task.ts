@@ -1,7 +1,8 @@
 /** Why a task is where it is, or what it waits for, for `shoal service explain`. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob } from "../../model/service.ts";
-import { slotKey, type Task } from "../../model/task.ts";
+import { isSuspended, slotKey, type Task } from "../../model/task.ts";
+import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { type NodeVerdict, verdictsOn } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
@@ -23,7 +24,9 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
   const nodes = isTerminal(task.status.state)
     ? []
     : verdictsOn(task, nodeViewsWithout(view, now, task.id));
-  const reason = [reasonOf(view, task, now), ...whyNotReplaced(view, task)].join("; ");
+  const reason = [reasonOf(view, task, now), taskNotice(task) ?? [], whyNotReplaced(view, task)]
+    .flat()
+    .join("; ");
   return { reason, since: task.status.at, nodes };
 }
 
@@ -40,7 +43,7 @@ function whyNotReplaced(view: View, task: Task): string[] {
   const cause =
     condition === "none"
       ? "the restart condition is none"
-      : `its restart attempts are used up (--restart-max-attempts ${maxAttempts}; a task that is lost with its node also counts)`;
+      : `its restart attempts are used up (--restart-max-attempts ${maxAttempts})`;
   return [
     `it is not replaced because ${cause}. Run "docker service update --force ${service.spec.name}" to start a new task`,
   ];
@@ -54,6 +57,11 @@ function reasonOf(view: View, task: Task, now: InstantMs): string {
     return state === "new" ? "waiting for the allocator to give it addresses" : message;
   }
   const place = `on node ${nodeName(view, task.nodeId)}`;
+  if (isSuspended(task)) {
+    return task.suspension?.isOverdue === true
+      ? `${place}, which is down: its replacement has taken over, so it stops when the node returns`
+      : `${place}, which is down: it is out of service, and continues if the node returns in time`;
+  }
   const wait = waitOf(view, task, now);
   if (wait !== null && isBefore(state, "starting")) return `${place}: ${wait}`;
   if (!isBefore(task.desired, "complete"))

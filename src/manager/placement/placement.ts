@@ -3,7 +3,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
 import { compareCreation } from "../../model/stored.ts";
-import type { Task } from "../../model/task.ts";
+import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
 import { isActive, occupies } from "../../scheduler/node-view.ts";
 import { type Placement, schedule } from "../../scheduler/place.ts";
@@ -11,6 +11,8 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller, Decision } from "../controller.ts";
 import { isLive } from "../orchestrator/slots.ts";
+import { waitsDiffer } from "../silence-policy.ts";
+import { holdOf } from "./holds.ts";
 import { nodeViews } from "./node-views.ts";
 import {
   hasPriorities,
@@ -39,7 +41,12 @@ function matters(change: Change, view: View): boolean {
   }
   const isOther =
     (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
-    (change.table === "services" && priorityDiffers(change.before, change.after));
+    (change.table === "services" && priorityDiffers(change.before, change.after)) ||
+    (change.table === "services" &&
+      change.before?.specVersion !== change.after?.specVersion &&
+      hasDownNode(view)) ||
+    (change.table === "clusters" &&
+      waitsDiffer(change.before?.spec.labels, change.after?.spec.labels));
   return isOther && someArePending(view);
 }
 
@@ -54,6 +61,7 @@ function isOnlyTold(before: Task | null, after: Task): boolean {
 
 function freesSomething(before: Task, after: Task | null): boolean {
   if (occupies(before) && (after === null || !occupies(after))) return true;
+  if (isSuspended(before) && (after === null || !isSuspended(after))) return true;
   // Room is also kept for a task that waits or will be replaced (priorities.ts), until it is no longer meant to run.
   if (isLive(before) && (after === null || !isLive(after))) return true;
   return isActive(before) && (after === null || !isActive(after));
@@ -63,11 +71,18 @@ function freesSomething(before: Task, after: Task | null): boolean {
 function nodeDiffers(before: Node | null, after: Node | null): boolean {
   return (
     before?.state !== after?.state ||
+    before?.silence !== after?.silence ||
     before?.spec !== after?.spec ||
     before?.description !== after?.description ||
     before?.role !== after?.role ||
     before?.address !== after?.address
   );
+}
+
+/** While a node is down, the spec of a service decides how long its tasks wait for it. */
+function hasDownNode(view: View): boolean {
+  for (const { state } of view.table("nodes").all()) if (state === "down") return true;
+  return false;
 }
 
 function someArePending(view: View): boolean {
@@ -77,10 +92,17 @@ function someArePending(view: View): boolean {
 function decide(view: View, now: InstantMs): readonly ActionGroup[] {
   const waiting = [...view.table("tasks").by("state", "pending")].filter(waits).sort(isOlder);
   if (waiting.length === 0) return [];
-  const ranked = hasPriorities(view) ? scheduleRanked(view, waiting, now) : null;
-  const { placements, unplaced } = ranked ?? schedule(waiting, nodeViews(view, now));
-  const tasks = new Map(waiting.map((task) => [task.id, task]));
   const groups: ActionGroup[] = [];
+  const placeable: Task[] = [];
+  for (const task of waiting) {
+    const hold = holdOf(task, view);
+    if (hold === null) placeable.push(task);
+    else if (hold.kind === "pin") placeable.push({ ...task, nodeId: hold.nodeId });
+    else if (task.status.error !== hold.reason) groups.push([told(task, hold.reason, now)]);
+  }
+  const ranked = hasPriorities(view) ? scheduleRanked(view, placeable, now) : null;
+  const { placements, unplaced } = ranked ?? schedule(placeable, nodeViews(view, now));
+  const tasks = new Map(waiting.map((task) => [task.id, task]));
   for (const placement of placements) {
     const task = tasks.get(placement.taskId);
     if (task !== undefined) groups.push([assigned(task, placement, now)]);
@@ -92,7 +114,8 @@ function decide(view: View, now: InstantMs): readonly ActionGroup[] {
   for (const eviction of ranked?.evictions ?? []) {
     const names = eviction.victims.map(nameOf).join(", ");
     const reason = `${eviction.reason}; room is made by ${names}`;
-    groups.push([told(eviction.task, reason, now), ...stopVictims(view, eviction)]);
+    const task = tasks.get(eviction.task.id) ?? eviction.task;
+    groups.push([told(task, reason, now), ...stopVictims(view, eviction)]);
   }
   return groups;
 }

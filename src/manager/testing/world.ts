@@ -8,13 +8,14 @@ import {
   type ServiceSpec,
   specVersionOfThisWrite,
 } from "../../model/service.ts";
-import { slotKey, type Task } from "../../model/task.ts";
+import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action, ActionGroup, Store } from "../../store/types.ts";
 import { type Controller, noChange } from "../controller.ts";
 import { type ControllerLoop, createControllerLoop } from "../controller-loop.ts";
+import { createSilenceController } from "../silence-controller.ts";
 import { createTestClock, type TestClock } from "./clock.ts";
 import { createTestProposer, type TestProposer } from "./proposer.ts";
 import { createTestRandom } from "./random.ts";
@@ -87,12 +88,15 @@ class TestWorld implements World {
       clock,
       random,
       log: silentLog,
-      controllers,
+      controllers: [createSilenceController(clock), ...controllers],
     });
     store.watch(({ changes }) => {
       for (const { table, before, after: now } of changes) {
         if (table !== "tasks" || now === null) continue;
-        const same = before?.desired === now.desired && before.status.state === now.status.state;
+        const same =
+          before?.desired === now.desired &&
+          before.status.state === now.status.state &&
+          isSuspended(before) === isSuspended(now);
         if (!same) this.#act(now);
         this.#countRunning(now);
       }
@@ -111,7 +115,10 @@ class TestWorld implements World {
   }
 
   setNode(id: string, changed: Partial<Node>): void {
-    this.proposer.commit([updateRow("nodes", this.node(id), changed)]);
+    // The dispatcher resets the silence whenever it changes the state.
+    const silence = changed.state === "down" ? { elapsedMs: 0, isMassOutage: false } : null;
+    const row = changed.state === undefined ? changed : { silence, ...changed };
+    this.proposer.commit([updateRow("nodes", this.node(id), row)]);
   }
 
   createService(id: string, spec: ServiceSpec): void {
@@ -159,7 +166,7 @@ class TestWorld implements World {
   /** Takes the next step of the task's node. */
   #act(task: Task): void {
     const { state } = task.status;
-    if (isBefore(state, "assigned") || isTerminal(state)) return;
+    if (isBefore(state, "assigned") || isTerminal(state) || isSuspended(task)) return;
     if (isTerminal(task.desired)) {
       this.#reportLater(task, this.plan.stopMs(task), "shutdown");
       return;

@@ -5,6 +5,9 @@ import type { EngineEvent } from "../../model/event.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
+import { type Task, taskName } from "../../model/task.ts";
+import { dataNotice } from "../../model/task-notice.ts";
+import { hasLeftData } from "../../model/task-volumes.ts";
 import type { Change } from "../../store/types.ts";
 
 /** Follows one manager at a time; null stops. */
@@ -48,6 +51,7 @@ export function eventOf(change: Change): Omit<EngineEvent, "timeNs"> | null {
     }
     case "nodes": {
       const { before, after } = change;
+      if (before !== null && after !== null && isOnlySilence(before, after)) return null;
       const attributes: Record<string, string> = {
         name: (after ?? before)?.description?.hostname ?? "",
       };
@@ -63,13 +67,34 @@ export function eventOf(change: Change): Omit<EngineEvent, "timeNs"> | null {
         attributes: { name },
       };
     }
-    case "hostedManifests":
     case "tasks":
+      return dataLeftEvent(change.before, change.after);
+    case "hostedManifests":
     case "clusters":
       return null;
     default:
       return change satisfies never;
   }
+}
+
+/** Returns the event for a task that has just been placed away from the data of its slot. */
+function dataLeftEvent(before: Task | null, task: Task | null): Omit<EngineEvent, "timeNs"> | null {
+  if (task?.data === undefined || before === null || hasLeftData(before)) return null;
+  const message = dataNotice(task);
+  if (message === null) return null;
+  return {
+    type: "service",
+    action: "data_left",
+    actorId: task.serviceId,
+    scope: "swarm",
+    attributes: { name: task.serviceName, task: taskName(task), node: task.data.nodeName, message },
+  };
+}
+
+/** The leader records from time to time how long a node has been down, which is no event. */
+function isOnlySilence(before: Node, after: Node): boolean {
+  const bothDown = before.state === "down" && after.state === "down";
+  return bothDown && JSON.stringify(before.silence) !== JSON.stringify(after.silence);
 }
 
 function serviceChanges(attributes: Record<string, string>, before: Service, after: Service): void {

@@ -78,6 +78,7 @@ export class WholeNodes {
           start: () => agent.start(),
           problem: () => agent.problem,
           describe: () => agent.describe(),
+          announceStop: () => agent.announceStop(),
           stop: () => agent.stop(),
           leave: () => agent.stop(),
         };

@@ -1,0 +1,148 @@
+/** Writes the state of each node into its row: ready, disconnected or down. */
+import { after } from "../../lib/clock.ts";
+import type { Node, NodeDescription } from "../../model/node.ts";
+import { isSuspended } from "../../model/task.ts";
+import type { Action, Store, View } from "../../store/types.ts";
+import { addressOf, updateNodeIfOther } from "./node-rows.ts";
+import type { RowWriter } from "./row-writer.ts";
+import type { Session } from "./session.ts";
+import { StoppedDaemons, type StoppedDaemonsParts } from "./stopped-daemons.ts";
+
+/** The interval at which a returning node checks whether its task statuses are stored. */
+const statusesStoredPollMs = 10;
+
+export interface NodeStatesParts extends StoppedDaemonsParts {
+  readonly store: Store;
+  readonly writer: RowWriter;
+  readonly sessionOf: (nodeId: string) => Session | undefined;
+}
+
+export class NodeStates {
+  readonly #parts: NodeStatesParts;
+  readonly #stoppedDaemons: StoppedDaemons;
+  readonly #descriptions = new WeakMap<Session, NodeDescription>();
+  /** Sessions whose daemon has announced that it stops. */
+  readonly #stopping = new WeakSet<Session>();
+
+  constructor(parts: NodeStatesParts) {
+    this.#parts = parts;
+    this.#stoppedDaemons = new StoppedDaemons(parts, (nodeId, reason) =>
+      this.#write(nodeId, (node) =>
+        node.state === "disconnected" && !this.#isPresent(nodeId) ? down(node, reason) : null,
+      ),
+    );
+  }
+
+  start(): void {
+    for (const node of this.#parts.store.view().table("nodes").all()) {
+      this.#stoppedDaemons.observe(node.id, node);
+    }
+  }
+
+  stop(): void {
+    this.#stoppedDaemons.stop();
+  }
+
+  /** Follows a change of a node's row. `node` is null if the row was removed. */
+  observe(nodeId: string, node: Node | null): void {
+    this.#stoppedDaemons.observe(nodeId, node);
+    const { sessionOf, writer } = this.#parts;
+    const session = sessionOf(nodeId);
+    if (node === null || node.state === "ready" || session === undefined) return;
+    // A previous leader's "down" was committed after the node reconnected.
+    if (!writer.isPending(`node/${nodeId}`)) this.#declareReady(session);
+  }
+
+  /** Marks a silent node as down. A node whose daemon was stopped has its own, longer deadline. */
+  declareDown(nodeId: string): void {
+    this.#write(nodeId, (node) => {
+      if (node.state === "down" || node.state === "disconnected") return null;
+      if (this.#parts.sessionOf(nodeId) !== undefined) return null;
+      return down(node, `heartbeat failure for node in "${node.state}" state`);
+    });
+  }
+
+  /** Marks the node as ready and stores its description. */
+  register(session: Session, description: NodeDescription): void {
+    // An agent of an earlier release reports no generic resources.
+    const { genericResources = [] } = description;
+    this.#descriptions.set(session, { ...description, genericResources });
+    this.#declareReady(session);
+  }
+
+  /** Records that the node's daemon stops, or that the node leaves the swarm. */
+  declareStopping(session: Session, leavesSwarm: boolean): void {
+    this.#stopping.add(session);
+    const write = (node: Node): Action | null => {
+      if (this.#isPresent(node.id)) return null;
+      if (leavesSwarm) return down(node, "the node has left the swarm", { hasLeft: true });
+      if (node.state !== "ready") return null;
+      return updateNodeIfOther(node, {
+        state: "disconnected",
+        stateMessage: "the daemon was stopped; its tasks stay in service for two minutes",
+      });
+    };
+    this.#write(session.nodeId, write, () => {
+      if (this.#isCurrent(session)) session.channel.send({ kind: "stopping-stored" });
+    });
+  }
+
+  #declareReady(session: Session): void {
+    const { clock, store } = this.#parts;
+    const description = this.#descriptions.get(session);
+    if (description === undefined || !this.#isCurrent(session)) return;
+    if (this.#stopping.has(session)) return;
+    // The orchestrator stops replacements once the node is ready, so it must first know which tasks survived.
+    if (this.#hasUnstoredStatuses(session.nodeId, store.view())) {
+      clock.wakeAt(after(clock.now(), statusesStoredPollMs), () => this.#declareReady(session));
+      return;
+    }
+    const write = (node: Node): Action | null => {
+      if (!this.#isCurrent(session)) return null;
+      const seen = addressOf(session.listening, session.peer.address, node);
+      return updateNodeIfOther(node, {
+        ...seen,
+        manager: node.manager && { ...node.manager, address: seen.clusterAddress },
+        state: "ready",
+        stateMessage: "",
+        ...(node.silence != null && { silence: null }),
+        description,
+      });
+    };
+    this.#write(session.nodeId, write, () => {
+      if (!this.#isCurrent(session) || session.registered) return;
+      session.registered = true;
+      session.channel.send({ kind: "registered" });
+    });
+  }
+
+  #hasUnstoredStatuses(nodeId: string, view: View): boolean {
+    for (const task of view.table("tasks").by("node", nodeId)) {
+      if (isSuspended(task) && this.#parts.writer.isPending(`task/${task.id}`)) return true;
+    }
+    return false;
+  }
+
+  #isCurrent(session: Session): boolean {
+    return this.#parts.sessionOf(session.nodeId) === session;
+  }
+
+  /** Returns true if the node has a session and has not announced that it stops. */
+  #isPresent(nodeId: string): boolean {
+    const session = this.#parts.sessionOf(nodeId);
+    return session !== undefined && !this.#stopping.has(session);
+  }
+
+  #write(nodeId: string, write: (node: Node) => Action | null, done = (): void => {}): void {
+    const writeRow = (view: View): Action | null => {
+      const node = view.table("nodes").get(nodeId);
+      return node === undefined ? null : write(node);
+    };
+    this.#parts.writer.write(`node/${nodeId}`, writeRow, done);
+  }
+}
+
+function down(node: Node, stateMessage: string, more: { hasLeft?: true } = {}): Action | null {
+  const silence = { elapsedMs: 0, isMassOutage: false, ...more };
+  return updateNodeIfOther(node, { state: "down", stateMessage, silence });
+}

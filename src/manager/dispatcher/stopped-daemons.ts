@@ -1,0 +1,86 @@
+/**
+ * Watches nodes whose daemon announced that it stops. Their containers keep running, so the node
+ * is not down until the grace period ends or its host stops responding.
+ */
+import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import type { Node } from "../../model/node.ts";
+
+/** How long the tasks of a stopped daemon stay in service. */
+export const stoppedDaemonGraceMs = 120_000;
+/** The interval between probes of the host. A probe times out after the same time. */
+export const hostProbeIntervalMs = 1_000;
+/** A host that misses this many probes in a row was shut down or cut off. */
+const missedProbesMax = 3;
+
+/** Resolves to true if the host responds at `host:port`. A refused connection is a response. Never rejects. */
+export type ProbeHost = (address: string, timeoutMs: number) => Promise<boolean>;
+
+export interface StoppedDaemonsParts {
+  /** A monotonic clock. */
+  readonly clock: Clock;
+  /** If absent, only the grace period applies. */
+  readonly probeHost?: ProbeHost | undefined;
+}
+
+interface Watch {
+  readonly node: Node;
+  readonly until: InstantMs;
+  /** Null until the first response: a firewall may drop all probes, which says nothing about the host. */
+  missed: number | null;
+  cancel: () => void;
+}
+
+export class StoppedDaemons {
+  readonly #parts: StoppedDaemonsParts;
+  readonly #onLost: (nodeId: string, reason: string) => void;
+  readonly #watches = new Map<string, Watch>();
+
+  constructor(parts: StoppedDaemonsParts, onLost: (nodeId: string, reason: string) => void) {
+    this.#parts = parts;
+    this.#onLost = onLost;
+  }
+
+  /** Starts or ends the watch of a node according to its row. */
+  observe(nodeId: string, node: Node | null): void {
+    if (node?.state !== "disconnected") {
+      this.#watches.get(nodeId)?.cancel();
+      this.#watches.delete(nodeId);
+    } else if (!this.#watches.has(nodeId)) {
+      const until = after(this.#parts.clock.now(), stoppedDaemonGraceMs);
+      const watch: Watch = { node, until, missed: null, cancel: () => {} };
+      this.#watches.set(nodeId, watch);
+      this.#check(watch);
+    }
+  }
+
+  stop(): void {
+    for (const nodeId of this.#watches.keys()) this.observe(nodeId, null);
+  }
+
+  #check(watch: Watch): void {
+    const { clock, probeHost } = this.#parts;
+    const { id, clusterAddress } = watch.node;
+    if (clock.now() >= watch.until) {
+      this.#onLost(id, "the daemon was stopped and has not started again");
+      return;
+    }
+    if ((watch.missed ?? 0) >= missedProbesMax) {
+      this.#onLost(id, "the daemon was stopped and its host does not respond");
+      return;
+    }
+    const next = probeHost === undefined ? watch.until : after(clock.now(), hostProbeIntervalMs);
+    const checkAgain = (): void => {
+      if (this.#watches.get(id) !== watch) return;
+      watch.cancel = clock.wakeAt(next, () => this.#check(watch));
+    };
+    if (probeHost === undefined) {
+      checkAgain();
+      return;
+    }
+    void probeHost(clusterAddress, hostProbeIntervalMs).then((responds) => {
+      if (responds) watch.missed = 0;
+      else if (watch.missed !== null) watch.missed += 1;
+      checkAgain();
+    });
+  }
+}

@@ -1,0 +1,101 @@
+/** Decides whether a pending task waits for a silent node, or for the previous task of its slot. */
+import { formatGoDuration } from "../../lib/format-duration.ts";
+import { nsPerMs } from "../../model/defaults.ts";
+import type { Node } from "../../model/node.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import { isSuspended, shownSlot, type Task } from "../../model/task.ts";
+import { describeVolumes } from "../../model/task-volumes.ts";
+import { firstUnmet } from "../../scheduler/constraint.ts";
+import { occupies } from "../../scheduler/node-view.ts";
+import { requirementsOf } from "../../scheduler/task-requirements.ts";
+import type { View } from "../../store/types.ts";
+import { isLive } from "../orchestrator/slots.ts";
+import {
+  dataWait,
+  dockerFailoverMs,
+  isDownFor,
+  mayGiveUp,
+  singleWriterMount,
+} from "../silence-policy.ts";
+
+export type Hold =
+  /** The task is not placed for now. */
+  | { readonly kind: "wait"; readonly reason: string }
+  /** The task is placed on this node or not at all, until its predecessor has freed the node. */
+  | { readonly kind: "pin"; readonly nodeId: string };
+
+/** Returns null if the scheduler may place the task. */
+export function holdOf(task: Task, view: View): Hold | null {
+  const spec = task.slot > 0 ? view.table("services").get(task.serviceId)?.spec : undefined;
+  if (spec === undefined) return null;
+  const mount = singleWriterMount(spec);
+  // A task that scaling created has no predecessor that matters. Most pending tasks end here.
+  if (task.startNotBefore === null && task.data === undefined && mount === null) return null;
+  const predecessors = [...view.table("tasks").by("slot", `${task.serviceId}/${task.slot}`)].filter(
+    (other) => occupies(other) && !isLive(other),
+  );
+  const dataHold = holdForData(task, spec, predecessors, view);
+  if (dataHold !== null) return dataHold;
+  for (const other of predecessors) {
+    const node = view.table("nodes").get(other.nodeId ?? "");
+    if (node === undefined) continue;
+    if (node.state !== "down" && isSuspended(other)) {
+      return wait(`node ${nameOf(node)} came back with task ${other.id}`);
+    }
+    if (node.state === "down" && mount !== null && !isDownFor(node, dockerFailoverMs)) {
+      return wait(
+        `waiting ${formatMs(dockerFailoverMs)} for node ${nameOf(node)}, whose task may still write to ${mount}`,
+      );
+    }
+  }
+  return null;
+}
+
+function holdForData(
+  task: Task,
+  spec: ServiceSpec,
+  predecessors: readonly Task[],
+  view: View,
+): Hold | null {
+  if (task.data === undefined || task.nodeId !== null) return null;
+  const node = view.table("nodes").get(task.data.nodeId);
+  if (node === undefined || !isEligible(task, node)) return null;
+  const name = nameOf(node);
+  const volumes = describeVolumes(task.data.volumes, shownSlot(task));
+  if (node.state === "down") {
+    const { durationMs, isOnlyCopy } = dataWait(spec, view);
+    const isOver = isOnlyCopy ? mayGiveUp(node, durationMs) : isDownFor(node, durationMs);
+    if (isOver) return null;
+    const isOpenEnded = isOnlyCopy && node.silence?.isMassOutage === true;
+    return wait(
+      `waiting for node ${name}, which has ${volumes}, ${isOpenEnded ? "until the mass outage ends" : `for up to ${formatMs(durationMs)}`}; ` +
+        `to start without the data now, run "docker node update --availability drain ${name}"`,
+    );
+  }
+  if (node.state !== "ready") return wait(`waiting for node ${name}, which has ${volumes}`);
+  const holder = predecessors.find(({ nodeId }) => nodeId === node.id);
+  if (holder === undefined) return null;
+  // A task that is not to start yet can pull its image while its predecessor stops.
+  if (task.desired === "ready" && task.waitsFor !== null && !isSuspended(holder)) {
+    return { kind: "pin", nodeId: node.id };
+  }
+  return wait(`waiting for task ${holder.id} on node ${name} to release ${volumes}`);
+}
+
+/** Returns false if the user has ruled the node out for this task. */
+function isEligible(task: Task, node: Node): boolean {
+  if (node.spec.availability !== "active" || node.silence?.hasLeft === true) return false;
+  return firstUnmet(requirementsOf(task).constraints, node) === null;
+}
+
+function wait(reason: string): Hold {
+  return { kind: "wait", reason };
+}
+
+function nameOf(node: Node): string {
+  return node.description?.hostname ?? node.id;
+}
+
+function formatMs(durationMs: number): string {
+  return formatGoDuration(durationMs * nsPerMs);
+}

@@ -1,0 +1,119 @@
+/**
+ * Records in each down node's row how long the node has been down, and whether it is part of a
+ * mass outage. The duration is measured on the monotonic clock, so setting a wall clock ends no
+ * wait. A new leader continues from the recorded duration, which can only lengthen a wait.
+ */
+import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
+import type { Node, NodeSilence } from "../model/node.ts";
+import { updateRow } from "../store/actions.ts";
+import type { ActionGroup, Change, View } from "../store/types.ts";
+import { type Controller, type Decision, noChange } from "./controller.ts";
+import { isSilent, stageDurationsMs, waitsDiffer } from "./silence-policy.ts";
+
+/** Nodes that go down within this time of each other count as one outage. */
+const outageWindowMs = 60_000;
+/** Between stages, the duration is recorded at this interval or at a quarter of itself, whichever is longer. */
+const checkpointMsMin = 30_000;
+/** The most nodes that the warning of `docker info` names. */
+const namedNodesMax = 10;
+/** There is one key, because a mass outage is a property of all nodes. */
+const everything = "silence";
+
+export function createSilenceController(wallClock: Clock): Controller {
+  const clock = monotonic(wallClock);
+  /** The monotonic time at which each node went down, as far as this leader can tell. */
+  const downSince = new Map<string, number>();
+
+  function elapsedMs(node: Node, now: InstantMs): number {
+    // A leader of an earlier release records no duration.
+    const recordedMs = node.silence?.elapsedMs ?? Math.max(0, now - node.meta.updatedAt);
+    const since = downSince.get(node.id) ?? clock.now() - recordedMs;
+    downSince.set(node.id, since);
+    return Math.round(clock.now() - since);
+  }
+
+  return {
+    name: "silence",
+    keysAtStart() {
+      downSince.clear();
+      return [everything];
+    },
+    keysForChange(change) {
+      if (change.table === "nodes" && change.before !== null) {
+        if (!isSameSilence(change.before, change.after)) downSince.delete(change.before.id);
+      }
+      return matters(change) ? [everything] : [];
+    },
+    reconcile(_key, view, now): Decision {
+      const nodes = [...view.table("nodes").all()];
+      const down = nodes.filter(({ state }) => state === "down");
+      if (down.length === 0) return noChange;
+      const outage = massOutage(nodes, (node) => elapsedMs(node, now));
+      const stages = stageDurationsMs(view);
+      const groups: ActionGroup[] = [];
+      let nextInMs = Number.POSITIVE_INFINITY;
+      for (const node of down) {
+        const elapsed = elapsedMs(node, now);
+        const dueMs = node.silence == null ? 0 : nextRecordMs(node.silence, stages);
+        const wasMassOutage = node.silence?.isMassOutage === true;
+        const isMassOutage = outage.has(node);
+        if (elapsed < dueMs && isMassOutage === wasMassOutage) {
+          nextInMs = Math.min(nextInMs, dueMs - elapsed);
+          continue;
+        }
+        // When a mass outage ends, the nodes that are still down get their full waits.
+        const restarts = wasMassOutage && !isMassOutage;
+        const silence = { ...node.silence, elapsedMs: restarts ? 0 : elapsed, isMassOutage };
+        groups.push([updateRow("nodes", node, { silence })]);
+      }
+      return { groups, requeueAt: Number.isFinite(nextInMs) ? after(now, nextInMs) : null };
+    },
+  };
+}
+
+/** Returns the warning of `docker info` during a mass outage. */
+export function massOutageWarnings(view: View): readonly string[] {
+  const nodes = [...view.table("nodes").all()];
+  const silent = nodes.filter(({ state, silence }) => state === "down" && silence?.isMassOutage);
+  if (silent.length === 0) return [];
+  const names = silent.slice(0, namedNodesMax).map((node) => node.description?.hostname ?? node.id);
+  if (silent.length > names.length) names.push(`and ${silent.length - names.length} more`);
+  return [
+    `WARNING: ${silent.length} of ${nodes.length} nodes fell silent together (${names.join(", ")}). ` +
+      "The swarm gives none of their tasks up for good: their containers continue when the nodes return, " +
+      "and tasks wait for the nodes that have their volumes. Check the network. " +
+      'If a node is lost, run "docker node rm --force NODE".',
+  ];
+}
+
+/** Returns the nodes that fell silent together, if they are more than one and more than a third. */
+function massOutage(nodes: readonly Node[], elapsedMs: (node: Node) => number): ReadonlySet<Node> {
+  // A drained node is out of service on purpose, and a node that failed long ago is not part of this outage.
+  const inService = nodes.filter(({ spec }) => spec.availability !== "drain");
+  const together = inService.filter(
+    (node) =>
+      isSilent(node) && (node.silence?.isMassOutage === true || elapsedMs(node) <= outageWindowMs),
+  );
+  const up = inService.filter(({ state }) => state !== "down").length;
+  const isMass = together.length > 1 && 3 * together.length > up + together.length;
+  return new Set(isMass ? together : []);
+}
+
+function nextRecordMs({ elapsedMs }: NodeSilence, stages: readonly number[]): number {
+  const checkpointMs = elapsedMs + Math.max(checkpointMsMin, Math.floor(elapsedMs / 4));
+  return Math.min(checkpointMs, stages.find((stageMs) => stageMs > elapsedMs) ?? checkpointMs);
+}
+
+/** Returns false if the node's silence ended, or if its duration counts from zero again. */
+function isSameSilence(before: Node, now: Node | null): boolean {
+  if (before.state !== "down" || now?.state !== "down") return false;
+  return before.silence?.isMassOutage !== true || now.silence?.isMassOutage === true;
+}
+
+function matters(change: Change): boolean {
+  if (change.table === "nodes") {
+    return change.after === null || [change.before?.state, change.after.state].includes("down");
+  }
+  if (change.table !== "services" && change.table !== "clusters") return false;
+  return waitsDiffer(change.before?.spec.labels, change.after?.spec.labels);
+}
