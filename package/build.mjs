@@ -121,6 +121,10 @@ const packages = [
     external: [...Object.keys(seldom), ...unused],
     modules: (id) => id in seldom,
   })),
+  ...(await bundle("src/node/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
+    external: ["yaml"],
+    modules: (id) => id in seldom,
+  })),
 ];
 for (const [id, file] of Object.entries(seldom)) packages.push(...(await bundle(id, join(lib, file))));
 const page = join(share, "dashboard");

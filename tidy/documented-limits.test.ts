@@ -84,6 +84,12 @@ const constants: Readonly<Record<string, string>> = {
   "Live views": "dashboard/limits.ts#viewersMax",
   "Sign-ins in 20 minutes": "model/sign-ins.ts#signInEntriesMax",
   "Stack file with its secrets and configs": "dashboard/limits.ts#stackBytesMax",
+  "Stack file": "dashboard/limits.ts#stackTextLengthMax",
+  "Nesting of a stack file": "io/files/yaml.ts#depthMax",
+  "Objects of a stack, as JSON": "dashboard/limits.ts#stackPlanLengthMax",
+  "Time to read a stack file": "dashboard/limits.ts#stackPlanMsMax",
+  "Memory to read a stack file": "dashboard/limits.ts#stackPlanHeapBytesMax",
+  "Stack files that wait to be read": "dashboard/limits.ts#stackPlansMax",
   "Stack file with its aliases expanded": "io/files/yaml.ts#expandedBytesMax",
 };
 

@@ -16,3 +16,13 @@ export const viewersMax: number = 200;
 export const signInBytesMax: number = 4096;
 /** Longest request with a stack file and the files that it names, in base64. */
 export const stackBytesMax: number = 8 * 1024 * 1024;
+/** Longest stack file, in characters. */
+export const stackTextLengthMax: number = 1024 * 1024;
+/** Largest plan of a stack, as JSON, in characters. */
+export const stackPlanLengthMax: number = 16 * 1024 * 1024;
+/** Longest time for planning one stack. */
+export const stackPlanMsMax = 20_000;
+/** Largest heap of the thread that plans a stack, in bytes. */
+export const stackPlanHeapBytesMax: number = 384 * 1024 * 1024;
+/** Most stack files that are being planned or wait for it. */
+export const stackPlansMax = 8;

@@ -33,7 +33,6 @@ import { OpenResponses } from "./open-responses.ts";
 import { tokenHeader } from "./page/session.ts";
 import { requireOwnHost, requireOwnPage } from "./request-origin.ts";
 import { type Credentials, type Session, type SignInStore, SignIns, sessionMs } from "./sign-in.ts";
-import { planOf, readSource } from "./stack-plan.ts";
 
 export interface DashboardOptions {
   readonly host: string;
@@ -46,8 +45,8 @@ export interface DashboardOptions {
   readonly limitConnections: (server: Server) => void;
   /** Answers requests to the Engine API. */
   readonly engineApi: RequestListener;
-  /** Reads stack files. Throws ShoalError("invalid"). */
-  readonly readYaml: (text: string) => unknown;
+  /** Runs `planJson` of stack-plan.ts off the event loop, until `signal` is aborted. */
+  readonly planStack: (body: string, signal: AbortSignal) => Promise<string>;
   /** Folders with the page's files; the first that has one counts. */
   readonly folders: readonly string[];
   readonly clock: Clock;
@@ -151,10 +150,13 @@ class Site {
     if (method === "POST" && path === "/sign-out") return await this.#leave(session, response);
     if (!this.#open.add(response, session)) return;
     if (method === "POST" && path === "/stack") {
-      const source = readSource(await smallBody(request, stackBytesMax));
-      const plan = planOf(source, this.#options.readYaml);
+      const closed = new AbortController();
+      response.once("close", () => closed.abort());
+      const body = await smallBody(request, stackBytesMax);
+      const plan = await this.#options.planStack(body, closed.signal);
+      if (response.writableEnded || response.destroyed) return;
       response.writeHead(200, { "content-type": "application/json" });
-      return void response.end(JSON.stringify(plan));
+      return void response.end(plan);
     }
     if (method === "GET" && path === "/stream") return this.#stream(request, response, session);
     if (path.startsWith("/api/") && isAllowed(method, path.slice("/api".length))) {

@@ -1,6 +1,7 @@
 /** A stack file as the requests that deploy it, for the page, whose user chose files and has no environment. */
 
 import { failure, messageOf } from "../lib/errors.ts";
+import { parseLimitedJson } from "../lib/json-limits.ts";
 import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
 import { bodyLabelWarnings } from "../specs/stack/label-warnings.ts";
@@ -9,6 +10,7 @@ import { fileBody, networkBody } from "../specs/stack/parts.ts";
 import { nameOf, networkNames, serviceSpec } from "../specs/stack/services.ts";
 import { externalName, type Stack, stackOf } from "../specs/stack/stack.ts";
 import { readStack } from "../specs/stack/stack-file.ts";
+import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
 
 type Kind = "networks" | "secrets" | "configs";
 const nouns = { networks: "network", secrets: "secret", configs: "config" } as const;
@@ -38,10 +40,36 @@ export interface StackPlan {
   readonly warnings: readonly string[];
 }
 
+/** Returns the plan for the body of the page's request, as JSON. Throws `invalid`, also past a limit. */
+export function planJson(body: string, readYaml: Parameters<typeof planOf>[1]): string {
+  const source = readSource(body);
+  if (source.text.length > stackTextLengthMax) {
+    throw failure(
+      "invalid",
+      `the stack file has more than ${stackTextLengthMax} characters; deploy it with \`shoal stack deploy\``,
+    );
+  }
+  const plan = planOf(source, readYaml);
+  // Many secrets can name one file, so the size is checked before the whole text is built.
+  let length = 0;
+  for (const entry of [...plan.parts, ...plan.services]) {
+    length += JSON.stringify(entry).length;
+    if (length <= stackPlanLengthMax) continue;
+    throw failure(
+      "invalid",
+      `the objects of the stack have more than ${stackPlanLengthMax} characters of JSON`,
+    );
+  }
+  return JSON.stringify(plan);
+}
+
 /** Reads the page's request. Throws `invalid`. */
 export function readSource(body: string): StackSource {
   try {
-    const { name, text, files, stackFile } = JSON.parse(body) as Record<string, unknown>;
+    const { name, text, files, stackFile } = parseLimitedJson(body, "the request") as Record<
+      string,
+      unknown
+    >;
     if (typeof name === "string" && typeof text === "string" && isDict(files)) {
       // An uploaded stack file arrives as bytes, because the browser would decode any file as UTF-8.
       const upload = typeof stackFile === "string" ? files[stackFile] : undefined;

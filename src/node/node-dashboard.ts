@@ -1,10 +1,10 @@
 /** The dashboard of a node, when its settings ask for one. */
+
 import { readFile } from "node:fs/promises";
 import type { RequestListener } from "node:http";
 import type { Backend, DashboardBackend } from "../api/backend.ts";
 import { type Dashboard, openDashboard } from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
-import { readYaml } from "../io/files/yaml.ts";
 import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
@@ -12,6 +12,7 @@ import type { Log } from "../lib/log.ts";
 import type { Config } from "./config.ts";
 import { ownPrograms } from "./own-programs.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
+import { StackPlanner } from "./stack-planner.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
 export class NodeDashboard implements DashboardBackend {
@@ -19,6 +20,7 @@ export class NodeDashboard implements DashboardBackend {
   readonly #signIns: SignInStore;
   readonly #clock: Clock;
   readonly #log: Log;
+  readonly #stacks = new StackPlanner();
   #dashboard: Dashboard | null = null;
 
   constructor(swarm: SwarmNode, clock: Clock, log: Log) {
@@ -50,7 +52,7 @@ export class NodeDashboard implements DashboardBackend {
       limitConnections: (server) =>
         new ConnectionLimit(listenerCaps.dashboard, this.#log).guardHttp(server),
       engineApi,
-      readYaml,
+      planStack: (body, signal) => this.#stacks.plan(body, signal),
       folders: ownPrograms().page,
       clock: this.#clock,
       log: this.#log,

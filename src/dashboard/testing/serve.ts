@@ -1,4 +1,5 @@
 /** For tests: dashboards over clusters that are plain arrays. */
+
 import { createServer } from "node:net";
 import type { Backend } from "../../api/backend.ts";
 import { createApiServer } from "../../api/server.ts";
@@ -20,6 +21,7 @@ import {
 } from "../../model/testing/rows.ts";
 import { ownPrograms } from "../../node/own-programs.ts";
 import { type Dashboard, openDashboard } from "../server.ts";
+import { planJson } from "../stack-plan.ts";
 import { type FakeSignInStore, fakeSignInStore } from "./sign-in-store.ts";
 
 export interface ServedDashboard extends Dashboard {
@@ -49,7 +51,7 @@ export async function serveDashboard(
     signIns,
     limitConnections: () => {},
     engineApi: api.answer,
-    readYaml,
+    planStack: async (body) => planJson(body, readYaml),
     clock: systemClock,
     log: silentLog,
   });

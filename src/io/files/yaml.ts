@@ -1,12 +1,15 @@
 /** Parses a stack file's YAML into the values that the Docker CLI reads from it. */
 import {
+  Composer,
+  type CST,
   isAlias,
   isMap,
   isScalar,
   isSeq,
+  Lexer,
   LineCounter,
   type Node,
-  parseAllDocuments,
+  Parser,
   type Scalar,
   type YAMLMap,
 } from "yaml";
@@ -17,6 +20,9 @@ import { indentContinuationLines } from "./yaml-indentation.ts";
 
 /** Largest size of a document with all aliases expanded, in bytes. */
 const expandedBytesMax = 16 * 1024 * 1024;
+/** Deepest nesting of mappings and sequences, with all aliases expanded. */
+const depthMax = 100;
+const tooDeep = `the document is nested more than ${depthMax} levels deep`;
 /** The size of a value in addition to its text, in bytes. */
 const valueBytes = 32;
 const standardTag = "tag:yaml.org,2002:";
@@ -28,15 +34,10 @@ const standardTag = "tag:yaml.org,2002:";
 export function readYaml(text: string, warn: (message: string) => void = () => {}): unknown {
   const source = indentContinuationLines(normalizeLineEndings(text));
   const lines = new LineCounter();
-  const [document, ...others] = parseAllDocuments(source, {
-    schema: "failsafe",
-    resolveKnownTags: false,
-    uniqueKeys: false,
-    prettyErrors: false,
-    lineCounter: lines,
-  });
-  if (document === undefined) return null;
   const reader = new DocumentReader(lines);
+  const composer = new Composer({ schema: "failsafe", resolveKnownTags: false, uniqueKeys: false });
+  const [document, ...others] = composer.compose(tokensOf(source, lines, reader));
+  if (document === undefined) return null;
   // The Docker CLI accepts a comment that directly follows a quote or a bracket.
   const error = document.errors.find(({ message }) => !message.startsWith("Comments must be"));
   if (error !== undefined) throw reader.refusal(error.pos[0], error.message);
@@ -46,11 +47,30 @@ export function readYaml(text: string, warn: (message: string) => void = () => {
   return reader.read(document.contents);
 }
 
+/** Parses the syntax, and stops at excessive nesting before the recursive composer could overflow the stack. */
+function* tokensOf(
+  source: string,
+  lines: LineCounter,
+  reader: DocumentReader,
+): Generator<CST.Token> {
+  const parser = new Parser(lines.addNewLine);
+  lines.addNewLine(0);
+  for (const lexeme of new Lexer().lex(source)) {
+    yield* parser.next(lexeme);
+    // The stack also holds the document and the current scalar.
+    if (parser.stack.length > depthMax + 2) throw reader.refusal(parser.offset, tooDeep);
+  }
+  yield* parser.end();
+}
+
 class DocumentReader {
   readonly #lines: LineCounter;
   /** The anchors seen so far. The entry is null while the anchor's own value is being read. */
-  readonly #anchors = new Map<string, { value: unknown; bytes: number } | null>();
+  readonly #anchors = new Map<string, { value: unknown; bytes: number; height: number } | null>();
   #bytes = 0;
+  #depth = 0;
+  /** The greatest depth within the value that is being read. */
+  #deepest = 0;
 
   constructor(lines: LineCounter) {
     this.#lines = lines;
@@ -68,17 +88,26 @@ class DocumentReader {
       if (anchor === null)
         throw this.refusal(node, `anchor '${node.source}' value contains itself`);
       this.#count(node, anchor.bytes);
+      this.#reach(node, this.#depth + anchor.height);
       return anchor.value;
     }
     if (!isScalar(node) && !isSeq(node) && !isMap(node)) return null;
     const before = this.#bytes;
     if (node.anchor !== undefined) this.#anchors.set(node.anchor, null);
     this.#count(node, valueBytes + (isScalar(node) ? (node.source?.length ?? 0) : 0));
+    const deepestBefore = this.#deepest;
+    this.#deepest = this.#depth;
     let value: unknown;
     if (isScalar(node)) value = this.#scalar(node);
-    else value = isMap(node) ? this.#mapping(node) : node.items.map((item) => this.read(item));
+    else {
+      this.#reach(node, ++this.#depth);
+      value = isMap(node) ? this.#mapping(node) : node.items.map((item) => this.read(item));
+      this.#depth -= 1;
+    }
+    const height = this.#deepest - this.#depth;
+    this.#deepest = Math.max(this.#deepest, deepestBefore);
     if (node.anchor !== undefined) {
-      this.#anchors.set(node.anchor, { value, bytes: this.#bytes - before });
+      this.#anchors.set(node.anchor, { value, bytes: this.#bytes - before, height });
     }
     return value;
   }
@@ -86,6 +115,11 @@ class DocumentReader {
   #lineOf(at: unknown): number {
     return this.#lines.linePos(typeof at === "number" ? at : ((at as Node | null)?.range?.[0] ?? 0))
       .line;
+  }
+
+  #reach(node: Node, depth: number): void {
+    if (depth > depthMax) throw this.refusal(node, tooDeep);
+    this.#deepest = Math.max(this.#deepest, depth);
   }
 
   #count(node: Node, bytes: number): void {

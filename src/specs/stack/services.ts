@@ -262,9 +262,9 @@ function resources(given: Part): NonNullable<TaskTemplateJson["Resources"]> {
 function cpusOf(resources: Part): number {
   const cpus = resources.at("cpus");
   const text = cpus.text() || "0";
-  if (/^[-+]?(\d+\.?\d*|\.\d+)$/.test(text)) return nanoCpus(text);
+  if (/^[-+]?(\d+(\.\d*)?|\.\d+)$/.test(text)) return nanoCpus(text);
   const [, dividend, divisor = "1"] =
-    /^(\d+\.?\d*e[-+]?\d+|\d+(?=\/))(?:\/(\d+))?$/i.exec(text) ?? [];
+    /^(\d+(?:\.\d*)?e[-+]?\d+|\d+(?=\/))(?:\/(\d+))?$/i.exec(text) ?? [];
   const value = Number(dividend) / Number(divisor);
   if (!Number.isFinite(value)) throw cpus.wrong(`: failed to parse ${text} as a rational number`);
   return nanoCpus(value.toFixed(12));

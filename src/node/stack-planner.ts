@@ -1,0 +1,69 @@
+/**
+ * Plans the dashboard's stack files on a worker thread. Parsing YAML takes about a second for each megabyte and cannot be
+ * split into slices, and a thread can also be stopped when it exceeds its time or memory.
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { Worker } from "node:worker_threads";
+import { stackPlanHeapBytesMax, stackPlanMsMax, stackPlansMax } from "../dashboard/limits.ts";
+import { type ErrorCode, failure } from "../lib/errors.ts";
+
+/** The message of the thread: the plan as JSON, or the reason for refusing the stack file. */
+export type PlannerReply =
+  | { readonly json: string }
+  | { readonly code: ErrorCode; readonly message: string };
+
+export class StackPlanner {
+  #last: Promise<unknown> = Promise.resolve();
+  #waiting = 0;
+
+  /** Returns the plan for the body of a request, as JSON. One thread runs at a time. `signal` stops it. */
+  async plan(body: string, signal: AbortSignal): Promise<string> {
+    if (this.#waiting >= stackPlansMax) {
+      throw failure("unavailable", `${stackPlansMax} stack files are being read; try again`);
+    }
+    this.#waiting += 1;
+    const planned = this.#last.then(() => runThread(body, signal));
+    this.#last = planned.catch(() => {}).then(() => this.#waiting--);
+    return await planned;
+  }
+}
+
+async function runThread(body: string, signal: AbortSignal): Promise<string> {
+  const canceled = failure("unavailable", "reading the stack file: the request was canceled");
+  if (signal.aborted) throw canceled;
+  const heapMiB = stackPlanHeapBytesMax / 2 ** 20;
+  const worker = new Worker(threadProgram(), {
+    workerData: body,
+    resourceLimits: { maxOldGenerationSizeMb: heapMiB },
+  });
+  const exceeded = (limit: string) =>
+    failure(
+      "invalid",
+      `reading the stack file takes more than ${limit}; split it into several stacks`,
+    );
+  let timer: NodeJS.Timeout | undefined;
+  try {
+    return await new Promise<string>((resolve, reject) => {
+      timer = setTimeout(() => reject(exceeded(`${stackPlanMsMax / 1_000} s`)), stackPlanMsMax);
+      signal.addEventListener("abort", () => reject(canceled), { once: true });
+      worker.on("message", (reply: PlannerReply) =>
+        "json" in reply ? resolve(reply.json) : reject(failure(reply.code, reply.message)),
+      );
+      worker.on("error", (error: NodeJS.ErrnoException) =>
+        reject(
+          error.code === "ERR_WORKER_OUT_OF_MEMORY" ? exceeded(`${heapMiB} MiB of memory`) : error,
+        ),
+      );
+    });
+  } finally {
+    clearTimeout(timer);
+    await worker.terminate();
+  }
+}
+
+/** The program is beside this file: compiled in a checkout, and bundled in a package. */
+function threadProgram(): string {
+  const path = join(import.meta.dirname, "stack-planner-thread");
+  return existsSync(`${path}.cjs`) ? `${path}.cjs` : `${path}.js`;
+}
