@@ -1,12 +1,13 @@
 /** One machine of the simulated cluster: its daemon (agent, and manager while it is one), and what outlives the daemon. */
 
-import { assert } from "../src/lib/assert.ts";
+import { assert, present } from "../src/lib/assert.ts";
 import { messageOf } from "../src/lib/errors.ts";
 import { silentLog } from "../src/lib/log.ts";
+import { Timeouts } from "../src/lib/timeouts.ts";
 import { currentLevel } from "../src/model/feature-level.ts";
 import type { NodeDescription } from "../src/model/node.ts";
 import type { PeerId } from "../src/raft/types.ts";
-import type { ToAgent, ToManager } from "../src/wire/session.ts";
+import { clusterPaths, type ToAgent, type ToManager } from "../src/wire/session.ts";
 import { type Agent, type AgentMembership, createAgent } from "../src/worker/agent.ts";
 import type { BackendChecker } from "./checkers/backends.ts";
 import type { SafetyChecker } from "./checkers/safety.ts";
@@ -54,6 +55,7 @@ export class Machine {
   #process: Process | null = null;
   #manager: SimManager | null = null;
   #agent: Agent | null = null;
+  #timeouts: Timeouts | null = null;
   #lives = 0;
   #jumpMs = 0;
   /** The root that signed this node's certificate, which is all that the simulator knows of one. */
@@ -112,8 +114,16 @@ export class Machine {
     const process: Process = { name: this.host, alive: true, pausedUntil: 0, skewMs };
     this.#process = process;
     this.#turn = Promise.resolve();
-    network.listen<ToAgent, ToManager>(this.host, process, (channel, from) => {
+    this.#timeouts = new Timeouts(world.clock(process));
+    this.#timeouts.watchEventLoop();
+    network.listen<unknown, never>(this.host, process, (channel, from, path) => {
       const manager = this.#manager?.manager;
+      const identity = { nodeId: nodeIdOf(from), clusterId: "sim", role: "worker" } as const;
+      if (path === clusterPaths.relay) {
+        if (manager === undefined) channel.close("not a manager");
+        else manager.acceptRelay(channel, identity);
+        return;
+      }
       if (manager === undefined) {
         // A former manager names another one: an agent may know this machine alone.
         const others = this.#place?.managers.filter((one) => one !== this.clusterAddress) ?? [];
@@ -122,7 +132,6 @@ export class Machine {
         channel.close("not a manager");
         return;
       }
-      const identity = { nodeId: nodeIdOf(from), clusterId: "sim", role: "worker" } as const;
       manager.acceptSession(channel, identity, from);
     });
     this.#inTurn(process, async () => {
@@ -188,6 +197,7 @@ export class Machine {
       disk: this.disk,
       safety,
       process,
+      timeouts: present(this.#timeouts, "a running daemon's timeouts"),
       host,
       raftId: place.raftId,
       founding: place.founding,
@@ -225,6 +235,7 @@ export class Machine {
       clock: world.clock(process),
       random: random.fork(`agent ${this.#lives}`),
       log: silentLog,
+      timeouts: present(this.#timeouts, "a running daemon's timeouts"),
       describe: async () => description(host, this.#issuerKey),
       onMembership: (membership) => this.#inTurn(process, () => this.#follow(process, membership)),
     });

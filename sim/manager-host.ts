@@ -1,5 +1,6 @@
 /** One manager in the simulator: production Raft, driver, store and manager over a simulated disk, clock and network. */
 import { silentLog } from "../src/lib/log.ts";
+import type { Timeouts } from "../src/lib/timeouts.ts";
 import type { CertificateAuthority } from "../src/manager/ca/authority.ts";
 import { deferEntriesMax, electionTicks, heartbeatTicks } from "../src/manager/limits.ts";
 import { createManager, type Manager } from "../src/manager/manager.ts";
@@ -10,6 +11,7 @@ import { RAFT_DEFAULTS } from "../src/raft/limits.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import { createStore } from "../src/store/store.ts";
 import type { Store } from "../src/store/types.ts";
+import { clusterPaths } from "../src/wire/session.ts";
 import type { SafetyChecker } from "./checkers/safety.ts";
 import type { SimDisk } from "./disk.ts";
 import type { SimNetwork } from "./network.ts";
@@ -23,6 +25,7 @@ export interface ManagerHostParts {
   readonly disk: SimDisk;
   readonly safety: SafetyChecker;
   readonly process: Process;
+  readonly timeouts: Timeouts;
   readonly host: string;
   readonly raftId: PeerId;
   readonly founding: boolean;
@@ -50,7 +53,7 @@ const noAuthority: CertificateAuthority = {
 
 /** A manager over what its disk holds; not started. */
 export async function openManager(parts: ManagerHostParts): Promise<SimManager> {
-  const { world, network, disk, process, host, raftId, safety, random } = parts;
+  const { world, network, disk, process, host, raftId, safety, random, timeouts } = parts;
   const clock = world.clock(process);
   const storage = disk.open(process);
   let saved = await storage.load();
@@ -80,6 +83,7 @@ export async function openManager(parts: ManagerHostParts): Promise<SimManager> 
     clock,
     random,
     log: silentLog,
+    timeouts,
     endOfTurn: (work) => {
       world.schedule(world.now(), `${host}:turn`, work, process);
     },
@@ -92,7 +96,10 @@ export async function openManager(parts: ManagerHostParts): Promise<SimManager> 
     clock,
     random,
     log: silentLog,
+    timeouts,
     authority: noAuthority,
+    dialRelay: (address) =>
+      network.connect(process, host, address.replace(/:\d+$/, ""), clusterPaths.relay),
   });
   return { manager, raft, store, raftId };
 }

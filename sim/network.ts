@@ -15,7 +15,7 @@ export interface NetworkConditions {
   /** Raft's messages go through the wire's encoding too: slower, and nothing is shared by accident. */
   encoded: boolean;
 }
-/** How long a stream over a cut lives at most before an end sees it closed, as our websockets' pings make it. */
+/** How long a dial over a cut takes to fail, and the least time before the kernel reports a broken stream. Heartbeats must notice it sooner. */
 const silentStreamMs = 4_000;
 /** When the sender of a snapshot hears that it arrived, and when that it did not, as our transport tells it. */
 const snapshotWordMs = 1;
@@ -41,11 +41,13 @@ interface End {
   arrival: number;
 }
 interface Stream {
+  /** The end that dialed comes first. */
   readonly ends: readonly [End, End];
+  readonly path: string;
   /** Something was lost on it: it carries nothing any more. */
   broken: boolean;
 }
-type Accept = (channel: Channel<never, never>, from: string) => void;
+type Accept = (channel: Channel<never, never>, from: string, path: string) => void;
 
 export class SimNetwork {
   readonly #world: World;
@@ -241,13 +243,18 @@ export class SimNetwork {
   listen<Out, In>(
     host: string,
     process: Process,
-    accept: (channel: Channel<Out, In>, from: string) => void,
+    accept: (channel: Channel<Out, In>, from: string, path: string) => void,
   ): void {
     this.#listeners.set(host, { process, accept: accept as unknown as Accept });
   }
 
   /** A stream from a process on one host to another host; rejects like a refused connection, or after a while like one that nobody answers. */
-  connect<Out, In>(process: Process, from: string, to: string): Promise<Channel<Out, In>> {
+  connect<Out, In>(
+    process: Process,
+    from: string,
+    to: string,
+    path = "",
+  ): Promise<Channel<Out, In>> {
     return new Promise((resolve, reject) => {
       const fail = (at: number, why: string): void => {
         this.#world.schedule(
@@ -270,12 +277,12 @@ export class SimNetwork {
         }
         const near = newEnd(process, from);
         const far = newEnd(listener.process, to);
-        const stream: Stream = { ends: [near, far], broken: false };
+        const stream: Stream = { ends: [near, far], path, broken: false };
         this.#streams.add(stream);
         this.#world.schedule(
           this.#world.now(),
           `accept:${from}>${to}`,
-          () => listener.accept(this.#channel(stream, far, near), from),
+          () => listener.accept(this.#channel(stream, far, near), from, path),
           listener.process,
         );
         far.arrival = near.arrival = this.#arrival(to, from);
@@ -289,11 +296,18 @@ export class SimNetwork {
     });
   }
 
+  /** The open streams that `from` has dialed with this path. Each keeps its `id` for as long as it lives. */
+  dialedBy(from: string, path = ""): readonly { readonly id: object; readonly to: string }[] {
+    return [...this.#streams]
+      .filter((one) => one.path === path && one.ends[0].host === from && one.ends[0].over === null)
+      .map((one) => ({ id: one, to: one.ends[1].host }));
+  }
+
   /** The stream is dead in the net: each end finds out by itself, later. */
   #lose(stream: Stream): void {
     stream.broken = true;
     for (const end of stream.ends) {
-      const at = this.#world.after(this.#random.between(1, silentStreamMs));
+      const at = this.#world.after(this.#random.between(silentStreamMs, 4 * silentStreamMs));
       this.#world.schedule(at, "stream:lost", () => this.#closeEnd(stream, end, "nothing heard"));
     }
   }

@@ -32,13 +32,3 @@ export function after(at: InstantMs, durationMs: number): InstantMs {
 export function sleep(clock: Clock, durationMs: number): Promise<void> {
   return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));
 }
-
-/** A monotonic clock on which every wait takes `factor` times as long. */
-export function slowed(wall: Clock, factor: number): Clock {
-  const clock = monotonic(wall);
-  if (factor === 1) return clock;
-  return {
-    now: () => (clock.now() / factor) as InstantMs,
-    wakeAt: (at, callback) => clock.wakeAt(Math.ceil(at * factor) as InstantMs, callback),
-  };
-}

@@ -4,6 +4,7 @@ import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { nsPerMs } from "../model/defaults.ts";
 import { featureLevels } from "../model/feature-level.ts";
@@ -21,6 +22,7 @@ import { managersOf } from "./dispatcher/node-rows.ts";
 import type { ProbeHost } from "./dispatcher/stopped-daemons.ts";
 import { requireManagerCandidate } from "./feature-levels.ts";
 import type { RaftNode } from "./raft-node.ts";
+import type { RelayChannel } from "./relay/multiplexer.ts";
 
 /** The parts that a manager is made of. */
 export interface ManagerParts {
@@ -32,8 +34,9 @@ export interface ManagerParts {
   readonly authority: CertificateAuthority;
   /** Checks the host of a stopped daemon. */
   readonly probeHost?: ProbeHost;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  readonly timeouts: Timeouts;
+  /** Opens a relay connection to the manager at `address`. Rejects with ShoalError("not-found") if it runs an earlier release. */
+  readonly dialRelay: (address: string) => Promise<RelayChannel>;
 }
 
 /** The role of this node now: a demoted manager stays one until it has left the Raft membership. */

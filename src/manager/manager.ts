@@ -21,7 +21,6 @@ import type { CertificateAuthority, Identity } from "./ca/authority.ts";
 import { rootRotationController } from "./ca/root-rotation.ts";
 import type { Controller } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
-import { Confirmations } from "./dispatcher/confirmations.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
 import { membershipLookMs } from "./limits.ts";
 import { networkSecretsController } from "./network-secrets.ts";
@@ -30,6 +29,8 @@ import { placementController } from "./placement/placement.ts";
 import { rebalanceController } from "./placement/rebalance.ts";
 import { nextMembershipStep } from "./raft-membership.ts";
 import type { RaftNode } from "./raft-node.ts";
+import { ManagerSessions } from "./relay/manager-sessions.ts";
+import type { RelayChannel } from "./relay/multiplexer.ts";
 import { createRolesController } from "./roles.ts";
 import { createSilenceController } from "./silence-controller.ts";
 
@@ -38,8 +39,10 @@ export interface Manager {
   readonly raft: RaftNode;
   start(): void;
   stop(): Promise<void>;
-  /** A node's agent called; a follower sends it on to the leader. */
+  /** Takes an agent's connection. A follower carries its session to the leader. */
   acceptSession(channel: Channel<ToAgent, ToManager>, peer: Identity, address: string): void;
+  /** Takes a follower's relay connection. Only the leader keeps it. */
+  acceptRelay(channel: RelayChannel, peer: Identity): void;
   /** Takes a node in that shows a good token. Any manager can. */
   join(request: JoinRequest, seenAddress: string): Promise<JoinReply>;
   /** A new certificate with the role that the rows give the node now. */
@@ -67,10 +70,7 @@ class ClusterManager implements Manager {
   readonly authority: CertificateAuthority;
   readonly #options: ManagerParts;
   readonly #controllers: readonly Controller[];
-  readonly #confirmations = new Confirmations({
-    linearize: () => this.raft.linearize(),
-    refuse: (channel) => this.#redirect(channel),
-  });
+  readonly #sessions: ManagerSessions;
   #leadership: { readonly loop: ControllerLoop; readonly dispatcher: Dispatcher } | null = null;
   #unsubscribe: () => void = () => {};
   #cancelLook: () => void = () => {};
@@ -81,6 +81,7 @@ class ClusterManager implements Manager {
     this.raft = options.raft;
     this.authority = options.authority;
     this.#options = options;
+    this.#sessions = new ManagerSessions({ ...options, leaderAddress: () => this.leaderAddress() });
     this.#controllers = [
       createSilenceController(options.clock),
       ...orchestratorControllers,
@@ -106,21 +107,18 @@ class ClusterManager implements Manager {
   async stop(): Promise<void> {
     this.#running = false;
     this.#cancelLook();
+    this.#sessions.stop();
     this.#followLeadership();
     this.#unsubscribe();
     await this.raft.stop();
   }
 
   acceptSession(channel: Channel<ToAgent, ToManager>, peer: Identity, address: string): void {
-    const { nodeId, role } = peer;
-    const dispatcher = this.dispatcher();
-    if (dispatcher === null) {
-      this.#redirect(channel);
-      return;
-    }
-    // A busy leader would miss its own pings while the connection waits.
-    if ((this.#options.slowdown ?? 1) > 1) channel.stopPings?.();
-    this.#confirmations.add(channel, () => dispatcher.accept(channel, { nodeId, role, address }));
+    this.#sessions.acceptSession(channel, { nodeId: peer.nodeId, role: peer.role, address });
+  }
+
+  acceptRelay(channel: RelayChannel, peer: Identity): void {
+    this.#sessions.acceptRelay(channel, peer.nodeId);
   }
 
   join(request: JoinRequest, seenAddress: string): Promise<JoinReply> {
@@ -152,11 +150,6 @@ class ClusterManager implements Manager {
     return this.#leadership?.dispatcher ?? null;
   }
 
-  #redirect(channel: Channel<ToAgent, ToManager>): void {
-    channel.send({ kind: "goodbye", reason: "not-leader", leader: this.leaderAddress() });
-    channel.close("not the leader");
-  }
-
   /** Starts and stops what only a leader has. */
   #followLeadership(): void {
     const leads = this.#running && this.raft.isLeader();
@@ -167,25 +160,28 @@ class ClusterManager implements Manager {
       const proposer: Proposer = { propose: (groups) => raft.propose(groups, term) };
       const parts = { store, proposer, clock, random, log };
       const loop = createControllerLoop({ ...parts, controllers: this.#controllers });
-      const { slowdown, probeHost } = this.#options;
-      const dispatcher = createDispatcher({ ...parts, slowdown, probeHost });
+      const { timeouts, probeHost } = this.#options;
+      const dispatcher = createDispatcher({ ...parts, timeouts, probeHost });
       this.#leadership = { loop, dispatcher };
       loop.start();
       dispatcher.start();
+      this.#sessions.lead(dispatcher);
       log.info({ term }, "this manager leads");
     } else if (!leads && this.#leadership !== null) {
       const { loop, dispatcher } = this.#leadership;
       this.#leadership = null;
       loop.stop();
+      this.#sessions.stopLeading();
       dispatcher.stop(this.leaderAddress());
-      this.#confirmations.refuseAll();
     }
+    if (this.#running) this.#sessions.refresh();
   }
 
   /** The leader looks at Raft's membership again and again: a learner catches up without any row changing. */
   #lookAtMembership(): void {
     if (!this.#running) return;
     if (this.raft.isLeader()) this.#changeMembership();
+    this.#sessions.refresh();
     const { clock } = this.#options;
     const next = after(clock.now(), membershipLookMs);
     this.#cancelLook = clock.wakeAt(next, () => this.#lookAtMembership());

@@ -25,6 +25,7 @@ import {
   savesBytesMax,
   savesUnderWayMax,
 } from "./limits.ts";
+import type { RaftTiming } from "./raft-timing.ts";
 
 /** The state machine that the log is replicated for. Its methods run inside the pump: they are synchronous, and may call wake(). */
 export interface RaftMachine {
@@ -46,6 +47,8 @@ export interface RaftDriverOptions {
   readonly transport: Transport;
   readonly clock: Clock;
   readonly tickMs: number;
+  /** Absent: the election timeout does not adapt. */
+  readonly timing?: RaftTiming;
   readonly machine: RaftMachine;
   /**
    * Runs `work` once everything that arrived in this turn of the event loop was handed in. Production: setImmediate,
@@ -165,6 +168,7 @@ class CoreDriver implements RaftDriver {
     this.#subscriptions.push(
       this.#transport.onMessage((message) => {
         this.#guarded(() => {
+          this.#options.timing?.noteMessage(message);
           this.#core.step(message);
           // Most acknowledgements ask for nothing: no turn is spent on them.
           if (!this.#woken && this.#core.hasReady()) this.wake();
@@ -224,7 +228,8 @@ class CoreDriver implements RaftDriver {
     const count = (): void => {
       if (!this.#running) return;
       this.#guarded(() => {
-        this.#core.tick();
+        if (this.#options.timing?.countTick() === false) this.#core.tickHeartbeat();
+        else this.#core.tick();
         if (this.#leaderless) this.#campaignAlone();
         // Most ticks ask for nothing: no turn is spent on them.
         if (this.#core.hasReady()) this.wake();
@@ -399,8 +404,15 @@ class CoreDriver implements RaftDriver {
       return;
     }
     // A follower has nothing to do until its reply may leave: with a fast disk it saves in place and replies before it applies.
-    if (alone && this.#storage.saveNow?.(change) === true) this.#finish(job);
-    else this.#storage.save(change).then(() => this.#finish(job), this.fail);
+    if (alone && this.#storage.saveNow?.(change) === true) {
+      this.#finish(job);
+      return;
+    }
+    const begunAt = this.#clock.now();
+    this.#storage.save(change).then(() => {
+      this.#options.timing?.noteSave(begunAt);
+      this.#finish(job);
+    }, this.fail);
   }
 
   #finish(job: Save): void {

@@ -48,6 +48,7 @@ function follower(rows: number) {
   };
   let waiting = true;
   const core: RaftCore = {
+    tickHeartbeat: () => {},
     tick: () => {},
     step: () => {},
     campaign: () => {},

@@ -1,11 +1,12 @@
 /** A manager's Raft: the replicated store as the driver's state machine, with writes, reads, leadership and snapshots. */
 
 import { assert, present } from "../lib/assert.ts";
-import { after, type Clock, sleep, slowed } from "../lib/clock.ts";
+import { after, type Clock, monotonic, sleep } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { Histogram } from "../lib/histogram.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import { Timeouts } from "../lib/timeouts.ts";
 import type {
   Entry,
   MembershipChange,
@@ -25,6 +26,7 @@ import { diskLookMs, diskReserveBytes, snapshotBytesAtOnceMax, tickMs } from "./
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
+import { RaftTiming } from "./raft-timing.ts";
 import { snapshotDue } from "./snapshot-due.ts";
 
 export interface RaftNodeOptions {
@@ -43,8 +45,8 @@ export interface RaftNodeOptions {
   readonly snapshotPolicy: () => { readonly interval: number; readonly keep: number };
   /** The log can not be written any more: the manager must stop. Called once. */
   readonly onFatal: (error: Error) => void;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  /** The daemon's timeouts. Absent: this component has its own. */
+  readonly timeouts?: Timeouts | undefined;
 }
 export interface RaftNode extends Proposer {
   /** With `term` the groups enter the log only while this manager leads in that term. */
@@ -54,6 +56,8 @@ export interface RaftNode extends Proposer {
   status(): RaftStatus;
   /** This manager leads, and has applied everything that earlier leaders committed. */
   isLeader(): boolean;
+  /** Time since Raft last heard from another manager; 0 for the only voter. */
+  peersSilentMs(): number;
   /** Told when isLeader() or the leader's id changed. */
   onLeadership(observe: () => void): () => void;
   /** Told after a membership entry was applied. */
@@ -77,6 +81,7 @@ class StoreRaftNode implements RaftNode {
   readonly #driver: RaftDriver;
   readonly #proposals: Proposals;
   readonly #reads: Reads;
+  readonly #timing: RaftTiming;
   readonly #leadershipObservers = new Set<() => void>();
   readonly #membershipObservers = new Set<() => void>();
   #leading = false;
@@ -93,8 +98,10 @@ class StoreRaftNode implements RaftNode {
   #cancelDiskLook: () => void = () => {};
 
   constructor(options: RaftNodeOptions) {
-    const { core, storage, transport, random, endOfTurn, slowdown = 1 } = options;
-    const clock = slowed(options.clock, slowdown);
+    const { core, storage, transport, random, endOfTurn } = options;
+    const clock = monotonic(options.clock);
+    const timeouts = options.timeouts ?? new Timeouts(clock);
+    this.#timing = new RaftTiming(clock, timeouts);
     this.#options = options;
     this.#lastSnapshotIndex = options.snapshot?.index ?? 0;
     if (options.snapshot !== null) this.#loadSnapshot(options.snapshot);
@@ -103,7 +110,8 @@ class StoreRaftNode implements RaftNode {
       storage,
       transport,
       clock,
-      tickMs,
+      tickMs: tickMs * timeouts.floor,
+      timing: this.#timing,
       machine: {
         apply: (entries) => {
           for (const entry of entries) this.#apply(entry);
@@ -116,8 +124,8 @@ class StoreRaftNode implements RaftNode {
       endOfTurn,
       onFatal: (reason) => this.#fatal(reason),
     });
-    const parts = { core, clock, random, wake: () => this.#driver.wake() };
-    this.#proposals = createProposals({ ...parts, clock: options.clock, slowdown });
+    const parts = { core, clock, random, timeouts, wake: () => this.#driver.wake() };
+    this.#proposals = createProposals({ ...parts, clock: options.clock });
     this.#reads = createReads(parts);
   }
 
@@ -144,6 +152,11 @@ class StoreRaftNode implements RaftNode {
 
   isLeader(): boolean {
     return this.#leading && this.#driver.running;
+  }
+
+  peersSilentMs(): number {
+    const { silentMs } = this.#timing;
+    return silentMs > tickMs && this.status().membership.voters.length === 1 ? 0 : silentMs;
   }
 
   onLeadership(observe: () => void): () => void {

@@ -1,7 +1,8 @@
 /** Writes that wait to be seen applied: each is handed to the leader, and again until its entry comes back. */
-import { after, type Clock, type InstantMs, slowed } from "../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
 import type { RaftCore } from "../raft/types.ts";
 import type { ActionGroup, Committed } from "../store/types.ts";
 import { encodeBody } from "../wire/codec.ts";
@@ -42,10 +43,13 @@ export function createProposals(parts: {
   readonly clock: Clock;
   readonly random: Random;
   readonly wake: () => void;
-  readonly slowdown?: number;
+  /** Absent: the timeouts do not adapt. */
+  readonly timeouts?: Timeouts;
 }): Proposals {
-  const { core, random, wake, slowdown = 1 } = parts;
-  const clock = slowed(parts.clock, slowdown);
+  const { core, random, wake, timeouts } = parts;
+  const clock = monotonic(parts.clock);
+  const scaled = (usualMs: number): InstantMs =>
+    after(clock.now(), timeouts?.scaled(usualMs) ?? usualMs);
   const waiters = new Map<string, Waiter>();
 
   /** Again until it is seen applied: the versions in it make a second one harmless. */
@@ -71,10 +75,13 @@ export function createProposals(parts: {
         waiter.reject(
           failure("unavailable", `${waiter.handedOver ? unknownText : ""}${noLeaderText}`),
         );
-      } else if (inLog) waiter.forget = clock.wakeAt(after(clock.now(), proposeAgainMs), look);
+      } else if (inLog) waiter.forget = clock.wakeAt(scaled(proposeAgainMs), look);
       else submit(proposalId, waiter, deadline);
     };
-    waiter.forget = clock.wakeAt(after(clock.now(), result.ok ? proposeAgainMs : tickMs), look);
+    waiter.forget = clock.wakeAt(
+      result.ok ? scaled(proposeAgainMs) : after(clock.now(), tickMs),
+      look,
+    );
     wake();
   }
 
@@ -98,7 +105,7 @@ export function createProposals(parts: {
       return new Promise<Committed>((resolve, reject) => {
         const waiter = { data, term, resolve, reject, handedOver: false, forget: () => {} };
         waiters.set(proposalId, waiter);
-        submit(proposalId, waiter, after(clock.now(), proposeTimeoutMs));
+        submit(proposalId, waiter, scaled(proposeTimeoutMs));
       });
     },
     applied(committed) {

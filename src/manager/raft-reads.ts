@@ -2,6 +2,7 @@
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
 import type { RaftCore } from "../raft/types.ts";
 import { readAgainMs, readTimeoutMs } from "./limits.ts";
 import { noLeaderText } from "./raft-proposals.ts";
@@ -30,8 +31,10 @@ export function createReads(parts: {
   readonly clock: Clock;
   readonly random: Random;
   readonly wake: () => void;
+  /** Absent: the timeout does not adapt. */
+  readonly timeouts?: Timeouts;
 }): Reads {
-  const { core, clock, random, wake } = parts;
+  const { core, clock, random, wake, timeouts } = parts;
   const reads = new Map<number, Read>();
   let nextReadId = 1 + random.below(READ_ID_START_MAX);
   /** The round that is not drawn yet: one more may join. */
@@ -65,7 +68,7 @@ export function createReads(parts: {
         nextReadId += 1;
         reads.set(readId, read);
         open = read;
-        ask(readId, read, after(clock.now(), readTimeoutMs));
+        ask(readId, read, after(clock.now(), timeouts?.scaled(readTimeoutMs) ?? readTimeoutMs));
       });
     },
     confirmed(readIds) {

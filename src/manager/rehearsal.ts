@@ -12,7 +12,7 @@ import type { ActionGroup, Committed, Store, StoreSnapshot } from "../store/type
 import { allocatorController } from "./allocator/allocator.ts";
 import { createControllerLoop } from "./controller-loop.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
-import { silenceMs, slowdownOf } from "./dispatcher/session.ts";
+import { heartbeatScale, silenceMs } from "./dispatcher/session.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 import { createSilenceController } from "./silence-controller.ts";
@@ -63,10 +63,10 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   });
   loop.start();
   const [cluster = null] = store.view().table("clusters").all();
-  const slowdown = slowdownOf(store.view());
+  const scale = heartbeatScale(store.view());
   const noticedMs = losesLeader
-    ? leaderGraceMs * slowdown
-    : silenceMs(cluster, { heartbeatMs: 0, slowdown });
+    ? leaderGraceMs * scale
+    : silenceMs(cluster, { heartbeatMs: 0, scale });
   clock.wakeAt(after(options.now, noticedMs), () => {
     const view = store.view();
     const rowsOf = [...lost].flatMap((id) => view.table("nodes").get(id) ?? []);

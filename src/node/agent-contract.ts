@@ -1,4 +1,5 @@
 /** The contract between the swarm side of a node and its worker side. */
+import type { Timeouts } from "../lib/timeouts.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ToAgent, ToManager } from "../wire/session.ts";
@@ -29,9 +30,11 @@ export interface AgentOptions {
   readonly databaseDirectory: string;
   /** Where managers may be, best first. */
   readonly managers: readonly string[];
-  readonly connect: (address: string, slowdown: number) => Promise<Channel<ToManager, ToAgent>>;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  readonly connect: (
+    address: string,
+    timeoutFactor: number,
+  ) => Promise<Channel<ToManager, ToAgent>>;
+  readonly timeouts: Timeouts;
   readonly onMembership: (message: Extract<ToAgent, { kind: "membership" }>) => void;
   /** The cluster does not know this node any more, or has another machine in its place. */
   readonly onRefused: (reason: "removed" | "duplicate") => void;

@@ -51,6 +51,11 @@ export function clusterHandlers(parts: {
         channel.close("not a manager");
       } else manager.acceptSession(parts.imageNames.share(channel), peer, address);
     },
+    relay(socket, peer) {
+      const manager = parts.parts()?.manager;
+      if (manager === undefined) socket.close(1013, "not a manager");
+      else manager.acceptRelay(channelOf(socket), peer);
+    },
     raft(socket: Parameters<typeof channelOf>[0]) {
       const transport = parts.parts()?.transport;
       if (transport === undefined) socket.close(1013, "not a manager");

@@ -1,5 +1,5 @@
 /**
- * Which image a name stands for on the managers. A node asks the leader over its session, and the leader asks the others:
+ * Which image a name stands for on the managers. A node asks the manager that it is connected to, which asks the others:
  * a connection from every node to every manager would cost more than the start of the task that needs the image.
  */
 import { abortable } from "../io/content/abortable.ts";
@@ -65,7 +65,7 @@ export class ImageNameClient {
   }
 }
 
-/** The leader's answers. */
+/** A manager's answers. */
 export class ImageNameServer {
   readonly #find: FindImage;
   readonly #log: Log;

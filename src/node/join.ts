@@ -5,6 +5,7 @@ import { createNodeKey } from "../io/cluster/certificates.ts";
 import { fetchRoot, requestJoin } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
 import { digestOfToken } from "../manager/ca/join-token.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
@@ -19,7 +20,10 @@ export interface JoinedCluster {
 }
 
 /** Has a manager take this node in; nothing is written or started here. */
-export async function joinCluster(request: JoinSwarmRequest, slowdown = 1): Promise<JoinedCluster> {
+export async function joinCluster(
+  request: JoinSwarmRequest,
+  timeouts: Timeouts,
+): Promise<JoinedCluster> {
   if (request.remoteAddresses.length === 0) {
     throw failure("invalid", "at least 1 RemoteAddr is required to join");
   }
@@ -42,7 +46,7 @@ export async function joinCluster(request: JoinSwarmRequest, slowdown = 1): Prom
     hostname: "",
     featureLevel: currentLevel,
   };
-  const reply = await joinThroughAny(request.remoteAddresses, digest, body, slowdown);
+  const reply = await joinThroughAny(request.remoteAddresses, digest, body, timeouts);
   const host = advertised.host === "0.0.0.0" ? reply.seenAddress : advertised.host;
   const state: SwarmState = {
     version: 1,
@@ -67,13 +71,13 @@ async function joinThroughAny(
   addresses: readonly string[],
   digest: string,
   body: JoinRequest,
-  slowdown: number,
+  timeouts: Timeouts,
 ): Promise<JoinReply> {
   const failures: string[] = [];
   for (const address of addresses) {
     try {
       const caPem = await fetchRoot(address, digest);
-      return await requestJoin(address, caPem, body, slowdown);
+      return await requestJoin(address, caPem, body, timeouts.factor);
     } catch (error) {
       if (error instanceof ShoalError && error.code !== "unavailable") throw error;
       failures.push(messageOf(error));

@@ -8,7 +8,7 @@ import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";
 import { byCertificate } from "../io/raft-transport/identity.ts";
-import { slowedLimits } from "../io/raft-transport/limits.ts";
+import { scaledLimits } from "../io/raft-transport/limits.ts";
 import {
   createRaftTransport,
   type Dial,
@@ -18,6 +18,8 @@ import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
+import type { ManagerParts } from "../manager/admission.ts";
 import { deferEntriesMax, electionTicks, heartbeatTicks } from "../manager/limits.ts";
 import { createManager, type Manager } from "../manager/manager.ts";
 import { peerObjection } from "../manager/raft-identity.ts";
@@ -49,18 +51,18 @@ export interface OpenManagerOptions {
   /** The log was made before: its files must be there. */
   readonly begun: boolean;
   readonly dial: Dial;
+  readonly dialRelay: ManagerParts["dialRelay"];
   readonly identity: () => TlsIdentity;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
   readonly onFatal: (error: Error) => void;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  readonly timeouts: Timeouts;
 }
 
 /** Opens the log and wires the manager; `manager.start()` sets it going. Throws naming the file when the log is damaged. */
 export async function openManager(options: OpenManagerOptions): Promise<OpenedManager> {
-  const { directory, raftId, clock, random, log, slowdown = 1 } = options;
+  const { directory, raftId, clock, random, log, timeouts } = options;
   await mkdir(directory, { recursive: true, mode: 0o700 });
   if (options.begun && !options.founding) await refuseLostLog(directory);
   const cipher = await openDataKeyCipher(options.keyFile);
@@ -80,7 +82,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
     raftId,
     options.dial,
     log,
-    slowedLimits(slowdown),
+    scaledLimits(timeouts),
     mayNotBe,
   );
   try {
@@ -115,7 +117,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       clock,
       random,
       log,
-      slowdown,
+      timeouts,
       // Once all sockets were read, and all timers and finished syncs served.
       endOfTurn: setImmediate,
       snapshotPolicy: () => {
@@ -144,7 +146,8 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       clock,
       random,
       log,
-      slowdown,
+      timeouts,
+      dialRelay: options.dialRelay,
       authority: authorityWith(options.identity),
       probeHost,
     });

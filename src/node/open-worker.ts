@@ -44,7 +44,7 @@ export function createWorkerOpener(parts: {
         clusterAddress: options.clusterAddress,
         managers: options.managers,
         connect: options.connect,
-        slowdown: options.slowdown,
+        timeouts: options.timeouts,
         executor: createEngineExecutor({
           engine,
           images: parts.images,

@@ -12,12 +12,14 @@ import {
   listenForCluster,
   type TlsIdentity,
 } from "../io/cluster/listener.ts";
+import { channelOf } from "../io/cluster/ws-channel.ts";
 import { assert, present } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { SerialQueue } from "../lib/serial-queue.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
@@ -55,8 +57,7 @@ export interface MembershipOptions {
   readonly onManager: (manager: Manager | null) => void;
   /** The manager's log cannot be written: the process must end. */
   readonly onFatal: (error: Error) => void;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  readonly timeouts: Timeouts;
 }
 
 export class SwarmMembership {
@@ -242,7 +243,7 @@ export class SwarmMembership {
   /** Reads the manager's log; nothing runs yet. */
   async #openManager(founding: boolean): Promise<void> {
     assert(this.#opened === null, "a node has one manager");
-    const { files, clock, random, log, onFatal, slowdown } = this.#options;
+    const { files, clock, random, log, onFatal, timeouts } = this.#options;
     const raftId = present(this.#state.raftId, "a manager's raft id");
     this.#opened = await openManager({
       directory: files.raftDirectory(raftId),
@@ -251,8 +252,10 @@ export class SwarmMembership {
       founding,
       begun: this.#state.raftBegun,
       identity: () => this.identity,
-      dial: (address) => openSocket(address, clusterPaths.raft, this.identity, slowdown),
-      slowdown,
+      dial: (address) => openSocket(address, clusterPaths.raft, this.identity, timeouts.factor),
+      dialRelay: async (address) =>
+        channelOf(await openSocket(address, clusterPaths.relay, this.identity, timeouts.factor)),
+      timeouts,
       clock,
       random,
       log,
@@ -301,7 +304,7 @@ export class SwarmMembership {
       this.#opened?.manager,
       managers,
       this.#options.clock,
-      this.#options.slowdown,
+      this.#options.timeouts,
     );
   }
 
@@ -319,8 +322,8 @@ export class SwarmMembership {
       },
       databaseDirectory: files.workerDirectory,
       managers: this.#state.managers,
-      slowdown: this.#options.slowdown,
-      connect: (address, slowdown) => this.#connect(address, slowdown),
+      timeouts: this.#options.timeouts,
+      connect: (address, timeoutFactor) => this.#connect(address, timeoutFactor),
       onMembership: (message) => {
         // Rights change at once, although the queue may be waiting for a certificate renewal.
         this.#access.setSummary(message.rights);
@@ -337,9 +340,13 @@ export class SwarmMembership {
     });
   }
 
-  async #connect(address: string, slowdown: number): Promise<Channel<ToManager, ToAgent>> {
+  async #connect(address: string, timeoutFactor: number): Promise<Channel<ToManager, ToAgent>> {
     try {
-      const session = await openSession(nearest(this.#state, address), this.identity, slowdown);
+      const session = await openSession(
+        nearest(this.#state, address),
+        this.identity,
+        timeoutFactor,
+      );
       this.#reached = address;
       return session;
     } catch (error) {

@@ -11,6 +11,7 @@ import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import { SerialQueue } from "../lib/serial-queue.ts";
+import { Timeouts } from "../lib/timeouts.ts";
 import { digestOfToken } from "../manager/ca/join-token.ts";
 import { rotationNotes } from "../manager/ca/root-rotation.ts";
 import { readUnlockKey } from "../manager/ca/unlock-key.ts";
@@ -40,12 +41,14 @@ import type { SwarmState } from "./swarm-state.ts";
 export interface SwarmNodeOptions
   extends Pick<
     MembershipOptions,
-    "files" | "clock" | "random" | "log" | "describe" | "openAgent" | "onFatal" | "slowdown"
+    "files" | "clock" | "random" | "log" | "describe" | "openAgent" | "onFatal"
   > {
+  /** The daemon's `--slowdown`. Absent: 1. */
+  readonly slowdown?: number | undefined;
   readonly taskLogs: (query: URLSearchParams, signal: AbortSignal) => AsyncIterable<string>;
   /** This node's images for others. */
   readonly blobs: ClusterHandlers["blobs"];
-  /** Answers nodes that ask this one, their leader, for an image by its name. */
+  /** Answers nodes that ask this manager for an image by its name. */
   readonly findImage: FindImage;
   /** Another manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
@@ -92,11 +95,13 @@ class NodeInSwarm implements SwarmNode {
   #membership: SwarmMembership | null = null;
   #joining = false;
   #hasResumed = false;
+  #unwatchEventLoop: () => void = () => {};
 
   constructor(options: SwarmNodeOptions) {
     this.#beforeLeave = options.beforeLeave;
     this.#options = {
       ...options,
+      timeouts: new Timeouts(options.clock, options.slowdown),
       handlers: clusterHandlers({
         caPem: () => this.identity().caPem,
         parts: () => this.#membership?.opened ?? null,
@@ -120,6 +125,7 @@ class NodeInSwarm implements SwarmNode {
   }
 
   async resume(): Promise<void> {
+    this.#unwatchEventLoop = this.#options.timeouts.watchEventLoop();
     await this.#changes.run(() => this.#resumeSaved());
     this.#hasResumed = true;
   }
@@ -222,7 +228,7 @@ class NodeInSwarm implements SwarmNode {
       if (membership !== null) return await this.#findManagers(membership, request);
       this.#joining = true;
       try {
-        const { state, identity } = await joinCluster(request, this.#options.slowdown);
+        const { state, identity } = await joinCluster(request, this.#options.timeouts);
         await this.#begin(state, identity, (membership) => membership.enter());
       } finally {
         this.#joining = false;
@@ -264,6 +270,7 @@ class NodeInSwarm implements SwarmNode {
   }
 
   stop(): Promise<void> {
+    this.#unwatchEventLoop();
     return this.#changes.run(async () => {
       const membership = this.#membership;
       this.#membership = null;

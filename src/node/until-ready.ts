@@ -1,6 +1,7 @@
 /** When `swarm init` and `swarm join` may answer. */
 import { after, type Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { AgentHandle } from "./agent-contract.ts";
 
@@ -13,9 +14,9 @@ export async function untilReady(
   manager: Manager | undefined,
   managers: readonly string[],
   clock: Clock,
-  slowdown = 1,
+  timeouts: Timeouts,
 ): Promise<void> {
-  const waitMs = readyTimeoutMs * slowdown;
+  const waitMs = timeouts.scaled(readyTimeoutMs);
   const state =
     manager === undefined
       ? Promise.resolve()
@@ -34,7 +35,7 @@ export async function untilReady(
       reject(
         failure(
           "unavailable",
-          `Timeout was reached before node joined: no manager answered at ${managers.join(", ")} in ${waitMs / 1000} s; check that TCP port 2377 is open between the nodes`,
+          `Timeout was reached before node joined: no manager answered at ${managers.join(", ")} in ${Math.round(waitMs / 1000)} s; check that TCP port 2377 is open between the nodes`,
         ),
       ),
     );

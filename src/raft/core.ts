@@ -18,7 +18,7 @@ import { deferredThrough } from "./quorum-first.ts";
 import { endSnapshot, flushAppends, flushSelfAck, sendDeferred } from "./replication.ts";
 import { isReply, RaftState, send } from "./state.ts";
 import { step } from "./step.ts";
-import { tick } from "./tick.ts";
+import { tick, tickHeartbeat } from "./tick.ts";
 import { traceStep } from "./trace-emit.ts";
 import type {
   CreateRaft,
@@ -77,6 +77,11 @@ class Core implements RaftCore {
     r.config.onEvent?.({ kind: "membership-in-effect", membership: r.membership }, eventState(r));
     r.config.onEvent?.({ kind: "became", role: r.role }, eventState(r));
     r.config.onEvent?.({ kind: "started" }, eventState(r));
+  }
+
+  tickHeartbeat(): void {
+    tickHeartbeat(this.#r);
+    checkInvariants(this.#r);
   }
 
   tick(): void {

@@ -12,7 +12,6 @@ export function tick(r: RaftState): void {
 }
 
 function tickLeader(r: RaftState): void {
-  r.heartbeatElapsed += 1;
   r.electionElapsed += 1;
   // Entries are deferred for one tick at most, even if the driver never calls sendDeferred().
   sendDeferred(r);
@@ -30,6 +29,13 @@ function tickLeader(r: RaftState): void {
     r.transferee = null;
     ageSnapshots(r);
   }
+  tickHeartbeat(r);
+}
+
+/** The part of a tick that sends a leader's heartbeats. */
+export function tickHeartbeat(r: RaftState): void {
+  if (r.role !== "leader") return;
+  r.heartbeatElapsed += 1;
   if (r.heartbeatElapsed < r.config.heartbeatTicks) return;
   r.heartbeatElapsed = 0;
   heartbeat(r);

@@ -178,6 +178,8 @@ export interface RaftStatus {
 /** Pure: no promise, no timer, no I/O. The same inputs in the same order give the same Ready. */
 export interface RaftCore {
   tick(): void;
+  /** A tick that does not count towards the election timeout: only a leader's heartbeats go on. Not for lease reads. */
+  tickHeartbeat(): void;
   step(message: Message): void;
   /** Starts an election now (pre-vote first). */
   campaign(): void;

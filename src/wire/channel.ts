@@ -6,7 +6,5 @@ export interface Channel<Out, In> {
   onMessage(receive: (message: In) => void): void;
   /** Called once, also when it is closed already. */
   onClose(closed: (reason: string) => void): void;
-  /** Ends the channel's own check of liveness, where it has one: for an owner whose heartbeats are slower. */
-  stopPings?(): void;
   close(reason: string): void;
 }

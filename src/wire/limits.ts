@@ -10,7 +10,7 @@ export const joinBodyBytesMax: number = 64 * 1024;
 export const connectTimeoutMs = 3_000;
 /** How long a join, renew or CA request may take in all. */
 export const requestTimeoutMs = 10_000;
-/** A websocket that heard nothing for so long is asked, and closed when it stays silent for as long again. */
+/** Period of the keepalives in a log stream between nodes. */
 export const pingIntervalMs = 1_000;
 /** First wait before a lost Raft connection is opened again; doubles up to the maximum. A connection that lived so long starts anew. */
 export const raftRedialMsMin = 50;

@@ -20,11 +20,22 @@ export type ToManager =
       readonly clusterAddress: string;
       /** Another one for each start of the agent; absent from agents of earlier releases. */
       readonly instance?: string;
+      /** The agent handles `accepted` and `reopen`, so a follower may carry its session. Absent from agents of earlier releases. */
+      readonly relayable?: boolean;
+      /** Counts the hellos of this instance, so that one that a follower delayed does not replace a newer session. */
+      readonly attempt?: number;
+      /** The factor by which the agent has lengthened its own timeouts. Absent: 1. */
+      readonly patience?: number;
       /** Every status the agent holds; the manager may have missed some. */
       readonly statuses: readonly StatusReport[];
     }
   /** `load` comes now and then, and not from agents of earlier releases. */
-  | { readonly kind: "heartbeat"; readonly sequence: number; readonly load?: NodeLoad }
+  | {
+      readonly kind: "heartbeat";
+      readonly sequence: number;
+      readonly load?: NodeLoad;
+      readonly patience?: number;
+    }
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
   /** The daemon stops and its containers keep running, or the node leaves the swarm. Earlier releases ignore it. */
@@ -43,6 +54,10 @@ export interface StatusReport {
   readonly status: TaskStatus;
 }
 export type ToAgent =
+  /** The manager keeps this connection until the leader has answered the hello, and answers heartbeats meanwhile. */
+  | { readonly kind: "accepted" }
+  /** The session has ended, but the connection stays open: the agent sends a new hello on it for the next leader. */
+  | { readonly kind: "reopen" }
   | {
       readonly kind: "welcome";
       readonly session: string;
@@ -197,6 +212,8 @@ export const clusterPaths = {
   session: "/shoal/v1/session",
   /** Websocket, managers' certificates only. */
   raft: "/shoal/v1/raft",
+  /** Websocket from a follower to the leader, managers' certificates only: see relay.ts. Earlier releases answer 404. */
+  relay: "/shoal/v1/relay",
   /** GET with a manager's certificate, on any node: ?task=ID&…; streams one JSON object a line. */
   logs: "/shoal/v1/logs",
   /** GET with a manager's certificate and `Upgrade: shoal-engine`, on any node: the node's API for containers of tasks. */

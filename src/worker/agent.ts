@@ -4,6 +4,7 @@ import { messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { Semaphore } from "../lib/semaphore.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
@@ -68,8 +69,8 @@ export interface AgentOptions {
   readonly onRegistered?: () => void;
   /** A manager refused this node: `removed` means that it is no member any more. */
   readonly onGoodbye?: (reason: GoodbyeReason) => void;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  /** The daemon's timeouts. Absent: this component has its own. */
+  readonly timeouts?: Timeouts | undefined;
 }
 
 export interface Agent {
@@ -145,14 +146,15 @@ class WorkerAgent implements Agent {
       this.#session.send({ kind: "status", updates }),
     );
     this.#session = new Session({
-      slowdown: options.slowdown,
-      connect: async (address, slowdown) => {
+      timeouts: options.timeouts,
+      ownAddress: () => this.#clusterAddress,
+      connect: async (address, timeoutFactor) => {
         // If the hello called a dead container running, the leader would stop its replacement.
         if (this.#ended.size > 0) await this.#endsReported.wait(options.clock, endsReportedMs);
         this.#ended.clear();
         // Describe the node anew for each session: the last one may have ended because its address changed.
         await this.#describe().catch((error: unknown) => this.#describeFailed(error));
-        return await options.connect(address, slowdown);
+        return await options.connect(address, timeoutFactor);
       },
       managers: () => this.#managers,
       hello: () => ({
@@ -309,6 +311,8 @@ class WorkerAgent implements Agent {
         return;
       }
       case "welcome":
+      case "accepted":
+      case "reopen":
       case "pace":
       case "heartbeat-reply":
       case "goodbye":

@@ -22,10 +22,23 @@ export const reconnectMsMin = 100;
 export const reconnectMsMax = 2_000;
 /** A manager that has not answered for so long does not keep the next one from being dialled. */
 export const dialStaggerMs = 200;
-/** The wait before the next dial in a large cluster, times its slowdown: there a slow manager is mostly a busy one, and a second dial adds to the load. */
+/** The wait before the next dial in a large cluster, times its heartbeat scale: there a slow manager is mostly a busy one, and a second dial adds to the load. */
 export const slowDialStaggerMs = 1_000;
 /** How long a manager may take to say welcome. */
 export const welcomeTimeoutMs = 3_000;
+/** Largest factor by which a lossy link lengthens a dial. Beyond it a new dial is more likely to succeed than a stalled one. */
+export const linkDialPatienceMax = 3;
+/** Period of heartbeats until a welcome has named one. */
+export const defaultHeartbeatMs = 1_000;
+/** A reply is overdue after this many heartbeat periods. That leaves time to move to another manager before the leader counts three. */
+export const overduePeriods = 1.25;
+/** The same in a large swarm, where thousands of new connections would overload a manager that is only late. */
+export const scaledOverduePeriods = 2;
+/** A connection is closed when its reply is this many times overdue, even if no other connection could be opened. */
+export const abandonAfterOverdueTimes = 8;
+/** From this patience on, the agent of a small swarm sends `lossyBeatsPerPeriod` heartbeats in each period. */
+export const lossyPatienceMin = 1.2;
+export const lossyBeatsPerPeriod = 4;
 /** Goodbyes that are followed at once to another manager, before back-off. */
 export const redirectsMax = 3;
 /** How often the node looks whether it has to describe itself anew. */

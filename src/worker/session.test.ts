@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { silentLog } from "../lib/log.ts";
-import { Session } from "./session.ts";
+import { Session, type SessionOptions } from "./session.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
 import { FakeManager } from "./testing/fakes.ts";
 
@@ -19,7 +19,8 @@ async function slowed() {
       return last().channel;
     },
     managers: () => ["m1"],
-    hello: () => ({ kind: "applied", revision: 0 }),
+    ownAddress: () => "w1",
+    hello: () => ({ kind: "hello" }) as ReturnType<SessionOptions["hello"]>,
     receive: () => {},
     onState: () => {},
     onGoodbye: () => {},
@@ -80,5 +81,27 @@ test("a slowed agent gives a late leader two periods to answer", async () => {
   await clock.pass(14_900);
   expect(leader.closedFor).toBeNull();
   await clock.pass(200);
-  expect(leader.closedFor).toBe("heartbeat 3 was not answered in 10000 ms");
+  expect(leader.closedFor).toBe("the agent moved to another connection");
+});
+
+test("an agent keeps a late connection until another is open, and stays if the reply comes first", async () => {
+  const { clock, last, busy, dials } = await slowed();
+  const manager = last();
+  manager.answersHeartbeats = false;
+  busy.add("m1");
+  await clock.pass(16_000);
+  expect([dials.length, manager.closedFor]).toEqual([2, null]);
+  manager.say({ kind: "heartbeat-reply", sequence: 3 });
+  manager.answersHeartbeats = true;
+  await clock.pass(120_000);
+  expect([dials.length, manager.closedFor]).toEqual([2, null]);
+  expect(manager.heard).toContainEqual({ kind: "heartbeat", sequence: 6, patience: 3 });
+  expect(manager.heard.at(-1)).not.toHaveProperty("patience");
+});
+
+test("an agent answers a reopen with a new hello on the same connection", async () => {
+  const { last, dials } = await slowed();
+  last().say({ kind: "reopen" });
+  expect(last().heard.at(-1)).toMatchObject({ kind: "hello", attempt: 2 });
+  expect(dials).toHaveLength(1);
 });

@@ -1,13 +1,19 @@
-/** The agent's session with the leading manager, opened again whenever it is lost. */
-import { after, type Clock } from "../lib/clock.ts";
+/** The agent's session with the leader, through any manager. It is opened again whenever it is lost. */
+import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import { Patience } from "../lib/patience.ts";
 import type { Random } from "../lib/random.ts";
+import { Timeouts } from "../lib/timeouts.ts";
 import type { NodeLoad } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ToAgent, ToManager } from "../wire/session.ts";
+import { dialRace } from "./dial-race.ts";
+import { Heartbeats } from "./heartbeats.ts";
 import {
+  defaultHeartbeatMs,
   dialStaggerMs,
+  linkDialPatienceMax,
   reconnectMsMax,
   reconnectMsMin,
   redirectsMax,
@@ -19,11 +25,13 @@ export type AgentChannel = Channel<ToManager, ToAgent>;
 export type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
 
 export interface SessionOptions {
-  /** `slowdown` is the factor on the time that the handshake may take. */
-  readonly connect: (address: string, slowdown: number) => Promise<AgentChannel>;
+  /** `timeoutFactor` scales the time that the handshake may take. */
+  readonly connect: (address: string, timeoutFactor: number) => Promise<AgentChannel>;
   /** `host:port` of every manager that is known now. */
   readonly managers: () => readonly string[];
-  readonly hello: () => ToManager;
+  /** `host:port` of this node. A manager's agent tries its own manager first. */
+  readonly ownAddress: () => string;
+  readonly hello: () => Extract<ToManager, { readonly kind: "hello" }>;
   /** After the welcome, every other message. */
   readonly receive: (message: ToAgent) => void;
   readonly onState: (connected: boolean) => void;
@@ -33,38 +41,54 @@ export interface SessionOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  /** The daemon's timeouts. Absent: the session has its own. */
+  readonly timeouts?: Timeouts | undefined;
+}
+
+interface Connection {
+  readonly address: string;
+  readonly channel: AgentChannel;
+  readonly heartbeats: Heartbeats;
+  cancelWelcomeTimeout: () => void;
 }
 
 export class Session {
   readonly #options: SessionOptions;
-  #channel: AgentChannel | null = null;
+  readonly #clock: Clock;
+  readonly #timeouts: Timeouts;
+  readonly #link = new Patience();
+  /** Managers that failed this agent since its last welcome, least recent first. */
+  readonly #failed = new Set<string>();
+  #connection: Connection | null = null;
   #welcomed = false;
   #stopped = false;
+  #isDialing = false;
   #preferred: string | null = null;
   #redirects = 0;
   #waitMs = 0;
-  #heartbeatMs = 0;
-  /** The factor on all waits. It outlives its session, because the next leader has as many nodes. */
-  #slowdown: number;
-  #heartbeat = 0;
-  #answered = 0;
+  #heartbeatMs = defaultHeartbeatMs;
+  /** The factor for the swarm's size on all waits. It outlives its session, because the next leader has as many nodes. */
+  #scale: number;
+  #hellos = 0;
+  /** A description that changed after the hello. */
+  #unsentDescription: ToManager | null = null;
   #problem: string | null = null;
-  #cancelTimer: () => void = () => {};
+  #cancelRetry: () => void = () => {};
 
   constructor(options: SessionOptions) {
     this.#options = options;
-    this.#slowdown = options.slowdown ?? 1;
+    this.#clock = monotonic(options.clock);
+    this.#timeouts = options.timeouts ?? new Timeouts(options.clock);
+    this.#scale = this.#timeouts.floor;
   }
 
   get connected(): boolean {
-    return this.#welcomed;
+    return this.#welcomed && !this.#needsConnection();
   }
 
   /** Why there is no session, where no manager could be reached at all. */
   get problem(): string | null {
-    return this.#problem;
+    return this.#needsConnection() ? this.#problem : null;
   }
 
   start(): void {
@@ -73,141 +97,174 @@ export class Session {
 
   stop(): void {
     this.#stopped = true;
-    this.#cancelTimer();
-    const channel = this.#channel;
-    this.#channel = null;
     this.#welcomed = false;
-    channel?.close("the agent stops");
+    this.#cancelRetry();
+    this.#disconnect("the agent stops");
   }
 
   /** Dropped while there is no session: the next hello carries all that matters. */
   send(message: ToManager): void {
-    if (this.#welcomed) this.#channel?.send(message);
+    if (this.#welcomed) this.#connection?.channel.send(message);
+    else if (message.kind === "describe") this.#unsentDescription = message;
   }
 
   /** Says hello anew: something that cannot be mended within this session. */
   restart(reason: string): void {
-    this.#channel?.close(reason);
+    this.#connection?.channel.close(reason);
+  }
+
+  /** A connection whose reply is overdue is kept until another one is open, because it may still recover. */
+  #needsConnection(): boolean {
+    return !this.#stopped && (this.#connection?.heartbeats.isOverdue ?? true);
+  }
+
+  #patience(): number {
+    return Math.max(this.#timeouts.patience, this.#link.factor);
+  }
+
+  /** The factor on the timeouts of the handshake and of the welcome. */
+  #timeoutFactor(): number {
+    const ofLink = Math.min(this.#link.factor, linkDialPatienceMax);
+    return Math.max(this.#scale, this.#timeouts.factor, ofLink);
   }
 
   #dial(): void {
+    if (this.#isDialing || !this.#needsConnection()) return;
+    this.#isDialing = true;
+    this.#cancelRetry();
     const addresses = this.#candidates();
     this.#preferred = null;
-    this.#race(addresses).then(
-      (channel) => {
-        if (this.#stopped) channel.close("the agent stops");
-        else this.#opened(channel);
+    dialRace(addresses, {
+      clock: this.#clock,
+      connect: (address) => this.#options.connect(address, this.#timeoutFactor()),
+      staggerMs:
+        this.#scale > 1 ? slowDialStaggerMs * this.#scale : this.#timeouts.scaled(dialStaggerMs),
+      isNeeded: () => this.#needsConnection(),
+    }).then(
+      ({ address, channel }) => {
+        this.#isDialing = false;
+        if (this.#needsConnection()) this.#adopt(address, channel);
+        else channel.close("the agent no longer needs this connection");
       },
       (error: unknown) => {
+        this.#isDialing = false;
+        if (!this.#needsConnection()) return;
         const isNews = this.#problem === null;
         this.#problem = `no manager answers at ${addresses.join(", ")} (${messageOf(error)}); what runs here goes on. If the managers have other addresses now, run \`docker swarm join\` with one of them`;
         if (isNews) this.#options.log.warn({}, this.#problem);
-        this.#again();
+        this.#retry();
       },
     );
   }
 
-  /** The one we were sent to first, then the others in chance order, so that agents spread over managers. */
+  /** The redirect's target, this node's own manager, the others in random order so that agents spread, and last those that failed. */
   #candidates(): readonly string[] {
-    const { managers, random } = this.#options;
+    const { managers, ownAddress, random } = this.#options;
     const preferred = this.#preferred;
     // A leader with a queue of handshakes would lose every race against its followers.
-    if (preferred !== null && this.#slowdown > 1) return [preferred];
-    const others = managers().filter((address) => address !== preferred);
-    const mixed: string[] = [];
-    while (others.length > 0) {
-      mixed.push(...others.splice(random.below(others.length), 1));
-    }
-    return preferred === null ? mixed : [preferred, ...mixed];
+    if (preferred !== null && this.#scale > 1) return [preferred];
+    const known = managers();
+    const others = known.filter((address) => !this.#failed.has(address));
+    const ordered = preferred === null ? [] : [preferred];
+    if (others.includes(ownAddress())) ordered.push(ownAddress());
+    while (others.length > 0) ordered.push(...others.splice(random.below(others.length), 1));
+    const failed = [...this.#failed].filter((address) => known.includes(address));
+    return [...new Set([...ordered, ...failed])];
   }
 
-  /** The first channel that opens; each further address is dialled when those before are slow or failed. */
-  #race(addresses: readonly string[]): Promise<AgentChannel> {
-    const { clock, connect } = this.#options;
-    const staggerMs = this.#slowdown > 1 ? slowDialStaggerMs * this.#slowdown : dialStaggerMs;
-    return new Promise((resolve, reject) => {
-      let at = 0;
-      let open = 0;
-      let settled = false;
-      let cancel: () => void = () => {};
-      let lastError: unknown = new Error("no manager is known");
-      const next = () => {
-        cancel();
-        if (settled) return;
-        const address = addresses[at++];
-        if (address === undefined) {
-          if (open > 0) return;
-          settled = true;
-          return reject(lastError);
-        }
-        open++;
-        cancel = clock.wakeAt(after(clock.now(), staggerMs), next);
-        connect(address, this.#slowdown).then(
-          (channel) => {
-            if (settled) return channel.close("another manager was quicker");
-            settled = true;
-            cancel();
-            resolve(channel);
-          },
-          (error: unknown) => {
-            open--;
-            lastError = error;
-            next();
-          },
-        );
-      };
-      next();
-    });
+  #noteFailure(address: string): void {
+    this.#failed.delete(address);
+    this.#failed.add(address);
   }
 
-  #opened(channel: AgentChannel): void {
-    const { clock, hello, log } = this.#options;
-    this.#channel = channel;
+  #adopt(address: string, channel: AgentChannel): void {
+    this.#disconnect("the agent moved to another connection");
     this.#problem = null;
-    this.#welcomed = false;
-    if (this.#slowdown > 1) channel.stopPings?.();
-    const welcomeMs = welcomeTimeoutMs * this.#slowdown;
-    this.#cancelTimer = clock.wakeAt(after(clock.now(), welcomeMs), () =>
-      channel.close(`no welcome in ${welcomeMs} ms`),
-    );
+    const welcomeMs = Math.round(welcomeTimeoutMs * this.#timeoutFactor());
+    const connection: Connection = {
+      address,
+      channel,
+      heartbeats: this.#heartbeatsOn(address, channel),
+      cancelWelcomeTimeout: this.#clock.wakeAt(after(this.#clock.now(), welcomeMs), () =>
+        channel.close(`no welcome in ${welcomeMs} ms`),
+      ),
+    };
+    this.#connection = connection;
     channel.onClose((reason) => {
-      if (this.#channel !== channel) return;
-      log.info({ reason }, "session ended");
-      this.#channel = null;
-      this.#cancelTimer();
-      this.#lost();
-      this.#again();
+      if (this.#connection !== connection) return;
+      if (!this.#welcomed) this.#noteFailure(address);
+      this.#disconnect(reason);
+      this.#retry();
     });
     channel.onMessage((message) => {
-      if (this.#channel === channel) this.#take(channel, message);
+      if (this.#connection === connection) this.#take(connection, message);
     });
-    channel.send(hello());
+    this.#sayHello(channel);
   }
 
-  #take(channel: AgentChannel, message: ToAgent): void {
+  #heartbeatsOn(address: string, channel: AgentChannel): Heartbeats {
+    return new Heartbeats({
+      clock: this.#clock,
+      timeouts: this.#timeouts,
+      link: this.#link,
+      send: (sequence) => {
+        const load = this.#welcomed ? this.#options.load() : null;
+        const patience = this.#patience();
+        channel.send({
+          kind: "heartbeat",
+          sequence,
+          ...(load !== null && { load }),
+          ...(patience > 1 && { patience }),
+        });
+      },
+      onOverdue: () => {
+        this.#noteFailure(address);
+        this.#problem = null;
+        this.#dial();
+      },
+      onAbandoned: (reason) => channel.close(reason),
+    });
+  }
+
+  #sayHello(channel: AgentChannel): void {
+    this.#unsentDescription = null;
+    channel.send({
+      ...this.#options.hello(),
+      relayable: true,
+      attempt: ++this.#hellos,
+      patience: this.#patience(),
+    });
+  }
+
+  #take(connection: Connection, message: ToAgent): void {
+    const { channel, heartbeats } = connection;
     switch (message.kind) {
+      case "accepted":
+        connection.cancelWelcomeTimeout();
+        heartbeats.restart(this.#heartbeatMs, this.#scale);
+        return;
       case "welcome":
         this.#welcomed = true;
         this.#waitMs = 0;
         this.#redirects = 0;
+        this.#failed.clear();
         this.#heartbeatMs = message.heartbeatMs;
-        this.#slowdown = 1;
-        this.#heartbeat = 0;
-        this.#answered = 0;
-        this.#cancelTimer();
-        this.#beat(channel, message.heartbeatMs);
+        this.#scale = 1;
+        connection.cancelWelcomeTimeout();
+        heartbeats.restart(this.#heartbeatMs, this.#scale);
+        if (this.#unsentDescription !== null) channel.send(this.#unsentDescription);
         this.#options.onState(true);
         return;
       case "pace":
-        this.#slowdown = message.slowdown;
-        // This message is as good a sign of life as the answer that may be under way.
-        this.#answered = this.#heartbeat;
-        this.#cancelTimer();
-        channel.stopPings?.();
-        this.#beat(channel, this.#heartbeatMs * this.#slowdown);
+        this.#scale = message.slowdown;
+        heartbeats.restart(this.#heartbeatMs, this.#scale);
         return;
       case "heartbeat-reply":
-        this.#answered = Math.max(this.#answered, message.sequence);
+        heartbeats.noteReply(message.sequence);
+        return;
+      case "reopen":
+        this.#lost();
+        this.#sayHello(channel);
         return;
       case "goodbye":
         this.#preferred = message.leader;
@@ -220,38 +277,30 @@ export class Session {
     }
   }
 
-  /**
-   * A heartbeat each period; one that has no answer when the next is due ends the session. In a large cluster it has two periods,
-   * because thousands of new sessions would be the end of a leader that is only late.
-   */
-  #beat(channel: AgentChannel, periodMs: number): void {
-    if (this.#channel !== channel) return;
-    const periods = this.#slowdown > 1 ? 2 : 1;
-    if (this.#heartbeat - this.#answered >= periods) {
-      channel.close(`heartbeat ${this.#answered + 1} was not answered in ${periods * periodMs} ms`);
-      return;
-    }
-    const { clock } = this.#options;
-    const load = this.#options.load();
-    const sequence = ++this.#heartbeat;
-    channel.send({ kind: "heartbeat", sequence, ...(load !== null && { load }) });
-    this.#cancelTimer = clock.wakeAt(after(clock.now(), periodMs), () =>
-      this.#beat(channel, periodMs),
-    );
+  #disconnect(reason: string): void {
+    const connection = this.#connection;
+    if (connection === null) return;
+    this.#connection = null;
+    connection.cancelWelcomeTimeout();
+    connection.heartbeats.stop();
+    connection.channel.close(reason);
+    if (!this.#stopped) this.#options.log.info({ reason }, "session ended");
+    this.#lost();
   }
 
   #lost(): void {
     if (!this.#welcomed) return;
     this.#welcomed = false;
-    // A leader that steps down redirects all its nodes at the same moment.
-    if (this.#slowdown > 1) this.#redirects = redirectsMax;
+    // A manager that stops redirects all its nodes at the same moment.
+    if (this.#scale > 1) this.#redirects = redirectsMax;
     this.#options.onState(false);
   }
 
-  #again(): void {
+  #retry(): void {
     if (this.#stopped) return;
-    const { clock } = this.#options;
-    this.#cancelTimer = clock.wakeAt(after(clock.now(), this.#nextWaitMs()), () => this.#dial());
+    this.#cancelRetry();
+    const at = after(this.#clock.now(), this.#nextWaitMs());
+    this.#cancelRetry = this.#clock.wakeAt(at, () => this.#dial());
   }
 
   /** No wait for the first try and for a redirect, else a growing one, half of it by chance. */
@@ -263,7 +312,7 @@ export class Session {
     // One more redirect is followed after each wait: it may name a leader that was just elected.
     this.#redirects = Math.min(this.#redirects, redirectsMax - 1);
     // The handshakes of a large cluster are spread evenly, or they would all time out together.
-    if (this.#slowdown > 1) return this.#options.random.below(reconnectMsMax * this.#slowdown);
+    if (this.#scale > 1) return this.#options.random.below(reconnectMsMax * this.#scale);
     const half = this.#waitMs / 2;
     this.#waitMs = Math.min(Math.max(this.#waitMs * 2, reconnectMsMin), reconnectMsMax);
     return half === 0 ? 0 : half + this.#options.random.below(half);

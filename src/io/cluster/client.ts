@@ -72,14 +72,14 @@ export async function requestJoin(
   address: string,
   caPem: string,
   body: JoinRequest,
-  slowdown = 1,
+  timeoutFactor = 1,
 ): Promise<JoinReply> {
   const { host, port } = splitAddress(address);
   const options = {
     host,
     port,
     path: clusterPaths.join,
-    timeout: requestTimeoutMs * slowdown,
+    timeout: Math.round(requestTimeoutMs * timeoutFactor),
     method: "POST",
     ca: caPem,
     checkServerIdentity: managersOnly,
@@ -151,13 +151,13 @@ export async function requestNetworkCheck(
   return (await ask(options, request, `asking ${address}`)) as NetworkCheckReply;
 }
 
-/** Opens a node's session with the manager at `address`; the handshake may take `slowdown` times as long as usual. */
+/** Opens a node's session with the manager at `address`; the handshake may take `timeoutFactor` times as long as usual. */
 export async function openSession(
   address: string,
   identity: TlsIdentity,
-  slowdown = 1,
+  timeoutFactor = 1,
 ): Promise<Channel<ToManager, ToAgent>> {
-  return channelOf(await openSocket(address, clusterPaths.session, identity, slowdown));
+  return channelOf(await openSocket(address, clusterPaths.session, identity, timeoutFactor));
 }
 
 /** An open websocket to a manager. Rejects with the manager's words when it refuses. */
@@ -165,13 +165,13 @@ export async function openSocket(
   address: string,
   path: string,
   identity: TlsIdentity,
-  slowdown = 1,
+  timeoutFactor = 1,
 ): Promise<WebSocket> {
   const { host, port } = splitAddress(address);
   const socket = new WebSocket(`wss://${host}:${port}${path}`, {
     // By an agent, because ws types know only a yes-or-no checkServerIdentity.
     agent: new Agent({ secureContext: contextOf(identity), checkServerIdentity: managersOnly }),
-    handshakeTimeout: connectTimeoutMs * slowdown,
+    handshakeTimeout: Math.round(connectTimeoutMs * timeoutFactor),
     perMessageDeflate: false,
     maxPayload: messageBytesMax,
     ...(path === clusterPaths.raft ? raftSocketOptions : {}),
@@ -418,7 +418,7 @@ function refusal(status: number, text: string, doing: string): Error {
   try {
     const body = JSON.parse(text) as { code?: ErrorCode; message?: string };
     message = body.message ?? text;
-    code = body.code ?? (status === 403 ? "forbidden" : code);
+    code = body.code ?? (status === 403 ? "forbidden" : status === 404 ? "not-found" : code);
   } catch (error) {
     message = `${text.slice(0, 200)} (${messageOf(error)})`;
   }

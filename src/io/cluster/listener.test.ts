@@ -88,6 +88,7 @@ beforeAll(async () => {
       isKeyOf: () => false,
       networkCheck: async () => ({}),
       engine: () => {},
+      relay: (socket) => socket.close(),
       nodeRights: async () => ({}),
       access: {
         async check({ nodeId }) {

@@ -45,6 +45,8 @@ export interface ClusterHandlers {
   networkCheck(body: unknown): Promise<unknown>;
   /** A node's agent. */
   session(socket: WebSocket, peer: Identity, address: string): void;
+  /** A follower's connection that carries its nodes' sessions. */
+  relay(socket: WebSocket, peer: Identity): void;
   /** Another manager's Raft. */
   raft(socket: WebSocket, peer: Identity): void;
   /** Writes a task's log; the socket is closed by the asker or at the end. */
@@ -81,6 +83,7 @@ const needs: Readonly<Record<string, Need | "nothing">> = {
   [clusterPaths.networkCheck]: "manager",
   [clusterPaths.session]: "node",
   [clusterPaths.raft]: "raft",
+  [clusterPaths.relay]: "manager",
   [clusterPaths.logs]: "manager",
   [clusterPaths.engine]: "manager",
   [clusterPaths.blobs]: "member",
@@ -90,6 +93,7 @@ const needs: Readonly<Record<string, Need | "nothing">> = {
 const upgradedPaths: readonly string[] = [
   clusterPaths.session,
   clusterPaths.raft,
+  clusterPaths.relay,
   clusterPaths.engine,
 ];
 /** The protocol of a connection to a node's API, in its `Upgrade` header. */
@@ -331,6 +335,10 @@ class MutualTlsListener implements ClusterListener {
     } else if (path === clusterPaths.raft) {
       this.#managers.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.raft(webSocket, peer),
+      );
+    } else if (path === clusterPaths.relay) {
+      this.#managers.handleUpgrade(request, socket, head, (webSocket) =>
+        this.#handlers.relay(webSocket, peer),
       );
     } else {
       const address = plainAddress(request.socket.remoteAddress);

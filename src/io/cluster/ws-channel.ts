@@ -1,9 +1,9 @@
-/** A Channel over a websocket: one msgpack message a frame, liveness by ping, bounded by what waits to be sent. */
+/** A Channel over a websocket: one msgpack message a frame, bounded by what waits to be sent. Its user detects a silent peer. */
 import type { WebSocket } from "ws";
 import { messageOf } from "../../lib/errors.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { decode, encode } from "../../wire/codec.ts";
-import { channelBufferedBytesMax, pingIntervalMs } from "../../wire/limits.ts";
+import { channelBufferedBytesMax } from "../../wire/limits.ts";
 
 /** Wraps an open websocket. Messages are trusted to be of type In: the peer's certificate was checked before. */
 export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
@@ -11,29 +11,15 @@ export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
   let waiting: In[] = [];
   let closedFor: string | null = null;
   let onClosed: ((reason: string) => void) | null = null;
-  let heard = true;
-  const pinger = setInterval(() => {
-    if (!heard) return finish(`nothing heard for ${2 * pingIntervalMs} ms`);
-    heard = false;
-    socket.ping();
-  }, pingIntervalMs);
 
   function finish(reason: string): void {
     if (closedFor !== null) return;
     closedFor = reason;
-    clearInterval(pinger);
     socket.terminate();
     onClosed?.(reason);
   }
 
-  socket.on("pong", () => {
-    heard = true;
-  });
-  socket.on("ping", () => {
-    heard = true;
-  });
   socket.on("message", (data: Buffer) => {
-    heard = true;
     let message: In;
     try {
       message = decode(data, "a session message") as In;
@@ -64,11 +50,9 @@ export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
       onClosed = callback;
       if (closedFor !== null) callback(closedFor);
     },
-    stopPings: () => clearInterval(pinger),
     close(reason) {
       if (closedFor !== null) return;
       closedFor = reason;
-      clearInterval(pinger);
       socket.close(1000, reason.slice(0, 120));
       onClosed?.(reason);
     },

@@ -95,6 +95,7 @@ async function listen(store: PeerStore): Promise<string> {
     isKeyOf: () => false,
     networkCheck: async () => ({}),
     engine: () => {},
+    relay: () => {},
     nodeRights: async () => ({}),
     access: { check: async () => {}, onChange: () => () => {} },
   };

@@ -43,10 +43,11 @@ export function greet(
   const nonce = randomUUID();
   let first: Hello | null = null;
   let over = false;
+  const waitMs = Math.round(self.limits.greetingMsMax * self.limits.patience());
   const late = setTimeout(() => {
     socket.terminate();
-    end({ refused: `no greeting in ${self.limits.greetingMsMax} ms` });
-  }, self.limits.greetingMsMax);
+    end({ refused: `no greeting in ${waitMs} ms` });
+  }, waitMs);
 
   function end(outcome: Greeted | { readonly refused: string }): void {
     if (over) return;

@@ -1,5 +1,6 @@
 /** The limits of one Raft transport, and the relations between them; tests make them small. */
 import { assert } from "../../lib/assert.ts";
+import type { Timeouts } from "../../lib/timeouts.ts";
 import { ENTRY_BYTES_MAX, ENTRY_OVERHEAD_BYTES, RAFT_DEFAULTS } from "../../raft/limits.ts";
 import {
   raftConnectionsMax,
@@ -43,6 +44,8 @@ export interface RaftTransportLimits {
   readonly snapshotAckMsGoal: number;
   readonly snapshotStallMsMax: number;
   readonly snapshotPartMsMax: number;
+  /** The current factor on `greetingMsMax` and `silentPingsMax`. */
+  readonly patience: () => number;
 }
 
 export const raftTransportLimits: RaftTransportLimits = {
@@ -64,6 +67,7 @@ export const raftTransportLimits: RaftTransportLimits = {
   snapshotAckMsGoal: raftSnapshotAckMsGoal,
   snapshotStallMsMax: raftSnapshotStallMsMax,
   snapshotPartMsMax: raftSnapshotPartMsMax,
+  patience: () => 1,
 };
 
 /** Asserts that limits can work together: wrong ones are a bug in the program that made them. */
@@ -91,8 +95,8 @@ export function validateTransportLimits(limits: RaftTransportLimits): void {
   );
 }
 
-/** The timeouts of a daemon with this `--slowdown`. */
-export function slowedLimits(factor: number): Partial<RaftTransportLimits> {
+/** The limits that follow the daemon's timeouts. */
+export function scaledLimits(timeouts: Timeouts): Partial<RaftTransportLimits> {
   const names = [
     "greetingMsMax",
     "farewellMsMax",
@@ -100,5 +104,7 @@ export function slowedLimits(factor: number): Partial<RaftTransportLimits> {
     "snapshotStallMsMax",
     "snapshotPartMsMax",
   ] as const;
-  return Object.fromEntries(names.map((name) => [name, raftTransportLimits[name] * factor]));
+  const { floor } = timeouts;
+  const scaled = Object.fromEntries(names.map((name) => [name, raftTransportLimits[name] * floor]));
+  return { ...scaled, patience: () => timeouts.factor / floor };
 }

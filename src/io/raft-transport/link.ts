@@ -222,7 +222,7 @@ export class RaftLink {
       this.#heard = false;
       bytesBefore = bytes;
       // Counted in intervals, not in time: a process that was stopped itself finds one missed, not all.
-      if (silent >= this.#limits.silentPingsMax) {
+      if (silent >= this.#limits.silentPingsMax * this.#limits.patience()) {
         const silentMs = silent * this.#limits.pingMs;
         this.#log.info({ peer: this.peer, silentMs }, "raft connection closed: the peer is silent");
         this.terminate();

@@ -176,6 +176,7 @@ async function open(
       isKeyOf: () => false,
       networkCheck: async () => ({}),
       engine: () => {},
+      relay: () => {},
       nodeRights: async () => ({}),
       access: { check: async () => {}, onChange: () => () => {} },
     },

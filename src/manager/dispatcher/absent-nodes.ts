@@ -1,13 +1,23 @@
 /** Nodes without a session that are not down by their rows yet, and the time that each has to come. */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import type { Timeouts } from "../../lib/timeouts.ts";
 import type { Store } from "../../store/types.ts";
+import type { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { leaderGraceMs, reconnectGraceMs } from "./limits.ts";
-import { absenceMs, slowdownOf } from "./session.ts";
+import { absenceMs, heartbeatScale, type SessionPeer } from "./session.ts";
+
+export interface AbsentNodesParts {
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly timeouts: Timeouts;
+  readonly heartbeats: Pick<HeartbeatMonitor, "allowedMs">;
+}
 
 export class AbsentNodes {
   readonly #store: Store;
   readonly #clock: Clock;
-  readonly #slowdown: number;
+  readonly #timeouts: Timeouts;
+  readonly #heartbeats: AbsentNodesParts["heartbeats"];
   readonly #onOverdue: (nodeId: string) => void;
   /** Each with the function that cancels its timer. */
   readonly #waits = new Map<string, () => void>();
@@ -15,13 +25,11 @@ export class AbsentNodes {
   readonly #unheard = new Set<string>();
   #crowdedUntil = 0 as InstantMs;
 
-  constructor(
-    parts: { readonly store: Store; readonly clock: Clock; readonly slowdown?: number | undefined },
-    onOverdue: (nodeId: string) => void,
-  ) {
+  constructor(parts: AbsentNodesParts, onOverdue: (nodeId: string) => void) {
     this.#store = parts.store;
     this.#clock = parts.clock;
-    this.#slowdown = parts.slowdown ?? 1;
+    this.#timeouts = parts.timeouts;
+    this.#heartbeats = parts.heartbeats;
     this.#onOverdue = onOverdue;
   }
 
@@ -39,10 +47,14 @@ export class AbsentNodes {
     }
   }
 
-  /** Waits for a node whose session closed. In a large cluster it dials as slowly as if the leader had died. */
-  expect(nodeId: string): void {
+  /** Waits for a node whose session closed. In a large cluster it dials as slowly as if the leader had died, and so does a node that has lost the follower that carried its session. */
+  expect(nodeId: string, relay?: SessionPeer["relay"]): void {
+    const isCarried = relay !== undefined && relay.nodeId !== nodeId && relay.connection.isClosed;
     this.forget(nodeId);
-    this.#wait(nodeId, this.#endOf(this.#isLarge() ? leaderGraceMs : reconnectGraceMs));
+    this.#wait(
+      nodeId,
+      this.#endOf(this.#isLarge() || isCarried ? leaderGraceMs : reconnectGraceMs),
+    );
   }
 
   /** The node has had its time. It stays absent until its row says that it is down, since stops wait for it. */
@@ -71,18 +83,29 @@ export class AbsentNodes {
   }
 
   #isLarge(): boolean {
-    return slowdownOf(this.#store.view(), this.#slowdown) > 1;
+    return heartbeatScale(this.#store.view(), this.#timeouts.floor) > 1;
   }
 
   #endOf(usualMs: number): InstantMs {
-    return after(this.#clock.now(), absenceMs(this.#store.view(), usualMs, this.#slowdown));
+    return after(this.#clock.now(), absenceMs(this.#store.view(), usualMs, this.#timeouts.floor));
   }
 
+  /** After `until` the node still gets the time that this process was stalled, and what its patience adds. */
   #wait(nodeId: string, until: InstantMs): void {
-    const cancel = this.#clock.wakeAt(until, () => {
+    const since = this.#clock.now();
+    const stalledMs = this.#timeouts.stalledMs;
+    const check = (): void => {
+      const allowedMs = this.#heartbeats.allowedMs(nodeId, until - since);
+      const end = after(since, allowedMs + this.#timeouts.stalledMs - stalledMs);
+      const now = this.#clock.now();
       if (this.#crowdedUntil > until) this.#wait(nodeId, this.#crowdedUntil);
-      else this.giveUp(nodeId);
-    });
+      else if (end <= now) this.giveUp(nodeId);
+      else {
+        const next = after(now, Math.min(end - now, reconnectGraceMs));
+        this.#waits.set(nodeId, this.#clock.wakeAt(next, check));
+      }
+    };
+    const cancel = this.#clock.wakeAt(until, check);
     this.#waits.set(nodeId, cancel);
   }
 }

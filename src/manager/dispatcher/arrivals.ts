@@ -1,6 +1,7 @@
 /** Connections that are no sessions yet: each says hello in time, and two machines that are the same node are told apart. */
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
+import type { Timeouts } from "../../lib/timeouts.ts";
 import type { ToManager } from "../../wire/session.ts";
 import { duplicateCheckMs, helloTimeoutMs } from "./limits.ts";
 import type { AgentChannel, Session, SessionPeer } from "./session.ts";
@@ -25,9 +26,8 @@ export class Arrivals {
     this.#parts = parts;
   }
 
-  add(channel: AgentChannel, slowdown = 1): void {
-    if (slowdown > 1) channel.stopPings?.();
-    const waitMs = helloTimeoutMs * slowdown;
+  add(channel: AgentChannel, timeouts: Timeouts): void {
+    const waitMs = timeouts.scaled(helloTimeoutMs);
     this.#wait(channel, waitMs, () => channel.close(`no hello within ${waitMs} ms`));
   }
 
@@ -60,11 +60,13 @@ export class Arrivals {
     const { log, sessionOf, refuseDuplicate } = this.#parts;
     const before = sessionOf(peer.nodeId);
     if (before === undefined || before.instance === hello.instance) {
-      open();
+      const isOutdated = (hello.attempt ?? 0) < (before?.attempt ?? 0);
+      if (isOutdated) channel.close("the agent has opened a newer session");
+      else open();
       return;
     }
     // The next slow heartbeat would come too late; this asks for one now.
-    if (before.slowdown > 1) before.channel.send({ kind: "pace", slowdown: before.slowdown });
+    if (before.scale > 1) before.channel.send({ kind: "pace", slowdown: before.scale });
     const heardAt = before.lastHeardAt;
     this.#wait(channel, duplicateCheckMs, () => {
       const isAlive = sessionOf(peer.nodeId) === before && before.lastHeardAt > heardAt;

@@ -3,6 +3,7 @@ import { assert } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
+import { Timeouts } from "../../lib/timeouts.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
@@ -20,6 +21,7 @@ import {
   setOf,
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
+import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { isToldToStop, LeavingTasks, nodesOn } from "./leaving-tasks.ts";
 import { assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { clusterOf, managersOf } from "./node-rows.ts";
@@ -35,7 +37,6 @@ import {
   type Session,
   type SessionInfo,
   type SessionPeer,
-  silenceMs,
 } from "./session.ts";
 import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
@@ -47,8 +48,8 @@ export interface DispatcherParts {
   readonly random: Random;
   readonly log: Log;
   readonly probeHost?: ProbeHost | undefined;
-  /** The daemon's `--slowdown`. Absent: 1. */
-  readonly slowdown?: number | undefined;
+  /** The daemon's timeouts. Absent: this component has its own. */
+  readonly timeouts?: Timeouts | undefined;
 }
 
 export interface Dispatcher {
@@ -82,6 +83,8 @@ class LeaderDispatcher implements Dispatcher {
   /** Sessions that know a network. */
   readonly #byNetwork = new Map<string, Set<Session>>();
   readonly #absent: AbsentNodes;
+  readonly #timeouts: Timeouts;
+  readonly #heartbeats: HeartbeatMonitor;
   readonly #states: NodeStates;
   readonly #stale = new Set<Session>();
   readonly #leaving = new LeavingTasks();
@@ -104,7 +107,13 @@ class LeaderDispatcher implements Dispatcher {
       writer: this.#writer,
       sessionOf: (nodeId) => this.#sessions.get(nodeId),
     });
-    this.#absent = new AbsentNodes(parts, (nodeId) => this.#states.declareDown(nodeId));
+    const timeouts = given.timeouts ?? new Timeouts(given.clock);
+    const heartbeats = new HeartbeatMonitor({ ...parts, timeouts }, (one) => this.#expire(one));
+    this.#timeouts = timeouts;
+    this.#heartbeats = heartbeats;
+    this.#absent = new AbsentNodes({ ...parts, timeouts, heartbeats }, (nodeId) =>
+      this.#states.declareDown(nodeId),
+    );
     this.#arrivals = new Arrivals({
       clock: parts.clock,
       log: parts.log,
@@ -156,7 +165,7 @@ class LeaderDispatcher implements Dispatcher {
       this.#closeChannel(channel, "not-leader");
       return;
     }
-    this.#arrivals.add(channel, this.#parts.slowdown);
+    this.#arrivals.add(channel, this.#timeouts);
     let session: Session | null = null;
     channel.onMessage((message) => {
       if (this.#stopped) return;
@@ -179,7 +188,7 @@ class LeaderDispatcher implements Dispatcher {
       if (session === null || this.#sessions.get(session.nodeId) !== session) return;
       this.#parts.log.info({ nodeId: peer.nodeId, reason }, "session closed");
       this.#drop(session);
-      this.#absent.expect(session.nodeId);
+      this.#absent.expect(session.nodeId, peer.relay);
     });
   }
 
@@ -211,8 +220,9 @@ class LeaderDispatcher implements Dispatcher {
       peer,
       listening: hello.clusterAddress,
       instance: hello.instance,
+      attempt: hello.attempt ?? 0,
       heartbeatMs: heartbeatMsOf(cluster, random),
-      slowdown: 1,
+      scale: 1,
       have: assignmentsFor(view, node.id, this.#isHeld),
       left: new Map(),
       revision: 1,
@@ -227,9 +237,9 @@ class LeaderDispatcher implements Dispatcher {
     this.#sessions.set(node.id, session);
     this.#leaving.sessionOpened(node.id, session.revision);
     for (const id of session.have.networks.keys()) this.#joinNetwork(session, id);
-    this.#watchHeartbeats(session, after(session.lastHeardAt, silenceMs(cluster, session)));
+    this.#heartbeats.watch(session, hello.patience);
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
-    adjustPace(session, view, this.#parts.slowdown);
+    adjustPace(session, view, this.#timeouts.floor);
     this.#tellMembership(session, view, managersOf(view), cluster);
     channel.send({ kind: "assign-all", revision: session.revision, set: setOf(session.have) });
     this.#takeStatuses(session, hello.statuses);
@@ -243,8 +253,12 @@ class LeaderDispatcher implements Dispatcher {
     switch (message.kind) {
       case "heartbeat":
         session.load = message.load ?? session.load;
-        session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
-        adjustPace(session, this.#parts.store.view(), this.#parts.slowdown);
+        this.#heartbeats.noteHeartbeat(session, message);
+        // A follower answers the heartbeats of the sessions that it carries.
+        if (session.peer.relay === undefined) {
+          session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
+        }
+        adjustPace(session, this.#parts.store.view(), this.#timeouts.floor);
         return;
       case "status":
         this.#takeStatuses(session, message.updates);
@@ -276,29 +290,13 @@ class LeaderDispatcher implements Dispatcher {
 
   // Liveness.
 
-  #watchHeartbeats(session: Session, at: InstantMs): void {
-    const { store, clock, log } = this.#parts;
-    session.cancelDeadline = clock.wakeAt(at, () => {
-      const now = clock.now();
-      const cluster = clusterOf(store.view());
-      const deadline = after(session.lastHeardAt, silenceMs(cluster, session));
-      if (deadline > now) {
-        this.#watchHeartbeats(session, deadline);
-        return;
-      }
-      if (now - at >= session.heartbeatMs) {
-        // This process itself was paused: the node's messages are still to be read.
-        this.#watchHeartbeats(session, after(now, session.heartbeatMs));
-        return;
-      }
-      log.warn(
-        { nodeId: session.nodeId, silentMs: now - session.lastHeardAt },
-        "heartbeats missed",
-      );
-      this.#drop(session);
-      session.channel.close("heartbeats missed");
-      this.#absent.giveUp(session.nodeId);
-    });
+  #expire(session: Session): void {
+    const { clock, log } = this.#parts;
+    const silentMs = clock.now() - session.lastHeardAt;
+    log.warn({ nodeId: session.nodeId, silentMs }, "heartbeats missed");
+    this.#drop(session);
+    session.channel.close("heartbeats missed");
+    this.#absent.giveUp(session.nodeId);
   }
 
   // Statuses.
@@ -401,6 +399,7 @@ class LeaderDispatcher implements Dispatcher {
     if (now === null) {
       const id = before?.id ?? "";
       this.#absent.forget(id);
+      this.#heartbeats.forget(id);
       this.#release(this.#leaving.lost(id));
       const session = this.#sessions.get(id);
       if (session !== undefined) this.#closeSession(session, "removed");

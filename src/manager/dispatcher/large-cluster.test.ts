@@ -99,7 +99,7 @@ test.each([3_600_000, -3_600_000])(
   async (byMs) => {
     const t = setUp(10);
     const pair = t.connect("n1");
-    await t.clock.advance(25_000);
+    await t.clock.advance(9_000);
     await beat(t, [pair], 100);
     t.clock.jump(byMs);
     await t.clock.advance(29_000);

@@ -3,9 +3,9 @@
 /** Longest time between two heartbeats of a node in a small cluster. Where a longer period was set its silence may be longer. */
 export const heartbeatMsMax = 1_000;
 /** Nodes for each step by which heartbeats and graces get longer, since one leader answers them all. */
-export const nodesPerSlowdown = 100;
+export const nodesPerScaleStep = 100;
 /** The last such step, as a factor: it gives docker's period of 5 s. */
-export const slowdownMax = 5;
+export const heartbeatScaleMax = 5;
 /** Shortest time between two heartbeats; a spec below it would be all heartbeats. */
 export const heartbeatMsMin = 100;
 /** Heartbeats are spread by so much either way, so that nodes do not beat together. */
@@ -14,6 +14,11 @@ export const heartbeatSpread = 0.1;
 export const missedHeartbeatsMax = 3;
 /** How long a node whose session closed may take to come back (a daemon restarts) before it is down. */
 export const reconnectGraceMs = 3_000;
+/** Each step of patience above 1 adds this much to the time that a node may be silent or absent. */
+export const patienceStepMs = 3_000;
+/** A node that returned from a silence may be silent for `flappingSilenceMs` during this time. */
+export const flappingMemoryMs = 30_000;
+export const flappingSilenceMs = 15_000;
 /** How long a new leader waits for nodes that it has not heard of before they are down: they must find it first. */
 export const leaderGraceMs = 6_000;
 /** How long a new connection may take to say hello. */

@@ -13,10 +13,10 @@ import type { MutableAssignments, Stale } from "./assignments.ts";
 import {
   heartbeatMsMax,
   heartbeatMsMin,
+  heartbeatScaleMax,
   heartbeatSpread,
   missedHeartbeatsMax,
-  nodesPerSlowdown,
-  slowdownMax,
+  nodesPerScaleStep,
 } from "./limits.ts";
 import { addressOf, clusterOf, rootOf } from "./node-rows.ts";
 
@@ -28,6 +28,15 @@ export interface SessionPeer {
   readonly role: NodeRole;
   /** IPv4, without port. */
   readonly address: string;
+  /** The follower that carries the session. Absent: the agent is connected to this manager. */
+  readonly relay?: {
+    readonly nodeId: string;
+    readonly connection: {
+      readonly stalledMs: number;
+      readonly patience: number;
+      readonly isClosed: boolean;
+    };
+  };
 }
 
 export interface Session {
@@ -39,9 +48,11 @@ export interface Session {
   readonly listening: string;
   /** The process that says hello, as it names itself. */
   readonly instance: string | undefined;
+  /** Number of its hello; 0 for agents of earlier releases. */
+  readonly attempt: number;
   readonly heartbeatMs: number;
   /** The factor on `heartbeatMs` that the node was last told. */
-  slowdown: number;
+  scale: number;
   /** The assignments that the node was sent. */
   readonly have: MutableAssignments;
   /** Networks that it was told to leave, each with the revision that says so: until that is in force the node leads clients there. */
@@ -74,40 +85,39 @@ export interface SessionInfo {
 /** How long a session may be silent: as the cluster's spec says now. */
 export function silenceMs(
   cluster: Cluster | null,
-  { heartbeatMs, slowdown }: Pick<Session, "heartbeatMs" | "slowdown">,
+  { heartbeatMs, scale }: Pick<Session, "heartbeatMs" | "scale">,
 ): number {
-  return missedHeartbeatsMax * Math.max(periodMs(cluster, slowdown), heartbeatMs * slowdown);
+  return missedHeartbeatsMax * Math.max(periodMs(cluster, scale), heartbeatMs * scale);
 }
 
 /** How long a node may be without session: `usual`, and longer where the cluster's size or spec allows a longer silence. */
 export function absenceMs(view: View, usual: number, least = 1): number {
-  const slowdown = slowdownOf(view, least);
-  return Math.max(usual * slowdown, missedHeartbeatsMax * periodMs(clusterOf(view), slowdown));
+  const scale = heartbeatScale(view, least);
+  return Math.max(usual * scale, missedHeartbeatsMax * periodMs(clusterOf(view), scale));
 }
 
 /** The factor by which heartbeats and graces are longer at this cluster's size; the period of its spec bounds it. `least` is the daemon's own. */
-export function slowdownOf(view: View, least = 1): number {
-  const bySize = Math.ceil(view.table("nodes").size / nodesPerSlowdown);
+export function heartbeatScale(view: View, least = 1): number {
+  const bySize = Math.ceil(view.table("nodes").size / nodesPerScaleStep);
   const { heartbeatPeriodNs } = clusterOf(view)?.spec ?? defaultClusterSpec;
   const bySpec = Math.floor(heartbeatPeriodNs / nsPerMs / heartbeatMsMax);
-  return Math.max(least, Math.min(bySize, bySpec, slowdownMax));
+  return Math.max(least, Math.min(bySize, bySpec, heartbeatScaleMax));
 }
 
-/** Tells the node the cluster's slowdown, unless it has it. */
+/** Tells the node the cluster's heartbeat scale, unless it has it. */
 export function adjustPace(session: Session, view: View, least = 1): void {
-  const slowdown = slowdownOf(view, least);
-  if (slowdown === session.slowdown) return;
-  session.slowdown = slowdown;
-  session.channel.stopPings?.();
-  session.channel.send({ kind: "pace", slowdown });
+  const scale = heartbeatScale(view, least);
+  if (scale === session.scale) return;
+  session.scale = scale;
+  session.channel.send({ kind: "pace", slowdown: scale });
 }
 
 /** Period after which a silent node has missed a heartbeat. Where nobody set one it is shorter than docker's default: a node that lost power is then down in 3 s instead of 15. */
-function periodMs(cluster: Cluster | null, slowdown: number): number {
+function periodMs(cluster: Cluster | null, scale: number): number {
   if (cluster === null) return heartbeatMsMax;
   const { heartbeatPeriodNs, heartbeatIsSet = false } = cluster.spec;
   const isSet = heartbeatIsSet || heartbeatPeriodNs !== defaultClusterSpec.heartbeatPeriodNs;
-  return isSet ? heartbeatPeriodNs / nsPerMs : heartbeatMsMax * slowdown;
+  return isSet ? heartbeatPeriodNs / nsPerMs : heartbeatMsMax * scale;
 }
 
 export function heartbeatMsOf(cluster: Cluster | null, random: Random): number {

@@ -1,6 +1,7 @@
 /** For tests: a dispatcher, and agents that connect to it. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
+import { Timeouts } from "../../lib/timeouts.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task, TaskStatus } from "../../model/task.ts";
@@ -44,6 +45,7 @@ export interface DispatcherWorld {
 /** A dispatcher that leads two nodes, `n1` and the manager `n2`, over a store of its own. */
 export function setUp(slowdown = 1): DispatcherWorld {
   const clock = createTestClock();
+  const timeouts = new Timeouts(clock, slowdown);
   const store = createStore();
   const proposer = createTestProposer(store, clock);
   proposer.commit(
@@ -58,7 +60,7 @@ export function setUp(slowdown = 1): DispatcherWorld {
       clock,
       random: createTestRandom(),
       log: silentLog,
-      slowdown,
+      timeouts,
     });
   const dispatcher = make();
   dispatcher.start();

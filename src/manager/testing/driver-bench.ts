@@ -130,6 +130,7 @@ export class Bench {
       throw new Error("the driver does not do this by itself");
     };
     const core: RaftCore = {
+      tickHeartbeat: () => {},
       tick: () => did.push("tick"),
       step: (message) => did.push(`step ${message.kind}`),
       campaign: () => did.push("campaign"),

@@ -1,0 +1,163 @@
+// Goal: a node stays Ready through any manager that it reaches, and only its own silence makes it Down.
+// Method: one directed fault for each test in a simulated swarm of three managers and six workers, with several seeds.
+import { describe, expect, test } from "vitest";
+import { present } from "../src/lib/assert.ts";
+import { Cluster } from "./cluster.ts";
+import { drawMix } from "./fault-mix.ts";
+import type { Machine } from "./machine.ts";
+import { createRandom } from "./random.ts";
+
+async function createSwarm(seed: number, managers = 3) {
+  const random = createRandom(seed);
+  const cluster = new Cluster(random, { ...drawMix(random), managers, workers: 6, skewMsMax: 0 });
+  await cluster.setUp();
+  const { network, machines } = cluster;
+  const leader = cluster.machineOf(present(cluster.leader(), "a leader"));
+  const followers = machines.slice(0, managers).filter((machine) => machine !== leader);
+  const workers = machines.slice(managers);
+  /** Hosts that any manager has seen Down. */
+  const down = new Set<string>();
+  for (const { store } of cluster.managers()) {
+    store.watch(() => {
+      for (const node of store.view().table("nodes").all()) {
+        if (node.state === "down") down.add(node.address);
+      }
+    });
+  }
+  const connection = (machine: Machine) => network.dialedBy(machine.host)[0];
+  const cut = (a: Machine, b: Machine): void => {
+    network.cut(a.host, b.host);
+    network.cut(b.host, a.host);
+  };
+  /** Moves the first three workers to `manager` by cutting them off from the other managers for a while. */
+  const moveWorkersTo = async (manager: Machine): Promise<readonly Machine[]> => {
+    const moved = workers.slice(0, 3);
+    const others = machines.slice(0, managers).filter((other) => other !== manager);
+    for (const worker of moved) for (const other of others) cut(worker, other);
+    await cluster.pass(10_000);
+    network.heal();
+    // A node that was late has more time for a while.
+    await cluster.pass(40_000);
+    expect(moved.map((worker) => connection(worker)?.to)).toEqual(moved.map(() => manager.host));
+    down.clear();
+    return moved;
+  };
+  const follower = followers[0] ?? leader;
+  return { cluster, network, leader, follower, workers, down, connection, cut, moveWorkersTo };
+}
+
+type Swarm = Awaited<ReturnType<typeof createSwarm>>;
+
+describe.each([1, 2, 3])("seed %i", (seed) => {
+  test.each([
+    ["both directions", true, true],
+    ["the direction to the leader", true, false],
+    ["the direction from the leader", false, true],
+  ])("a worker stays Ready when it loses %s", async (_, isOutCut, isInCut) => {
+    const { cluster, network, leader, workers, down } = await createSwarm(seed);
+    for (const { host } of workers) {
+      if (isOutCut) network.cut(host, leader.host);
+      if (isInCut) network.cut(leader.host, host);
+    }
+    await cluster.pass(20_000);
+    expect([...down]).toEqual([]);
+    expect(cluster.leader()?.manager.dispatcher()?.sessions()).toHaveLength(9);
+  });
+
+  test.each<[string, (swarm: Swarm) => void]>([
+    ["loses power", ({ follower }) => follower.powerOff()],
+    ["crashes", ({ follower }) => follower.crash()],
+    ["is frozen", ({ follower }) => follower.pause(8_000)],
+    ["is cut off from the leader", ({ follower, leader, cut }) => cut(follower, leader)],
+    ["is not heard by the leader", (s) => s.network.cut(s.follower.host, s.leader.host)],
+    ["does not hear the leader", (s) => s.network.cut(s.leader.host, s.follower.host)],
+  ])("a follower that %s takes no other node down", async (_, fault) => {
+    const swarm = await createSwarm(seed);
+    const moved = await swarm.moveWorkersTo(swarm.follower);
+    fault(swarm);
+    await swarm.cluster.pass(30_000);
+    expect([...swarm.down].filter((host) => host !== swarm.follower.host)).toEqual([]);
+    expect(moved.map(({ agent }) => agent?.connected)).toEqual([true, true, true]);
+  });
+
+  test.each<[string, (swarm: Swarm) => void]>([
+    ["crashes", ({ leader }) => leader.crash()],
+    ["loses power", ({ leader }) => leader.powerOff()],
+    ["hands over", (s) => s.leader.manager?.raft.transferLeadership(s.follower.raftId ?? "")],
+  ])("carried nodes keep their connections when the leader %s", async (_, fault) => {
+    const swarm = await createSwarm(seed);
+    const { cluster, leader, connection, down } = swarm;
+    const moved = await swarm.moveWorkersTo(swarm.follower);
+    const before = moved.map((worker) => connection(worker)?.id);
+    fault(swarm);
+    await cluster.pass(15_000);
+    expect(cluster.leader()?.raftId).not.toBe(leader.raftId);
+    for (const [at, worker] of moved.entries()) expect(connection(worker)?.id).toBe(before[at]);
+    expect([...down].filter((host) => host !== leader.host)).toEqual([]);
+  });
+
+  test.each(["leader", "follower"] as const)(
+    "a silent node that is connected to the %s is Down after 3 s",
+    async (manager) => {
+      const swarm = await createSwarm(seed);
+      const [worker] = await swarm.moveWorkersTo(swarm[manager]);
+      worker?.powerOff();
+      await swarm.cluster.pass(1_800);
+      expect([...swarm.down]).toEqual([]);
+      await swarm.cluster.pass(1_600);
+      expect([...swarm.down]).toEqual([worker?.host]);
+    },
+  );
+
+  test("a leader that was frozen declares no node Down for that time", async () => {
+    const { cluster, leader, down } = await createSwarm(seed, 1);
+    for (const frozenMs of [2_500, 4_000, 20_000]) {
+      leader.pause(frozenMs);
+      await cluster.pass(frozenMs + 40_000);
+    }
+    expect([...down]).toEqual([]);
+  });
+
+  test("a leader that is stalled again and again stays the leader", async () => {
+    const { cluster, leader, down } = await createSwarm(seed);
+    const term = leader.manager?.raft.status().term;
+    for (const stallMs of [500, 800, 1_200, 1_800, 2_500, 2_500, 2_500, 2_500]) {
+      leader.pause(stallMs);
+      await cluster.pass(stallMs + 300);
+    }
+    await cluster.pass(5_000);
+    expect(cluster.leader()?.raft.status()).toMatchObject({ id: leader.raftId, term });
+    expect([...down]).toEqual([]);
+  });
+
+  test("managers with slow disks elect a new leader", async () => {
+    const { cluster, leader, down } = await createSwarm(seed);
+    for (const { disk } of cluster.machines) disk.slowMsMax = 4_000;
+    leader.crash();
+    expect(await cluster.until(() => cluster.leader() !== null, 45_000)).toBe(true);
+    await cluster.pass(30_000);
+    expect([...down].filter((host) => host !== leader.host)).toEqual([]);
+  });
+
+  test("a node on a flapping link is Down once, and as quick as before a minute later", async () => {
+    const { cluster, network, workers, down, cut } = await createSwarm(seed);
+    const worker = present(workers[0], "a worker");
+    const outage = async (ms: number): Promise<boolean> => {
+      down.clear();
+      for (const other of cluster.machines) cut(worker, other);
+      await cluster.pass(ms);
+      network.heal();
+      const wasDown = down.has(worker.host);
+      await cluster.until(() => worker.agent?.connected === true, 10_000);
+      await cluster.pass(3_000);
+      return wasDown;
+    };
+    expect([await outage(5_000), await outage(5_000), await outage(5_000)]).toEqual([
+      true,
+      false,
+      false,
+    ]);
+    await cluster.pass(60_000);
+    expect(await outage(4_500)).toBe(true);
+  });
+});

@@ -1,0 +1,126 @@
+/** Decides when a node with a session has been silent for too long. Silence that is not the node's fault does not count. */
+import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import { boundedPatience, Patience } from "../../lib/patience.ts";
+import type { Timeouts } from "../../lib/timeouts.ts";
+import type { Store } from "../../store/types.ts";
+import type { ToManager } from "../../wire/session.ts";
+import { flappingMemoryMs, flappingSilenceMs, patienceStepMs } from "./limits.ts";
+import { clusterOf } from "./node-rows.ts";
+import { type Session, silenceMs } from "./session.ts";
+
+export interface HeartbeatMonitorParts {
+  readonly store: Store;
+  /** Monotonic. */
+  readonly clock: Clock;
+  readonly timeouts: Timeouts;
+}
+
+/** The delays observed on the link to one agent process. The record outlives the agent's sessions. */
+interface LinkHistory {
+  readonly instance: string | undefined;
+  /** From the lateness of heartbeats as they arrive here. */
+  readonly observed: Patience;
+  /** From the lateness of replies as they arrive at the agent. */
+  reported: number;
+  heartbeatAt: InstantMs;
+  /** `excusedMs` at the last heartbeat. */
+  excusedMs: number;
+  /** Until this time the link counts as flapping. */
+  flappingUntil: InstantMs;
+}
+
+export class HeartbeatMonitor {
+  readonly #parts: HeartbeatMonitorParts;
+  readonly #onSilent: (session: Session) => void;
+  readonly #histories = new Map<string, LinkHistory>();
+
+  constructor(parts: HeartbeatMonitorParts, onSilent: (session: Session) => void) {
+    this.#parts = parts;
+    this.#onSilent = onSilent;
+  }
+
+  /** Watches a new session until its `cancelDeadline` is called. */
+  watch(session: Session, reportedPatience: unknown): void {
+    const now = this.#parts.clock.now();
+    const before = this.#histories.get(session.nodeId);
+    const known = before?.instance === session.instance ? before : undefined;
+    const history: LinkHistory = {
+      instance: session.instance,
+      observed: known?.observed ?? new Patience(),
+      reported: boundedPatience(reportedPatience),
+      heartbeatAt: now,
+      excusedMs: this.#excusedMs(session),
+      flappingUntil: known?.flappingUntil ?? (0 as InstantMs),
+    };
+    if (known !== undefined) this.#noteGap(session, history, now - known.heartbeatAt);
+    this.#histories.set(session.nodeId, history);
+    this.#check(session, history, now);
+  }
+
+  noteHeartbeat(session: Session, heartbeat: Extract<ToManager, { kind: "heartbeat" }>): void {
+    const history = this.#histories.get(session.nodeId);
+    if (history === undefined) return;
+    const now = this.#parts.clock.now();
+    const excusedMs = this.#excusedMs(session);
+    const gapMs = now - history.heartbeatAt - (excusedMs - history.excusedMs);
+    history.observed.noteInterval(gapMs, session.heartbeatMs * session.scale);
+    history.reported = boundedPatience(heartbeat.patience);
+    history.heartbeatAt = now;
+    history.excusedMs = excusedMs;
+    this.#noteGap(session, history, gapMs);
+  }
+
+  /** The time that a node gets now where a healthy node under a healthy leader gets `usualMs`. */
+  allowedMs(nodeId: string, usualMs: number, leastPatience = 1): number {
+    const { clock, timeouts } = this.#parts;
+    const history = this.#histories.get(nodeId);
+    const ofLink = history === undefined ? 1 : Math.max(history.observed.factor, history.reported);
+    const patience = Math.max(leastPatience, timeouts.patience, ofLink);
+    const isFlapping = history !== undefined && clock.now() < history.flappingUntil;
+    const allowedMs = Math.round(usualMs + (patience - 1) * patienceStepMs);
+    return isFlapping ? Math.max(allowedMs, flappingSilenceMs) : allowedMs;
+  }
+
+  /** Forgets a node that was removed from the swarm. */
+  forget(nodeId: string): void {
+    this.#histories.delete(nodeId);
+  }
+
+  /** An agent that returns soon after a silence that makes a healthy node Down is likely to fall silent again. */
+  #noteGap(session: Session, history: LinkHistory, gapMs: number): void {
+    if (gapMs < this.#usualSilenceMs(session) || gapMs > flappingMemoryMs) return;
+    history.flappingUntil = after(this.#parts.clock.now(), flappingMemoryMs);
+  }
+
+  #usualSilenceMs(session: Session): number {
+    return silenceMs(clusterOf(this.#parts.store.view()), session);
+  }
+
+  /**
+   * A counter of the time in which the node's messages could not arrive for other reasons than its own. The stalls of a
+   * relay connection include those of this process.
+   */
+  #excusedMs({ nodeId, peer: { relay } }: Session): number {
+    const isCarried = relay !== undefined && relay.nodeId !== nodeId;
+    return isCarried ? relay.connection.stalledMs : this.#parts.timeouts.stalledMs;
+  }
+
+  #check(session: Session, history: LinkHistory, dueAt: InstantMs): void {
+    const { clock } = this.#parts;
+    const { nodeId, peer, heartbeatMs } = session;
+    const now = clock.now();
+    const usualMs = this.#usualSilenceMs(session);
+    const ofRelay = peer.relay?.nodeId === nodeId ? peer.relay.connection.patience : 1;
+    const silentMs = now - session.lastHeardAt - (this.#excusedMs(session) - history.excusedMs);
+    let leftMs = this.allowedMs(nodeId, usualMs, ofRelay) - silentMs;
+    // This timer fired late, so the node's messages may still wait in the socket.
+    if (now - dueAt >= heartbeatMs) leftMs = Math.max(leftMs, heartbeatMs);
+    if (leftMs <= 0) {
+      this.#onSilent(session);
+      return;
+    }
+    // The allowed time can shrink, so the next check is never further away than the usual limit.
+    const next = after(now, Math.min(leftMs, usualMs));
+    session.cancelDeadline = clock.wakeAt(next, () => this.#check(session, history, next));
+  }
+}

@@ -1,0 +1,66 @@
+/** Stretches Raft's election timeouts while this manager, its disk or its links to other managers are slow. */
+import { type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
+import type { Message } from "../raft/types.ts";
+import { tickMs } from "./limits.ts";
+
+/** Messages of a stable term are expected at most this many ticks apart. */
+const expectedGapTicks = 2;
+/** A save of the Raft log is expected to take at most this long, in ms. */
+const expectedSaveMs = 200;
+/** Messages that a leader and its followers exchange all the time. */
+const regularKinds: ReadonlySet<Message["kind"]> = new Set([
+  "heartbeat",
+  "heartbeat-reply",
+  "append",
+  "append-reply",
+]);
+
+export class RaftTiming {
+  readonly #clock: Clock;
+  readonly #timeouts: Timeouts;
+  #term = -1;
+  #heardAt: InstantMs;
+  #stalledMsWhenHeard = 0;
+  #savedAt: InstantMs;
+  /** Fraction of a tick that has passed for the election timeout. */
+  #credit = 0;
+
+  constructor(clock: Clock, timeouts: Timeouts) {
+    this.#clock = monotonic(clock);
+    this.#timeouts = timeouts;
+    this.#heardAt = this.#clock.now();
+    this.#savedAt = this.#heardAt;
+  }
+
+  /** Time since the last regular message from any other manager. */
+  get silentMs(): number {
+    return this.#clock.now() - this.#heardAt;
+  }
+
+  /** Records a received message. A gap across an election is no delay: the previous leader was gone, not slow. */
+  noteMessage({ kind, term }: Message): void {
+    if (!regularKinds.has(kind)) return;
+    const { stalledMs, floor } = this.#timeouts;
+    const gapMs = this.silentMs - (stalledMs - this.#stalledMsWhenHeard);
+    if (term === this.#term) this.#timeouts.noteDelay(gapMs - expectedGapTicks * tickMs * floor);
+    this.#term = term;
+    this.#heardAt = this.#clock.now();
+    this.#stalledMsWhenHeard = stalledMs;
+  }
+
+  /** Records a finished save. Saves that waited for the same sync count once. */
+  noteSave(begunAt: InstantMs): void {
+    const now = this.#clock.now();
+    this.#timeouts.noteDelay(now - Math.max(begunAt, this.#savedAt) - expectedSaveMs);
+    this.#savedAt = now;
+  }
+
+  /** Called once for each tick. Returns false if the tick must not count towards the election timeout. */
+  countTick(): boolean {
+    this.#credit += this.#timeouts.floor / this.#timeouts.factor;
+    if (this.#credit < 1) return false;
+    this.#credit -= 1;
+    return true;
+  }
+}

@@ -1,0 +1,119 @@
+/** Everything between the agents' connections and the leader's dispatcher on one manager, as it changes between leader and follower. */
+import type { Clock } from "../../lib/clock.ts";
+import type { Log } from "../../lib/log.ts";
+import type { Timeouts } from "../../lib/timeouts.ts";
+import type { Store } from "../../store/types.ts";
+import type { RelayedPeer } from "../../wire/relay.ts";
+import type { ToAgent, ToManager } from "../../wire/session.ts";
+import { Confirmations } from "../dispatcher/confirmations.ts";
+import type { Dispatcher } from "../dispatcher/dispatcher.ts";
+import { type AgentChannel, heartbeatScale, type SessionPeer } from "../dispatcher/session.ts";
+import type { RaftNode } from "../raft-node.ts";
+import { relaySilenceMs } from "./limits.ts";
+import type { RelayChannel } from "./multiplexer.ts";
+import { RelayClient } from "./relay-client.ts";
+import { RelayServer } from "./relay-server.ts";
+import { type Route, SessionRouter } from "./session-router.ts";
+import { channelPair } from "./virtual-channel.ts";
+
+export interface ManagerSessionsParts {
+  readonly store: Store;
+  readonly raft: Pick<RaftNode, "status" | "linearize" | "peersSilentMs">;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly timeouts: Timeouts;
+  readonly dialRelay: (address: string) => Promise<RelayChannel>;
+  readonly leaderAddress: () => string | null;
+}
+
+export class ManagerSessions {
+  readonly #parts: ManagerSessionsParts;
+  readonly #router: SessionRouter;
+  readonly #client: RelayClient;
+  readonly #confirmations: Confirmations;
+  #leadership: { readonly route: Route; readonly server: RelayServer } | null = null;
+
+  constructor(parts: ManagerSessionsParts) {
+    const { clock, log, raft, leaderAddress } = parts;
+    this.#parts = parts;
+    this.#router = new SessionRouter({ clock, leaderAddress, factor: () => this.#factor() });
+    this.#client = new RelayClient({
+      clock,
+      log,
+      dial: parts.dialRelay,
+      silenceMs: () => relaySilenceMs * this.#factor(),
+      onChange: () => this.#updateRoute(),
+    });
+    this.#confirmations = new Confirmations({
+      linearize: () => raft.linearize(),
+      refuse(channel) {
+        channel.send({ kind: "goodbye", reason: "not-leader", leader: leaderAddress() });
+        channel.close("not the leader");
+      },
+    });
+  }
+
+  acceptSession(channel: AgentChannel, peer: RelayedPeer): void {
+    this.#router.accept(channel, peer);
+  }
+
+  acceptRelay(channel: RelayChannel, nodeId: string): void {
+    if (this.#leadership === null) channel.close("not the leader");
+    else this.#leadership.server.accept(channel, nodeId);
+  }
+
+  /** Routes all sessions to this manager's own dispatcher. */
+  lead(dispatcher: Dispatcher): void {
+    const { store, clock, log, raft } = this.#parts;
+    const accept = (channel: AgentChannel, peer: SessionPeer): void =>
+      this.#confirmations.add(channel, () => dispatcher.accept(channel, peer));
+    const route: Route = {
+      get silentMs() {
+        return raft.peersSilentMs();
+      },
+      open(peer) {
+        const [routerEnd, dispatcherEnd] = channelPair<ToManager, ToAgent>();
+        accept(dispatcherEnd, peer);
+        return routerEnd;
+      },
+    };
+    const silenceMs = (): number => relaySilenceMs * this.#factor();
+    this.#leadership = { route, server: new RelayServer({ store, clock, log, silenceMs, accept }) };
+    this.#client.disconnect("this manager leads");
+    this.#updateRoute();
+  }
+
+  /** Call this before the dispatcher stops, or its goodbyes would close the agents' connections. */
+  stopLeading(): void {
+    const leadership = this.#leadership;
+    this.#leadership = null;
+    this.#updateRoute();
+    leadership?.server.stop();
+    this.#confirmations.refuseAll();
+  }
+
+  /** Keeps the route up to date. Call it periodically, and when the leader changes. */
+  refresh(): void {
+    const { id, leader, term } = this.#parts.raft.status();
+    const address = leader === id ? null : this.#parts.leaderAddress();
+    if (this.#leadership === null) this.#client.follow(address === null ? null : { address, term });
+    this.#updateRoute();
+  }
+
+  stop(): void {
+    this.#router.redirectAll();
+    this.#client.disconnect("this manager is stopping");
+    this.stopLeading();
+  }
+
+  #updateRoute(): void {
+    if (this.#leadership !== null) this.#router.setRoute(this.#leadership.route, true);
+    else if (this.#client.isUnsupported) this.#router.redirectAll();
+    else this.#router.setRoute(this.#client.connection, false);
+  }
+
+  #factor(): number {
+    const { store, timeouts } = this.#parts;
+    return heartbeatScale(store.view(), timeouts.floor) + timeouts.patience - 1;
+  }
+}

@@ -1,0 +1,203 @@
+/**
+ * The agents' connections to this manager. The router passes each session to the leader's dispatcher, in this process or
+ * over the relay connection, and keeps the connection when the leader changes.
+ */
+import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
+import type { Channel } from "../../wire/channel.ts";
+import type { RelayedPeer } from "../../wire/relay.ts";
+import type { ToAgent, ToManager } from "../../wire/session.ts";
+import { helloTimeoutMs } from "../dispatcher/limits.ts";
+import { type AgentChannel, isMessage } from "../dispatcher/session.ts";
+import { openingSessionsMax, routeWaitMs, unresponsiveMs } from "./limits.ts";
+
+/** A way to the leader's dispatcher. */
+export interface Route {
+  /** Time since the route last proved that it works. */
+  readonly silentMs: number;
+  open(peer: RelayedPeer): Channel<ToManager, ToAgent>;
+}
+
+export interface SessionRouterParts {
+  readonly clock: Clock;
+  /** The current factor on the router's timeouts. */
+  readonly factor: () => number;
+  /** `host:port` of the leader, if it is known. */
+  readonly leaderAddress: () => string | null;
+}
+
+interface Connection {
+  readonly channel: AgentChannel;
+  readonly peer: RelayedPeer;
+  /** The agent handles `accepted` and `reopen`. Agents of earlier releases do not, and are redirected to the leader. */
+  isRelayable: boolean;
+  /** Null until the hello was passed to a route. */
+  upstream: Channel<ToManager, ToAgent> | null;
+  isWelcomed: boolean;
+  /** Set while the router waits for a hello. */
+  cancelHelloTimeout: (() => void) | null;
+}
+
+export class SessionRouter {
+  readonly #parts: SessionRouterParts;
+  readonly #clock: Clock;
+  readonly #connections = new Set<Connection>();
+  /** Hellos that wait for a route or for their turn, oldest first. */
+  readonly #waiting = new Map<Connection, ToManager>();
+  /** Connections whose hello the leader has not answered yet. */
+  readonly #opening = new Set<Connection>();
+  #route: Route | null = null;
+  #isLocal = false;
+  /** Without a route, connections are kept until this time. */
+  #waitUntil = 0 as InstantMs;
+  #isDraining = false;
+
+  constructor(parts: SessionRouterParts) {
+    this.#parts = parts;
+    this.#clock = monotonic(parts.clock);
+  }
+
+  accept(channel: AgentChannel, peer: RelayedPeer): void {
+    const connection: Connection = {
+      channel,
+      peer,
+      isRelayable: false,
+      upstream: null,
+      isWelcomed: false,
+      cancelHelloTimeout: null,
+    };
+    this.#connections.add(connection);
+    this.#expectHello(connection);
+    channel.onClose((reason) => this.#close(connection, reason));
+    channel.onMessage((message) => this.#fromAgent(connection, message));
+  }
+
+  /**
+   * Sets the route, and asks the agents on the previous one for a new hello. Call it periodically: it also redirects the
+   * agents that have waited too long for a route.
+   */
+  setRoute(route: Route | null, isLocal: boolean): void {
+    if (route !== this.#route) {
+      this.#route = route;
+      this.#isLocal = isLocal;
+      this.#waitUntil = after(this.#clock.now(), routeWaitMs * this.#parts.factor());
+      const routed = [...this.#connections].filter(({ upstream }) => upstream !== null);
+      for (const connection of routed) this.#reopen(connection);
+    }
+    this.#drain();
+  }
+
+  /** Redirects all agents, and those that connect later, until a route is set. */
+  redirectAll(): void {
+    this.#route = null;
+    this.#waitUntil = 0 as InstantMs;
+    for (const connection of this.#connections) this.#redirect(connection);
+  }
+
+  #expectHello(connection: Connection): void {
+    const waitMs = Math.round(helloTimeoutMs * this.#parts.factor());
+    connection.cancelHelloTimeout = this.#clock.wakeAt(after(this.#clock.now(), waitMs), () =>
+      this.#close(connection, `no hello within ${waitMs} ms`),
+    );
+  }
+
+  #fromAgent(connection: Connection, message: ToManager): void {
+    if (!this.#connections.has(connection)) return;
+    if (!isMessage(message)) {
+      this.#close(connection, "a message is an object with a kind");
+    } else if (message.kind === "hello" && connection.cancelHelloTimeout !== null) {
+      this.#takeHello(connection, message);
+    } else if (connection.cancelHelloTimeout !== null && !connection.isRelayable) {
+      this.#close(connection, `the first message is hello, not ${String(message.kind)}`);
+    } else {
+      if (message.kind === "heartbeat" && this.#isResponsive()) {
+        connection.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
+      }
+      // Other messages before the welcome belong to the previous session; the hello repeats their content.
+      if (connection.isWelcomed) connection.upstream?.send(message);
+    }
+  }
+
+  /** An answered heartbeat tells the agent that this manager is alive and in contact with the leader. */
+  #isResponsive(): boolean {
+    return this.#route !== null && this.#route.silentMs < unresponsiveMs * this.#parts.factor();
+  }
+
+  #takeHello(connection: Connection, hello: Extract<ToManager, { readonly kind: "hello" }>): void {
+    connection.cancelHelloTimeout?.();
+    connection.cancelHelloTimeout = null;
+    const isFirst = !connection.isRelayable;
+    connection.isRelayable = hello.relayable === true;
+    if (!connection.isRelayable) {
+      if (this.#route !== null && this.#isLocal) this.#open(connection, hello, this.#route);
+      else this.#redirect(connection);
+      return;
+    }
+    if (isFirst) connection.channel.send({ kind: "accepted" });
+    if (this.#connections.has(connection)) this.#waiting.set(connection, hello);
+    this.#drain();
+  }
+
+  /** Passes waiting hellos to the route, or redirects their agents if there is no route in time. */
+  #drain(): void {
+    if (this.#isDraining) return;
+    this.#isDraining = true;
+    for (const [connection, hello] of this.#waiting) {
+      if (this.#route === null) {
+        if (this.#clock.now() < this.#waitUntil) break;
+        this.#redirect(connection);
+      } else if (this.#opening.size < openingSessionsMax) {
+        this.#waiting.delete(connection);
+        this.#opening.add(connection);
+        this.#open(connection, hello, this.#route);
+      } else break;
+    }
+    this.#isDraining = false;
+  }
+
+  #open(connection: Connection, hello: ToManager, route: Route): void {
+    const upstream = route.open(connection.peer);
+    connection.upstream = upstream;
+    upstream.onMessage((message) => {
+      if (message.kind === "welcome") connection.isWelcomed = true;
+      if (message.kind !== "heartbeat-reply") connection.channel.send(message);
+      if (this.#opening.delete(connection)) this.#drain();
+    });
+    upstream.onClose((reason) => {
+      if (connection.upstream === upstream) this.#close(connection, reason);
+    });
+    upstream.send(hello);
+  }
+
+  #reopen(connection: Connection): void {
+    if (!connection.isRelayable) {
+      this.#redirect(connection);
+      return;
+    }
+    this.#detach(connection, "the route to the leader changed");
+    this.#expectHello(connection);
+    connection.channel.send({ kind: "reopen" });
+  }
+
+  #redirect(connection: Connection): void {
+    const leader = this.#parts.leaderAddress();
+    connection.channel.send({ kind: "goodbye", reason: "not-leader", leader });
+    this.#close(connection, "not the leader");
+  }
+
+  #detach(connection: Connection, reason: string): void {
+    const { upstream } = connection;
+    connection.upstream = null;
+    connection.isWelcomed = false;
+    this.#opening.delete(connection);
+    upstream?.close(reason);
+  }
+
+  #close(connection: Connection, reason: string): void {
+    if (!this.#connections.delete(connection)) return;
+    connection.cancelHelloTimeout?.();
+    this.#waiting.delete(connection);
+    this.#detach(connection, reason);
+    connection.channel.close(reason);
+    this.#drain();
+  }
+}

@@ -1,0 +1,114 @@
+/** The agent's heartbeats on one connection to a manager, and what the replies show about that connection. */
+import { after, type Clock, type InstantMs } from "../lib/clock.ts";
+import { normalDelayMs, type Patience } from "../lib/patience.ts";
+import type { Timeouts } from "../lib/timeouts.ts";
+import {
+  abandonAfterOverdueTimes,
+  lossyBeatsPerPeriod,
+  lossyPatienceMin,
+  overduePeriods,
+  scaledOverduePeriods,
+} from "./limits.ts";
+
+export interface HeartbeatsParts {
+  /** Monotonic. */
+  readonly clock: Clock;
+  readonly timeouts: Timeouts;
+  /** Of this node's link. It outlives the connection. */
+  readonly link: Patience;
+  readonly send: (sequence: number) => void;
+  /** A reply is overdue. The connection may still recover. */
+  readonly onOverdue: () => void;
+  /** No reply came for so long that the connection is useless. */
+  readonly onAbandoned: (reason: string) => void;
+}
+
+export class Heartbeats {
+  readonly #parts: HeartbeatsParts;
+  /** When each unanswered heartbeat was sent, by sequence number, oldest first. */
+  readonly #unanswered = new Map<number, InstantMs>();
+  #sequence = 0;
+  #periodMs = 0;
+  #scale = 1;
+  #shortestRoundTripMs = Number.POSITIVE_INFINITY;
+  #repliedAt: InstantMs;
+  /** Heartbeats up to this number were sent before the last late reply arrived, so the same delay held them up. */
+  #delayedThrough = 0;
+  #isOverdue = false;
+  #cancelBeat: () => void = () => {};
+  #cancelDeadline: () => void = () => {};
+
+  constructor(parts: HeartbeatsParts) {
+    this.#parts = parts;
+    this.#repliedAt = parts.clock.now();
+  }
+
+  get isOverdue(): boolean {
+    return this.#isOverdue;
+  }
+
+  /** Sends a heartbeat now and then one every `periodMs * scale`. Call it on a message that proves that the manager is alive. */
+  restart(periodMs: number, scale: number): void {
+    this.stop();
+    this.#periodMs = periodMs;
+    this.#scale = scale;
+    this.#beat();
+  }
+
+  stop(): void {
+    this.#cancelBeat();
+    this.#cancelDeadline();
+    this.#unanswered.clear();
+    this.#isOverdue = false;
+  }
+
+  /** A reply also stands for all earlier heartbeats, which the manager may have left unanswered during an election. */
+  noteReply(sequence: number): void {
+    const sentAt = this.#unanswered.get(sequence);
+    if (sentAt === undefined) return;
+    for (const earlier of this.#unanswered.keys()) {
+      if (earlier <= sequence) this.#unanswered.delete(earlier);
+    }
+    const { clock, link } = this.#parts;
+    const now = clock.now();
+    this.#shortestRoundTripMs = Math.min(this.#shortestRoundTripMs, now - sentAt);
+    if (sequence > this.#delayedThrough) {
+      const delayMs = now - sentAt - this.#shortestRoundTripMs;
+      link.decay(now - this.#repliedAt - delayMs);
+      link.noteDelay(delayMs);
+      if (delayMs > normalDelayMs) this.#delayedThrough = this.#sequence;
+    }
+    this.#repliedAt = now;
+    this.#isOverdue = false;
+    this.#cancelDeadline();
+    if (this.#unanswered.size > 0) this.#setDeadline();
+  }
+
+  #beat(): void {
+    const { clock, link, send } = this.#parts;
+    // On a lossy link more packets help TCP to recover, and they show sooner that the loss has ended.
+    const isLossy = this.#scale === 1 && link.factor >= lossyPatienceMin;
+    const waitMs = isLossy ? this.#periodMs / lossyBeatsPerPeriod : this.#periodMs * this.#scale;
+    this.#cancelBeat = clock.wakeAt(after(clock.now(), Math.ceil(waitMs)), () => this.#beat());
+    this.#unanswered.set(++this.#sequence, clock.now());
+    if (this.#unanswered.size === 1) this.#setDeadline();
+    send(this.#sequence);
+  }
+
+  #setDeadline(): void {
+    const { clock, timeouts, link, onOverdue, onAbandoned } = this.#parts;
+    const scale = Math.max(this.#scale, timeouts.floor);
+    const periods = scale > 1 ? scaledOverduePeriods * scale : overduePeriods;
+    const patience = Math.max(timeouts.patience, link.factor);
+    const overdueMs = Math.round(this.#periodMs * (periods + patience - 1));
+    const abandonMs = overdueMs * abandonAfterOverdueTimes;
+    const now = clock.now();
+    this.#cancelDeadline = clock.wakeAt(after(now, overdueMs), () => {
+      this.#isOverdue = true;
+      this.#cancelDeadline = clock.wakeAt(after(clock.now(), abandonMs - overdueMs), () =>
+        onAbandoned(`no heartbeat was answered for ${abandonMs} ms`),
+      );
+      onOverdue();
+    });
+  }
+}
