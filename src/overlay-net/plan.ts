@@ -6,6 +6,7 @@ import type { Network } from "../model/network.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { NativeMacvlan } from "../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
+import { backendsByService } from "./backends.ts";
 import { encryptedPort, planEncryption, type WantedEncryption } from "./encryption.ts";
 import { groupBy } from "./group-by.ts";
 import { ipv6On } from "./ipv6.ts";
@@ -325,10 +326,7 @@ function servicesOn(
   endpoints: readonly ServiceEndpoint[],
 ): WantedSandbox["services"] {
   const services = new Map<string, readonly string[]>();
-  const serving = groupBy(
-    peers.filter((peer) => peer.named),
-    (peer) => peer.serviceId,
-  );
+  const serving = backendsByService(peers);
   for (const { key, virtualAddresses } of endpoints) {
     for (const item of virtualAddresses) {
       if (item.networkId !== network.id) continue;

@@ -2,7 +2,7 @@
 import { type PublishedPort, portKey } from "../model/port.ts";
 import type { NativePort, NativeTarget } from "../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
-import { groupBy } from "./group-by.ts";
+import { backendsByService } from "./backends.ts";
 import type { NetworkUser, WayOut } from "./network-user.ts";
 
 export interface WantedPublication extends NativePort {
@@ -20,10 +20,7 @@ export function publishIngress(
   endpoints: readonly ServiceEndpoint[],
   sandbox: string | undefined,
 ): void {
-  const serving = groupBy(
-    peers.filter((peer) => peer.named),
-    (peer) => peer.serviceId,
-  );
+  const serving = backendsByService(peers);
   for (const { key, ingressPorts } of endpoints) {
     for (const port of ingressPorts) {
       if (port.published === 0 || published.has(portKey(port))) continue;

@@ -97,6 +97,8 @@ export type ToAgent =
       readonly put: AssignmentSet;
       readonly remove: { readonly [K in keyof AssignmentSet]: readonly string[] };
     }
+  /** All nodes whose heartbeat is late. It replaces the previous list and ends with the session. Earlier releases ignore it. */
+  | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
   /** `image` is null where no manager has one by that name. */
   | { readonly kind: "image-found"; readonly sequence: number; readonly image: NamedImage | null }
@@ -187,6 +189,8 @@ export interface NetworkPeer {
   readonly aliases: readonly string[];
   /** Running, so its names answer; before that only its path is programmed. */
   readonly named: boolean;
+  /** Its node is a suspect. The agent sets this; managers do not send it. */
+  readonly suspect?: true;
   /** A sysctl disables IPv6 on its interface. Absent: false. */
   readonly ipv6Disabled?: true;
 }

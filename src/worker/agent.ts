@@ -10,6 +10,7 @@ import type { NetworkSecrets } from "../model/encryption.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
+import { markSuspects } from "../overlay-net/backends.ts";
 import {
   type AssignedTask,
   sessionVersion,
@@ -127,6 +128,8 @@ class WorkerAgent implements Agent {
   /** The open session has sent its assignments. */
   #isAssigned = false;
   #orphansKnown = false;
+  /** Other nodes whose heartbeat is late at the leader. */
+  #suspects: ReadonlySet<string> = new Set();
   #stopped = false;
   #leaving: (() => void) | null = null;
   /** Tasks whose last status is running, but whose container ended while no daemon ran. */
@@ -170,6 +173,7 @@ class WorkerAgent implements Agent {
       onState: (connected) => {
         options.log.info({ connected }, "session");
         this.#isAssigned = false;
+        this.#setSuspects([]);
         if (connected) this.#reports.restarted();
         if (connected && this.#stopNotice !== null) this.#session.send(this.#stopNotice);
       },
@@ -290,6 +294,9 @@ class WorkerAgent implements Agent {
         return;
       case "stopping-stored":
         this.#stopStored.fire();
+        return;
+      case "suspects":
+        this.#setSuspects(message.nodeIds);
         return;
       case "status-stored":
         this.#reports.stored(message.taskIds);
@@ -427,6 +434,13 @@ class WorkerAgent implements Agent {
     }
   }
 
+  #setSuspects(nodeIds: readonly string[]): void {
+    const others = nodeIds.filter((id) => id !== this.#options.nodeId);
+    if (others.length === 0 && this.#suspects.size === 0) return;
+    this.#suspects = new Set(others);
+    this.#assignNetworks();
+  }
+
   #assignNetworks(state: AssignmentState = this.#ofNetworks): void {
     this.#ofNetworks = state;
     this.#options.networks.assign({
@@ -435,7 +449,7 @@ class WorkerAgent implements Agent {
       localAddress: this.#described().dataPathAddress,
       dataPathPort: this.#dataPathPort,
       networks: [...state.networks.values()],
-      peers: [...state.peers.values()],
+      peers: markSuspects([...state.peers.values()], this.#suspects),
       endpoints: [...state.endpoints.values()],
       ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
       ...(state.isTold && { places: placesOf(state.tasks.values()) }),

@@ -108,7 +108,10 @@ class LeaderDispatcher implements Dispatcher {
       sessionOf: (nodeId) => this.#sessions.get(nodeId),
     });
     const timeouts = given.timeouts ?? new Timeouts(given.clock);
-    const heartbeats = new HeartbeatMonitor({ ...parts, timeouts }, (one) => this.#expire(one));
+    const heartbeats = new HeartbeatMonitor(
+      { ...parts, timeouts, sessions: () => this.#sessions.values() },
+      (one) => this.#expire(one),
+    );
     this.#timeouts = timeouts;
     this.#heartbeats = heartbeats;
     this.#absent = new AbsentNodes({ ...parts, timeouts, heartbeats }, (nodeId) =>
@@ -142,6 +145,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#cancelFlush?.();
     this.#writer.stop();
     this.#absent.forgetAll();
+    this.#heartbeats.stop();
     this.#states.stop();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
@@ -242,6 +246,7 @@ class LeaderDispatcher implements Dispatcher {
     adjustPace(session, view, this.#timeouts.floor);
     this.#tellMembership(session, view, managersOf(view), cluster);
     channel.send({ kind: "assign-all", revision: session.revision, set: setOf(session.have) });
+    this.#heartbeats.tellSuspects(session);
     this.#takeStatuses(session, hello.statuses);
     this.#states.register(session, hello.description);
     log.info({ nodeId: node.id, session: session.id }, "session opened");
@@ -511,7 +516,7 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #drop(session: Session): void {
-    session.cancelDeadline();
+    this.#heartbeats.unwatch(session);
     const networks = [...session.have.networks.keys(), ...session.left.keys()];
     for (const id of networks) this.#leaveNetwork(session, id);
     this.#stale.delete(session);

@@ -4,15 +4,17 @@ import { boundedPatience, Patience } from "../../lib/patience.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
 import type { Store } from "../../store/types.ts";
 import type { ToManager } from "../../wire/session.ts";
-import { flappingMemoryMs, flappingSilenceMs, patienceStepMs } from "./limits.ts";
+import { flappingMemoryMs, flappingSilenceMs, patienceStepMs, suspectAfterMs } from "./limits.ts";
 import { clusterOf } from "./node-rows.ts";
 import { type Session, silenceMs } from "./session.ts";
+import { Suspects } from "./suspects.ts";
 
 export interface HeartbeatMonitorParts {
   readonly store: Store;
   /** Monotonic. */
   readonly clock: Clock;
   readonly timeouts: Timeouts;
+  readonly sessions: () => Iterable<Session>;
 }
 
 /** The delays observed on the link to one agent process. The record outlives the agent's sessions. */
@@ -32,14 +34,16 @@ interface LinkHistory {
 export class HeartbeatMonitor {
   readonly #parts: HeartbeatMonitorParts;
   readonly #onSilent: (session: Session) => void;
+  readonly #suspects: Suspects;
   readonly #histories = new Map<string, LinkHistory>();
 
   constructor(parts: HeartbeatMonitorParts, onSilent: (session: Session) => void) {
     this.#parts = parts;
     this.#onSilent = onSilent;
+    this.#suspects = new Suspects(parts);
   }
 
-  /** Watches a new session until its `cancelDeadline` is called. */
+  /** Watches a new session until `unwatch` is called. */
   watch(session: Session, reportedPatience: unknown): void {
     const now = this.#parts.clock.now();
     const before = this.#histories.get(session.nodeId);
@@ -54,7 +58,22 @@ export class HeartbeatMonitor {
     };
     if (known !== undefined) this.#noteGap(session, history, now - known.heartbeatAt);
     this.#histories.set(session.nodeId, history);
+    this.#suspects.remove(session.nodeId);
     this.#check(session, history, now);
+  }
+
+  /** Call this after the welcome. */
+  tellSuspects(session: Session): void {
+    this.#suspects.tell(session);
+  }
+
+  unwatch(session: Session): void {
+    session.cancelDeadline();
+    this.#suspects.removeSoon(session.nodeId);
+  }
+
+  stop(): void {
+    this.#suspects.stop();
   }
 
   noteHeartbeat(session: Session, heartbeat: Extract<ToManager, { kind: "heartbeat" }>): void {
@@ -68,6 +87,7 @@ export class HeartbeatMonitor {
     history.heartbeatAt = now;
     history.excusedMs = excusedMs;
     this.#noteGap(session, history, gapMs);
+    this.#suspects.remove(session.nodeId);
   }
 
   /** The time that a node gets now where a healthy node under a healthy leader gets `usualMs`. */
@@ -105,6 +125,20 @@ export class HeartbeatMonitor {
     return isCarried ? relay.connection.stalledMs : this.#parts.timeouts.stalledMs;
   }
 
+  /** Makes the node a suspect if its heartbeat is late. Returns the time until the next check, which is short because patience can decay. */
+  #checkSuspect(
+    { nodeId, peer: { relay }, heartbeatMs, scale }: Session,
+    silentMs: number,
+  ): number {
+    // In a large swarm some heartbeat is always late, and each change would be sent to all nodes.
+    if (scale > 1) return heartbeatMs * scale * 2;
+    const leftMs = this.allowedMs(nodeId, heartbeatMs + suspectAfterMs) - silentMs;
+    if (leftMs > 0) return Math.min(leftMs, heartbeatMs + suspectAfterMs);
+    const isCarried = relay !== undefined && relay.nodeId !== nodeId;
+    if (!isCarried || relay.connection.silentMs < suspectAfterMs) this.#suspects.add(nodeId);
+    return suspectAfterMs;
+  }
+
   #check(session: Session, history: LinkHistory, dueAt: InstantMs): void {
     const { clock } = this.#parts;
     const { nodeId, peer, heartbeatMs } = session;
@@ -112,15 +146,15 @@ export class HeartbeatMonitor {
     const usualMs = this.#usualSilenceMs(session);
     const ofRelay = peer.relay?.nodeId === nodeId ? peer.relay.connection.patience : 1;
     const silentMs = now - session.lastHeardAt - (this.#excusedMs(session) - history.excusedMs);
-    let leftMs = this.allowedMs(nodeId, usualMs, ofRelay) - silentMs;
-    // This timer fired late, so the node's messages may still wait in the socket.
-    if (now - dueAt >= heartbeatMs) leftMs = Math.max(leftMs, heartbeatMs);
-    if (leftMs <= 0) {
+    const leftMs = this.allowedMs(nodeId, usualMs, ofRelay) - silentMs;
+    // If this timer fired late, the node's messages may still wait in the socket.
+    const isLate = now - dueAt >= heartbeatMs;
+    if (leftMs <= 0 && !isLate) {
       this.#onSilent(session);
       return;
     }
-    // The allowed time can shrink, so the next check is never further away than the usual limit.
-    const next = after(now, Math.min(leftMs, usualMs));
+    const waitMs = isLate ? heartbeatMs : Math.min(leftMs, this.#checkSuspect(session, silentMs));
+    const next = after(now, waitMs);
     session.cancelDeadline = clock.wakeAt(next, () => this.#check(session, history, next));
   }
 }

@@ -14,6 +14,10 @@ export const heartbeatSpread = 0.1;
 export const missedHeartbeatsMax = 3;
 /** How long a node whose session closed may take to come back (a daemon restarts) before it is down. */
 export const reconnectGraceMs = 3_000;
+/** In a small swarm, a node whose heartbeat is this late is a suspect: longer than one TCP retransmission. */
+export const suspectAfterMs = 300;
+/** A suspect that lost its session stays one for this long, so that its tasks get no clients while "down" is being committed. */
+export const suspectLingerMs = 1_000;
 /** Each step of patience above 1 adds this much to the time that a node may be silent or absent. */
 export const patienceStepMs = 3_000;
 /** A node that returned from a silence may be silent for `flappingSilenceMs` during this time. */

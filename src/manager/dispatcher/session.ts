@@ -32,6 +32,7 @@ export interface SessionPeer {
   readonly relay?: {
     readonly nodeId: string;
     readonly connection: {
+      readonly silentMs: number;
       readonly stalledMs: number;
       readonly patience: number;
       readonly isClosed: boolean;
