@@ -54,10 +54,7 @@ it(
     }
     const file = join(storage, "hosts.yaml");
     const lines = [...groups].map(([role, own]) => `${role}:\n  hosts: [${own.join(", ")}]`);
-    await writeFile(
-      file,
-      `name: bare\ndriver: ssh\nengine-opt: [slowdown=10]\nssh-key: ${key}\n${lines.join("\n")}\n`,
-    );
+    await writeFile(file, `name: bare\ndriver: ssh\nssh-key: ${key}\n${lines.join("\n")}\n`);
     await machine("cluster", "create", "-f", file);
     await answersEverywhere("bare");
     await machine("cluster", "rm", "-y", "bare");

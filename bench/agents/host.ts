@@ -38,12 +38,12 @@ let dials = 0;
  */
 function dialler(identity: TlsIdentity): AgentOptions["connect"] {
   let opened = 0;
-  return async (address, slowdown) => {
+  return async (address, timeoutFactor) => {
     const before = opened;
     await dialTurns.run(() => setImmediate());
     if (opened > before) throw new Error("another manager answered while this dial waited");
     dials += 1;
-    const channel = await openSession(address, identity, slowdown);
+    const channel = await openSession(address, identity, timeoutFactor);
     opened += 1;
     return channel;
   };
@@ -78,8 +78,7 @@ async function join(
     const agent = createAgent({
       nodeId,
       clusterAddress: () => clusterAddress,
-      // The founder leads, and tells the agent of the others.
-      managers: managers.slice(0, 1),
+      managers,
       connect: dialler(identity),
       executor: emptyExecutor(started),
       networks: emptyNetworks(),

@@ -24,10 +24,8 @@ export class Managers {
     return this.#alive.at(-1) ?? "";
   }
 
-  async make(
-    slowdown: number,
-  ): Promise<{ readonly addresses: readonly string[]; readonly token: string }> {
-    await this.swarm.make("--subnet", subnet, "--engine-opt", `slowdown=${slowdown}`);
+  async make(): Promise<{ readonly addresses: readonly string[]; readonly token: string }> {
+    await this.swarm.make("--subnet", subnet);
     for (const machine of this.#alive) await this.#followNodes(machine);
     const { JoinTokens } = await this.#get<{ JoinTokens: { Worker: string } }>("/swarm");
     const hosts = [...(await this.swarm.addresses()).values()];

@@ -20,8 +20,6 @@ interface Size {
   readonly tasks: number;
   readonly replicas: number;
   readonly minutes: number;
-  /** The managers' `--slowdown`: they share two processors with each other and with all agents. */
-  readonly slowdown: number;
 }
 
 const managers = new Managers();
@@ -35,7 +33,6 @@ function readSize(): Size {
       tasks: { type: "string", default: "100000" },
       replicas: { type: "string", default: "1000" },
       minutes: { type: "string", default: "30" },
-      slowdown: { type: "string", default: "5" },
     },
   });
   const count = (name: keyof Size): number => {
@@ -47,7 +44,6 @@ function readSize(): Size {
     tasks: count("tasks"),
     replicas: count("replicas"),
     minutes: count("minutes"),
-    slowdown: count("slowdown"),
   };
 }
 
@@ -96,8 +92,8 @@ async function printCosts(): Promise<void> {
 }
 
 /** Answers whether all went on: no living node declared down, no task replaced. */
-async function measure({ agents, tasks, replicas, slowdown }: Size): Promise<boolean> {
-  const { addresses, token } = await managers.make(slowdown);
+async function measure({ agents, tasks, replicas }: Size): Promise<boolean> {
+  const { addresses, token } = await managers.make();
   const joinedFrom = Date.now();
   hosts.join(agents, addresses, token);
   await reach("agents joined", agents, () => hosts.count("connected"));
@@ -116,11 +112,13 @@ async function measure({ agents, tasks, replicas, slowdown }: Size): Promise<boo
 
   const leader = await managers.leader();
   hosts.countAnew();
+  const dialsBefore = hosts.count("dials");
   const killedAt = await managers.kill(leader);
   await createService("first-write", 0);
   print("leader killed: first write", since(killedAt));
   await reach("sessions back", agents, () => hosts.count("connected"));
   print("leader killed: all sessions back", since(killedAt));
+  print("leader killed: new connections", hosts.count("dials") - dialsBefore);
 
   const laterFrom = Date.now();
   await createService("later", laterTasks);

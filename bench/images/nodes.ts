@@ -4,8 +4,6 @@ import { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { type Bench, commandMsMax, docker, image, packedBytes, secondsOf } from "./engines.ts";
 
 const takers = 16;
-/** Seventeen daemons share two processors with all the unpacking: by the usual timeouts they would lose their sessions. */
-const slowdown = ["--slowdown", "20"];
 
 /** Limits what a node sends; answers the function that tells how many bytes that were. */
 async function slowLink(node: LoneNode, linkRate: string): Promise<() => Promise<number>> {
@@ -55,13 +53,13 @@ export async function nodes(bench: Bench): Promise<void> {
     });
   try {
     await ours.stop();
-    await ours.start(...slowdown);
+    await ours.start();
     await ours.init();
     const token = await docker(ours, "swarm", "join-token", "-q", "worker");
     while (workers.length <= takers) {
       const node = await LoneNode.create(`w${workers.length}`, workers.length + 2, ours);
       workers.push(node);
-      await node.start(...slowdown);
+      await node.start();
       await node.docker("swarm", "join", "--token", token, `${ours.address}:2377`);
       await slowLink(node, linkRate);
     }
@@ -89,7 +87,7 @@ export async function nodes(bench: Bench): Promise<void> {
     await docker(ours, "service", "rm", "one", "built");
     await workers.shift()?.destroy();
     await ours.stop();
-    await ours.start(...slowdown);
+    await ours.start();
     const before = await sent();
     const others = ["--constraint", "node.role==worker", "--constraint", "node.hostname!=w0"];
     const all = await deploy("all", takers, ...others, "--replicas-max-per-node", "1", big);

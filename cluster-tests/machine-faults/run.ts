@@ -28,8 +28,6 @@ const ofMachines = [
 /** Faults that only virtual machines can have, and the one that they cannot. */
 const ofVirtualMachines = ["clock +10m", "clock -10m"] as const;
 const notOfVirtualMachines = "failing-sync";
-/** The `--slowdown` of all daemons when some run on an emulated processor. */
-const virtualSlowdown = 3;
 const ofLinks = ["partition", "one-way"] as const;
 /** How long a fault stays, and how long all is well before the next, in milliseconds. */
 const stayMs = { least: 2_000, most: 15_000 } as const;
@@ -58,12 +56,11 @@ export async function runMachineFaults(options: MachineFaultsOptions): Promise<r
   let violations: readonly string[] | null = null;
   const machines = machinesOf(swarm, say);
   const virtual = options.virtual ? [swarm.managers[0] ?? "", swarm.workers[0] ?? ""] : [];
-  const slowdown = `slowdown=${options.virtual ? virtualSlowdown : 1}`;
   // A TLS handshake for each write would take all of an emulated processor.
   const asked = swarm.managers.filter((name) => !virtual.includes(name));
   try {
-    if (options.virtual) await makeVirtualMembers(swarm, machines, virtual, [`--${slowdown}`]);
-    await swarm.make("--disk", diskSize, "--engine-opt", slowdown);
+    if (options.virtual) await makeVirtualMembers(swarm, machines, virtual);
+    await swarm.make("--disk", diskSize);
     await swarm.loadBusybox();
     const [first = ""] = asked;
     const service = ["service", "create", "-d", "--name", "web", "--no-resolve-image"];

@@ -15,7 +15,6 @@ export async function makeVirtualMembers(
   swarm: Swarm,
   machines: Machines,
   names: readonly string[],
-  daemonArguments: readonly string[],
 ): Promise<void> {
   // The disk image takes minutes to make, so it is the one that `script/test vm` keeps.
   const cache = join(sharedStorage, "cache");
@@ -27,7 +26,7 @@ export async function makeVirtualMembers(
       {
         ...{ name, driver: "qemu", address: null, subnet: swarm.subnet, swarm: null },
         ...{ cluster: swarm.name, role: swarm.managers.includes(name) ? "manager" : "worker" },
-        ...{ daemonArguments, daemonEnvironment: [], size: { processors: 1, memoryMb: 1024 } },
+        ...{ daemonArguments: [], daemonEnvironment: [], size: { processors: 1, memoryMb: 1024 } },
       },
       { keepOnFailure: false, progress: () => {} },
     );

@@ -94,7 +94,7 @@ const settings: readonly Setting[] = [
   list("registry-mirrors", "registry-mirror", "Mirror that is asked before Docker Hub"),
   { ...text("shutdown-timeout", "Seconds that a stop may take (default 15)"), kind: "count" },
   {
-    ...text("slowdown", "Factor on heartbeats and timeouts between nodes (default 1)"),
+    ...text("slowdown", "Least factor on heartbeats and timeouts between nodes (default 1)"),
     kind: "count",
   },
   { ...text("storage-driver", "Only overlay2"), short: "s", only: "overlay2" },
