@@ -139,7 +139,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     expect([...down].filter((host) => host !== leader.host)).toEqual([]);
   });
 
-  test("a node on a flapping link is Down once, and as quick as before a minute later", async () => {
+  test("a node on a flapping link is Down only twice, and as quick as before a minute later", async () => {
     const { cluster, network, workers, down, cut } = await createSwarm(seed);
     const worker = present(workers[0], "a worker");
     const outage = async (ms: number): Promise<boolean> => {
@@ -152,11 +152,9 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
       await cluster.pass(3_000);
       return wasDown;
     };
-    expect([await outage(5_000), await outage(5_000), await outage(5_000)]).toEqual([
-      true,
-      false,
-      false,
-    ]);
+    const wasDown: boolean[] = [];
+    for (let time = 0; time < 5; time++) wasDown.push(await outage(5_000));
+    expect(wasDown).toEqual([true, true, false, false, false]);
     await cluster.pass(60_000);
     expect(await outage(4_500)).toBe(true);
   });

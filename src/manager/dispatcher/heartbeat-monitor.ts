@@ -4,7 +4,13 @@ import { boundedPatience, Patience } from "../../lib/patience.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
 import type { Store } from "../../store/types.ts";
 import type { ToManager } from "../../wire/session.ts";
-import { flappingMemoryMs, flappingSilenceMs, patienceStepMs, suspectAfterMs } from "./limits.ts";
+import {
+  flappingDampingMs,
+  flappingSilenceMs,
+  flappingWindowMs,
+  patienceStepMs,
+  suspectAfterMs,
+} from "./limits.ts";
 import { clusterOf } from "./node-rows.ts";
 import { type Session, silenceMs } from "./session.ts";
 import { Suspects } from "./suspects.ts";
@@ -27,6 +33,8 @@ interface LinkHistory {
   heartbeatAt: InstantMs;
   /** `excusedMs` at the last heartbeat. */
   excusedMs: number;
+  /** When the agent last returned from a silence. */
+  returnedAt: InstantMs | null;
   /** Until this time the link counts as flapping. */
   flappingUntil: InstantMs;
 }
@@ -54,6 +62,7 @@ export class HeartbeatMonitor {
       reported: boundedPatience(reportedPatience),
       heartbeatAt: now,
       excusedMs: this.#excusedMs(session),
+      returnedAt: known?.returnedAt ?? null,
       flappingUntil: known?.flappingUntil ?? (0 as InstantMs),
     };
     if (known !== undefined) this.#noteGap(session, history, now - known.heartbeatAt);
@@ -106,10 +115,14 @@ export class HeartbeatMonitor {
     this.#histories.delete(nodeId);
   }
 
-  /** An agent that returns soon after a silence that makes a healthy node Down is likely to fall silent again. */
+  /** Detects a flapping link: one that keeps returning from silences that make a healthy node Down. */
   #noteGap(session: Session, history: LinkHistory, gapMs: number): void {
-    if (gapMs < this.#usualSilenceMs(session) || gapMs > flappingMemoryMs) return;
-    history.flappingUntil = after(this.#parts.clock.now(), flappingMemoryMs);
+    if (gapMs < this.#usualSilenceMs(session)) return;
+    const now = this.#parts.clock.now();
+    if (history.returnedAt !== null && now - history.returnedAt <= flappingWindowMs) {
+      history.flappingUntil = after(now, flappingDampingMs);
+    }
+    history.returnedAt = now;
   }
 
   #usualSilenceMs(session: Session): number {

@@ -20,8 +20,10 @@ export const suspectAfterMs = 300;
 export const suspectLingerMs = 1_000;
 /** Each step of patience above 1 adds this much to the time that a node may be silent or absent. */
 export const patienceStepMs = 3_000;
-/** A node that returned from a silence may be silent for `flappingSilenceMs` during this time. */
-export const flappingMemoryMs = 30_000;
+/** A node that returns from a second silence within this time is flapping. */
+export const flappingWindowMs = 60_000;
+/** For `flappingDampingMs` after that it may be silent for `flappingSilenceMs`. */
+export const flappingDampingMs = 30_000;
 export const flappingSilenceMs = 15_000;
 /** How long a new leader waits for nodes that it has not heard of before they are down: they must find it first. */
 export const leaderGraceMs = 6_000;
