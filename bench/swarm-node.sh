@@ -26,6 +26,7 @@ net-down)
 start)
   mkdir -p "$DIR/etc-docker" "$DIR/data"
   rm -f "$DIR/docker.sock"
+  ip -n shbench-sw link set "v${name#shbench}" up
   echo 'nameserver 127.0.0.1' > "$BENCH_DIR/resolv.conf"
   for accounting in cpuacct cpu,cpuacct; do
     [ -d "/sys/fs/cgroup/$accounting" ] || continue
@@ -54,7 +55,9 @@ start)
   tail -20 "$DIR/engine.log" >&2
   exit 1 ;;
 kill)
-  # The first process of the node's pid namespace: the kernel ends all the rest with it, as a power cut does.
+  # A power cut. The link goes first, so that no peer sees a connection close.
+  ip -n shbench-sw link set "v${name#shbench}" down || true
+  # The kernel kills all processes of the PID namespace with its first one.
   init=$(pgrep -P "$(cat "$DIR/unshare.pid")" || true)
   [ -z "$init" ] || kill -9 "$init" ;;
 *) echo "swarm-node.sh: unknown command $command" >&2; exit 2 ;;

@@ -109,8 +109,24 @@ describe.skipIf(!isRoot)("machines (skipped without root)", () => {
     ).rejects.toThrow("/nowhere");
 
     await expect(machines.start("a")).rejects.toBeInstanceOf(AlreadyInState);
+    const run = async (machine: MachineRecord, code: string) => {
+      const child = machines
+        .driver("netns")
+        .spawn(machine, ["node", "-e", code], { stdio: ["ignore", "pipe", "inherit"], tty: false });
+      await new Promise((resolve) => child.stdout?.once("data", resolve));
+    };
+    await run(
+      b,
+      `require("node:net").createServer((c) => c.write("hello")).listen(7001, () => console.log("listens"))`,
+    );
+    await run(
+      a,
+      `require("node:net").connect(7001, "10.77.0.9").on("data", () => console.log("connected"))`,
+    );
     await machines.kill("b");
     expect(await machines.state("b")).toBe("Stopped");
+    // The connection to port 7001 (hexadecimal 1B59) is still established (state 01).
+    expect(await outputOf(a, ["cat", "/proc/net/tcp"])).toContain(":1B59 01 ");
     await machines.start("b");
     expect((await machines.view(await store.get("b"))).swarm).toBe("manager");
     expect(await outputOf(b, ["test", "!", "-e", "/run/x"])).toBe("");

@@ -64,7 +64,7 @@ export interface Driver {
   start(machine: MachineRecord): Promise<void>;
   /** Ends shoald in order, then everything in the machine. Nothing when it is stopped. */
   stop(machine: MachineRecord): Promise<void>;
-  /** Power off without a word. Nothing when it is stopped. */
+  /** Cuts the power: no peer sees a connection close. Does nothing if the machine is stopped. */
   kill(machine: MachineRecord): Promise<void>;
   /** Ends it and takes away all that it had but its record. Fine when part or all of it is gone. */
   remove(machine: MachineRecord): Promise<void>;

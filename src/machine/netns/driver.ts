@@ -44,6 +44,7 @@ import {
 } from "./cgroups.ts";
 import {
   boxInterface,
+  cutPort,
   linkBox,
   machineMac,
   machineNetnsName,
@@ -213,6 +214,8 @@ export class NetnsDriver implements Driver {
   async kill(machine: MachineRecord): Promise<void> {
     const init = this.#running(machine);
     if (init !== null) {
+      // The kernel outlives the machine and closes its sockets. After a power cut, no peer may see that.
+      await cutPort(switchName(this.#store.hash), portName(machine.index));
       signal(init, "SIGKILL");
       if (!(await until(killWaitMs, async () => !isAlive(init)))) {
         throw failure(

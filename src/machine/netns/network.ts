@@ -156,6 +156,15 @@ export async function unplug(switchNetns: string, netns: string, index: number):
   await unpin(netns);
 }
 
+/** Sets a port down, so that nothing more leaves its machine. It is not an error if the port is gone. */
+export async function cutPort(switchNetns: string, port: string): Promise<void> {
+  if (!isPinned(switchNetns)) return;
+  const cut = await inside(switchNetns, ["ip", "link", "set", port, "down"]);
+  if (cut.code !== 0 && !cut.stderr.includes("Cannot find device")) {
+    throw failure("internal", `disconnecting ${port} from ${switchNetns}: ${cut.stderr.trim()}`);
+  }
+}
+
 /** Takes a port away. Fine when it is not there. */
 export async function unplugPort(switchNetns: string, port: string): Promise<void> {
   if (!isPinned(switchNetns)) return;

@@ -21,6 +21,7 @@ import { logTail } from "../log-tail.ts";
 import { type InitIdentity, isAlive, parseIdentity, processorSeconds } from "../netns/boot.ts";
 import {
   boxInterface,
+  cutPort,
   linkBox,
   machineMac,
   makeSwitch,
@@ -196,6 +197,7 @@ export class QemuDriver implements Driver {
   async kill(machine: MachineRecord): Promise<void> {
     const guest = this.#running(machine);
     if (guest !== null) {
+      await cutPort(switchName(this.#store.hash), portName(machine.index));
       process.kill(guest.pid, "SIGKILL");
       if (!(await untilGone(guest, killWaitMs))) {
         const waited = `${killWaitMs / 1000} s after SIGKILL`;
