@@ -5,6 +5,7 @@ import { type RunResult, runSeed } from "./simulation.ts";
 
 const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
+  "clock-jumps": ({ faults }) => faults.clockJumps,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,

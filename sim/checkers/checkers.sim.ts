@@ -215,6 +215,22 @@ test.each<[string, (setting: Setting) => void]>([
     },
   ],
   [
+    "task u is created in slot s/1, whose last task t completed",
+    ({ rows }) => {
+      const restart = {
+        condition: "on-failure",
+        delayNs: null,
+        maxAttempts: null,
+        windowNs: null,
+      } as const;
+      const running = task({ spec: { ...task({}).spec, restart }, status: inState("running") });
+      const complete = { ...running, status: inState("complete") };
+      rows.committed(committed(2, true, [taskChange(null, running)]));
+      rows.committed(committed(3, true, [taskChange(running, complete)]));
+      rows.committed(committed(4, true, [taskChange(null, task({ id: "u" }))]));
+    },
+  ],
+  [
     "task t is told to stop while node n leads clients to it",
     ({ rows }) => {
       rows.backends.applied("n", new Set(["t"]));

@@ -1,4 +1,5 @@
 /** Checks the rows as each entry changes them: nothing goes back, nothing is given out twice. */
+
 import type { Network } from "../../src/model/network.ts";
 import { isSuspended, type Task } from "../../src/model/task.ts";
 import { isBefore, isTerminal } from "../../src/model/task-state.ts";
@@ -6,6 +7,7 @@ import type { Committed } from "../../src/store/types.ts";
 import type { World } from "../world.ts";
 import { BackendChecker } from "./backends.ts";
 import { CopiesChecker } from "./copies.ts";
+import { FinishedSlotChecker } from "./finished-slots.ts";
 import { HoldingChecker } from "./holdings.ts";
 import { JobChecker } from "./jobs.ts";
 import { PriorityChecker } from "./priorities.ts";
@@ -16,6 +18,7 @@ export class RowChecker {
   readonly tasks: Map<string, Task> = new Map();
   readonly #holdings: HoldingChecker;
   readonly #jobs: JobChecker;
+  readonly #finishedSlots: FinishedSlotChecker;
   readonly #copies: CopiesChecker;
   readonly backends: BackendChecker;
   readonly priorities: PriorityChecker;
@@ -27,6 +30,7 @@ export class RowChecker {
     this.#world = world;
     this.#holdings = new HoldingChecker(world);
     this.#jobs = new JobChecker(world);
+    this.#finishedSlots = new FinishedSlotChecker(world);
     this.#copies = new CopiesChecker(world);
     this.backends = new BackendChecker(world);
     this.priorities = new PriorityChecker(world);
@@ -35,6 +39,7 @@ export class RowChecker {
   committed({ index, changes }: Committed): void {
     this.#holdings.committed(index, changes);
     this.#jobs.committed(index, changes);
+    this.#finishedSlots.committed(index, changes);
     this.#copies.committed(index, changes);
     this.backends.committed(changes);
     this.priorities.committed(index, changes);

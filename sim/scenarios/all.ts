@@ -27,6 +27,19 @@ export const scenarios: readonly Scenario[] = [
       faultMs: 40_000,
     }),
   ),
+  scenario(
+    "clock-jumps",
+    "clocks jump and leaders change while tasks fail or complete",
+    (drawn) => ({
+      ...drawn,
+      managers: 3,
+      workers: 2,
+      faults: ["clock-jump", "clock-jump", "clock-jump", "crash-leader"],
+      everyMs: 2_000,
+      faultMs: 40_000,
+      tasks: { ...calmTasks, exitPerMille: 900 },
+    }),
+  ),
   scenario("rolling-restart", "every daemon is restarted, one after the other", (drawn) => ({
     ...drawn,
     managers: 3,
