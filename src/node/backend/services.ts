@@ -16,8 +16,11 @@ import {
 import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
+import { parseConstraints } from "../../model/constraint.ts";
+import type { ServiceSpec } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 import { type LocalNetworks, refuseLocalNetworks } from "./local-networks.ts";
@@ -50,7 +53,7 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       const { id, warnings } = await change(spec.name, (view) => {
         refuseLocalNetworks(options.localNetworks, view, spec);
         const created = createService(view, withName(view, spec, random), random, clock.now());
-        return { ...created, warnings: serviceLabelWarnings(view, spec) };
+        return { ...created, warnings: warningsOf(view, spec) };
       });
       return { id, warnings };
     },
@@ -61,7 +64,7 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         if (spec === null) throw failure("invalid", "service update: the spec is missing");
         refuseLocalNetworks(options.localNetworks, view, spec);
         const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
-        return { ...updated, warnings: serviceLabelWarnings(view, spec) };
+        return { ...updated, warnings: warningsOf(view, spec) };
       });
       return { warnings };
     },
@@ -106,4 +109,9 @@ function explanationOf(view: View, task: Task, now: InstantMs): TaskExplanation 
     sinceMs: since,
     nodes,
   };
+}
+
+function warningsOf(view: View, spec: ServiceSpec): string[] {
+  const constraints = parseConstraints(spec.task.placement?.constraints ?? []);
+  return [...serviceLabelWarnings(view, spec), ...constraintWarnings(constraints)];
 }
