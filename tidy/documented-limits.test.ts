@@ -5,13 +5,13 @@ import { expect, test } from "vitest";
 
 /** The constant of each row, as `file#name` below src/. */
 const constants: Readonly<Record<string, string>> = {
-  "Connections to the cluster port": "io/host/connection-limit.ts#clusterConnectionsMax",
-  "Connections to API sockets": "io/host/connection-limit.ts#unixApiConnectionsMax",
-  "Connections to the TCP API": "io/host/connection-limit.ts#tcpApiConnectionsMax",
-  "Connections to the registry": "io/host/connection-limit.ts#registryConnectionsMax",
-  "Connections to the dashboard": "io/host/connection-limit.ts#dashboardConnectionsMax",
-  "Connections to the metrics endpoint": "io/host/connection-limit.ts#metricsConnectionsMax",
-  "Time without a request": "io/host/connection-limit.ts#idleMsDefault",
+  "Connections to the cluster port": "io/connections/connection-limit.ts#clusterConnectionsMax",
+  "Connections to API sockets": "io/connections/connection-limit.ts#unixApiConnectionsMax",
+  "Connections to the TCP API": "io/connections/connection-limit.ts#tcpApiConnectionsMax",
+  "Connections to the registry": "io/connections/connection-limit.ts#registryConnectionsMax",
+  "Connections to the dashboard": "io/connections/connection-limit.ts#dashboardConnectionsMax",
+  "Connections to the metrics endpoint": "io/connections/connection-limit.ts#metricsConnectionsMax",
+  "Time without a request": "io/connections/connection-limit.ts#idleMsDefault",
   "Time without an authorized request on the cluster port":
     "io/cluster/listener.ts#unauthorizedMsMax",
 

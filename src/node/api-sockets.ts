@@ -4,7 +4,7 @@ import type { Server } from "node:http";
 import { connect } from "node:net";
 import { basename, dirname, resolve } from "node:path";
 import type { ApiServer } from "../api/server.ts";
-import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
+import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Config } from "./config.ts";

@@ -5,7 +5,7 @@ import type { RequestListener } from "node:http";
 import type { Backend, DashboardBackend } from "../api/backend.ts";
 import { type Dashboard, openDashboard } from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
-import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
+import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";

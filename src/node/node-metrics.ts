@@ -5,7 +5,7 @@ import type { BuildBackend } from "../api/build-backend.ts";
 import type { OnAnswered } from "../api/server.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ImageStore } from "../image/image-store.ts";
-import { ConnectionLimit, listenerCaps } from "../io/host/connection-limit.ts";
+import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { diskRoom, hostLoad } from "../io/host/load.ts";
 import { loopDelay } from "../io/host/loop-delay.ts";
 import { present } from "../lib/assert.ts";

@@ -19,7 +19,7 @@ import {
   raftFrameBytesMax,
 } from "../../wire/limits.ts";
 import { clusterPaths } from "../../wire/session.ts";
-import { ConnectionLimit, listenerCaps } from "../host/connection-limit.ts";
+import { ConnectionLimit, listenerCaps } from "../connections/connection-limit.ts";
 import { keyDigest } from "./authority-keys.ts";
 import { identityFrom } from "./certificates.ts";
 import { drained } from "./drained.ts";
