@@ -162,6 +162,12 @@ test("node.role changes with promote and demote, and tasks move", async () => {
   await runsOn("worker", w1);
   await swarm.docker(m1, "node", "promote", w1);
   expect(await workers()).toBe("");
+  // The first answer that the new manager gives as a manager is complete.
+  const firstLogs = await until("the promoted node to manage", async () => {
+    const outcome = await swarm.dockerRun(w1, ["service", "logs", "manager"]);
+    return outcome.err.includes("not a swarm manager") ? null : outcome;
+  });
+  expect(firstLogs).toMatchObject({ code: 0, err: "" });
   await runsOn("manager", m1, m2, w1);
   await runsOn("worker");
   await swarm.docker(m1, "node", "demote", w1);
@@ -190,6 +196,7 @@ const webSocket = {
 const upgrades: Readonly<Record<string, Record<string, string>>> = {
   [clusterPaths.engine]: { connection: "Upgrade", upgrade: "shoal-engine" },
   [clusterPaths.raft]: webSocket,
+  [clusterPaths.relay]: webSocket,
   [clusterPaths.session]: webSocket,
 };
 const open = (machine: string, path: string, credentials: Credentials) =>
@@ -203,7 +210,7 @@ async function probe(machine: string, path: string, credentials: Credentials): P
   return held.status;
 }
 
-const { engine, logs, networkCheck, raft } = clusterPaths;
+const { engine, logs, networkCheck, raft, relay } = clusterPaths;
 const blobs = `${clusterPaths.blobs}/?name=busybox:latest&platform=linux/${process.arch === "x64" ? "amd64" : process.arch}`;
 
 async function expectRefused(paths: readonly string[], credentials: Credentials): Promise<void> {
@@ -227,7 +234,7 @@ test("a demoted manager loses its open connections and its rights, and a removed
 
   await swarm.docker(m1, "node", "demote", m2);
   await Promise.all([dashboard.ended, ...held.map(({ closed }) => closed)]);
-  await expectRefused([engine, logs, networkCheck, raft], old);
+  await expectRefused([engine, logs, networkCheck, raft, relay], old);
   expect(await probe(w1, blobs, old)).toBe(200);
 
   await swarm.docker(m1, "node", "rm", "--force", m2);
@@ -236,7 +243,7 @@ test("a demoted manager loses its open connections and its rights, and a removed
     async () => (await probe(w1, blobs, old)) === 403 || null,
     2_000,
   );
-  await expectRefused([engine, logs, networkCheck, raft, blobs, clusterPaths.session], old);
+  await expectRefused([engine, logs, networkCheck, raft, relay, blobs, clusterPaths.session], old);
 
   // The worker restarts while its only manager cannot answer.
   const [manager = 0] = await pidsOf(swarm.storage, m1, "shoald");

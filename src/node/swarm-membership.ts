@@ -245,7 +245,7 @@ export class SwarmMembership {
     assert(this.#opened === null, "a node has one manager");
     const { files, clock, random, log, onFatal, timeouts } = this.#options;
     const raftId = present(this.#state.raftId, "a manager's raft id");
-    this.#opened = await openManager({
+    const opened = await openManager({
       directory: files.raftDirectory(raftId),
       keyFile: files.keyFile,
       raftId,
@@ -261,8 +261,13 @@ export class SwarmMembership {
       log,
       onFatal,
     });
-    // Durable before it votes for the first time.
-    if (!founding && !this.#state.raftBegun) await this.#remember({ raftBegun: true });
+    try {
+      // Durable before it votes for the first time.
+      if (!founding && !this.#state.raftBegun) await this.#remember({ raftBegun: true });
+    } finally {
+      // The API must not see a promoted node's manager while it waits to be started.
+      this.#opened = opened;
+    }
   }
 
   #runManager(): Manager {
