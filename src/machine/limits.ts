@@ -50,8 +50,6 @@ export const netnsWork = { stepSeconds: 0.1, maxSeconds: 60 } as const;
 export const slowPollMs = 500;
 export const slowPingMs = 30_000;
 export const slowJoinRetryMs = 3_000;
-/** The `--slowdown` of a daemon on an emulated processor, where one TLS handshake outlasts the usual election timeout. */
-export const emulatedSlowdown = 10;
 /** How long a guest has to switch itself off. */
 export const guestStopMs = 90_000;
 /** How long a kernel may take, under an accelerator that works, to start and switch off. */

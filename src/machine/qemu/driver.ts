@@ -8,15 +8,7 @@ import { failure } from "../../lib/errors.ts";
 import { parseAddress } from "../address-pool.ts";
 import type { Driver, DriverFeatures, DriverParts, SpawnOptions } from "../driver.ts";
 import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
-import {
-  emulatedSlowdown,
-  guestIdleMs,
-  guestStopMs,
-  guestWork,
-  killWaitMs,
-  pollMs,
-  probeMs,
-} from "../limits.ts";
+import { guestIdleMs, guestStopMs, guestWork, killWaitMs, pollMs, probeMs } from "../limits.ts";
 import { logTail } from "../log-tail.ts";
 import { type InitIdentity, isAlive, parseIdentity, processorSeconds } from "../netns/boot.ts";
 import {
@@ -301,19 +293,10 @@ export class QemuDriver implements Driver {
     const host = await ensureKey(this.#file(machine, "host_key"), machine.name);
     await writeFile(this.#file(machine, "known_hosts"), knownHostsLine(machine.address, 22, host));
     await writeFile(join(root, "root/.ssh/authorized_keys"), user, { mode: 0o600 });
-    const isEmulated = (await readFile(this.#file(machine, "accelerator"), "utf8")) === "tcg";
-    const isChosen = machine.daemonArguments.some((word) => word.startsWith("--slowdown"));
-    const pace = isEmulated && !isChosen ? [`--slowdown=${emulatedSlowdown}`] : [];
-    const daemonArguments = [...pace, ...machine.daemonArguments];
-    await writeHostFiles(
-      root,
-      this.#store.certificates,
-      { ...machine, daemonArguments },
-      {
-        names: [machine.name, "localhost"],
-        addresses: [machine.address, "127.0.0.1"],
-      },
-    );
+    await writeHostFiles(root, this.#store.certificates, machine, {
+      names: [machine.name, "localhost"],
+      addresses: [machine.address, "127.0.0.1"],
+    });
     const settings = {
       NAME: machine.name,
       ADDRESS: `${machine.address}/${machine.prefixLength}`,
