@@ -234,7 +234,7 @@ export interface NodeBackend {
   /** How busy nodes are, by id; those that did not say are missing. */
   loads(): Promise<ReadonlyMap<string, NodeLoad>>;
   /** Tries it on a copy of the cluster's state. */
-  forecast(lost: readonly string[]): Promise<LossForecast>;
+  forecast(lost: readonly string[], signal: AbortSignal): Promise<LossForecast>;
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
   remove(reference: string, force: boolean): Promise<void>;
 }

@@ -12,6 +12,7 @@ import {
   groupsPerEntryMax,
   keysPerPassMax,
   proposeRetryMs,
+  sliceMsMax,
 } from "./loop-limits.ts";
 import { createTestClock, settle } from "./testing/clock.ts";
 import { createTestProposer } from "./testing/proposer.ts";
@@ -110,6 +111,35 @@ describe("the controller loop", () => {
     proposer.commit([updateRow("nodes", present(node, "the node"), { stateMessage: "new" })]);
     await clock.advance(100);
     expect([seen, loop.isIdle()]).toEqual([["old", "old", "old", "new", "new", "new"], true]);
+  });
+
+  test("reconciles a key that became ready while the pass was paused at a later controller", async () => {
+    const clock = createTestClock();
+    const store = createStore();
+    const proposer = createTestProposer(store, clock);
+    const looked: string[] = [];
+    let elapsedMs = 0;
+    const first = nodesController((id) => {
+      looked.push(id);
+      return {};
+    });
+    const slow: Controller = {
+      name: "slow",
+      keysForChange: () => [],
+      keysAtStart: () => ["once"],
+      ...inSteps(function* () {
+        elapsedMs += sliceMsMax;
+        yield;
+        return { groups: [], requeueAt: null };
+      }),
+    };
+    const random = createTestRandom();
+    const parts = { store, proposer, clock, random, log: silentLog, stopwatch: () => elapsedMs };
+    createControllerLoop({ ...parts, controllers: [first, slow] }).start();
+    await settle();
+    proposer.commit([insertRow("nodes", testNode("a"))]);
+    await clock.advance(100);
+    expect(looked).toEqual(["a"]);
   });
 
   test("reconciles every key of a change that concerns more keys than one pass takes", async () => {

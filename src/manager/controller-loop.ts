@@ -126,7 +126,7 @@ class Leadership {
   isIdle(): boolean {
     if (this.#inFlight > 0 || this.#queued.length > 0 || this.#retries.size > 0) return false;
     if (this.#paused !== null || this.#deferred.length > 0) return false;
-    return [...this.#ready.values()].every((works) => works.size === 0);
+    return !this.#hasReadyKeys();
   }
 
   #observe(committed: Committed): void {
@@ -199,6 +199,8 @@ class Leadership {
   #runSlice(): void {
     const pass = this.#paused ?? this.#pass();
     this.#paused = null;
+    // Keys that are woken during the slice must not schedule the next slice in this turn.
+    this.#passScheduled = true;
     const began = this.#stopwatch();
     let isDone = false;
     do isDone = pass.next().done === true;
@@ -206,7 +208,14 @@ class Leadership {
     if (this.#ended) return void pass.return();
     this.#send();
     if (!isDone) this.#paused = pass;
+    this.#passScheduled = false;
     if (!isDone || this.#isCutShort || this.#deferred.length > 0) this.#continueNextTurn();
+    // A key may have become ready after the pass had left its controller.
+    else if (this.#hasReadyKeys()) this.#schedulePass();
+  }
+
+  #hasReadyKeys(): boolean {
+    return [...this.#ready.values()].some((works) => works.size > 0);
   }
 
   #continueNextTurn(): void {

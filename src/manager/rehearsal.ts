@@ -1,8 +1,11 @@
 /** Tries the loss of nodes on a copy of the cluster's rows: the real control loop decides, in a time of its own, and nothing is written. */
+
 import type { LossForecast } from "../api/backend.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { silentLog } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import { filterInSteps, mapInSteps } from "../lib/steps.ts";
+import { runInSlices, TimeSlices } from "../lib/time-slices.ts";
 import type { Node } from "../model/node.ts";
 import { placeText, slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
@@ -38,13 +41,16 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   const { rows, lost, losesLeader, random, turn } = options;
   const clock = new OwnClock(options.now);
   const store = createStore();
-  store.load(rows);
-  const before = [...store.view().table("tasks").all()].filter(
-    (task) =>
-      task.serviceId !== "" &&
-      lost.has(task.nodeId ?? "") &&
-      isBefore(task.desired, "complete") &&
-      !isTerminal(task.status.state),
+  (await runInSlices(store.prepareLoad(rows)))();
+  const before = await runInSlices(
+    filterInSteps(
+      store.view().table("tasks").all(),
+      (task) =>
+        task.serviceId !== "" &&
+        lost.has(task.nodeId ?? "") &&
+        isBefore(task.desired, "complete") &&
+        !isTerminal(task.status.state),
+    ),
   );
   const write = writerOf(store, clock);
   const nodes = new StandInNodes(store, clock, write, lost);
@@ -56,7 +62,12 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
       allocatorController,
       placementController,
     ],
-    proposer: { propose: async (groups) => write(groups) },
+    stopwatch: () => performance.now(),
+    proposer: {
+      // A timer, so that a long series of entries is not applied in one turn of the event loop.
+      propose: (groups) =>
+        new Promise((resolve) => clock.wakeAt(clock.now(), () => resolve(write(groups)))),
+    },
     onBug: (error) => {
       throw error;
     },
@@ -85,7 +96,7 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   } while (!isDone() && (!loop.isIdle() || clock.next(end)));
   loop.stop();
   nodes.stop();
-  return before.map((task) => outcomeOf(store, task, lost, options.now));
+  return await runInSlices(mapInSteps(before, (task) => outcomeOf(store, task, lost, options.now)));
 }
 
 /** The task that has the place of a lost one now; undefined: none. */
@@ -219,14 +230,18 @@ class OwnClock implements Clock {
     return () => void this.#timers.delete(timer);
   }
 
-  /** Goes to the next timer and fires it. False: there is none until `end`. */
+  /** Goes to the next timer and fires those that are due then, for one slice. Returns false if there is none until `end`. */
   next(end: InstantMs): boolean {
-    let first: { readonly at: InstantMs; readonly callback: () => void } | null = null;
-    for (const timer of this.#timers) if (first === null || timer.at < first.at) first = timer;
-    if (first === null || first.at > end) return false;
-    this.#timers.delete(first);
-    if (first.at > this.#now) this.#now = first.at;
-    first.callback();
+    let first = Number.POSITIVE_INFINITY;
+    for (const { at } of this.#timers) first = Math.min(first, at);
+    if (first > end) return false;
+    if (first > this.#now) this.#now = first as InstantMs;
+    const slice = new TimeSlices();
+    for (const timer of [...this.#timers]) {
+      if (timer.at > first || !this.#timers.delete(timer)) continue;
+      timer.callback();
+      if (slice.isOver()) break;
+    }
     return true;
   }
 }

@@ -1,5 +1,7 @@
 /** Chooses a node for each waiting task, or says why there is none. A pure function. */
+
 import { present } from "../lib/assert.ts";
+import { eachInSteps, filterInSteps, finish, type Steps } from "../lib/steps.ts";
 import { companyOf } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
@@ -30,24 +32,40 @@ export interface ScheduleResult {
  * what one group takes, the next one finds taken.
  */
 export function schedule(tasks: readonly Task[], nodes: readonly NodeView[]): ScheduleResult {
-  const plan = new Plan(tasks, nodes);
-  for (const task of tasks) {
+  return finish(scheduleInSteps(tasks, nodes));
+}
+
+export function* scheduleInSteps(
+  tasks: readonly Task[],
+  nodes: readonly NodeView[],
+): Steps<ScheduleResult> {
+  // The plan needs only what the tasks of a group have in common.
+  const examples = new Map<string, Task>();
+  yield* eachInSteps(tasks, (task) => examples.set(groupKey(task), task));
+  const plan = new Plan([...examples.values()], nodes);
+  yield* eachInSteps(tasks, (task) => {
     if (task.nodeId !== null) plan.confirm(task, task.nodeId);
+  });
+  const rest = yield* filterInSteps(
+    tasks,
+    (task) => task.nodeId === null && !plan.placeWithData(task),
+  );
+  for (const group of companyLast(yield* groupsOf(rest))) {
+    yield* plan.spread(group);
+    yield;
   }
-  const rest = tasks.filter((task) => task.nodeId === null && !plan.placeWithData(task));
-  for (const group of companyLast([...groupsOf(rest)])) plan.spread(group);
   return plan;
 }
 
-function groupsOf(tasks: readonly Task[]): Iterable<readonly Task[]> {
+function* groupsOf(tasks: readonly Task[]): Steps<readonly (readonly Task[])[]> {
   const groups = new Map<string, Task[]>();
-  for (const task of tasks) {
+  yield* eachInSteps(tasks, (task) => {
     const key = groupKey(task);
     const group = groups.get(key);
     if (group === undefined) groups.set(key, [task]);
     else group.push(task);
-  }
-  return groups.values();
+  });
+  return [...groups.values()];
 }
 
 /** Groups that are to be near another service come behind it. */
@@ -128,11 +146,13 @@ class Plan implements ScheduleResult {
   }
 
   /** Tasks of one group. */
-  spread(group: readonly Task[]): void {
+  *spread(group: readonly Task[]): Steps {
     const failures = ({ pastFailures }: Task): number => pastFailures?.length ?? 0;
     // These tasks differ only in their slots' past failures: the one with the most stands for all.
-    const [first] =
-      group.length === 1 ? group : group.toSorted((a, b) => failures(b) - failures(a));
+    let [first] = group;
+    yield* eachInSteps(group, (task) => {
+      if (first === undefined || failures(task) > failures(first)) first = task;
+    });
     if (first === undefined) return;
     const requirements = requirementsOf(first);
     const isIndexed = this.#isIndexed(requirements);
@@ -143,7 +163,7 @@ class Plan implements ScheduleResult {
       candidateOf: (view) => this.#candidateOf(view, requirements),
     });
     let reason: string | null = null;
-    for (const task of group) {
+    yield* eachInSteps(group, (task) => {
       const chosen = tree.place();
       if (chosen === null) {
         // The same for all that are left: nothing is placed any more.
@@ -152,7 +172,7 @@ class Plan implements ScheduleResult {
       } else {
         this.#assign(task, chosen, requirements);
       }
-    }
+    });
     tree.end();
   }
 

@@ -1,13 +1,14 @@
 /** Placement by priority: higher ones first, and where no node has room for them, tasks of lower ones make some. A pure function. */
 
 import type { InstantMs } from "../lib/clock.ts";
+import { eachInSteps, type Steps } from "../lib/steps.ts";
 import type { Node } from "../model/node.ts";
 import { compareCreation } from "../model/stored.ts";
 import type { Task } from "../model/task.ts";
 import { candidateOf } from "./candidate.ts";
 import { refusingFilter } from "./filters.ts";
 import { groupKey, isActive, type NodeView, nodeViewOf, occupies } from "./node-view.ts";
-import { type Placement, type ScheduleResult, schedule } from "./place.ts";
+import { type Placement, type ScheduleResult, schedule, scheduleInSteps } from "./place.ts";
 import { requirementsOf } from "./task-requirements.ts";
 
 /** Tasks that others stop for in one decision; the rest is looked at when those have stopped. */
@@ -39,17 +40,17 @@ export interface PriorityInput {
  * A task that waits for others to stop has its place on their node already: what stops leaves room for it alone, and
  * nothing more is stopped for it.
  */
-export function scheduleByPriority(input: PriorityInput): PrioritySchedule {
+export function* scheduleByPriority(input: PriorityInput): Steps<PrioritySchedule> {
   const plan = new PriorityPlan(input);
   const levels = new Map<number, Task[]>();
-  for (const task of [...input.waiting, ...input.coming]) {
+  yield* eachInSteps([...input.waiting, ...input.coming], (task) => {
     const priority = input.priorityOf(task);
     const level = levels.get(priority);
     if (level === undefined) levels.set(priority, [task]);
     else level.push(task);
-  }
+  });
   for (const priority of [...levels.keys()].sort((a, b) => b - a)) {
-    if (!plan.place(levels.get(priority) ?? [], priority)) break;
+    if (!(yield* plan.place(levels.get(priority) ?? [], priority))) break;
   }
   return plan;
 }
@@ -80,10 +81,12 @@ class PriorityPlan implements PrioritySchedule {
   }
 
   /** Places the tasks of one priority. False when the rest has to wait for another decision. */
-  place(tasks: readonly Task[], priority: number): boolean {
-    const byId = new Map(tasks.map((task) => [task.id, task]));
-    const result = schedule(tasks, this.#views("now"));
+  *place(tasks: readonly Task[], priority: number): Steps<boolean> {
+    const byId = new Map<string, Task>();
+    yield* eachInSteps(tasks, (task) => byId.set(task.id, task));
+    const result = yield* scheduleInSteps(tasks, this.#views("now"));
     for (const placement of result.placements) {
+      yield;
       const task = byId.get(placement.taskId);
       if (task === undefined) continue;
       this.#hold(task, placement);
@@ -92,6 +95,7 @@ class PriorityPlan implements PrioritySchedule {
     // Like tasks fare alike.
     const hopeless = new Set<string>();
     for (const { taskId, reason } of result.unplaced) {
+      yield;
       const task = byId.get(taskId);
       if (task === undefined) continue;
       const key = `${groupKey(task)}/${task.nodeId ?? ""}`;

@@ -16,13 +16,13 @@ import {
   requireValues,
 } from "../filters.ts";
 import { sendJsonList } from "../json-list.ts";
-import { sendJson, sendNothing } from "../reply.ts";
+import { clientSignal, sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
 import { nodeLoadsPath } from "../task-requests.ts";
 
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
 
-export function nodeRoutes(app: FastifyInstance, { backend }: ApiContext): void {
+export function nodeRoutes(app: FastifyInstance, { backend, closing }: ApiContext): void {
   const writer = (managers: readonly ManagerStatus[]) => {
     const { cluster } = backend.system.swarm();
     return (node: Node) =>
@@ -54,7 +54,10 @@ export function nodeRoutes(app: FastifyInstance, { backend }: ApiContext): void 
   app.get("/shoal/v1/nodes/forecast", async (request, reply) => {
     const lost = queryOf(request).all("without");
     if (lost.length === 0) throw failure("invalid", "without: name the nodes to do without");
-    const { keepsMajority, tasks } = await backend.nodes.forecast(lost);
+    const { keepsMajority, tasks } = await backend.nodes.forecast(
+      lost,
+      clientSignal(request, reply, closing),
+    );
     const write = (task: (typeof tasks)[number]) => ({
       Name: task.name,
       From: task.fromNodeId,

@@ -1,5 +1,7 @@
 /** Whether the services that a service depends on have come as far as it wants. */
+
 import { type Dependency, dependenciesOf } from "../../model/depends-on.ts";
+import { labelText, shoalLabels } from "../../model/labels.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -9,6 +11,17 @@ import { slotsOf } from "./slots.ts";
 
 /** Why the tasks of `service` are not to start yet; null: nothing holds them. */
 export function dependencyWait(service: Service, view: View): string | null {
+  if (labelText(shoalLabels.dependsOn, service.spec.labels) === undefined) return null;
+  const known = waits.get(view) ?? new Map<Service, string | null>();
+  waits.set(view, known);
+  if (!known.has(service)) known.set(service, findWait(service, view));
+  return known.get(service) ?? null;
+}
+
+/** Every slot of a service asks, and each answer reads all tasks of its dependencies. */
+const waits = new WeakMap<View, Map<Service, string | null>>();
+
+function findWait(service: Service, view: View): string | null {
   for (const dependency of dependenciesOf(service.spec.labels)) {
     const found = serviceOf(dependency, view);
     if (found === null) return `waits for service ${dependency.name}, which does not exist`;

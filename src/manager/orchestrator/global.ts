@@ -3,8 +3,8 @@
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { checkRow } from "../../store/actions.ts";
-import type { Controller, Decision } from "../controller.ts";
-import { noChange } from "../controller.ts";
+import type { Controller } from "../controller.ts";
+import { inSteps, noChange } from "../controller.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { isDirty } from "./dirty.ts";
 import { createsPerDecisionMax } from "./limits.ts";
@@ -20,7 +20,7 @@ export const globalController: Controller = {
   name: "global",
   keysForChange: (change, view) => serviceKeysForChange(change, view, "global"),
   keysAtStart: (view) => servicesOf(view, "global"),
-  reconcile(key, view, now, random): Decision {
+  ...inSteps(function* (key, view, now, random) {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "global") return noChange;
     const context: ReconcileContext = {
@@ -39,9 +39,9 @@ export const globalController: Controller = {
     for (const slot of slots.values()) if (!wanted.has(slot.key)) leave(context, slot);
     const kept = fill(context, wanted, slots);
     // A paused node keeps what it has, but gets nothing new: no replacement, no update.
-    stepSlots(context, kept, (slot) => wanted.get(slot.key)?.spec.availability === "active");
+    yield* stepSlots(context, kept, (slot) => wanted.get(slot.key)?.spec.availability === "active");
     return context.out.decision();
-  },
+  }),
 };
 
 /** Whether `node` is one that a task of `service` belongs on. One that never said what it is cannot be judged yet. */

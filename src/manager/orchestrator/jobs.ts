@@ -1,13 +1,15 @@
 /** Controllers of jobs: in each run, every slot of a replicated job and every node of a global one completes once (swarmkit manager/orchestrator/jobs). */
+
 import { type InstantMs, latest } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
-import type { Controller, Decision } from "../controller.ts";
-import { noChange } from "../controller.ts";
+import type { Controller } from "../controller.ts";
+import { inSteps, noChange } from "../controller.ts";
 import { leave, mayHave } from "./global.ts";
 import { createsPerDecisionMax } from "./limits.ts";
 import { endedAt, isFinished, type ReconcileContext, stepSlot, successor } from "./restart.ts";
@@ -22,18 +24,18 @@ export const replicatedJobController: Controller = {
   name: "replicated-job",
   keysForChange: (change, view) => serviceKeysForChange(change, view, "replicated-job"),
   keysAtStart: (view) => servicesOf(view, "replicated-job"),
-  reconcile(key, view, now, random): Decision {
+  ...inSteps(function* (key, view, now, random) {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "replicated-job") return noChange;
     const context = contextOf(service, view, now, random);
-    const run = runOf(service, view);
-    if (!dropEarlierRuns(context, run) && hasBegun(service)) {
+    const run = yield* runOf(service, view);
+    if (!(yield* dropEarlierRuns(context, run)) && hasBegun(service)) {
       const { maxConcurrent, totalCompletions } = service.spec.mode;
-      for (const slot of run.slots.values()) stepJobSlot(context, run, slot, true);
-      fill(context, run, maxConcurrent, totalCompletions);
+      yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, true));
+      yield* fill(context, run, maxConcurrent, totalCompletions);
     }
     return context.out.decision();
-  },
+  }),
 };
 
 /** Keys are ids of services. */
@@ -41,14 +43,14 @@ export const globalJobController: Controller = {
   name: "global-job",
   keysForChange: (change, view) => serviceKeysForChange(change, view, "global-job"),
   keysAtStart: (view) => servicesOf(view, "global-job"),
-  reconcile(key, view, now, random): Decision {
+  ...inSteps(function* (key, view, now, random) {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "global-job") return noChange;
     const context = contextOf(service, view, now, random);
-    const run = runOf(service, view);
-    if (!dropEarlierRuns(context, run) && hasBegun(service)) runOnNodes(context, run);
+    const run = yield* runOf(service, view);
+    if (!(yield* dropEarlierRuns(context, run)) && hasBegun(service)) runOnNodes(context, run);
     return context.out.decision();
-  },
+  }),
 };
 
 /** The tasks of a job. Those that completed are most of a large one, and cost least to look at. */
@@ -59,17 +61,17 @@ interface Run {
   readonly slots: ReadonlyMap<string, Slot>;
 }
 
-function runOf(service: Service, view: View): Run {
+function* runOf(service: Service, view: View): Steps<Run> {
   const { id, job } = service;
   const completed = new Map<string, Task>();
   const others: Task[] = [];
-  for (const task of view.table("tasks").by("service", id)) {
-    if (task.desired === "shutdown" && isHistory(task, service, view)) continue;
+  yield* eachInSteps(view.table("tasks").by("service", id), (task) => {
+    if (task.desired === "shutdown" && isHistory(task, service, view)) return;
     const isDone = task.status.state === "complete" && task.desired === "shutdown";
     if (isDone && task.jobIteration === job?.iteration) completed.set(slotKey(task), task);
     else others.push(task);
-  }
-  return { completed, slots: slotsAmong(others) };
+  });
+  return { completed, slots: yield* slotsAmong(others) };
 }
 
 /** Whether a task of an earlier run is kept, with its logs, until the task history limit removes it. */
@@ -80,7 +82,7 @@ function isHistory(task: Task, { job }: Service, view: View): boolean {
 
 /** When the present run of a job ended; null while there is work left. */
 export function runEndedAt(service: Service, view: View): InstantMs | null {
-  const run = runOf(service, view);
+  const run = finish(runOf(service, view));
   const { mode } = service.spec;
   const tasks = [...run.completed.values()];
   const places = new Set(run.completed.keys());
@@ -104,16 +106,16 @@ function contextOf(service: Service, view: View, now: InstantMs, random: Random)
 }
 
 /** Removes the unfinished tasks of earlier runs. Returns true if it changed a task, which triggers another reconciliation. */
-function dropEarlierRuns(context: ReconcileContext, { slots }: Run): boolean {
+function* dropEarlierRuns(context: ReconcileContext, { slots }: Run): Steps<boolean> {
   const { service, view, now, out } = context;
   let found = false;
-  for (const slot of slots.values()) {
+  yield* eachInSteps(slots.values(), (slot) => {
     for (const task of slot.tasks) {
       if (task.jobIteration === service.job?.iteration || task.desired === "remove") continue;
       out.add([desire(task, isHistory(task, service, view) ? "shutdown" : "remove", now)]);
       found = true;
     }
-  }
+  });
   return found;
 }
 
@@ -138,22 +140,22 @@ function isTaken(run: Run, slot: Slot): boolean {
 }
 
 /** Runs further slots, the lowest first, as long as no more than `maxConcurrent` are at work. */
-function fill(
+function* fill(
   context: ReconcileContext,
   run: Run,
   maxConcurrent: number,
   totalCompletions: number,
-): void {
+): Steps {
   const taken = new Set<number>();
   for (const { slot } of run.completed.values()) taken.add(slot);
   let open = 0;
   let busy = 0;
-  for (const slot of run.slots.values()) {
+  yield* eachInSteps(run.slots.values(), (slot) => {
     const isOpen = slot.live.length > 0 && !hasCompleted(run, slot);
     if (isTaken(run, slot)) taken.add(slot.number);
     if (isOpen) open += 1;
     if (isOpen || mayRun(context, slot)) busy += 1;
-  }
+  });
   const wanted = Math.min(totalCompletions - taken.size, maxConcurrent - open);
   const now = Math.max(0, Math.min(wanted, createsPerDecisionMax));
   for (const number of freeNumbers(taken, now)) {

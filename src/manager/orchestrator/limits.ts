@@ -6,6 +6,10 @@ export const stopMarginMs = 60_000;
 export const progressDeadlineMs = 600_000;
 /** Tasks of one service that one decision may create; the rest follow in the next one. */
 export const createsPerDecisionMax = 1_000;
+/** Each decision reads all tasks of its service, so a large service grows by larger steps. */
+export function createsPerDecision(existingSlots: number): number {
+  return Math.max(createsPerDecisionMax, Math.floor(existingSlots / 8));
+}
 /** The highest slot whose data location is kept while it is scaled away. The locations are part of the service's row. */
 export const rememberedSlotsMax = 1_000;
 /** Failures that a slot's next task is told of: more than placement needs to prefer another node. */

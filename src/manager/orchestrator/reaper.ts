@@ -43,9 +43,7 @@ function* keysForChange(change: Change, view: View): Iterable<string> {
   if (change.table === "tasks") {
     if (change.after !== null && matters(change.before, change.after)) yield keyOf(change.after);
   } else if (change.table === "services" && change.after === null && change.before !== null) {
-    const keys = new Set<string>();
-    for (const task of view.table("tasks").by("service", change.before.id)) keys.add(keyOf(task));
-    yield* keys;
+    for (const task of view.table("tasks").by("service", change.before.id)) yield keyOf(task);
   } else if (change.table === "nodes" && change.after === null && change.before !== null) {
     for (const task of view.table("tasks").by("node", change.before.id)) yield keyOf(task);
   } else if (change.table === "clusters" || change.table === "services") {
@@ -71,9 +69,8 @@ function* concerned(change: Change, view: View): Iterable<string> {
     change.table === "services" && change.after !== null
       ? view.table("tasks").by("service", change.after.id)
       : view.table("tasks").all();
-  const keys = new Set<string>();
-  for (const task of rows) keys.add(keyOf(task));
-  yield* keys;
+  // Live tasks are never deleted.
+  for (const task of rows) if (!isLive(task)) yield keyOf(task);
 }
 
 function matters(before: Task | null, after: Task): boolean {

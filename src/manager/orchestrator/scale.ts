@@ -1,4 +1,5 @@
 /** Which slots a replicated service keeps, loses and gains (swarmkit manager/orchestrator/replicated/services.go). */
+import { mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import type { Slot } from "./slots.ts";
 
 /**
@@ -6,9 +7,9 @@ import type { Slot } from "./slots.ts";
  * what stays is balanced: running ones before others, low numbers before high ones; what is on no node, or is more than
  * one task, is the last.
  */
-export function keepOrder(slots: readonly Slot[]): readonly Slot[] {
+export function* keepOrder(slots: readonly Slot[]): Steps<readonly Slot[]> {
   const copies = new Map<string, number>();
-  const ranked = [...slots].sort(runningThenNumber).map((slot) => {
+  const ranked = yield* mapInSteps(yield* sortInSteps(slots, runningThenNumber), (slot) => {
     const node = nodeOf(slot);
     if (node === null) return { slot, copy: Number.POSITIVE_INFINITY };
     const copy = (copies.get(node) ?? 0) + 1;
@@ -16,7 +17,7 @@ export function keepOrder(slots: readonly Slot[]): readonly Slot[] {
     return { slot, copy };
   });
   // Sorting is stable: within one copy number the order above holds.
-  return ranked.sort((a, b) => compare(a.copy, b.copy)).map(({ slot }) => slot);
+  return (yield* sortInSteps(ranked, (a, b) => compare(a.copy, b.copy))).map(({ slot }) => slot);
 }
 
 /** The first `count` slot numbers from 1 that are not in `taken`. */

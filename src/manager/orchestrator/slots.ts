@@ -1,6 +1,7 @@
 /** The tasks of a service by slot: the slot's number of a replicated service, the node of a global one. */
 
 import { after, type InstantMs } from "../../lib/clock.ts";
+import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
 import { defaultStopGraceNs, nsPerMs } from "../../model/defaults.ts";
 import { isSticky, leavesStartFirst } from "../../model/placement-labels.ts";
 import { compareCreation } from "../../model/stored.ts";
@@ -24,27 +25,40 @@ export interface Slot {
   readonly newest: Task | null;
 }
 
+const noTasks: readonly Task[] = [];
+
 /** The slots of a service that have a row, by key. */
 export function slotsOf(view: View, serviceId: string): Map<string, Slot> {
-  return slotsAmong(view.table("tasks").by("service", serviceId));
+  return finish(slotsAmong(view.table("tasks").by("service", serviceId)));
 }
 
 /** The slots that these tasks of one service are in, by key. */
-export function slotsAmong(all: Iterable<Task>): Map<string, Slot> {
+export function* slotsAmong(all: Iterable<Task>): Steps<Map<string, Slot>> {
   const rows = new Map<string, Task[]>();
-  for (const task of all) {
+  yield* eachInSteps(all, (task) => {
     const key = slotKey(task);
     const found = rows.get(key);
     if (found === undefined) rows.set(key, [task]);
     else found.push(task);
-  }
+  });
   const slots = new Map<string, Slot>();
-  for (const [key, tasks] of rows) slots.set(key, slotOf(key, tasks));
+  yield* eachInSteps(rows, ([key, tasks]) => slots.set(key, slotOf(key, tasks)));
   return slots;
 }
 
 /** The slot `key` with these rows, in any order. */
 export function slotOf(key: string, rows: readonly Task[]): Slot {
+  const [only] = rows;
+  // Most slots have one live task, and a service can have very many of them.
+  if (
+    rows.length === 1 &&
+    only !== undefined &&
+    isLive(only) &&
+    only.stopReason === undefined &&
+    !isSuspended(only)
+  ) {
+    return { key, number: only.slot, tasks: rows, live: rows, suspended: noTasks, newest: only };
+  }
   const tasks = rows.length < 2 ? rows : [...rows].sort(byAge);
   const kept = tasks.filter((task) => task.desired !== "remove");
   return {

@@ -1,6 +1,7 @@
 /** Rolling update and rollback, planned from the rows alone: which slots to move on, and what becomes of the update (swarmkit manager/orchestrator/update). */
 
 import { after, type InstantMs, latest } from "../../lib/clock.ts";
+import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { defaultUpdate, nsPerMs } from "../../model/defaults.ts";
 import {
   type Service,
@@ -51,7 +52,7 @@ interface Progress {
  * Plans the next step of the update of a service whose kept slots are `slots`. The state of an update is in the rows:
  * the tasks it made carry the service's spec version and were created after it began.
  */
-export function planUpdate(context: ReconcileContext, slots: readonly Slot[]): UpdatePlan {
+export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): Steps<UpdatePlan> {
   const { service, now, out } = context;
   const status = service.updateStatus;
   if (status?.state === "paused" || status?.state === "rollback_paused") return nothing;
@@ -60,14 +61,18 @@ export function planUpdate(context: ReconcileContext, slots: readonly Slot[]): U
     const updateStatus = { ...status, startedAt: now };
     return { ...nothing, service: updateRow("services", service, { updateStatus }) };
   }
-  if (!isUnderWay(status) && !slots.some((slot) => isSlotDirty(context, slot))) return nothing;
+  if (!isUnderWay(status)) {
+    const dirty = yield* filterInSteps(slots, (slot) => isSlotDirty(context, slot));
+    if (dirty.length === 0) return nothing;
+  }
   const config = configOf(service);
   const delayMs = config.delayNs / nsPerMs;
-  const progress = slots.map((slot) => progressOf(context, slot, config));
+  const progress = yield* mapInSteps(slots, (slot) => progressOf(context, slot, config));
   // Slots where nothing runs come first: nobody misses them, and the old task of one must not take a place that the update frees.
-  const waiting = progress
-    .filter(({ slot, tried }) => !tried && isSlotDirty(context, slot))
-    .sort((a, b) => Number(hasRunning(a.slot)) - Number(hasRunning(b.slot)));
+  const waiting = yield* sortInSteps(
+    yield* filterInSteps(progress, ({ slot, tried }) => !tried && isSlotDirty(context, slot)),
+    (a, b) => Number(hasRunning(a.slot)) - Number(hasRunning(b.slot)),
+  );
   if (!isUnderWay(status)) {
     if (waiting.length === 0) return nothing;
     const start = firstOf(waiting, config.parallelism, 0);

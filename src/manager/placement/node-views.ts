@@ -1,14 +1,24 @@
 /** All nodes as the scheduler sees them, worked out anew only where something changed. */
+
 import type { InstantMs } from "../../lib/clock.ts";
+import { finish, type Steps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import { type NodeView, nodeViewOf } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
 
+const nodesPerStep = 16;
+
 /** Every node with what the tasks on it leave free, in id order. */
 export function nodeViews(view: View, now: InstantMs): readonly NodeView[] {
+  return finish(nodeViewsInSteps(view, now));
+}
+
+export function* nodeViewsInSteps(view: View, now: InstantMs): Steps<readonly NodeView[]> {
   const views: NodeView[] = [];
-  for (const node of view.table("nodes").all()) views.push(remembered(view, node, now));
+  for (const node of view.table("nodes").all()) {
+    if (views.push(remembered(view, node, now)) % nodesPerStep === 0) yield;
+  }
   return views;
 }
 

@@ -1,19 +1,20 @@
 /** Placement: pending tasks go to the scheduler, and its answer into their rows. */
 
 import type { InstantMs } from "../../lib/clock.ts";
+import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
 import { isActive, occupies } from "../../scheduler/node-view.ts";
-import { type Placement, schedule } from "../../scheduler/place.ts";
+import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
-import type { Controller, Decision } from "../controller.ts";
+import { type Controller, inSteps } from "../controller.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 import { holdOf } from "./holds.ts";
-import { nodeViews } from "./node-views.ts";
+import { nodeViewsInSteps } from "./node-views.ts";
 import {
   hasPriorities,
   nameOf,
@@ -29,7 +30,9 @@ export const placementController: Controller = {
   name: "placement",
   keysForChange: (change, view) => (matters(change, view) ? [everything] : []),
   keysAtStart: () => [everything],
-  reconcile: (_key, view, now): Decision => ({ groups: decide(view, now), requeueAt: null }),
+  ...inSteps(function* (_key, view, now) {
+    return { groups: yield* decide(view, now), requeueAt: null };
+  }),
 };
 
 /** A task came to wait, or something changed that may let a waiting one go. */
@@ -89,28 +92,31 @@ function someArePending(view: View): boolean {
   return view.table("tasks").by("state", "pending").next().done !== true;
 }
 
-function decide(view: View, now: InstantMs): readonly ActionGroup[] {
-  const waiting = [...view.table("tasks").by("state", "pending")].filter(waits).sort(isOlder);
+function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
+  const pending = view.table("tasks").by("state", "pending");
+  const waiting = yield* sortInSteps(yield* filterInSteps(pending, waits), isOlder);
   if (waiting.length === 0) return [];
   const groups: ActionGroup[] = [];
   const placeable: Task[] = [];
-  for (const task of waiting) {
+  const tasks = new Map<string, Task>();
+  yield* eachInSteps(waiting, (task) => {
+    tasks.set(task.id, task);
     const hold = holdOf(task, view);
     if (hold === null) placeable.push(task);
     else if (hold.kind === "pin") placeable.push({ ...task, nodeId: hold.nodeId });
     else if (task.status.error !== hold.reason) groups.push([told(task, hold.reason, now)]);
-  }
-  const ranked = hasPriorities(view) ? scheduleRanked(view, placeable, now) : null;
-  const { placements, unplaced } = ranked ?? schedule(placeable, nodeViews(view, now));
-  const tasks = new Map(waiting.map((task) => [task.id, task]));
-  for (const placement of placements) {
+  });
+  const ranked = hasPriorities(view) ? yield* scheduleRanked(view, placeable, now) : null;
+  const { placements, unplaced } =
+    ranked ?? (yield* scheduleInSteps(placeable, yield* nodeViewsInSteps(view, now)));
+  yield* eachInSteps(placements, (placement) => {
     const task = tasks.get(placement.taskId);
     if (task !== undefined) groups.push([assigned(task, placement, now)]);
-  }
-  for (const { taskId, reason } of unplaced) {
+  });
+  yield* eachInSteps(unplaced, ({ taskId, reason }) => {
     const task = tasks.get(taskId);
     if (task !== undefined && task.status.error !== reason) groups.push([told(task, reason, now)]);
-  }
+  });
   for (const eviction of ranked?.evictions ?? []) {
     const names = eviction.victims.map(nameOf).join(", ");
     const reason = `${eviction.reason}; room is made by ${names}`;

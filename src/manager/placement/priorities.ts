@@ -1,8 +1,11 @@
 /** Priorities of services as placement needs them: who comes first, who may make room, and who is about to wait. */
+
 import type { InstantMs } from "../../lib/clock.ts";
+import type { Steps } from "../../lib/steps.ts";
 import { priorityOf } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import { placeText, type Task } from "../../model/task.ts";
+import type { NodeView } from "../../scheduler/node-view.ts";
 import {
   type Eviction,
   type PrioritySchedule,
@@ -11,7 +14,7 @@ import {
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { isLive } from "../orchestrator/slots.ts";
-import { nodeViews } from "./node-views.ts";
+import { nodeViewsInSteps } from "./node-views.ts";
 
 /** Without any priority there is nothing to hold back and nobody to stop. */
 export function hasPriorities(view: View): boolean {
@@ -23,17 +26,21 @@ export function priorityDiffers(before: Service | null, after: Service | null): 
   return rankOf(before) !== rankOf(after);
 }
 
-export function scheduleRanked(
+export function* scheduleRanked(
   view: View,
   waiting: readonly Task[],
   now: InstantMs,
-): PrioritySchedule {
-  return scheduleByPriority({
-    ...{ waiting, now, coming: [...comingIn(view)] },
-    nodes: nodeViews(view, now).map((nodeView) => ({
-      view: nodeView,
-      tasks: [...view.table("tasks").by("node", nodeView.node.id)],
-    })),
+): Steps<PrioritySchedule> {
+  const nodes: { readonly view: NodeView; readonly tasks: readonly Task[] }[] = [];
+  for (const nodeView of yield* nodeViewsInSteps(view, now)) {
+    nodes.push({ view: nodeView, tasks: [...view.table("tasks").by("node", nodeView.node.id)] });
+    yield;
+  }
+  return yield* scheduleByPriority({
+    waiting,
+    now,
+    nodes,
+    coming: [...comingIn(view)],
     priorityOf: (task) => rankOfTask(view, task),
     mayYield: ({ serviceId }) => {
       const kind = view.table("services").get(serviceId)?.spec.mode.kind;

@@ -1,5 +1,7 @@
 /** Rebalancing: running tasks move to nodes that joined or came back, each one only when its replacement runs. */
+
 import { after, type InstantMs } from "../../lib/clock.ts";
+import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import { companyOf, isSticky, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
@@ -8,12 +10,12 @@ import { failureMemoryMs } from "../../scheduler/node-view.ts";
 import { type PlannedMove, planMoves } from "../../scheduler/rebalance.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, Change, View } from "../../store/types.ts";
-import { type Controller, type Decision, noChange } from "../controller.ts";
+import { type Controller, inSteps, noChange } from "../controller.ts";
 import { isDirty } from "../orchestrator/dirty.ts";
 import { moveOf } from "../orchestrator/move.ts";
 import { createTask } from "../orchestrator/rows.ts";
-import { isLive, type Slot, slotsOf } from "../orchestrator/slots.ts";
-import { nodeViews } from "./node-views.ts";
+import { isLive, type Slot, slotsAmong } from "../orchestrator/slots.ts";
+import { nodeViewsInSteps } from "./node-views.ts";
 
 /** Tasks of the whole cluster that move at a time; of one service as many as its update changes at a time. */
 export const movesAtOnceMax = 10;
@@ -26,15 +28,15 @@ export const rebalanceController: Controller = {
   name: "rebalance",
   keysForChange: (change, view) => (matters(change, view) ? [everything] : []),
   keysAtStart: () => [everything],
-  reconcile(_key, view, now, random): Decision {
+  ...inSteps(function* (_key, view, now, random) {
     const services = rebalancing(view);
     if (services.length === 0) return noChange;
     const later = after(now, lookMs);
-    if (services.some((service) => movesOf(view, service) > 0)) {
+    if ((yield* countMoves(view, services)) > 0) {
       return { groups: [], requeueAt: later };
     }
     const settled = services.filter((service) => !isUpdating(service));
-    const moves = planRebalance(view, settled, now, movesAtOnceMax, maxOf);
+    const moves = yield* planRebalance(view, settled, now, movesAtOnceMax, maxOf);
     if (moves.length === 0) {
       const requeueAt = settled.length < services.length ? later : null;
       return { groups: settled.flatMap(done), requeueAt };
@@ -49,39 +51,51 @@ export const rebalanceController: Controller = {
       ];
     });
     return { groups, requeueAt: later };
-  },
+  }),
 };
 
 export type ServiceMove = PlannedMove & { readonly service: Service };
 
 /** The moves that would level the tasks of these services. */
-export function planRebalance(
+export function* planRebalance(
   view: View,
   services: readonly Service[],
   now: InstantMs,
   max: number,
   maxOfService: (service: Service) => number = () => max,
-): readonly ServiceMove[] {
+): Steps<readonly ServiceMove[]> {
   const rows = new Map<string, { readonly service: Service; readonly task: Task }>();
-  const movable = services.map((service) => {
-    const tasks = [...slotsOf(view, service.id).values()].flatMap((slot) => {
+  const movable: { readonly tasks: Task[]; readonly max: number }[] = [];
+  for (const service of services) {
+    const tasks: Task[] = [];
+    yield* eachInSteps(yield* slotsInSteps(view, service), (slot) => {
       const task = movableTask(view, service, slot, now);
-      if (task === null) return [];
+      if (task === null) return;
       rows.set(task.id, { service, task });
       // Its replacement is made from the spec as it is now.
-      return [{ ...task, spec: service.spec.task, specVersion: service.specVersion }];
+      tasks.push({ ...task, spec: service.spec.task, specVersion: service.specVersion });
     });
-    return { tasks, max: maxOfService(service) };
-  });
-  return planMoves(movable, nodeViews(view, now), max).flatMap((move) => {
+    movable.push({ tasks, max: maxOfService(service) });
+  }
+  return planMoves(movable, yield* nodeViewsInSteps(view, now), max).flatMap((move) => {
     const row = rows.get(move.task.id);
     return row === undefined ? [] : [{ ...move, ...row }];
   });
 }
 
-/** Tasks of the service that move at present. */
-export function movesOf(view: View, service: Service): number {
-  return [...slotsOf(view, service.id).values()].filter((slot) => moveOf(slot) !== null).length;
+/** Returns the number of tasks of these services that are being moved. */
+export function* countMoves(view: View, services: readonly Service[]): Steps<number> {
+  let count = 0;
+  for (const service of services) {
+    const slots = yield* slotsInSteps(view, service);
+    count += (yield* filterInSteps(slots, (slot) => moveOf(slot) !== null)).length;
+  }
+  return count;
+}
+
+function* slotsInSteps(view: View, { id }: Service): Steps<Iterable<Slot>> {
+  yield;
+  return (yield* slotsAmong(view.table("tasks").by("service", id))).values();
 }
 
 function isUpdating({ updateStatus }: Service): boolean {

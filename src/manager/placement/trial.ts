@@ -6,12 +6,12 @@ import type { Random } from "../../lib/random.ts";
 import { mapInSteps, type Steps } from "../../lib/steps.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
-import { schedule } from "../../scheduler/place.ts";
+import { scheduleInSteps } from "../../scheduler/place.ts";
 import type { View } from "../../store/types.ts";
 import { createService } from "../control/services.ts";
 import { mayHave } from "../orchestrator/global.ts";
 import { createTask } from "../orchestrator/rows.ts";
-import { nodeViews } from "./node-views.ts";
+import { nodeViewsInSteps } from "./node-views.ts";
 
 export interface Trial {
   /** Tasks by node id. */
@@ -37,7 +37,10 @@ export function* tryService(
     assert(task.table === "tasks" && task.kind === "put", "a new task is a row");
     return Object.assign({}, task.row, { meta });
   });
-  const { placements, unplaced } = schedule(tasks, nodeViews(view, now));
+  const { placements, unplaced } = yield* scheduleInSteps(
+    tasks,
+    yield* nodeViewsInSteps(view, now),
+  );
   return {
     placed: countsOf(placements.map(({ nodeId }) => nodeId)),
     waiting: countsOf(unplaced.map(({ reason }) => reason)),

@@ -9,8 +9,9 @@ import type {
 } from "../../api/backend.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { Semaphore } from "../../lib/semaphore.ts";
 import { filterInSteps, type Steps } from "../../lib/steps.ts";
-import { nextTurn, runInSlices } from "../../lib/time-slices.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
 import { changeOfRoot } from "../../manager/ca/root-rotation.ts";
 import { commit } from "../../manager/control/commit.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
@@ -19,10 +20,10 @@ import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import { theCluster, updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { isDirty } from "../../manager/orchestrator/dirty.ts";
-import { keepsMajority, rehearse } from "../../manager/rehearsal.ts";
-import { readPinned, saveInSteps } from "../../store/pinned-reads.ts";
+import { readPinned } from "../../store/pinned-reads.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
+import { forecastLoss } from "./forecast.ts";
 import { createJoinTokenBackend } from "./join-tokens.ts";
 import type { LocalNetworks } from "./local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
@@ -108,6 +109,8 @@ export function createClusterBackend(
     unlock: (key) => swarm.unlock(key),
   };
 
+  // Each forecast holds a copy of the store.
+  const forecasts = new Semaphore(1);
   const nodes: NodeBackend = {
     list: async () => [...(await current()).view.table("nodes").all()],
     get: async (reference) => lookUp((await current()).view, "nodes", reference),
@@ -116,23 +119,11 @@ export function createClusterBackend(
       return managerStatuses(manager, view);
     },
     loads: () => nodeLoads(swarm),
-    async forecast(references) {
-      const { manager, view } = await current();
-      const lost = new Set(references.map((one) => lookUp(view, "nodes", one).id));
-      const nodes = [...view.table("nodes").all()];
-      const { membership, leader } = manager.raft.status();
-      if (!keepsMajority(nodes, membership.voters, lost))
-        return { keepsMajority: false, tasks: [] };
-      const tasks = await rehearse({
-        rows: await runInSlices(saveInSteps(manager.store)),
-        lost,
-        now: clock.now(),
-        random,
-        losesLeader: nodes.some(({ id, manager: of }) => lost.has(id) && of?.raftId === leader),
-        turn: nextTurn,
-      });
-      return { keepsMajority: true, tasks };
-    },
+    forecast: (references, signal) =>
+      forecasts.run(async () => {
+        signal.throwIfAborted();
+        return await forecastLoss((await current()).manager, references, { clock, random, signal });
+      }),
     async update(reference, version, spec) {
       await change(reference, (view, manager) =>
         updateNode(view, reference, version, spec, manager.raft.status()),
@@ -178,7 +169,7 @@ export function createClusterBackend(
     view,
     read,
   });
-  const placement = createPlacementBackend({ clock, random, change, view, read });
+  const placement = createPlacementBackend({ clock, random, change, read });
   const networks = createNetworkBackend({ swarm, clock, random, localNetworks, change, view });
   const files = createFileBackends({ clock, random, change, view });
   return { swarm: swarmBackend, nodes, services, placement, tasks, networks, ...files };

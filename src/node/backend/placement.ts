@@ -3,10 +3,11 @@
 import type { PlacementBackend, RebalanceView } from "../../api/backend.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { Semaphore } from "../../lib/semaphore.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { withName } from "../../manager/control/service-name.ts";
-import { movesOf, planRebalance, type ServiceMove } from "../../manager/placement/rebalance.ts";
+import { countMoves, planRebalance, type ServiceMove } from "../../manager/placement/rebalance.ts";
 import { tryService } from "../../manager/placement/trial.ts";
 import type { Service } from "../../model/service.ts";
 import { placeText } from "../../model/task.ts";
@@ -15,12 +16,13 @@ import type { ActionGroup, View } from "../../store/types.ts";
 
 /** Moves that one answer names. */
 const movesShownMax = 1_000;
+/** Each dry run holds all tasks of its service in memory, so further ones wait. */
+const trialsAtOnceMax = 2;
 
 export interface PlacementBackendOptions {
   readonly clock: Clock;
   readonly random: Random;
-  readonly view: () => Promise<View>;
-  /** Runs a long read of those rows in slices. */
+  /** Runs a long read of the committed rows in slices. */
   readonly read: <T>(steps: (view: View) => Steps<T>) => Promise<T>;
   readonly change: <T extends { readonly group: ActionGroup }>(
     name: string,
@@ -29,35 +31,35 @@ export interface PlacementBackendOptions {
 }
 
 export function createPlacementBackend(options: PlacementBackendOptions): PlacementBackend {
-  const { clock, random, view: current, change, read } = options;
-  const plan = (view: View, references: readonly string[]): Plan => {
-    const services = servicesNamed(view, references);
-    const moves = planRebalance(view, services, clock.now(), movesShownMax);
-    return { services, moves };
-  };
+  const { clock, random, change, read } = options;
+  const plan = (references: readonly string[]) =>
+    read(function* (view) {
+      const services = servicesNamed(view, references);
+      const moves = yield* planRebalance(view, services, clock.now(), movesShownMax);
+      return { moves, shown: yield* viewOf(view, { services, moves }) };
+    });
+  const trials = new Semaphore(trialsAtOnceMax);
   return {
     tryService: (spec) =>
-      read(function* (view) {
-        const named = withName(view, spec, random);
-        const { placed, waiting } = yield* tryService(view, named, random, clock.now());
-        return {
-          nodes: [...placed].map(([nodeId, tasks]) => ({ name: nameOf(view, nodeId), tasks })),
-          waiting: [...waiting].map(([reason, tasks]) => ({ tasks, reason })),
-        };
-      }),
-    async rebalancePlan(references) {
-      const view = await current();
-      return viewOf(view, plan(view, references));
-    },
+      trials.run(() =>
+        read(function* (view) {
+          const named = withName(view, spec, random);
+          const { placed, waiting } = yield* tryService(view, named, random, clock.now());
+          return {
+            nodes: [...placed].map(([nodeId, tasks]) => ({ name: nameOf(view, nodeId), tasks })),
+            waiting: [...waiting].map(([reason, tasks]) => ({ tasks, reason })),
+          };
+        }),
+      ),
+    rebalancePlan: async (references) => (await plan(references)).shown,
     async rebalance(references) {
-      const { shown } = await change("rebalance", (view) => {
-        const found = plan(view, references);
-        const moving = new Set(found.moves.map(({ service }) => service));
-        const group = [...moving].map((service) =>
-          updateRow("services", service, { isRebalancing: true }),
-        );
-        return { group, shown: viewOf(view, found) };
-      });
+      const { moves, shown } = await plan(references);
+      const moving = [...new Set(moves.map(({ service }) => service.id))];
+      await change("rebalance", (view) => ({
+        group: moving
+          .flatMap((id) => view.table("services").get(id) ?? [])
+          .map((service) => updateRow("services", service, { isRebalancing: true })),
+      }));
       return shown;
     },
   };
@@ -78,7 +80,7 @@ function nameOf(view: View, nodeId: string): string {
   return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
 }
 
-function viewOf(view: View, { services, moves }: Plan): RebalanceView {
+function* viewOf(view: View, { services, moves }: Plan): Steps<RebalanceView> {
   return {
     moves: moves.map(({ service, task, from, to, reason }) => ({
       taskId: task.id,
@@ -87,7 +89,7 @@ function viewOf(view: View, { services, moves }: Plan): RebalanceView {
       to: nameOf(view, to),
       reason,
     })),
-    moving: services.reduce((sum, service) => sum + movesOf(view, service), 0),
+    moving: yield* countMoves(view, services),
     isAsked: services.some(({ isRebalancing }) => isRebalancing === true),
   };
 }

@@ -1,0 +1,32 @@
+/** Answers `shoal simulate`: what the swarm would do if it lost some nodes. */
+import type { LossForecast } from "../../api/backend.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import { runInSlices, TimeSlices } from "../../lib/time-slices.ts";
+import { lookUp } from "../../manager/control/lookup.ts";
+import type { Manager } from "../../manager/manager.ts";
+import { keepsMajority, rehearse } from "../../manager/rehearsal.ts";
+import { saveInSteps } from "../../store/pinned-reads.ts";
+
+/** Stops when `signal` is aborted. */
+export async function forecastLoss(
+  { store, raft }: Manager,
+  references: readonly string[],
+  parts: { readonly clock: Clock; readonly random: Random; readonly signal: AbortSignal },
+): Promise<LossForecast> {
+  const view = store.view();
+  const lost = new Set(references.map((one) => lookUp(view, "nodes", one).id));
+  const nodes = [...view.table("nodes").all()];
+  const { membership, leader } = raft.status();
+  if (!keepsMajority(nodes, membership.voters, lost)) return { keepsMajority: false, tasks: [] };
+  const slices = new TimeSlices(parts.signal);
+  const tasks = await rehearse({
+    rows: await runInSlices(saveInSteps(store)),
+    lost,
+    losesLeader: nodes.some(({ id, manager }) => lost.has(id) && manager?.raftId === leader),
+    now: parts.clock.now(),
+    random: parts.random,
+    turn: () => slices.next(),
+  });
+  return { keepsMajority: true, tasks };
+}
