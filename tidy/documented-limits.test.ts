@@ -21,6 +21,8 @@ const constants: Readonly<Record<string, string>> = {
   "JSON body": "api/limits.ts#jsonBodyBytesMax",
   "JSON nesting": "lib/json-limits.ts#jsonDepthMax",
   "Values in a JSON document": "lib/json-limits.ts#jsonValuesMax",
+  "Entries of a map of strings": "api/limits.ts#mapEntriesMax",
+  "Objects in one list": "api/limits.ts#listObjectsMax",
   "Values of one filter": "api/limits.ts#filterValuesMax",
   "Search results": "api/routes/registry.ts#searchLimitMax",
 
@@ -38,12 +40,19 @@ const constants: Readonly<Record<string, string>> = {
 
   "Stored size of one change": "manager/limits.ts#entryBytesMax",
   "Replicas or job completions": "model/validate.ts#replicasMax",
+  "Published ports of a service": "model/spec-limits.ts#servicePortsMax",
+  "Placement preferences": "model/spec-limits.ts#preferencesMax",
+  "Constraints, platforms, generic resources or networks":
+    "model/spec-limits.ts#placementEntriesMax",
+  "Value of a service's `shoal.*` label": "model/spec-limits.ts#ownLabelLengthMax",
   "Name of a service or network": "model/validate.ts#nameLengthMax",
   "Name of a secret or config": "model/validate-secret.ts#nameLengthMax",
   "Join tokens that were created": "manager/control/join-tokens.ts#tokensMax",
   "Writes in progress on a manager": "manager/limits.ts#proposalsMax",
 
   "Host name": "model/validate.ts#hostnameBytesMax",
+  Mounts: "model/spec-limits.ts#mountsMax",
+  "Exposed ports": "api/limits.ts#containerPortsMax",
   "Name of a volume": "model/volume.ts#nameLengthMax",
   "Tag, labels and variables on a log line": "engine/native-create.ts#logAttributesLengthMax",
   "Past events that a node keeps": "engine/event-log.ts#eventsMax",

@@ -16,5 +16,11 @@ export const closeGraceMs = 2_000;
 export const socketProbeMs = 1_000;
 /** How long the first output waits behind its answer for clients that would lose it, in milliseconds. */
 export const firstOutputMs = 20;
+/** Most entries of a map of strings, such as labels. The encoding of the cluster's state takes at most 65,535. */
+export const mapEntriesMax = 20_000;
+/** Most objects in one list of a request. */
+export const listObjectsMax = 65_535;
+/** Most ports that a container exposes: every port with TCP and UDP. */
+export const containerPortsMax: number = 2 * 65_535;
 /** Most values of one filter. Each is compared with every row of a list. */
 export const filterValuesMax = 2_000;

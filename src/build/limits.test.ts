@@ -51,7 +51,7 @@ test.each([
     "16000000 steps",
   ],
   ["nesting", `${from}ENV a=${`\${a:-`.repeat(9_000)}${"}".repeat(9_000)}`, "more than 100 levels"],
-  ["ports", `${from}EXPOSE ${"1-65535 ".repeat(8_000)}`, "at most 196605 ports"],
+  ["ports", `${from}EXPOSE ${"1-65535 ".repeat(8_000)}`, "at most 131070 ports"],
   ["ONBUILD", `${from}${"ONBUILD ".repeat(8_000)}USER a`, "Chaining ONBUILD"],
   ["a duration", `${from}HEALTHCHECK --interval=${"111s".repeat(40)}! CMD x`, "invalid duration"],
 ])("too much of %s is refused", (_, text, message) => {

@@ -17,6 +17,7 @@ import type { NodeSpec } from "./node.ts";
 import type { Limits, Resources } from "./resources.ts";
 import { scheduleLabel, scheduleOf } from "./schedule.ts";
 import { isJob, type ServiceSpec, type UpdateConfig } from "./service.ts";
+import { checkServiceLimits } from "./spec-limits.ts";
 import type {
   ContainerSpec,
   HealthConfig,
@@ -44,6 +45,7 @@ const certificateLifeMinNs: number = 3600 * nsPerSecond;
 /** Throws ShoalError("invalid") with the first thing that is wrong. */
 export function validateServiceSpec(spec: ServiceSpec): void {
   requireName(spec.name);
+  checkServiceLimits(spec);
   validateTaskSpec({ ...spec.task, container: expanded(spec) });
   validateMode(spec);
   validateLabels(spec);

@@ -1,6 +1,8 @@
 /** Mounts of a user's container, from `Binds`, `Mounts`, `Tmpfs` and `Volumes` (moby volume/mounts). */
+
 import { posix } from "node:path";
 import { failure, messageOf } from "../../lib/errors.ts";
+import { mountsMax, requireAtMost } from "../../model/spec-limits.ts";
 import type { Mount, VolumeOptions } from "../../model/task.ts";
 import { mergeTmpfsOptions } from "../../model/tmpfs-options.ts";
 import { validateVolume, volumeOfMount } from "../../model/volume.ts";
@@ -26,6 +28,17 @@ export function readContainerMounts(
   host: GoJsonReader,
   volumeDriver: string,
 ): readonly Mount[] {
+  const lists = [
+    host.texts("Binds"),
+    host.objects("Mounts"),
+    Object.keys(host.textMap("Tmpfs")),
+    config.keys("Volumes"),
+  ];
+  requireAtMost(
+    mountsMax,
+    "mounts",
+    lists.reduce((sum, { length }) => sum + length, 0),
+  );
   const mounts = [
     ...host.texts("Binds").map((bind) => readBind(bind, volumeDriver)),
     ...host.objects("Mounts").map(readContainerMount),

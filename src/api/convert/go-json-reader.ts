@@ -1,5 +1,8 @@
 /** Reads an object of docker's JSON field by field as Go would: any case, null is unset, and nothing set is ever ignored. */
+
 import { failure, type ShoalError } from "../../lib/errors.ts";
+import { requireAtMost } from "../../model/spec-limits.ts";
+import { listObjectsMax, mapEntriesMax } from "../limits.ts";
 
 /** Where a value stands, for messages. */
 interface Place {
@@ -121,7 +124,9 @@ export class GoJsonReader {
     if (typeof value !== "object" || Array.isArray(value)) {
       throw mismatch(value, this.#at(name), "map[string]string");
     }
-    for (const held of Object.values(value)) {
+    const values = Object.values(value);
+    requireAtMost(mapEntriesMax, `entries in ${this.#at(name).path}`, values.length);
+    for (const held of values) {
       if (typeof held !== "string") throw mismatch(held, this.#at(name), "string");
     }
     return value as Readonly<Record<string, string>>;
@@ -134,7 +139,10 @@ export class GoJsonReader {
   }
 
   objects(name: string): readonly GoJsonReader[] {
-    return this.#list(name, "struct").map((value) => new GoJsonReader(value, this.#at(name)));
+    const values = this.#list(name, "struct");
+    const place = this.#at(name);
+    requireAtMost(listObjectsMax, `entries in ${place.path}`, values.length);
+    return values.map((value) => new GoJsonReader(value, place));
   }
 
   /** The entries of a map. Each has a reader with that one entry, because keys, unlike fields, differ by their case. */
@@ -144,10 +152,20 @@ export class GoJsonReader {
     if (typeof value !== "object" || Array.isArray(value)) {
       throw mismatch(value, this.#at(name), "map[string]struct");
     }
-    return Object.entries(value).map(([key, held]) => ({
-      key,
-      entry: new GoJsonReader({ [key]: held }, this.#at(name)),
-    }));
+    const place = this.#at(name);
+    return Object.keys(value).map((key) => {
+      const entry = new GoJsonReader(null, place);
+      entry.#values.set(key.toLowerCase(), { name: key, value: Reflect.get(value, key) });
+      return { key, entry };
+    });
+  }
+
+  /** The keys of a map that is used as a set. */
+  keys(name: string): readonly string[] {
+    const value = this.#take(name);
+    if (value === null) return [];
+    if (typeof value === "object" && !Array.isArray(value)) return Object.keys(value);
+    throw mismatch(value, this.#at(name), "map[string]struct");
   }
 
   /** Accepted and of no effect, as the API's documents say of it. */

@@ -1,8 +1,11 @@
 /** Ports that a container exposes, and where they are published (moby's nat package). */
+
 import { isIPv4 } from "node:net";
 import { failure } from "../../lib/errors.ts";
 import { formatIpv6, parseIpv6 } from "../../lib/ipv6.ts";
 import type { PublishedPort } from "../../model/port.ts";
+import { requireAtMost } from "../../model/spec-limits.ts";
+import { containerPortsMax, listObjectsMax } from "../limits.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 
 interface PortRange {
@@ -13,14 +16,19 @@ interface PortRange {
 
 /** `ExposedPorts` of a container's configuration, each as `80/tcp`. */
 export function readExposedPorts(config: GoJsonReader): readonly string[] {
-  return config.entries("ExposedPorts").flatMap(({ key }) => {
-    const { first, last, protocol } = portRange(key);
-    return Array.from({ length: last - first + 1 }, (_, at) => `${first + at}/${protocol}`);
-  });
+  const ranges = config.keys("ExposedPorts").map((key) => portRange(key));
+  const count = ranges.reduce((sum, { first, last }) => sum + last - first + 1, 0);
+  requireAtMost(containerPortsMax, "exposed ports", count);
+  const ports: string[] = [];
+  for (const { first, last, protocol } of ranges) {
+    for (let port = first; port <= last; port++) ports.push(`${port}/${protocol}`);
+  }
+  return ports;
 }
 
 /** `PortBindings` of a host configuration. A port without a number is given a free one. */
 export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
+  requireAtMost(listObjectsMax, "entries in PortBindings", host.keys("PortBindings").length);
   return host.entries("PortBindings").flatMap(({ key, entry }): readonly PublishedPort[] => {
     const { first: target, last, protocol } = portRange(key);
     if (last !== target) throw wrongPort(key);
@@ -67,7 +75,8 @@ export function writePortBindings(ports: readonly PublishedPort[]): Record<strin
     const key = `${target}/${protocol}`;
     const number = published === 0 ? "" : String(published);
     const HostPort = publishedMax === undefined ? number : `${number}-${publishedMax}`;
-    map[key] = [...(map[key] ?? []), { HostIp: hostAddress ?? "", HostPort }];
+    map[key] ??= [];
+    map[key].push({ HostIp: hostAddress ?? "", HostPort });
   }
   return map;
 }

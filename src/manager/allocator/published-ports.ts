@@ -37,11 +37,19 @@ export class PublishedPorts {
     const isFree = (port: PublishedPort): boolean =>
       !own.has(portKey(port)) && this.#whyTaken(port, service.id) === null;
     const ports = [...asked];
+    const earlier = portsByIdentity(service.endpoint?.ports ?? []);
+    const keptPort = (port: PublishedPort) => {
+      const candidates = earlier.get(identityOf(port)) ?? [];
+      for (let old = candidates.pop(); old !== undefined; old = candidates.pop()) {
+        if (isPortGiven(port, old) && isFree(old)) return old;
+      }
+      return null;
+    };
     // Kept ports come first, so that no other port of the service is given their numbers.
-    for (const find of [keptPort, this.#chosenPort]) {
+    for (const find of [keptPort, this.#portChooser(isFree)]) {
       for (const [at, port] of ports.entries()) {
         if (port.mode === "host" || port.published > 0) continue;
-        const found = find(port, service.endpoint?.ports ?? [], isFree);
+        const found = find(port);
         if (found === null) continue;
         own.add(portKey(found));
         ports[at] = found;
@@ -50,19 +58,26 @@ export class PublishedPorts {
     const unserved = ports.find(({ mode, published }) => mode === "ingress" && published === 0);
     if (unserved !== undefined) {
       const range = `${chosenPortMin} to ${chosenPortMax}`;
-      return { kind: "waits", reason: `no free ${unserved.protocol} port is left from ${range}` };
+      const reason = `no free ${unserved.protocol} port is left from ${range} for target port ${unserved.target}; name the published port`;
+      return { kind: "waits", reason };
     }
     for (const port of ports) if (port.mode === "ingress") this.#taken.add(portKey(port));
     return { kind: "given", ports };
   }
 
-  readonly #chosenPort: FindPort = (port, _before, isFree) => {
-    for (let published = chosenPortMin; published <= chosenPortMax; published++) {
-      const chosen = { ...port, published };
-      if (isFree(chosen) && !this.#portsInHostMode().has(portKey(chosen))) return chosen;
-    }
-    return null;
-  };
+  /** Returns a function that chooses the lowest free number. Each search continues after the previous one of its protocol. */
+  #portChooser(
+    isFree: (port: PublishedPort) => boolean,
+  ): (port: PublishedPort) => PublishedPort | null {
+    const next = { tcp: chosenPortMin, udp: chosenPortMin, sctp: chosenPortMin };
+    return (port) => {
+      while (next[port.protocol] <= chosenPortMax) {
+        const chosen = { ...port, published: next[port.protocol]++ };
+        if (isFree(chosen) && !this.#portsInHostMode().has(portKey(chosen))) return chosen;
+      }
+      return null;
+    };
+  }
 
   #whyTaken(port: PublishedPort, serviceId: string): string | null {
     const key = portKey(port);
@@ -84,15 +99,20 @@ export class PublishedPorts {
   }
 }
 
-/** A number for a port that has none; null: there is none to be had. */
-type FindPort = (
-  port: PublishedPort,
-  before: readonly PublishedPort[],
-  isFree: (port: PublishedPort) => boolean,
-) => PublishedPort | null;
+function identityOf({ protocol, target, name }: PublishedPort): string {
+  return `${protocol} ${target} ${name}`;
+}
 
-const keptPort: FindPort = (port, before, isFree) =>
-  before.find((old) => isPortGiven(port, old) && isFree(old)) ?? null;
+/** Groups ports by what a spec says about them. Each group is in reverse order. */
+function portsByIdentity(ports: readonly PublishedPort[]): ReadonlyMap<string, PublishedPort[]> {
+  const groups = new Map<string, PublishedPort[]>();
+  for (const port of ports.toReversed()) {
+    const group = groups.get(identityOf(port)) ?? [];
+    groups.set(identityOf(port), group);
+    group.push(port);
+  }
+  return groups;
+}
 
 /** In docker's words (swarmkit manager/controlapi/service.go). */
 export function portInUse(
