@@ -7,6 +7,7 @@ import type { Node, NodeLoad } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
 import { isJob, type Service } from "../model/service.ts";
 import { placeText, type Task } from "../model/task.ts";
+import { errorWithNotice } from "../model/task-notice.ts";
 import { isTerminal } from "../model/task-state.ts";
 import {
   type FileRow,
@@ -181,7 +182,7 @@ function taskRow(task: Task): TaskRow {
     nodeId: task.nodeId,
     state: status.state,
     desired: task.desired,
-    error: status.error ?? "",
+    error: errorWithNotice(status.error, task) ?? "",
     since: status.at,
     specVersion: task.specVersion,
     nanoCpus: spec.reservations?.nanoCpus ?? 0,

@@ -38,18 +38,19 @@ export function nodeGraceMs({ labels }: ServiceSpec, view: View): number {
   );
 }
 
-export interface DataWait {
-  readonly durationMs: number;
-  /** No other replica has this data, so the wait does not end during a mass outage. */
-  readonly isOnlyCopy: boolean;
-}
-
-/** Returns how long a task of the service waits for the silent node that has its volumes. */
-export function dataWait(spec: ServiceSpec, view: View): DataWait {
+/**
+ * Returns how long a task of the service waits for the silent node that has its volumes. During
+ * a mass outage, the only copy of some data is awaited without limit, and a replica waits as long
+ * as such a task normally does.
+ */
+export function dataWaitMs(spec: ServiceSpec, node: Node, view: View): number {
   const isOnlyCopy = hasOneTask(spec) || localVolumes(spec.task.container).some(isPerSlot);
+  const isMassOutage = node.silence?.isMassOutage === true;
   const swarmMs = readLabel(shoalLabels.dataWait, swarmLabels(view)) ?? defaultDataWaitMs;
-  const defaultMs = isOnlyCopy ? swarmMs : Math.min(swarmMs, dockerFailoverMs);
-  return { durationMs: readLabel(shoalLabels.dataWait, spec.labels) ?? defaultMs, isOnlyCopy };
+  const defaultMs = isOnlyCopy || isMassOutage ? swarmMs : Math.min(swarmMs, dockerFailoverMs);
+  const waitMs = readLabel(shoalLabels.dataWait, spec.labels) ?? defaultMs;
+  // A wait of zero declares the data disposable.
+  return isOnlyCopy && isMassOutage && waitMs > 0 ? Number.POSITIVE_INFINITY : waitMs;
 }
 
 /** Returns a bind mount or remote volume that has only one writer, or null if there is none. */

@@ -55,7 +55,7 @@ export interface ManagerRecord {
   /** `host:port` of its cluster listener. */
   readonly address: string;
 }
-/** What the leader has recorded about a node that is down. */
+/** The record that the leader keeps about a node that is down. */
 export interface NodeSilence {
   /** The node has been down for at least this long. See manager/silence-controller.ts. */
   readonly elapsedMs: number;

@@ -122,7 +122,7 @@ export interface Service extends Stored {
   readonly renewedAt?: InstantMs | null;
   /** By slot, the node that it stays on (label shoal.sticky). Absent: none. */
   readonly homes?: Readonly<Record<string, string>>;
-  /** By slot, where its data was when the slot was last scaled away. */
+  /** By slot, where its data was when its tasks were last removed by scaling or by a job's next run. */
   readonly dataLocations?: Readonly<Record<string, DataLocation>>;
   /** A user asked for its tasks to be moved to where there is room, and some are still to move. Absent: false. */
   readonly isRebalancing?: boolean;

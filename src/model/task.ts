@@ -211,6 +211,8 @@ export interface DataLocation {
   readonly nodeName: string;
   /** The volume names as the spec has them, with templates not expanded. */
   readonly volumes: readonly string[];
+  /** The task that ran there. The location of a younger task takes precedence. */
+  readonly writer: Stored;
 }
 /** The state of a task that counts as stopped, but whose silent node is not told to stop it. */
 export interface Suspension {
@@ -242,7 +244,7 @@ export interface Task extends Stored {
   readonly madeRoomFor?: { readonly name: string; readonly priority: number };
   /** Recent failures of earlier tasks of its slot and spec, whose rows may be gone; absent: none. */
   readonly pastFailures?: readonly PastFailure[];
-  /** Where the slot's data was when this task was created. Absent if the slot had none. */
+  /** Where the slot's data was when this task was placed, or before that, created. Absent if the slot had none. */
   readonly data?: DataLocation;
   /** Read it with `isSuspended`: it can remain on a task that has ended. */
   readonly suspension?: Suspension | null;

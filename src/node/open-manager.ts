@@ -3,7 +3,7 @@ import { mkdir, readdir } from "node:fs/promises";
 import { authorityWith } from "../io/cluster/external-authority.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import type { NodeKeyFile } from "../io/cluster/node-key-file.ts";
-import { probeHost } from "../io/host/probe-host.ts";
+import { probeHost } from "../io/cluster/probe-host.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";

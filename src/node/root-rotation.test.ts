@@ -115,8 +115,8 @@ test("who was away during rotations comes back by its own key; others with the o
     .raft.propose([
       [{ table: "clusters", kind: "put", row: { ...row, rootCa }, expect: meta.version }],
     ]);
-  await eventually("it is down", () =>
-    [...viewOf(first).table("nodes").all()].some(({ state }) => state === "down"),
+  await eventually("it is disconnected", () =>
+    [...viewOf(first).table("nodes").all()].some(({ state }) => state === "disconnected"),
   );
   for (const _ of [1, 2]) {
     const { digest } = clusterOf(first).rootCa;

@@ -340,6 +340,38 @@ describe("agent", () => {
     expect(executor.containers.get("run")?.state).toBe("running");
   });
 
+  test("the first hello does not call a container running that ended in a power cut", async () => {
+    const db = new MemoryWorkerDb();
+    db.tasks.set("a", anAssigned("a"));
+    db.statuses.set("a", aStatus({ state: "running" }));
+    const executor = new FakeExecutor();
+    let report = (): void => {};
+    executor.wait = () =>
+      new Promise((resolve) => {
+        report = () => resolve(anExit(137));
+      });
+    const { agent, clock, dialled, sessions } = world({ db, executor });
+    await agent.start();
+    await clock.pass(1_000);
+    expect(dialled).toEqual([]);
+    report();
+    await clock.pass(10);
+    expect(sessions.flatMap(({ heard }) => heard)).toMatchObject([
+      { kind: "hello", statuses: [{ status: { state: "failed" } }] },
+    ]);
+  });
+
+  test("a stop is announced as soon as there is a session", async () => {
+    const { agent, clock, last } = world();
+    await agent.start();
+    await clock.pass(10);
+    const announced = agent.announceStop();
+    last().welcome();
+    expect(last().heard).toContainEqual({ kind: "stopping", leavesSwarm: false });
+    last().say({ kind: "stopping-stored" });
+    await announced;
+  });
+
   test("leaving shuts everything down", async () => {
     const { agent, clock, db, executor, last } = world();
     await agent.start();

@@ -132,7 +132,7 @@ class WorkerAgent implements Agent {
   #suspects: ReadonlySet<string> = new Set();
   #stopped = false;
   #leaving: (() => void) | null = null;
-  /** Tasks whose last status is running, but whose container ended while no daemon ran. */
+  /** Tasks whose container ended while no daemon ran, until their end is reported. */
   readonly #ended = new Set<string>();
   readonly #endsReported = new Signal();
   #stopNotice: ToManager | null = null;
@@ -216,7 +216,13 @@ class WorkerAgent implements Agent {
     // The kernel's networks are compared with what is wanted only when all that runs is known.
     for (const item of await executor.list()) {
       const task = this.#assignments.tasks.get(item.taskId);
-      if (task === undefined || item.state === "exited") continue;
+      if (task === undefined) continue;
+      if (item.state === "exited") {
+        // A power cut can lose the stored status of a task that the managers know to be running.
+        const { state = "assigned" } = this.#reports.get(task.id) ?? {};
+        if (!isTerminal(state)) this.#ended.add(task.id);
+        continue;
+      }
       this.#ended.delete(task.id);
       networks.adopt(task, { ...item.networking, running: item.state === "running" });
     }

@@ -1,5 +1,6 @@
 /** `shoal swarm`: init, join, join-token, leave, update, ca, unlock-key, unlock. */
 import { failure, messageOf } from "../../lib/errors.ts";
+import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, say } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -243,12 +244,28 @@ const update: CommandSpec = {
   flags: [
     { name: "autolock", kind: "bool", help: "Change manager autolocking setting (true|false)" },
     ...specFlags,
+    {
+      name: "data-wait",
+      kind: "duration",
+      help: "Time that a task waits for the silent node that has its volumes",
+      default: "5m0s",
+    },
+    {
+      name: "node-grace",
+      kind: "duration",
+      help: "Time in which a silent node can return and keep its containers",
+      default: "1m0s",
+    },
   ],
   run: async ({ cli, flags }) => {
     const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
     const wasLocked = swarm.Spec.EncryptionConfig.AutoLockManagers;
     const spec = structuredClone(swarm.Spec);
     await changeSpec(spec, flags, swarm.TLSInfo?.TrustRoot);
+    for (const name of ["data-wait", "node-grace"]) {
+      const ns = flags.ns(name);
+      if (ns !== null) spec.Labels = { ...spec.Labels, [`shoal.${name}`]: formatGoDuration(ns) };
+    }
     if (flags.has("autolock")) spec.EncryptionConfig = { AutoLockManagers: flags.on("autolock") };
     await postSpec(cli, swarm, spec, { worker: false, manager: false });
     say(cli, "Swarm updated.");

@@ -150,7 +150,7 @@ export function awaitedNodes(view: View, now: InstantMs): readonly Node[] {
   const issuerKey = clusterOf(view)?.nextRoot?.keyDigest;
   if (issuerKey === undefined) return [];
   return [...view.table("nodes").all()].filter(({ state, description, meta }) => {
-    if (state === "down") return false;
+    if (isAway(state)) return false;
     if (description === null) return now < after(meta.createdAt, arrivalMs);
     return description.certificate?.issuerKey !== issuerKey;
   });
@@ -164,7 +164,7 @@ export function rotationNotes(view: View, now: InstantMs): readonly string[] {
   const awaited = awaitedNodes(view, now);
   const absent = [...view.table("nodes").all()].filter(
     ({ state, description }) =>
-      state === "down" &&
+      isAway(state) &&
       issuerKey !== undefined &&
       description?.certificate !== undefined &&
       description.certificate.issuerKey !== issuerKey,
@@ -221,4 +221,9 @@ function namesOf(nodes: readonly Node[]): string {
   return `node${names.length === 1 ? "" : "s"} ${names.slice(0, 5).join(", ")}${
     names.length > 5 ? ` and ${names.length - 5} more` : ""
   }`;
+}
+
+/** A node without a running daemon follows the rotation when it returns. */
+function isAway(state: Node["state"]): boolean {
+  return state === "down" || state === "disconnected";
 }

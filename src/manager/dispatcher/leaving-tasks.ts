@@ -60,6 +60,8 @@ export class LeavingTasks {
     const batch = this.#open ?? { tasks: new Set(), nodes: new Map(), until };
     this.#open = batch;
     this.#batches.add(batch);
+    // A suspended task can return to service and be stopped again while an earlier batch still has it.
+    this.#batchOf.get(taskId)?.tasks.delete(taskId);
     this.#batchOf.set(taskId, batch);
     batch.tasks.add(taskId);
     for (const id of nodeIds) batch.nodes.set(id, null);

@@ -2,7 +2,7 @@
 
 import { type InstantMs, latest } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
+import { eachInSteps, filterInSteps, finish, type Steps } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -10,6 +10,7 @@ import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import type { Controller } from "../controller.ts";
 import { inSteps, noChange } from "../controller.ts";
+import { keepDataLocations } from "./data-location.ts";
 import { leave, mayHave } from "./global.ts";
 import { createsPerDecisionMax } from "./limits.ts";
 import { endedAt, isFinished, type ReconcileContext, stepSlot, successor } from "./restart.ts";
@@ -29,6 +30,11 @@ export const replicatedJobController: Controller = {
     if (service?.spec.mode.kind !== "replicated-job") return noChange;
     const context = contextOf(service, view, now, random);
     const run = yield* runOf(service, view);
+    const outdated = yield* filterInSteps(run.slots.values(), ({ tasks }) =>
+      tasks.some((task) => isOfEarlierRun(task, service)),
+    );
+    const locations = keepDataLocations(service, outdated, view);
+    if (locations !== null) return { groups: [[locations]], requeueAt: now };
     if (!(yield* dropEarlierRuns(context, run)) && hasBegun(service)) {
       const { maxConcurrent, totalCompletions } = service.spec.mode;
       yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, true));
@@ -111,12 +117,16 @@ function* dropEarlierRuns(context: ReconcileContext, { slots }: Run): Steps<bool
   let found = false;
   yield* eachInSteps(slots.values(), (slot) => {
     for (const task of slot.tasks) {
-      if (task.jobIteration === service.job?.iteration || task.desired === "remove") continue;
+      if (!isOfEarlierRun(task, service)) continue;
       out.add([desire(task, isHistory(task, service, view) ? "shutdown" : "remove", now)]);
       found = true;
     }
   });
   return found;
+}
+
+function isOfEarlierRun(task: Task, { job }: Service): boolean {
+  return task.jobIteration !== job?.iteration && task.desired !== "remove";
 }
 
 /** One step of a slot. Once one of its tasks has completed, the others stop: a node that was thought lost may tell so late. */

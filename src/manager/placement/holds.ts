@@ -10,13 +10,7 @@ import { occupies } from "../../scheduler/node-view.ts";
 import { requirementsOf } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { isLive } from "../orchestrator/slots.ts";
-import {
-  dataWait,
-  dockerFailoverMs,
-  isDownFor,
-  mayGiveUp,
-  singleWriterMount,
-} from "../silence-policy.ts";
+import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
 
 export type Hold =
   /** The task is not placed for now. */
@@ -59,16 +53,17 @@ function holdForData(
 ): Hold | null {
   if (task.data === undefined || task.nodeId !== null) return null;
   const node = view.table("nodes").get(task.data.nodeId);
-  if (node === undefined || !isEligible(task, node)) return null;
+  if (node === undefined || !isEligible(task, node, predecessors.some(isSuspended))) return null;
   const name = nameOf(node);
   const volumes = describeVolumes(task.data.volumes, shownSlot(task));
   if (node.state === "down") {
-    const { durationMs, isOnlyCopy } = dataWait(spec, view);
-    const isOver = isOnlyCopy ? mayGiveUp(node, durationMs) : isDownFor(node, durationMs);
-    if (isOver) return null;
-    const isOpenEnded = isOnlyCopy && node.silence?.isMassOutage === true;
+    const waitMs = dataWaitMs(spec, node, view);
+    if (isDownFor(node, waitMs)) return null;
+    const limit = Number.isFinite(waitMs)
+      ? `for up to ${formatMs(waitMs)}`
+      : "until the mass outage ends";
     return wait(
-      `waiting for node ${name}, which has ${volumes}, ${isOpenEnded ? "until the mass outage ends" : `for up to ${formatMs(durationMs)}`}; ` +
+      `waiting for node ${name}, which has ${volumes}, ${limit}; ` +
         `to start without the data now, run "docker node update --availability drain ${name}"`,
     );
   }
@@ -83,8 +78,11 @@ function holdForData(
 }
 
 /** Returns false if the user has ruled the node out for this task. */
-function isEligible(task: Task, node: Node): boolean {
-  if (node.spec.availability !== "active" || node.silence?.hasLeft === true) return false;
+function isEligible(task: Task, node: Node, mayContinue: boolean): boolean {
+  const { availability } = node.spec;
+  if (availability === "drain" || node.silence?.hasLeft === true) return false;
+  // A paused node takes no new task, but it may return with the old one.
+  if (availability === "pause" && node.state !== "down" && !mayContinue) return false;
   return firstUnmet(requirementsOf(task).constraints, node) === null;
 }
 

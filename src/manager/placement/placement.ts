@@ -11,6 +11,7 @@ import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import { type Controller, inSteps } from "../controller.ts";
+import { dataLocation } from "../orchestrator/data-location.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 import { holdOf } from "./holds.ts";
@@ -99,7 +100,8 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   const groups: ActionGroup[] = [];
   const placeable: Task[] = [];
   const tasks = new Map<string, Task>();
-  yield* eachInSteps(waiting, (task) => {
+  yield* eachInSteps(waiting, (row) => {
+    const task = withCurrentData(row, view);
     tasks.set(task.id, task);
     const hold = holdOf(task, view);
     if (hold === null) placeable.push(task);
@@ -124,6 +126,14 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     groups.push([told(task, reason, now), ...stopVictims(view, eviction)]);
   }
   return groups;
+}
+
+/** An earlier task of the slot may have started on another node since this one was created. */
+function withCurrentData(task: Task, view: View): Task {
+  if (task.spec.container.mounts.length === 0) return task;
+  const service = view.table("services").get(task.serviceId);
+  const data = service === undefined ? null : dataLocation(service, task.slot, view);
+  return data === null ? task : { ...task, data };
 }
 
 /** Orders tasks by age: the one that waits longest is placed first. Of one age it is by slot, not by ids, which are chance: a rehearsal foretells it. */

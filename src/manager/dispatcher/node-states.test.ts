@@ -1,0 +1,97 @@
+/** The dispatcher's handling of stopped daemons and of nodes that return from a silence. */
+import { describe, expect, test } from "vitest";
+import { updateRow } from "../../store/actions.ts";
+import { type DispatcherWorld, setUp, status } from "../testing/dispatcher-world.ts";
+import { StoppedDaemons } from "./stopped-daemons.ts";
+
+async function stopDaemon(t: DispatcherWorld, leavesSwarm = false): Promise<void> {
+  const pair = t.connect("n1");
+  await t.clock.advance(100);
+  pair.say({ kind: "stopping", leavesSwarm });
+  await t.clock.advance(100);
+  expect(pair.sent.at(-1)).toEqual({ kind: "stopping-stored" });
+  pair.hangUp();
+}
+
+describe("a daemon that announces its stop", () => {
+  test.each([false, true])("is down after two minutes (new leader: %s)", async (newLeader) => {
+    const t = setUp();
+    await stopDaemon(t);
+    if (newLeader) {
+      t.dispatcher.stop(null);
+      t.make().start();
+    }
+    await t.clock.advance(119_000);
+    expect(t.node("n1").state).toBe("disconnected");
+    await t.clock.advance(2_000);
+    expect(t.node("n1")).toMatchObject({ state: "down", silence: { elapsedMs: 0 } });
+  });
+
+  test("is ready when it starts again", async () => {
+    const t = setUp();
+    await stopDaemon(t);
+    await t.clock.advance(10_000);
+    t.connect("n1");
+    await t.clock.advance(100);
+    expect(t.node("n1")).toMatchObject({ state: "ready", stateMessage: "" });
+  });
+
+  test("is down at once if it leaves the swarm", async () => {
+    const t = setUp();
+    await stopDaemon(t, true);
+    expect(t.node("n1")).toMatchObject({ state: "down", silence: { hasLeft: true } });
+  });
+
+  test.each([
+    { host: "stays up", respondsUntilMs: Number.POSITIVE_INFINITY, lostAfterMs: 120_000 },
+    { host: "is shut down after 10 s", respondsUntilMs: 10_000, lostAfterMs: 13_000 },
+    { host: "drops all probes", respondsUntilMs: 0, lostAfterMs: 120_000 },
+  ])("whose host $host is lost after $lostAfterMs ms", async ({ respondsUntilMs, lostAfterMs }) => {
+    const { clock, node } = setUp();
+    const begin = clock.now();
+    const lost: number[] = [];
+    const daemons = new StoppedDaemons(
+      { clock, probeHost: async () => clock.now() - begin < respondsUntilMs },
+      () => lost.push(clock.now() - begin),
+    );
+    daemons.observe("n1", { ...node("n1"), state: "disconnected" });
+    await clock.advance(200_000);
+    expect(lost).toEqual([lostAfterMs]);
+  });
+});
+
+describe("a node that returns with a suspended task", () => {
+  async function suspended(state: "running" | "preparing"): Promise<DispatcherWorld> {
+    const t = setUp();
+    t.addTask("a", "n1", state);
+    await t.clock.advance(30_000);
+    const suspension = { desired: "running", isOverdue: false } as const;
+    t.proposer.commit([updateRow("tasks", t.task("a"), { desired: "shutdown", suspension })]);
+    return t;
+  }
+
+  test.each([
+    ["running", "running"],
+    ["preparing", "ready"],
+  ] as const)("that is %s is told %s, until the suspension ends", async (state, desired) => {
+    const t = await suspended(state);
+    const pair = t.connect("n1");
+    await t.clock.advance(100);
+    expect(pair.sent.find(({ kind }) => kind === "assign-all")).toMatchObject({
+      set: { tasks: [{ desired }] },
+    });
+    t.proposer.commit([updateRow("tasks", t.task("a"), { suspension: null })]);
+    await t.clock.advance(100);
+    expect(pair.sent.at(-1)).toMatchObject({ put: { tasks: [{ desired: "shutdown" }] } });
+  });
+
+  test("is marked ready only after the end of that task is stored", async () => {
+    const t = await suspended("running");
+    const order: string[] = [];
+    t.store.watch(({ changes }) => order.push(changes.map(({ table }) => table).join()));
+    t.connect("n1", { statuses: [{ taskId: "a", status: status("failed") }] });
+    await t.clock.advance(100);
+    expect(order).toEqual(["tasks", "nodes"]);
+    expect(t.node("n1")).toMatchObject({ state: "ready", silence: null });
+  });
+});
