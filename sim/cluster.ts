@@ -55,6 +55,7 @@ export class Cluster {
           random: random.fork(host),
           safety: this.safety,
           backends: this.rows.backends,
+          isPowered: (other) => this.machines.some((one) => one.host === other && one.powered),
           host,
           nodeId: nodeIdOf(host),
           skewMs: mix.skewMsMax === 0 ? 0 : random.between(-mix.skewMsMax, mix.skewMsMax),
@@ -68,10 +69,16 @@ export class Cluster {
         ?.raft.status() ?? null;
     this.safety.memberships = () =>
       this.managers().map((manager) => manager.raft.status().membership);
-    const { backends } = this.rows;
+    const { backends, stops } = this.rows;
     backends.isConnected = (nodeId) =>
       this.machines.find((machine) => machine.nodeId === nodeId)?.agent?.connected === true;
-    for (const { executor } of this.machines) executor.onStop = (taskId) => backends.stops(taskId);
+    for (const { executor } of this.machines) {
+      executor.onStop = (taskId) => {
+        backends.stops(taskId);
+        stops.stops(taskId);
+      };
+      executor.onPowerOff = (taskIds) => stops.lostPower(taskIds);
+    }
     this.rows.runsOn = (taskId) =>
       this.machines.find((machine) => machine.executor.isRunning(taskId))?.host ?? null;
   }

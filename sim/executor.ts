@@ -54,6 +54,9 @@ export class SimMachineExecutor {
   /** Told when a running process is asked to end. */
   onStop: (taskId: string) => void = () => {};
 
+  /** Called with the tasks that a power cut ends. */
+  onPowerOff: (taskIds: readonly string[]) => void = () => {};
+
   constructor(world: World, random: SimRandom, host: string) {
     this.#world = world;
     this.#random = random;
@@ -74,6 +77,7 @@ export class SimMachineExecutor {
 
   /** The machine lost power: every process is gone, and nobody knows with what code. */
   powerOff(): void {
+    this.onPowerOff(this.running());
     for (const container of this.#containers.values()) {
       container.waiters = [];
       if (container.state === "running") this.#end(container, 137, false);

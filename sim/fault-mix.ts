@@ -19,6 +19,10 @@ export type Fault =
   | "conditions"
   | "transfer"
   | "roll"
+  | "stop-daemon"
+  | "long-pause"
+  | "cut-off"
+  | "flap"
   | "promote-demote";
 
 export interface FaultMix {
@@ -44,6 +48,8 @@ export interface FaultMix {
   readonly losesMinority: boolean;
   /** Services reserve processors, more than there are, and have priorities. */
   readonly priorities: boolean;
+  /** Services have volumes and short waits for silent nodes. It does not go with `priorities`. */
+  readonly volumes?: boolean;
 }
 
 const all: readonly Fault[] = [

@@ -26,6 +26,7 @@ export interface MachineParts {
   readonly random: SimRandom;
   readonly safety: SafetyChecker;
   readonly backends: BackendChecker;
+  readonly isPowered: (host: string) => boolean;
   readonly host: string;
   readonly nodeId: string;
   /** By how much the wall clock is ahead, in ms. */
@@ -155,6 +156,13 @@ export class Machine {
     this.#parts.world.note(`crash ${this.host}`);
   }
 
+  /** SIGTERM: the daemon announces its stop and then exits. Containers keep running. */
+  async stop(): Promise<void> {
+    const process = this.#process;
+    await this.#agent?.announceStop();
+    if (this.#process === process) this.crash();
+  }
+
   /** Power off: nothing runs any more, and nobody is told. */
   powerOff(): void {
     if (!this.#powered) return;
@@ -201,6 +209,7 @@ export class Machine {
       host,
       raftId: place.raftId,
       founding: place.founding,
+      isPowered: this.#parts.isPowered,
       snapshots,
       onFatal: (error) => {
         if (!process.alive) return;

@@ -29,6 +29,7 @@ export interface ManagerHostParts {
   readonly host: string;
   readonly raftId: PeerId;
   readonly founding: boolean;
+  readonly isPowered: (host: string) => boolean;
   /** Entries between snapshots, and entries kept behind one: small, so that a run sees many. */
   readonly snapshots: { readonly interval: number; readonly keep: number };
   readonly onFatal: (error: Error) => void;
@@ -98,6 +99,10 @@ export async function openManager(parts: ManagerHostParts): Promise<SimManager> 
     log: silentLog,
     timeouts,
     authority: noAuthority,
+    async probeHost(address) {
+      const target = address.replace(/:\d+$/, "");
+      return parts.isPowered(target) && network.isOpen(host, target);
+    },
     dialRelay: (address) =>
       network.connect(process, host, address.replace(/:\d+$/, ""), clusterPaths.relay),
   });

@@ -9,6 +9,8 @@ import type { SimRandom } from "./random.ts";
 const cutMsMax = 12_000;
 const pauseMsMax = 5_000;
 const downMsMax = 10_000;
+/** The longest silence of one node, in ms. It exceeds the waits that the workload sets. */
+const silenceMsMax = 45_000;
 /** Jumps of a wall clock, in ms, forward or back. */
 const jumpsMs = [5_000, 60_000, 3_600_000];
 
@@ -129,6 +131,12 @@ export class Nemesis {
       case "roll":
         this.#roll();
         return;
+      case "stop-daemon":
+      case "long-pause":
+      case "cut-off":
+      case "flap":
+        this.#silence(fault, machine);
+        return;
       case "pause":
         this.counts.pauses += 1;
         machine.pause(this.#random.between(50, pauseMsMax));
@@ -193,6 +201,27 @@ export class Nemesis {
     }
   }
 
+  #silence(fault: "stop-daemon" | "long-pause" | "cut-off" | "flap", machine: Machine): void {
+    const durationMs = this.#random.between(1_000, silenceMsMax);
+    if (fault === "stop-daemon") {
+      this.counts.crashes += 1;
+      void machine.stop().then(() => {
+        if (this.#active) this.#later(durationMs, "restart", () => machine.start());
+        else machine.start();
+      });
+    } else if (fault === "long-pause") {
+      this.counts.pauses += 1;
+      machine.pause(Math.round(durationMs / 3));
+    } else if (fault === "cut-off") {
+      this.#isolate(machine, this.#random.chance(500), this.#random.chance(600), durationMs);
+    } else {
+      const periodMs = this.#random.between(2_000, 10_000);
+      for (let atMs = 0; atMs < durationMs; atMs += periodMs) {
+        this.#later(atMs, "flap", () => this.#isolate(machine, true, true, periodMs * 0.7));
+      }
+    }
+  }
+
   #leader(): Machine | null {
     const leader = this.#cluster.leader();
     return leader === null ? null : this.#cluster.machineOf(leader);
@@ -250,21 +279,24 @@ export class Nemesis {
     this.#cut(pairs);
   }
 
-  #isolate(machine: Machine, outward: boolean, both: boolean): void {
+  #isolate(machine: Machine, outward: boolean, both: boolean, durationMs?: number): void {
     const pairs: [string, string][] = [];
     for (const other of this.#cluster.machines) {
       if (other === machine) continue;
       if (outward || both) pairs.push([machine.host, other.host]);
       if (!outward || both) pairs.push([other.host, machine.host]);
     }
-    this.#cut(pairs);
+    this.#cut(pairs, durationMs);
   }
 
-  #cut(pairs: readonly (readonly [string, string])[]): void {
+  #cut(
+    pairs: readonly (readonly [string, string])[],
+    durationMs = this.#random.between(200, cutMsMax),
+  ): void {
     const { network } = this.#cluster;
     this.counts.partitions += 1;
     for (const [from, to] of pairs) network.cut(from, to);
-    this.#later(this.#random.between(200, cutMsMax), "mend", () => {
+    this.#later(Math.round(durationMs), "mend", () => {
       for (const [from, to] of pairs) network.mend(from, to);
     });
   }

@@ -101,6 +101,11 @@ export class SimNetwork {
     this.#clogged.set(`${from}>${to}`, until);
   }
 
+  /** Returns true if packets pass in both directions between two hosts. */
+  isOpen(a: string, b: string): boolean {
+    return !this.#isCut(a, b) && !this.#isCut(b, a);
+  }
+
   #isCut(a: string, b: string): boolean {
     return this.#cut.has(`${a}>${b}`);
   }

@@ -202,6 +202,8 @@ function summary(results: readonly RunResult[], seconds: number, scenario: Scena
     ["failed syncs", count(sum(({ faults }) => faults.syncErrors))],
     ["other faults", count(sum(({ faults }) => faults.others))],
     ["tasks that made room", count(sum((result) => result.madeRoom))],
+    ["tasks that continued", count(sum((result) => result.continued))],
+    ["returns to data", count(sum((result) => result.returnedToData))],
     ["slowest to converge", `${(slowest / 1_000).toFixed(1)} s`],
     ["trace of all seeds", traces.toString(16).padStart(8, "0")],
     ["violations", count(violations)],

@@ -5,7 +5,8 @@ import { type RunResult, runSeed } from "./simulation.ts";
 
 const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
-  "clock-jumps": ({ faults }) => faults.clockJumps,
+  "task-exits": ({ faults }) => faults.clockJumps,
+  silence: ({ continued, returnedToData }) => Math.min(continued, returnedToData),
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,

@@ -27,6 +27,10 @@ export interface RunResult {
   readonly faults: FaultCounts;
   /** Tasks that stopped for one of a higher priority. */
   readonly madeRoom: number;
+  /** Tasks that continued after their node had been down. */
+  readonly continued: number;
+  /** Tasks that were placed on the node with their data. */
+  readonly returnedToData: number;
   /** How long the cluster took to be whole and quiet again, in ms. */
   readonly convergedMs: number;
 }
@@ -87,6 +91,8 @@ export async function runSeed(
     dropped: network.dropped,
     faults: nemesis.counts,
     madeRoom: cluster.rows.priorities.madeRoom,
+    continued: cluster.rows.stops.continued,
+    returnedToData: cluster.rows.data.returned,
     convergedMs,
   };
 }

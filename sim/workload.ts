@@ -22,6 +22,7 @@ import {
   type UpdateConfig,
 } from "../src/model/service.ts";
 import type { Labels } from "../src/model/stored.ts";
+import { aMount } from "../src/model/testing/rows.ts";
 import { updateRow } from "../src/store/actions.ts";
 import type { ActionGroup, Tables, View } from "../src/store/types.ts";
 import type { Cluster } from "./cluster.ts";
@@ -342,7 +343,24 @@ export class Workload {
       update: isJob({ mode }) ? null : this.#updateConfig(),
       rollback: isJob({ mode }) ? null : this.#updateConfig(),
     });
+    if (this.#cluster.mix.volumes === true) return this.#withVolume(spec);
     return this.#cluster.mix.priorities && !isJob(spec) ? this.#ranked(spec) : spec;
+  }
+
+  /** The waits are short, so that some silences outlast them. */
+  #withVolume(spec: ServiceSpec): ServiceSpec {
+    const random = this.#random;
+    const source = random.pick([null, "data", "data-{{.Task.Slot}}"]);
+    const mounts = source === null ? [] : [aMount({ kind: "volume", source })];
+    return {
+      ...spec,
+      labels: {
+        ...spec.labels,
+        "shoal.node-grace": random.pick(["5s", "20s", "1m"]),
+        "shoal.data-wait": random.pick(["8s", "20s", "40s"]),
+      },
+      task: { ...spec.task, container: { ...spec.task.container, mounts } },
+    };
   }
 
   #ranked(spec: ServiceSpec): ServiceSpec {

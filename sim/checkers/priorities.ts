@@ -99,6 +99,8 @@ export function waitingFor(view: View, service: Service): readonly Task[] | stri
   );
   const rank = rankOf(service);
   for (const task of waiting) {
+    // The wait for data has no end during a mass outage.
+    if (view.table("nodes").get(task.data?.nodeId ?? "")?.silence?.isMassOutage === true) continue;
     for (const node of view.table("nodes").all()) {
       if (!isOpen(node) || (task.nodeId ?? node.id) !== node.id) continue;
       const held = [...view.table("tasks").by("node", node.id)].filter((other) => {

@@ -15,15 +15,16 @@ export type Verdict =
   /** The check itself did not come to an end, or not to a verdict. */
   | { readonly kind: "broken"; readonly said: string };
 
-/** Runs the seeds `from` to `through` of Raft alone in the copy `folder`, up to the first that fails. */
+/** Runs the seeds `from` to `through` of a scenario in the copy `folder`, up to the first that fails. */
 export async function simulate(
   folder: string,
   from: number,
   through: number,
   limitMs: number,
+  scenario = "raft",
 ): Promise<Verdict> {
   const seeds = ["--from", String(from), "--seeds", String(through - from + 1), "--stop-at-first"];
-  const ended = await run(folder, ["sim/run.js", "--scenario", "raft", ...seeds], limitMs);
+  const ended = await run(folder, ["sim/run.js", "--scenario", scenario, ...seeds], limitMs);
   const found = /^seed (\d+): VIOLATION(?: after [\d.]+ s)?: (.*)$/m.exec(ended.out);
   if (found !== null) {
     const said = found[2] ?? "";
