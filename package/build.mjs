@@ -12,13 +12,12 @@ const { name, version, description, license, engines, os } = JSON.parse(readFile
 /** Packages that load an addon from their own folder, and the folder of the addons for this machine. */
 const addons = {
   "classic-level": `classic-level/prebuilds/linux-${process.arch}`,
-  "msgpackr-extract": `@msgpackr-extract/msgpackr-extract-linux-${process.arch}`,
 };
 /** In the bundle all of them have one folder, the bundle's own: each looks in one below it instead. */
 const addonFolders = {
   name: "addon-folders",
   transform: {
-    filter: { id: /node_modules\/(classic-level\/binding|msgpackr-extract\/index)\.js$/ },
+    filter: { id: /node_modules\/classic-level\/binding\.js$/ },
     handler: (code, id) => {
       const [, owner] = /node_modules\/([^/]+)\//.exec(id);
       return code.replace("__dirname", `require("node:path").join(__dirname, "addons/${owner}")`);

@@ -1,6 +1,9 @@
 /** Values to bytes and back, with msgpack. Log entries and snapshots stand alone; nothing here shares state between messages. */
 
-import { Packr } from "msgpackr";
+import type { Packr as TypedPackr } from "msgpackr";
+// This entry point omits the native string extractor. Its strings are slices of the whole message, so each ID in a stored
+// row would keep its entire log entry in memory.
+import { Packr } from "msgpackr/pack";
 import { failure } from "../lib/errors.ts";
 import { finish, type Steps } from "../lib/steps.ts";
 import type { EntryBody, StoreSnapshot } from "../store/types.ts";
@@ -13,7 +16,7 @@ const array32 = 0xdd;
 const map32 = 0xdf;
 
 /** Without records: an entry must be readable by itself, in any order, by any later version. */
-const packr = new Packr({
+const packr: TypedPackr = new Packr({
   useRecords: false,
   int64AsType: "number",
   copyBuffers: true,
