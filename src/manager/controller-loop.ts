@@ -94,6 +94,8 @@ class Leadership {
   readonly #stopwatch: () => number;
   /** The pass that is paused until the next turn of the event loop. */
   #paused: Steps | null = null;
+  /** False until the first pass has asked every controller for its keys. */
+  #hasStarted = false;
   #inFlight = 0;
   #passScheduled = false;
   /** The latest pass left keys for the next one. */
@@ -107,10 +109,7 @@ class Leadership {
     this.#ready = new Map(parts.controllers.map((controller) => [controller, new Set()]));
     this.#timers = createTimerQueue(parts.clock, (work) => this.#wake(work));
     this.#unwatch = parts.store.watch((committed) => this.#observe(committed));
-    const view = parts.store.view();
-    for (const controller of parts.controllers) {
-      this.#wakeKeys(controller, controller.keysAtStart(view));
-    }
+    this.#schedulePass();
   }
 
   end(): void {
@@ -125,7 +124,7 @@ class Leadership {
 
   isIdle(): boolean {
     if (this.#inFlight > 0 || this.#queued.length > 0 || this.#retries.size > 0) return false;
-    if (this.#paused !== null || this.#deferred.length > 0) return false;
+    if (!this.#hasStarted || this.#paused !== null || this.#deferred.length > 0) return false;
     return !this.#hasReadyKeys();
   }
 
@@ -230,6 +229,13 @@ class Leadership {
 
   /** Reconciles the keys that are ready and queues what they decide. */
   *#pass(): Steps {
+    if (!this.#hasStarted) {
+      for (const controller of this.#parts.controllers) {
+        this.#wakeKeys(controller, controller.keysAtStart(this.#parts.store.view()));
+        yield;
+      }
+      this.#hasStarted = true;
+    }
     this.#wakeDeferred();
     const began = this.#stopwatch();
     let looks = 0;

@@ -44,6 +44,7 @@ export const tableIndexes: TableIndexes = {
   },
   services: {
     name: { unique: "name-taken", valuesOf: (row: Service) => [row.spec.name.toLowerCase()] },
+    mode: { unique: null, valuesOf: (row: Service) => [row.spec.mode.kind] },
     // Also those on which only the service itself has an address.
     network: { unique: null, valuesOf: networksOfService },
     secret: { unique: null, valuesOf: (row: Service) => idsOf(row.spec.task.container.secrets) },

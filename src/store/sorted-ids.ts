@@ -67,7 +67,7 @@ export class SortedIds {
 }
 
 /** Position of the first id that is not before `id`. */
-function lowerBound(ids: readonly string[], id: string): number {
+export function lowerBound(ids: readonly string[], id: string): number {
   let low = 0;
   let high = ids.length;
   while (low < high) {

@@ -62,6 +62,7 @@ export interface Indexes {
   nodes: "hostname" | "manager" | "has-ingress-address";
   services:
     | "name"
+    | "mode"
     | "network"
     | "secret"
     | "config"
@@ -80,6 +81,8 @@ export interface TableView<T extends TableName> {
   get(id: string): Tables[T] | undefined;
   /** In id order. */
   all(): IterableIterator<Tables[T]>;
+  /** Rows whose id begins with `prefix`, in id order. */
+  withIdPrefix(prefix: string): IterableIterator<Tables[T]>;
   /** Rows whose named index holds this value, in id order. Names are lower-cased; a task's slot is `serviceId/slotKey`. */
   by(index: Indexes[T], value: string): IterableIterator<Tables[T]>;
   /** Stands for exactly the rows that `by` gives: the same object as long as they are the same rows. A key for what is worked out from them. */

@@ -3,6 +3,7 @@
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
 import { mapTables } from "./definitions.ts";
+import { lowerBound } from "./sorted-ids.ts";
 import type { TableReader } from "./table.ts";
 import type { Indexes, TableName, Tables, TableView, View } from "./types.ts";
 
@@ -42,6 +43,12 @@ function createTableView<T extends TableName>(
     all(): IterableIterator<Tables[T]> {
       fresh();
       return rowsOf(table, table.ids(), fresh);
+    },
+    withIdPrefix(prefix: string): IterableIterator<Tables[T]> {
+      fresh();
+      const ids = table.ids();
+      const matching = ids.slice(lowerBound(ids, prefix), lowerBound(ids, `${prefix}\uffff`));
+      return rowsOf(table, matching, fresh);
     },
     by(index: Indexes[T], value: string): IterableIterator<Tables[T]> {
       fresh();

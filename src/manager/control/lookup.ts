@@ -11,13 +11,15 @@ export function lookUp<T extends TableName>(view: View, table: T, reference: str
   const { noun, name } = tableDefinitions[table];
   if (reference === "") throw failure("invalid", `${noun} ID or name must not be empty`);
   const wanted = reference.toLowerCase();
-  const named: Tables[T][] = [];
-  const prefixed: Tables[T][] = [];
-  for (const row of rows.all()) {
-    if (isRemoved(row)) continue;
-    if (name(row).toLowerCase() === wanted) named.push(row);
-    else if (row.id.startsWith(reference)) prefixed.push(row);
-  }
+  // There can be very many tasks, but the name of each ends with its id.
+  const candidates =
+    table === "tasks"
+      ? rows.withIdPrefix(wanted.slice(wanted.lastIndexOf(".") + 1) || ".")
+      : rows.all();
+  const named = [...candidates].filter(
+    (row) => !isRemoved(row) && name(row).toLowerCase() === wanted,
+  );
+  const prefixed = [...rows.withIdPrefix(reference)].filter((row) => !isRemoved(row));
   for (const found of [named, prefixed]) {
     const [only, another] = found;
     if (only === undefined) continue;

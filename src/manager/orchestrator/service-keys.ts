@@ -36,9 +36,7 @@ export function* serviceKeysForChange(
 
 /** Ids of all services of `mode`. */
 export function* servicesOf(view: View, mode: ServiceMode["kind"]): Iterable<string> {
-  for (const service of view.table("services").all()) {
-    if (service.spec.mode.kind === mode) yield service.id;
-  }
+  for (const service of view.table("services").by("mode", mode)) yield service.id;
 }
 
 /** Most of a task's start decides nothing, and makes no work: a look at a service costs as much as it has tasks. */
@@ -98,6 +96,7 @@ function* servicesOfNode(
     return;
   }
   if (!isFitnessChange && isSame(before?.silence, after?.silence)) return;
+  if (view.table("services").by("mode", mode).next().done === true) return;
   for (const task of view.table("tasks").by("node", node.id)) {
     if (!isFitnessChange && (!isSuspended(task) || task.suspension?.isOverdue === true)) continue;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;

@@ -1,4 +1,5 @@
 /** Containers of tasks on any node, for the commands that docker has for containers. */
+
 import type { Duplex } from "node:stream";
 import type { ElsewhereBackend } from "../../api/backend.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -6,6 +7,7 @@ import { openEngine } from "../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../io/cluster/listener.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import { taskOfContainer } from "../../manager/control/task-containers.ts";
+import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { taskName } from "../../model/task.ts";
 import type { SwarmNode } from "../swarm-node.ts";
@@ -49,17 +51,17 @@ async function connectTo(node: Node, identity: TlsIdentity): Promise<Duplex> {
   if (node.state === "down") {
     throw failure("unavailable", `node ${name}, which has this container, is down`);
   }
+  if (isBelowLevel(node, featureLevels.secrets)) {
+    throw failure(
+      "unavailable",
+      `node ${name}, which has this container, runs an earlier release that takes no commands from managers: upgrade it, or ask it directly`,
+    );
+  }
   try {
     return await openEngine(node.clusterAddress, identity, node.id);
   } catch (error) {
-    const isOld = /no such path/.test(messageOf(error));
-    throw failure(
-      "unavailable",
-      isOld
-        ? `node ${name}, which has this container, runs an earlier release that takes no commands from managers: upgrade it, or ask it directly`
-        : `node ${name}, which has this container, cannot be asked: ${messageOf(error)}`,
-      error,
-    );
+    const reason = `node ${name}, which has this container, cannot be asked: ${messageOf(error)}`;
+    throw failure("unavailable", reason, error);
   }
 }
 
