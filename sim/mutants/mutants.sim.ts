@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { simulate } from "./checks.ts";
 import { type Copy, copyOf, copyWith, mutated, removeCopy } from "./copy.ts";
 import { type Mutant, mutants } from "./mutants.ts";
+import { silenceMutants } from "./silence-mutants.ts";
 import { markdown, sumUp } from "./table.ts";
 
 /** Caught in the first seeds, one of each kind: a vote, a commit, a snapshot, a read, a disk. */
@@ -18,6 +19,8 @@ const handful = [
 ];
 const seedsMax = 10;
 const limitMs = 50_000;
+const silenceSeedsMax = 40;
+const silenceLimitMs = 180_000;
 
 let base = "";
 let whole: Copy;
@@ -82,6 +85,16 @@ test.each(handful)("%s is caught", { timeout: limitMs }, async (name) => {
   expect(await simulate(folder, 1, seedsMax, limitMs)).toMatchObject({
     kind: "caught",
     by: "simulator",
+  });
+});
+
+test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
+  const folder = join(base, mutant.name);
+  copyWith(whole, mutant, folder);
+  const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "silence");
+  expect(verdict).toMatchObject({
+    kind: "caught",
+    said: expect.stringContaining(mutant.violation),
   });
 });
 
