@@ -112,6 +112,13 @@ interface Bucket {
   stamp: object | null;
 }
 
+/** Most rows have one value in an index, but a service can have thousands of ports. */
+function memberTest(values: readonly string[]): (value: string) => boolean {
+  if (values.length <= 1) return (value) => value === values[0];
+  const set = new Set(values);
+  return (value) => set.has(value);
+}
+
 function reindex<R extends Stored>(
   { definition, buckets }: Index<R>,
   before: R | undefined,
@@ -121,11 +128,12 @@ function reindex<R extends Stored>(
   const wanted = after === undefined ? [] : definition.valuesOf(after);
   const id = before?.id ?? after?.id;
   assert(id !== undefined, "a replacement names a row");
+  const [isOld, isWanted] = [memberTest(old), memberTest(wanted)];
   for (const value of new Set([...old, ...wanted])) {
     const bucket = buckets.get(value) ?? { ids: new SortedIds(), stamp: null };
     bucket.stamp = null;
-    const wasThere = old.includes(value);
-    const staysThere = wanted.includes(value);
+    const wasThere = isOld(value);
+    const staysThere = isWanted(value);
     if (wasThere && !staysThere) bucket.ids.delete(id);
     if (!wasThere && staysThere) bucket.ids.add(id);
     if (bucket.ids.size === 0) buckets.delete(value);

@@ -23,10 +23,10 @@ const messageBytesMax: number = 16 * 1024 * 1024;
 const windowBytes: number = 8 * 1024 * 1024;
 /** Longest headers of a call, in bytes: the patterns of an ignore file travel in them. */
 const headerBytesMax: number = 4 * 1024 * 1024;
-/** Longest error message, in characters. Errors travel in trailers, and a stream with oversized trailers is reset. */
-const errorLengthMax: number = 16 * 1024;
+/** Longest error message, in characters. Errors travel in trailers, of which some clients take only 64 KiB. */
+const errorLengthMax = 4_096;
 /** Most bytes of an error's details, such as the Dockerfile that clients quote. Larger details are left out. */
-const detailBytesMax: number = 256 * 1024;
+const detailBytesMax: number = 28 * 1024;
 const prefixBytes = 5;
 
 const codes = {

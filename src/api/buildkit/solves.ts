@@ -1,5 +1,7 @@
 /** Builds that clients run through BuildKit's protocol: each is opened by one call, carried out by a second, and exported after a third. */
+
 import { createHash, randomUUID } from "node:crypto";
+import { abbreviate } from "../../lib/abbreviate.ts";
 import { failure } from "../../lib/errors.ts";
 import type { BuildClient, BuildLine, BuildPlace, BuiltImage } from "../build-backend.ts";
 import type { ApiContext } from "../context.ts";
@@ -22,6 +24,10 @@ import { localCaches, readSolveOptions } from "./solve-options.ts";
 const solveWaitMs = 5_000;
 /** Builds whose end nobody has heard of yet. */
 const endedMax = 100;
+/** Longest Dockerfile that is sent whole with an error, in characters. */
+const wholeSourceLengthMax = 16_384;
+/** Lines before and after an error that clients may quote. */
+const quotedLines = 5;
 const builtScheme = "shoal://image/";
 /** Stands for a remote context in which buildx looks for a policy file. */
 const remoteContextRef = "remote-context";
@@ -327,13 +333,26 @@ async function unlessEnded<T>(value: Promise<T>, signal: AbortSignal): Promise<T
 function placed(error: unknown, place: BuildPlace | null): RpcError {
   const { code, message, details } = rpcErrorOf(error);
   if (place === null) return new RpcError(code, message, details);
-  const { file, text, first, last } = place;
+  const { file, first, last } = place;
   const source = {
-    info: { filename: file, data: Buffer.from(text).toString("base64"), language: "Dockerfile" },
+    info: {
+      filename: file,
+      data: Buffer.from(excerptOf(place)).toString("base64"),
+      language: "Dockerfile",
+    },
     ranges: [{ start: { line: first }, end: { line: last } }],
   };
   const value = Buffer.from(JSON.stringify(source));
   return new RpcError(code, message, [...details, { type: sourceDetail, value }]);
+}
+
+/** Returns the Dockerfile for an error. In a long one, lines that clients do not quote are emptied, so line numbers stay. */
+function excerptOf({ text, first, last }: BuildPlace): string {
+  if (text.length <= wholeSourceLengthMax) return text;
+  return text
+    .split("\n", last + quotedLines)
+    .map((line, at) => (at + 1 < first - quotedLines ? "" : abbreviate(line)))
+    .join("\n");
 }
 
 /** A built image in the form in which clients hand results on: an operation, and one that names it as the end. */
