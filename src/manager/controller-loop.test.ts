@@ -10,7 +10,7 @@ import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts"
 import {
   entriesInFlightMax,
   groupsPerEntryMax,
-  keysPerPassMax,
+  keysPerTurnMax,
   proposeRetryMs,
   sliceMsMax,
 } from "./loop-limits.ts";
@@ -73,11 +73,40 @@ describe("the controller loop", () => {
         return {};
       });
     const t = setUp(named("first"), named("second"));
-    const nodes = Array.from({ length: keysPerPassMax + 1 }, (_, at) => testNode(`n${at}`));
+    const nodes = Array.from({ length: keysPerTurnMax + 1 }, (_, at) => testNode(`n${at}`));
     t.proposer.commit(nodes.map((node) => insertRow("nodes", node)));
     t.loop.start();
     await settle();
-    expect(looked.slice(keysPerPassMax - 1)).toEqual(["first", "second"]);
+    expect(looked.slice(keysPerTurnMax - 1, keysPerTurnMax + 1)).toEqual(["first", "second"]);
+    expect(looked).toHaveLength(2 * keysPerTurnMax);
+  });
+
+  test("does not let an expensive key starve the cheap keys of a later controller", async () => {
+    const clock = createTestClock();
+    const store = createStore();
+    const looked: string[] = [];
+    let elapsedMs = 0;
+    const costing = (name: string, costMs: number, keys: number): Controller => ({
+      name,
+      keysForChange: () => [],
+      keysAtStart: () => Array.from({ length: keys }, (_, at) => String(at)),
+      reconcile() {
+        looked.push(name);
+        elapsedMs += costMs;
+        return { groups: [], requeueAt: null };
+      },
+    });
+    createControllerLoop({
+      store,
+      proposer: createTestProposer(store, clock),
+      clock,
+      random: createTestRandom(),
+      log: silentLog,
+      controllers: [costing("expensive", 1_000, 2), costing("cheap", 1, 500)],
+      stopwatch: () => elapsedMs,
+    }).start();
+    await clock.advance(100);
+    expect(looked.lastIndexOf("expensive")).toBe(501);
   });
 
   test("pauses a long reconciliation on one view, and repeats it after a change", async () => {
@@ -144,7 +173,7 @@ describe("the controller loop", () => {
 
   test("reconciles every key of a change that concerns more keys than one pass takes", async () => {
     const looked = new Set<string>();
-    const keys = Array.from({ length: 3 * keysPerPassMax }, (_, at) => `k${at}`);
+    const keys = Array.from({ length: 3 * keysPerTurnMax }, (_, at) => `k${at}`);
     const controller = nodesController((id) => {
       looked.add(id);
       return {};

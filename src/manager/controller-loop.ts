@@ -13,10 +13,10 @@ import {
   entriesInFlightMax,
   groupsPerEntryMax,
   jsonBytesPerEntryMax,
-  keysPerPassMax,
-  passMsMax,
+  keysPerTurnMax,
   proposeRetryMs,
   sliceMsMax,
+  turnMsMin,
 } from "./loop-limits.ts";
 import { createTimerQueue, type TimerQueue } from "./timer-queue.ts";
 
@@ -89,7 +89,7 @@ class Leadership {
   readonly #unwatch: () => void;
   readonly #queued: Entry[] = [];
   readonly #retries = new Set<() => void>();
-  /** Keys of one change beyond `keysPerPassMax`, last first. They are woken a part at a time. */
+  /** Keys of one change beyond `keysPerTurnMax`, last first. They are woken a part at a time. */
   readonly #deferred: { readonly controller: Controller; readonly keys: string[] }[] = [];
   readonly #stopwatch: () => number;
   /** The pass that is paused until the next turn of the event loop. */
@@ -146,7 +146,7 @@ class Leadership {
     let woken = 0;
     const keys: string[] = [];
     for (const key of all) {
-      if (woken++ < keysPerPassMax) this.#wake(this.#workOf(controller, key));
+      if (woken++ < keysPerTurnMax) this.#wake(this.#workOf(controller, key));
       else keys.push(key);
     }
     if (keys.length > 0) this.#deferred.push({ controller, keys: keys.reverse() });
@@ -155,7 +155,7 @@ class Leadership {
   #wakeDeferred(): void {
     const [first] = this.#deferred;
     if (first === undefined) return;
-    const room = keysPerPassMax - (this.#ready.get(first.controller)?.size ?? 0);
+    const room = keysPerTurnMax - (this.#ready.get(first.controller)?.size ?? 0);
     if (room > 0) this.#wakeKeys(first.controller, first.keys.splice(-room).reverse());
     if (first.keys.length === 0) this.#deferred.shift();
   }
@@ -238,28 +238,36 @@ class Leadership {
     }
     this.#wakeDeferred();
     const began = this.#stopwatch();
-    let looks = 0;
     this.#isCutShort = false;
     for (const controller of this.#parts.controllers) {
-      const ready = this.#ready.get(controller);
-      assert(ready !== undefined, `controller ${controller.name} has its keys`);
-      const before = looks;
-      for (const work of ready) {
-        // Each controller has one key in every pass, so that tasks are placed and started while more are still being made.
-        if (this.#isCutShort && looks > before) break;
-        if (looks > 0) yield;
-        looks += 1;
-        ready.delete(work);
-        work.ready = false;
-        // While the key counts as in flight, a change during a pause causes another reconciliation afterwards.
-        work.inFlight += 1;
-        const decision = yield* this.#reconcile(work);
-        if (decision === null) return;
-        this.#timers.set(work, decision.requeueAt);
-        yield* eachInSteps(decision.groups, (group) => this.#enqueue(work, group));
-        this.#release(work, false);
-        this.#isCutShort = looks >= keysPerPassMax || this.#stopwatch() - began >= passMsMax;
+      // Cheap keys get as much time as the expensive ones before them, which would otherwise starve them.
+      yield* this.#reconcileReady(controller, Math.max(turnMsMin, this.#stopwatch() - began));
+      if (this.#ended) return;
+    }
+  }
+
+  /** Gives one controller its turn. The turn is limited, so that tasks are placed while more are being created. */
+  *#reconcileReady(controller: Controller, turnMs: number): Steps {
+    const ready = this.#ready.get(controller);
+    assert(ready !== undefined, `controller ${controller.name} has its keys`);
+    const began = this.#stopwatch();
+    let looks = 0;
+    for (const work of ready) {
+      if (looks >= keysPerTurnMax || (looks > 0 && this.#stopwatch() - began >= turnMs)) {
+        this.#isCutShort = true;
+        return;
       }
+      looks += 1;
+      ready.delete(work);
+      work.ready = false;
+      // While the key counts as in flight, a change during a pause causes another reconciliation afterwards.
+      work.inFlight += 1;
+      const decision = yield* this.#reconcile(work);
+      if (decision === null) return;
+      this.#timers.set(work, decision.requeueAt);
+      yield* eachInSteps(decision.groups, (group) => this.#enqueue(work, group));
+      this.#release(work, false);
+      yield;
     }
   }
 

@@ -8,9 +8,9 @@ export const jsonBytesPerEntryMax = 1_000_000;
 export const entriesInFlightMax = 4;
 /** How long to wait before an entry that could not be proposed is decided anew. */
 export const proposeRetryMs = 200;
-/** Keys that one pass looks at, all controllers together; the next pass follows in the next turn of the event loop. */
-export const keysPerPassMax = 4_096;
-/** Time after which a pass takes no further key, so that Raft's heartbeats go on. */
-export const passMsMax = 50;
+/** The most keys that one controller reconciles in one pass. */
+export const keysPerTurnMax = 4_096;
+/** The time that each controller may use in one pass before it has to leave keys for the next. */
+export const turnMsMin = 50;
 /** Time after which a pass pauses until the next turn of the event loop. */
 export const sliceMsMax = 20;
