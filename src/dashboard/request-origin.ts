@@ -14,17 +14,27 @@ export function requireOwnPage(request: IncomingMessage, method: string): void {
   );
 }
 
+const proxyHeaders = [
+  "forwarded",
+  "x-forwarded-for",
+  "x-forwarded-host",
+  "x-forwarded-proto",
+  "x-real-ip",
+];
+
 /**
  * Refuses a `Host` that another site could point at this machine (DNS rebinding). Addresses and `localhost` are accepted
- * on any port, because tunnels and NAT change both.
+ * on any port, because tunnels and NAT change both. A reverse proxy may pass its own name: a browser sends none of
+ * the proxy headers when it loads a page, and every other request needs the token of a session.
  */
 export function requireOwnHost(request: IncomingMessage, ownNames: readonly string[]): void {
+  if (proxyHeaders.some((header) => header in request.headers)) return;
   const url = `http://${request.headers.host ?? ""}`;
   const name = URL.canParse(url) ? new URL(url).hostname.replace(/^\[|[\].]$/g, "") : "";
   if (isIP(name) !== 0 || /(^|\.)localhost$/.test(name)) return;
   if (ownNames.some((own) => own.toLowerCase() === name)) return;
   throw failure(
     "forbidden",
-    `the dashboard is not served under the name ${JSON.stringify(name)} without TLS: use the node's address or host name, give this name in --dashboard NAME:PORT, or set --tlscert and --tlskey`,
+    `the dashboard is not served under the name ${JSON.stringify(name)} without TLS: use the node's address or host name, give this name in --dashboard NAME:PORT, let your reverse proxy send X-Forwarded-For, or set --tlscert and --tlskey`,
   );
 }

@@ -58,6 +58,14 @@ test.each([
   expect(response.resume().statusCode).toBe(status);
 });
 
+test("a reverse proxy may pass its own name", async () => {
+  const outgoing = get(`${dashboard.origin}/icon.svg`, {
+    headers: { host: "shoal.example.test", "x-forwarded-for": "192.0.2.1" },
+  });
+  const [response] = (await once(outgoing, "response")) as [IncomingMessage];
+  expect(response.resume().statusCode).toBe(200);
+});
+
 test("requests without a session, from other sites, and to other parts of the API are refused", async () => {
   const headers = await signedIn();
   const get = async (path: string, more: Record<string, string> = {}) =>
