@@ -4,7 +4,7 @@ import { slotKey, type Task } from "../../src/model/task.ts";
 import type { View } from "../../src/store/types.ts";
 import type { Cluster } from "../cluster.ts";
 import { jobMissing } from "./jobs.ts";
-import { waitingFor } from "./priorities.ts";
+import { awaitsOutage, waitingFor } from "./priorities.ts";
 
 /** How long the cluster has, in ms; updates with their monitoring and stops with their grace are in it. */
 const convergeMsMax = 300_000;
@@ -154,6 +154,9 @@ function serviceMissing(
   );
   const { mode, task } = service.spec;
   if (mode.kind === "replicated-job" || mode.kind === "global-job") {
+    if ([...view.table("tasks").by("service", service.id)].some((one) => awaitsOutage(view, one))) {
+      return null;
+    }
     return jobMissing(
       view,
       service,

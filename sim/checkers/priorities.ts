@@ -99,8 +99,7 @@ export function waitingFor(view: View, service: Service): readonly Task[] | stri
   );
   const rank = rankOf(service);
   for (const task of waiting) {
-    // The wait for data has no end during a mass outage.
-    if (view.table("nodes").get(task.data?.nodeId ?? "")?.silence?.isMassOutage === true) continue;
+    if (awaitsOutage(view, task)) continue;
     for (const node of view.table("nodes").all()) {
       if (!isOpen(node) || (task.nodeId ?? node.id) !== node.id) continue;
       const held = [...view.table("tasks").by("node", node.id)].filter((other) => {
@@ -116,6 +115,12 @@ export function waitingFor(view: View, service: Service): readonly Task[] | stri
     }
   }
   return waiting;
+}
+
+/** Returns true if the task waits for its data during a mass outage. That wait has no end. */
+export function awaitsOutage(view: View, { status, data }: Task): boolean {
+  const node = view.table("nodes").get(data?.nodeId ?? "");
+  return status.state === "pending" && node?.silence?.isMassOutage === true;
 }
 
 function put<T extends { readonly id: string }>(
