@@ -4,7 +4,7 @@ import { silentLog } from "../lib/log.ts";
 import type { RaftCore, RaftStatus, Ready, Snapshot, Storage, Transport } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
-import { decodeStore } from "../wire/codec.ts";
+import { decodeStore, encodeStore } from "../wire/codec.ts";
 import { createRaftNode } from "./raft-node.ts";
 import { createTestClock, settle } from "./testing/clock.ts";
 import { createTestRandom } from "./testing/random.ts";
@@ -114,7 +114,7 @@ function follower(rows: number) {
     node.start();
     Object.assign(status, { applied: 2 });
   };
-  return { node, start, store, clock, status, compacted, fatal };
+  return { node, start, store, clock, status, ready, compacted, fatal };
 }
 
 test("encodes a large snapshot over several turns, with the rows of the first", async () => {
@@ -152,5 +152,22 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
   expect(store.view().index).toBe(2);
   expect(fatal).toEqual([]);
   expect(compacted).toEqual([]);
+  await node.stop();
+});
+
+test("decodes a large snapshot from the leader over several turns, and installs it at once", async () => {
+  const { node, start, store, clock, status, ready, fatal } = follower(0);
+  const source = createStore();
+  const groups = Array.from({ length: 4_000 }, (_, at) => [insertRow("nodes", testNode(`n${at}`))]);
+  source.apply(9, { proposalId: "q", at: clock.now(), groups });
+  const data = encodeStore(source.save());
+  const snapshot = { index: 9, term: 1, membership: status.membership, data };
+  Object.assign(ready, { snapshot, committed: [], save: 1, mustSync: true });
+  start();
+  Object.assign(status, { applied: 0, firstIndex: 10 });
+  await settle();
+  expect(store.view().table("nodes").size).toBe(0);
+  await clock.advance(10);
+  expect([store.view().index, store.digest(), fatal]).toEqual([9, source.digest(), []]);
   await node.stop();
 });
