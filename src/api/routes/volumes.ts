@@ -1,6 +1,8 @@
 /** Volumes of this node. */
+
 import type { FastifyInstance } from "fastify";
 import type { Container } from "../../model/container.ts";
+import { labelWarnings } from "../../model/label-warnings.ts";
 import { anonymousLabel, type Volume } from "../../model/volume.ts";
 import type { ApiContext } from "../context.ts";
 import { readVolumeSpec, writeVolume } from "../convert/volume.ts";
@@ -19,7 +21,7 @@ import { clientVersion } from "../version.ts";
 const listFilters = ["dangling", "driver", "label", "name"];
 const pruneFilters = ["all", "label", "label!"];
 
-export function volumeRoutes(app: FastifyInstance, { backend }: ApiContext): void {
+export function volumeRoutes(app: FastifyInstance, { backend, log }: ApiContext): void {
   const { volumes, containers } = backend;
 
   app.get("/volumes", async (request, reply) => {
@@ -44,6 +46,9 @@ export function volumeRoutes(app: FastifyInstance, { backend }: ApiContext): voi
 
   app.post("/volumes/create", async (request, reply) => {
     const { driver, spec } = readVolumeSpec(await readJson(request));
+    // The response has no field for warnings.
+    for (const warning of labelWarnings("volume", spec.labels))
+      log.warn({ volume: spec.name }, warning);
     return sendJson(reply, writeVolume(await volumes.create(driver, spec)), 201);
   });
 

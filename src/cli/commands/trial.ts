@@ -1,7 +1,8 @@
 /** `shoal service create --dry-run`: where the tasks would go, and what would not fit. */
 
 import type { ServiceJson, TrialJson } from "../../specs/engine-types.ts";
-import type { Cli } from "../cli.ts";
+import { bodyLabelWarnings } from "../../specs/stack/label-warnings.ts";
+import { type Cli, warn } from "../cli.ts";
 import type { FlagSpec } from "../flag.ts";
 import { renderTable } from "../output/table.ts";
 
@@ -16,6 +17,13 @@ export async function showTrial(cli: Cli, spec: ServiceJson["Spec"]): Promise<nu
   const { Nodes: nodes, Waiting: waiting } = await cli
     .engine()
     .plainJson<TrialJson>("POST", "/shoal/v1/placement/trial", { body: spec });
+  const name = spec.Name || "service";
+  for (const warning of [
+    ...bodyLabelWarnings("service", name, spec),
+    ...bodyLabelWarnings("container", name, spec.TaskTemplate.ContainerSpec ?? {}),
+  ]) {
+    warn(cli, warning);
+  }
   const rows = [
     ...nodes.map(({ Name: name, Tasks: tasks }) => [String(tasks), name, ""]),
     ...waiting.map(({ Tasks: tasks, Reason: reason }) => [String(tasks), "-", reason]),
