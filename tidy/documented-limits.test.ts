@@ -12,6 +12,9 @@ const constants: Readonly<Record<string, string>> = {
   "Connections to the dashboard": "io/connections/connection-limit.ts#dashboardConnectionsMax",
   "Connections to the metrics endpoint": "io/connections/connection-limit.ts#metricsConnectionsMax",
   "Time without a request": "io/connections/connection-limit.ts#idleMsDefault",
+  "Session messages that wait for one node": "wire/limits.ts#channelBufferedBytesMax",
+  "Session messages that wait between a follower and the leader":
+    "manager/relay/limits.ts#queuedBytesMax",
   "Time without an authorized request on the cluster port":
     "io/cluster/listener.ts#unauthorizedMsMax",
 
