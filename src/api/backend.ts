@@ -8,6 +8,7 @@ import type { Image, ImageStep, ImageUsage } from "../model/image.ts";
 import type { JoinToken, JoinTokenSpec } from "../model/join-token.ts";
 import type { LocalNetworkSpec, Network, NetworkSpec } from "../model/network.ts";
 import type { Availability, Node, NodeLoad, NodeSpec } from "../model/node.ts";
+import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Secret, SecretSpec } from "../model/secret.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
@@ -108,6 +109,8 @@ export interface SystemInfo {
   readonly registryMirrors: readonly string[];
   /** `host`, `host:port` or CIDR. */
   readonly insecureRegistries: readonly string[];
+  /** The URLs may contain credentials. */
+  readonly proxies: Proxies;
   readonly debug: boolean;
   readonly startedAtMs: number;
   /** Of the native core; null while it is not connected. */

@@ -8,10 +8,12 @@ import { parseCidr } from "../lib/ipv4.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { parseGenericResources } from "../model/generic-resources.ts";
 import { logOptionsOf } from "../model/log-options.ts";
+import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { ulimitNames } from "../model/validate.ts";
 import { ownPrograms } from "./own-programs.ts";
+import { proxiesOf } from "./proxy-settings.ts";
 import {
   type Arguments,
   flagHelp,
@@ -54,6 +56,8 @@ export interface Config {
   readonly registryMirrors: readonly string[];
   /** `host`, `host:port` or CIDR of registries that may have no TLS, or a certificate that nobody knows. */
   readonly insecureRegistries: readonly string[];
+  /** From the settings, or else from the environment. */
+  readonly proxies: Proxies;
   /** Layers of one image that are pulled at once. */
   readonly maxConcurrentDownloads: number;
   /** Where this node's own networks get their subnets from; empty: the defaults. */
@@ -161,6 +165,7 @@ function configOf(settings: Settings): Config {
     },
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
+    proxies: proxiesOf((key) => settings.text(key), process.env),
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     dashboard: addressOf("dashboard", settings.text("dashboard")),

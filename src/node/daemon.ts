@@ -202,9 +202,14 @@ function registryClientOf(config: Config, swarm: () => SwarmNode | null): Regist
     return isManager ? (swarm()?.identity().caPem ?? null) : null;
   };
   const settings = { ...config, certificatesDirectory: "/etc/docker/certs.d", swarmRoot };
-  return new RegistryClient({
-    ...{ settings, environment: process.env, clock: systemClock, random: systemRandom },
-  });
+  const { httpProxy, httpsProxy, noProxy } = config.proxies;
+  const environment = {
+    ...process.env,
+    HTTP_PROXY: httpProxy,
+    HTTPS_PROXY: httpsProxy,
+    NO_PROXY: noProxy,
+  };
+  return new RegistryClient({ settings, environment, clock: systemClock, random: systemRandom });
 }
 
 /** Images of tasks: from a manager that has them, else from their registry. Names are asked for over the agent's session. */

@@ -1,7 +1,9 @@
 /** The daemon's settings by name: from its command line and from its JSON file, with dockerd's flags and keys. */
 import { parseArgs } from "node:util";
 import { failure, type ShoalError } from "../lib/errors.ts";
+import { maskCredentials } from "../lib/url-credentials.ts";
 import { parseJsonText } from "./json-text.ts";
+import { withFlatProxies } from "./proxy-settings.ts";
 
 type Kind = "text" | "list" | "switch" | "count" | "map" | "pools" | "ulimits";
 interface Setting {
@@ -59,6 +61,8 @@ const settings: readonly Setting[] = [
     ),
     short: "H",
   },
+  text("http-proxy", "Proxy for outgoing HTTP requests (default: $HTTP_PROXY)"),
+  text("https-proxy", "Proxy for outgoing HTTPS requests (default: $HTTPS_PROXY)"),
   { ...text("init", "Run an init in containers that do not say"), kind: "switch" },
   list(
     "insecure-registries",
@@ -76,6 +80,7 @@ const settings: readonly Setting[] = [
   { key: "log-opts", flag: "log-opt", kind: "map", help: "Options of that log driver" },
   { ...text("max-concurrent-downloads", "Layers pulled at once (default 3)"), kind: "count" },
   text("metrics-addr", "Serve Prometheus metrics at ADDRESS:PORT (default: off)"),
+  text("no-proxy", "Comma-separated hosts that bypass the proxy (default: $NO_PROXY)"),
   list(
     "node-generic-resources",
     "node-generic-resource",
@@ -216,9 +221,10 @@ export function readArguments(args: readonly string[]): Arguments {
 /** Reads the file's bytes. Throws ShoalError("invalid") naming the line, the key or the type that is wrong. */
 export function readSettingsFile(bytes: Uint8Array): ReadonlyMap<string, Value> {
   const values = new Map<string, Value>();
-  const content = parseJsonText(bytes);
-  if (content === undefined) return values;
-  if (!isObject(content)) throw failure("invalid", 'it must hold an object: {"KEY": VALUE}');
+  const file = parseJsonText(bytes);
+  if (file === undefined) return values;
+  if (!isObject(file)) throw failure("invalid", 'it must hold an object: {"KEY": VALUE}');
+  const content = withFlatProxies(file);
   const entries = Object.entries(content);
   const unknown = entries.filter(([key]) => !settings.some((setting) => setting.key === key));
   if (unknown.length > 0) {
@@ -248,7 +254,7 @@ export function mergeSettings(
   file: ReadonlyMap<string, Value>,
 ): Settings {
   const shown = (value: Value | undefined) =>
-    typeof value === "object" ? `[${value.join(" ")}]` : String(value);
+    typeof value === "object" ? `[${value.join(" ")}]` : maskCredentials(String(value));
   const conflicts = [...flags.keys()]
     .filter((key) => file.has(key))
     .map(

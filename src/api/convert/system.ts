@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { inGoWords } from "../../lib/go-errors.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 import type { LocalSwarm, SystemInfo } from "../backend.ts";
 import { apiVersion, minApiVersion } from "../version.ts";
@@ -126,9 +127,9 @@ export function writeInfo(
     IndexServerAddress: "https://index.docker.io/v1/",
     RegistryConfig: writeRegistryConfig(info),
     GenericResources: info.genericResources.map(writeGenericResource),
-    HttpProxy: "",
-    HttpsProxy: "",
-    NoProxy: "",
+    HttpProxy: maskCredentials(info.proxies.httpProxy),
+    HttpsProxy: maskCredentials(info.proxies.httpsProxy),
+    NoProxy: info.proxies.noProxy,
     Name: info.hostname,
     Labels: info.labels,
     ExperimentalBuild: false,

@@ -50,6 +50,7 @@ export function fakeBackend(world: World): Backend {
         labels: [],
         genericResources: [{ kind: "gpu", value: null, name: "a" }],
         logDriver: "json-file",
+        proxies: { httpProxy: "http://ana:sesame@proxy:3128", httpsProxy: "", noProxy: ".lan" },
         registryMirrors: ["https://mirror.example/"],
         insecureRegistries: ["10.0.0.0/8", "registry.example:5000"],
         debug: false,

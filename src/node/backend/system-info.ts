@@ -51,6 +51,7 @@ export function systemInfo({
     logDriver: config.logDriver.name,
     registryMirrors: config.registryMirrors,
     insecureRegistries: config.insecureRegistries,
+    proxies: config.proxies,
     debug: config.logLevel === "debug",
     startedAtMs,
     // It says "shoal-core 0.1.0".
