@@ -29,7 +29,7 @@ export const savesUnderWayMax = 64;
 export const savesBytesMax: number = 64 * 1024 * 1024;
 /** Entries, and bytes of them, applied in one turn of the event loop, so that ticks and heartbeats go on meanwhile. */
 export const appliesPerTurnMax = 1_024;
-export const appliesPerTurnBytesMax: number = 1024 * 1024;
+export const appliesPerTurnBytesMax: number = 256 * 1024;
 /** Longest time in ms that a new commit index waits for an append with entries. Reads of followers do not wait for it: the heartbeat that confirms them carries it too. */
 export const commitNoticeMs = 5;
 /** Most new entries that go to a minimal quorum first, while nothing else is under way (raft/quorum-first.ts). */

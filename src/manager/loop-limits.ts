@@ -13,4 +13,4 @@ export const keysPerTurnMax = 4_096;
 /** The time that each controller may use in one pass before it has to leave keys for the next. */
 export const turnMsMin = 50;
 /** Time after which a pass pauses until the next turn of the event loop. */
-export const sliceMsMax = 20;
+export const sliceMsMax = 10;

@@ -17,7 +17,7 @@ export async function showTrial(cli: Cli, spec: ServiceJson["Spec"]): Promise<nu
   const { Nodes: nodes, Waiting: waiting } = await cli
     .engine()
     .plainJson<TrialJson>("POST", "/shoal/v1/placement/trial", { body: spec });
-  const name = spec.Name || "service";
+  const name = spec.Name || "dry run";
   for (const warning of [
     ...bodyLabelWarnings("service", name, spec),
     ...bodyLabelWarnings("container", name, spec.TaskTemplate.ContainerSpec ?? {}),
