@@ -80,6 +80,7 @@ const constants: Readonly<Record<string, string>> = {
   Stages: "build/limits.ts#stagesMax",
   "Variable expansion in one instruction": "build/limits.ts#expansionStepsMax",
   "Nesting of substitutions": "build/limits.ts#expansionDepthMax",
+  "Names in one `ENV`, `LABEL` or `ARG`": "build/limits.ts#namesMax",
   "Ports in one `EXPOSE`": "build/limits.ts#exposedPortsMax",
   "Patterns of `.dockerignore` or `--exclude`": "build/limits.ts#ignoreCharactersMax",
   "Matching one path against patterns": "build/limits.ts#pathStepsMax",

@@ -1,8 +1,10 @@
 /** Instructions of a Dockerfile with their meaning; variables are still in them (BuildKit frontend/dockerfile/instructions). */
+
 import { goDurationNs } from "../lib/go-duration.ts";
 import type { HealthConfig } from "../model/task.ts";
 import { contentOf, type HeredocText, heredocOf } from "./heredoc.ts";
 import { type Flags, readFlags } from "./instruction-flags.ts";
+import { namesMax } from "./limits.ts";
 import { onLine, Refusal } from "./parse-error.ts";
 import type { Node } from "./parser.ts";
 
@@ -101,6 +103,7 @@ function meaningOf(node: Node): Meaning {
       return { kind: name, pairs: pairsOf(name, args) };
     case "arg":
       needsArguments(node);
+      checkNameCount(name, args.length);
       return { kind: name, args: args.map(argumentOf) };
     case "cmd":
     case "entrypoint":
@@ -139,6 +142,11 @@ function needsArguments({ name, args }: Node): void {
   if (args.length === 0) throw new Refusal(`${name.toUpperCase()} requires at least one argument`);
 }
 
+function checkNameCount(instruction: string, count: number): void {
+  if (count <= namesMax) return;
+  throw new Refusal(`${instruction.toUpperCase()} can set at most ${namesMax} names`);
+}
+
 function commandOf({ args, isJson }: Node): Command {
   return isJson ? { kind: "exec", args } : { kind: "shell", text: args.join(" ") };
 }
@@ -147,6 +155,7 @@ function pairsOf(name: string, args: readonly string[]): readonly (readonly [str
   if (args.length === 0) {
     throw new Refusal(`${name.toUpperCase()} requires at least one argument`);
   }
+  checkNameCount(name, args.length / 2);
   const pairs: (readonly [string, string])[] = [];
   for (let at = 0; at < args.length; at += 2) {
     const key = args[at] ?? "";

@@ -32,6 +32,7 @@ const from = "FROM scratch\n";
 test.each([
   ["lines", from + "\n".repeat(300_000), "at most 200000 lines"],
   ["instructions", from + "USER a\n".repeat(5_000), "at most 5000 instructions"],
+  ["names", `${from}LABEL ${"a=b \\\n".repeat(30_000)}c=d`, "at most 20000 names"],
   ["stages", from.repeat(1_001), "at most 1000 stages"],
   [
     "instruction text",
@@ -60,11 +61,11 @@ test.each([
 
 test("long runs of whitespace and many variables in one instruction take linear time", () => {
   const blanks = " ".repeat(60_000);
-  const pairs = lines(50_000, (at) => `v${at}=1 \\`);
+  const pairs = lines(19_000, (at) => `v${at}=1 \\`);
   const { env, user } = build(
     `#a=b${blanks}c\n${from}${`USER${blanks}u\n`.repeat(5)}ENV ${pairs}v0=2`,
   );
-  expect([user, env.length, env[1]]).toEqual(["u", 50_001, "v0=2"]);
+  expect([user, env.length, env[1]]).toEqual(["u", 19_001, "v0=2"]);
 });
 
 test("ignore patterns are limited in size, and in the work for one path", () => {

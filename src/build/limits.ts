@@ -18,6 +18,8 @@ export const patternCharactersMax = 256;
 export const expansionDepthMax = 100;
 /** Most steps for the variables of one instruction. Copying a character is one step, and matching it takes more. */
 export const expansionStepsMax = 16_000_000;
+/** Most names that one ENV, LABEL or ARG sets. */
+export const namesMax = 20_000;
 /** Most ports that one EXPOSE names: every port with TCP and UDP. */
 export const exposedPortsMax: number = 2 * 65_535;
 /** Most characters of all patterns in an ignore file, or in the `--exclude` flags of one instruction. */

@@ -340,6 +340,7 @@ export class Build {
         state = await this.#named(instruction, run);
         // Only the classic builder prints IDs.
         if (this.#request.client !== null) continue;
+        await this.#betweenSteps();
         await this.#say(` ---> ${shownId(state, stage.instructions[at + 1])}\n`);
       }
     } catch (error) {
