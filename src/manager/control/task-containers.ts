@@ -12,7 +12,12 @@ import type { View } from "../../store/types.ts";
  */
 export function taskOfContainer(view: View, reference: string): Task | null {
   const name = reference.replace(/^\//, "");
-  const tasks = [...view.table("tasks").all()].filter((task) => task.attached === undefined);
+  // Building the name of every task would be slow in a large swarm, so select candidates first.
+  const tasks: Task[] = [];
+  for (const task of view.table("tasks").all()) {
+    const mayMatch = name.startsWith(task.serviceName) || task.status.containerId?.startsWith(name);
+    if (mayMatch === true && task.attached === undefined) tasks.push(task);
+  }
   const exact = tasks.find((task) => task.status.containerId === name || taskName(task) === name);
   if (exact !== undefined) return exact;
   const inSlot = tasks.filter((task) => `${task.serviceName}.${placeText(task)}` === name);
