@@ -4,8 +4,8 @@
 export const lookEveryMs: number = 500;
 /** Between two looks at the load of nodes, which say it as often. */
 export const loadEveryMs: number = 3_000;
-/** A browser that went without a word is noticed by what is sent to it. */
-export const keepAliveEveryMs: number = 15_000;
+/** Keep-alive messages let the server notice a lost browser, and the page a lost manager. */
+export const keepAliveEveryMs: number = 3_000;
 /** Links to the other managers are sent anew before they expire. */
 export const linksEveryMs: number = 5 * 60_000;
 /** A browser that reads too slowly is let go; it connects again and gets the whole. */

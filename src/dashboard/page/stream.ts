@@ -5,8 +5,8 @@ import { request, signIn } from "./session.ts";
 type Message = FeedMessage | { readonly kind: "managers"; readonly links: readonly string[] };
 export type Connection = "connecting" | "open" | "lost" | "signed-out";
 
-/** The server sends something at least every 15 seconds. */
-const silenceMsMax = 40_000;
+/** The server sends something at least every 3 seconds. */
+const silenceMsMax = 10_000;
 const retryMs = 1_000;
 /** Failed tries in a row after which another manager is looked for. */
 const triesMax = 3;
@@ -44,7 +44,8 @@ export async function follow(
         }
       }
     } catch {
-      failed += 1;
+      // A manager that lost power refuses nothing, so one reconnection that times out is enough.
+      failed = attempt.signal.aborted && failed > 0 ? triesMax : failed + 1;
     }
     clearTimeout(silence);
     onConnection("lost");
