@@ -57,7 +57,7 @@ export interface PullOptions {
   /** `linux/arm64`; null: this node's. */
   readonly platform: string | null;
   readonly signal: AbortSignal;
-  /** The source is a node that built or loaded it: the name gets no digest, as no registry would know that. */
+  /** The source is a node, and no registry is known to have the image. A tag gets no digest, and a digest is recorded as local. */
   readonly isOwn?: boolean;
   /** Asks the source for a digest even if its manifest is here, because the repository may not have it. */
   readonly verifiesDigest?: boolean;

@@ -30,6 +30,8 @@ export interface Image {
   readonly tags: readonly string[];
   /** `name@sha256:…` of manifests it was known by. */
   readonly digests: readonly string[];
+  /** The entries of `digests` that came from an archive or another node, and not from a registry. Absent: none. */
+  readonly localDigests?: readonly string[];
   readonly createdAt: InstantMs | null;
   readonly author: string;
   readonly comment: string;

@@ -79,7 +79,8 @@ export async function startDaemon(
     ...{ clock, random, log },
   });
   const encryption = encryptionProbe(native);
-  const swarm = createSwarmNode({
+  const findImage = findOnManagers(() => swarm, peerBlobs);
+  const swarm: SwarmNode = createSwarmNode({
     files: swarmFiles(dataRoot),
     slowdown: config.slowdown,
     clock,
@@ -89,7 +90,7 @@ export async function startDaemon(
     openAgent: (options) => worker.openAgent(forTasks.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (digest, query, address, response) => peerBlobs.answer(digest, query, address, response),
-    findImage: findOnManagers(() => swarm, peerBlobs),
+    findImage,
     engine: (connection) => api.takeManager(connection),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),
     beforeLeave: () => networks.leaveCluster(),
@@ -104,7 +105,14 @@ export async function startDaemon(
     const [copies, warnings] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
     return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings });
   };
-  const registry = createRegistryBackend(registries, pulledImages, (name) => pinOf(swarm, name));
+  const registry = createRegistryBackend({
+    client: registries,
+    images: pulledImages,
+    pinned: (name) => pinOf(swarm, name),
+    named: (name, signal) => findImage(name, `linux/${host.architecture}`, signal),
+    clock,
+    log,
+  });
   const builds = await openBuilder({
     dataRoot,
     native: patient,

@@ -26,12 +26,16 @@ let told: string[];
 let named: Map<string, NamedImage>;
 let peers: { readonly digest: string; readonly source: BlobSource }[];
 let images: TaskImages;
+/** The status with which the registry refuses every request. */
+let refusal: number | null;
+let warnings: unknown[];
 
 beforeEach(async () => {
   registry = await serveRegistry(({ path, headers }, response) => {
     const known = path.endsWith("/manifests/1") || path.endsWith(digest);
     const errors = [{ code: "MANIFEST_UNKNOWN", message: "manifest unknown" }];
-    if (path.includes("/secret/") && headers.authorization === undefined) {
+    if (refusal !== null) sendJson(response, refusal, {});
+    else if (path.includes("/secret/") && headers.authorization === undefined) {
       sendJson(response, 401, {}, { "www-authenticate": 'Basic realm="x"' });
     } else if (known) sendJson(response, 200, { layers: [] });
     else sendJson(response, 404, { errors });
@@ -51,6 +55,8 @@ beforeEach(async () => {
   pulled = new Set();
   pulls = [];
   told = [];
+  refusal = null;
+  warnings = [];
   peers = [];
   named = new Map();
   const store: Pick<ImageStore, "find" | "pull" | "holds"> = {
@@ -58,7 +64,7 @@ beforeEach(async () => {
       const image: Partial<Image> = {
         id: name,
         createdAt: 2 as InstantMs,
-        digests: pulled.has(name) ? [digest] : [],
+        digests: pulled.has(name) ? [`${name.replace(/:\w+$/, "")}@${digest}`] : [],
       };
       return here.has(name) ? (image as Image) : null;
     },
@@ -79,7 +85,7 @@ beforeEach(async () => {
     },
     named: async (name) => named.get(name) ?? null,
     clock: systemClock,
-    log: silentLog,
+    log: { ...silentLog, warn: (fields) => warnings.push(fields) },
   });
 });
 afterEach(async () => {
@@ -146,6 +152,33 @@ test("a registry that does not answer is asked once for what is here", async () 
   expect(pulls).toEqual([`${host}/a:1`, `${host}/c:1`]);
 });
 
+test.each([403, 429, 500])(
+  "a pulled image is used with a warning after status %i, and the next task asks again",
+  async (status) => {
+    const image = `${registry.host}/a:1`;
+    here.add(image);
+    pulled.add(image);
+    refusal = status;
+    await Promise.all([fetch(image), fetch(image)]);
+    expect(warnings).toMatchObject([{ image }]);
+    expect(told).toEqual([expect.stringContaining("using the node's copy")]);
+    refusal = null;
+    await fetch(image);
+    expect(pulls).toEqual([image, image]);
+    expect(warnings).toHaveLength(1);
+  },
+);
+
+test("a manager's copy of a registry's tag is checked against the registry", async () => {
+  const image = `${registry.host}/a:1`;
+  const manifest = { descriptor: { mediaType: "", digest, size: 0 }, bytes: new Uint8Array() };
+  const blob = () => Promise.reject(failure("unavailable", "gone"));
+  peers = [{ digest, source: { blob, manifest: async () => manifest } }];
+  named.set(image, { id: digest, createdAt: 1, isOwn: false });
+  await fetch(image);
+  expect(registry.asked.at(-1)?.path).toBe("/v2/a/manifests/1");
+});
+
 test("an unknown image is refused with the registry's reason", async () => {
   const name = `${registry.host}/a`;
   const reason = `manifest for ${name}:none not found: manifest unknown: manifest unknown`;
@@ -195,7 +228,7 @@ test("a name without digest comes from a manager that has it; what is here only 
   // The registry knows none of them.
   const nameOf = (name: string) => `${registry.host}/${name}:own`;
   here.add(nameOf("old")).add(nameOf("fresh"));
-  named.set(nameOf("missing"), { id: digest, createdAt: 1 });
+  named.set(nameOf("missing"), { id: digest, createdAt: 1, isOwn: true });
   named.set(nameOf("old"), { id: digest, createdAt: 3 });
   named.set(nameOf("fresh"), { id: digest, createdAt: 2 });
   await fetch(nameOf("missing"));

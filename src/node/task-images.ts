@@ -1,5 +1,6 @@
 /** Images of tasks: what a registry or another node has comes by itself (moby daemon/cluster/executor/container/adapter.go). */
 import type { ImageStore } from "../image/image-store.ts";
+import { isFromRegistry } from "../image/origin.ts";
 import {
   familiar,
   familiarName,
@@ -10,6 +11,7 @@ import {
 import type { BlobSource } from "../image/registry.ts";
 import { abortable } from "../io/content/abortable.ts";
 import type { RegistryClient } from "../io/registry/client.ts";
+import { localLookupMs, lookupMs } from "../io/registry/limits.ts";
 import { Repository } from "../io/registry/repository.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
@@ -19,8 +21,6 @@ import { readRegistryAuth } from "../model/registry-auth.ts";
 import type { NamedImage } from "../wire/session.ts";
 import type { TaskImages } from "../worker/task-images.ts";
 
-/** How long a registry may take to find an image of which this node has one by that name. */
-const renewalMs = 3_000;
 /** How long an image that was just asked for is not asked for again: tasks of one service come together. */
 const freshMs = 10_000;
 /** Shortest time between two words on how far a pull is. */
@@ -47,27 +47,34 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
   const { images, client, peers, named, log } = options;
   const clock = monotonic(options.clock);
   /** One pull for all tasks that want the same with the same credentials. */
-  const running = new Map<string, Promise<void>>();
+  const running = new Map<string, Promise<unknown>>();
   const askedAt = new Map<string, InstantMs>();
 
-  async function pull(container: Container, tell: Tell, signal: AbortSignal): Promise<void> {
+  /** Returns "stale" if the task runs a copy that its registry could not confirm. */
+  async function pull(
+    container: Container,
+    tell: Tell,
+    signal: AbortSignal,
+  ): Promise<"current" | "stale"> {
     const reference = withDefaultTag(parseReference(container.image));
-    const own = images.find(container.image);
     const name = familiar({ ...reference, digest: null, tag: reference.tag });
-    if (own === null) tell(`pulling ${name}`);
-    const missing = own === null ? await fromNodes(reference, null, tell, signal) : "";
-    if (missing === null) return;
-    const renew = async () => {
-      if (own !== null) await fromNodes(reference, own, tell, signal);
-    };
-    if (own !== null && (client.isAway(reference.domain) || isOnlyOurs(reference, own))) {
-      return await renew();
+    const wasHere = images.find(container.image) !== null;
+    if (!wasHere) tell(`pulling ${name}`);
+    const missing = wasHere ? "" : await fromNodes(reference, null, tell, signal);
+    const own = images.find(container.image);
+    const isLocal = own !== null && !isFromRegistry(own, reference);
+    // A manager's copy of a registry's tag may be outdated, so the registry is asked as well.
+    if (missing === null && (reference.digest !== null || isLocal)) return "current";
+    if (isLocal && (client.isAway(reference.domain) || isOfficialName(reference))) {
+      await fromNodes(reference, own, tell, signal);
+      return "current";
     }
     const credentials = readRegistryAuth(container.registryAuth);
     const source = new Repository(client, reference, credentials, images);
     try {
-      const findMs = own === null ? null : renewalMs;
+      const findMs = own === null ? null : isLocal ? localLookupMs : lookupMs;
       await take(options, familiar(reference), { source, findMs }, tell, signal);
+      return "current";
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof ShoalError)) throw error;
@@ -76,9 +83,15 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
         const reason = `registry: ${error.message}; nodes: ${missing}`;
         throw failure("not-found", `No such image: ${name} (${reason})`, error);
       }
-      // A local image is used, as in docker: an image that was loaded on each node has no registry.
-      log.debug({ image: name, error: error.message }, "no newer image was found");
-      await renew();
+      // As in dockerd, the task starts with the node's copy, so that a registry outage does not stop services.
+      const fields = { image: name, error: error.message };
+      if (isLocal) log.debug(fields, "the registry has no newer image");
+      else {
+        log.warn(fields, "pulling the image failed; using the node's copy, which may be outdated");
+        tell(`pulling ${name} failed, using the node's copy: ${error.message}`);
+      }
+      if (wasHere) await fromNodes(reference, own, tell, signal);
+      return isLocal ? "current" : "stale";
     }
   }
 
@@ -98,7 +111,13 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     for await (const { digest, source } of peers(pin, signal)) {
       try {
         if (reference.digest !== null) {
-          await take(options, `${familiarName(reference)}@${digest}`, { source }, tell, signal);
+          await take(
+            options,
+            `${familiarName(reference)}@${digest}`,
+            { source, isOwn: true },
+            tell,
+            signal,
+          );
         } else {
           const tagged: BlobSource = {
             manifest: (_tag, ends) => source.manifest(digest, ends),
@@ -139,12 +158,12 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
         );
         // Of a task that was stopped meanwhile this one takes over.
         if (failed instanceof ShoalError) throw failed;
+        if (failed === null && images.find(image) !== null) return;
       }
       const own = pull(container, tell, signal);
       running.set(key, own);
       try {
-        await own;
-        askedAt.set(key, clock.now());
+        if ((await own) === "current") askedAt.set(key, clock.now());
       } finally {
         running.delete(key);
         for (const [old, at] of askedAt) if (clock.now() > after(at, freshMs)) askedAt.delete(old);
@@ -153,9 +172,9 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
   };
 }
 
-/** True for an image that was built or loaded under a name like `app`. Users cannot push to Docker Hub's `library`, so an image there is a stranger's. */
-function isOnlyOurs({ domain, path }: Reference, own: Image): boolean {
-  return domain === "docker.io" && path.startsWith("library/") && own.digests.length === 0;
+/** True for a name like `app`. Users cannot push to Docker Hub's `library`, so an image there is unrelated to a local one. */
+function isOfficialName({ domain, path }: Reference): boolean {
+  return domain === "docker.io" && path.startsWith("library/");
 }
 
 interface Origin {

@@ -3,8 +3,9 @@ import { Semaphore } from "../../lib/semaphore.ts";
 import type { Platform, ServiceSpecJson } from "../../specs/engine-types.ts";
 import { compact } from "../../specs/service-values.ts";
 import { imageLabel } from "../../specs/stack/stack.ts";
-import type { Cli } from "../cli.ts";
+import { type Cli, warn } from "../cli.ts";
 import { DaemonError } from "../client.ts";
+import { escapeLine } from "../output/escape.ts";
 import { taggedImage } from "../service-spec.ts";
 
 export const resolveModes = ["always", "changed", "never"] as const;
@@ -71,9 +72,12 @@ export class ImageResolver {
       );
       return { image: `${image}@${found.Descriptor.digest}`, platforms };
     } catch (error) {
-      // A manager may have the image locally. Otherwise the tasks report why it cannot be pulled.
-      if (error instanceof DaemonError) return { image, platforms: [] };
-      throw error;
+      if (!(error instanceof DaemonError)) throw error;
+      warn(
+        this.#cli,
+        `image ${escapeLine(image)} could not be accessed on a registry to record its digest, so nodes may run different versions of it. ${error.message}`,
+      );
+      return { image, platforms: [] };
     }
   }
 }

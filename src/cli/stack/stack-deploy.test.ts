@@ -168,7 +168,11 @@ test("depends_on becomes the label that the managers read", async () => {
   job: {image: a, depends_on: [db]}
 `;
   writeFileSync(path, services);
-  expect(await engine.run("stack", "deploy", "-c", path, "st")).toMatchObject({ code: 0, err: "" });
+  // The fake daemon resolves no image, which the command must report.
+  expect(await engine.run("stack", "deploy", "-c", path, "st")).toMatchObject({
+    code: 0,
+    err: expect.stringMatching(/^image a:latest could not be accessed on a registry.*\n$/),
+  });
   const labels = engine.asked
     .filter(({ path: asked }) => asked === "/services/create")
     .map(({ body }) => (body as { Labels: Record<string, string> }).Labels["shoal.depends_on"]);

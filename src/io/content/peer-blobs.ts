@@ -2,6 +2,8 @@
 import type { ServerResponse } from "node:http";
 import { type Digest, isDigest } from "../../image/content-store.ts";
 import type { ImageContents, ImageStore } from "../../image/image-store.ts";
+import { isFromRegistry } from "../../image/origin.ts";
+import { parseReference } from "../../image/reference.ts";
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { NamedImage } from "../../wire/session.ts";
@@ -109,8 +111,9 @@ export class PeerBlobs {
 
   /** The image that this node has by a name. Rejects not-found. */
   async named(name: string, platform: string | null): Promise<NamedImage> {
-    const { id, createdAt, digests } = await this.#images.get(name, platform);
-    return { id, createdAt, isOwn: digests.length === 0 };
+    const image = await this.#images.get(name, platform);
+    const isOwn = !isFromRegistry(image, parseReference(name));
+    return { id: image.id, createdAt: image.createdAt, isOwn };
   }
 
   #took(digest: Digest, address: string, size: number): void {

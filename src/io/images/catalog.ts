@@ -90,7 +90,14 @@ export class ImageCatalog {
       this.#images.set(record.id, { record, config });
       for (const layer of record.layers) sizes.set(layer.diffId, layer);
     }
-    await this.names.open((id) => this.#images.has(id));
+    await this.names.open(
+      (id) => this.#images.has(id),
+      // Registries serve compressed layers, while `docker save` and builds produce uncompressed ones.
+      (id) =>
+        this.#known(id).record.layers.every(
+          ({ blob, diffId }) => (blob?.digest ?? diffId) === diffId,
+        ),
+    );
     await this.layers.open(sizes);
     await this.#rebuildLayers();
     await this.fetcher.open();

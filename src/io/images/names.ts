@@ -8,6 +8,7 @@ import {
   withDefaultTag,
 } from "../../image/reference.ts";
 import { failure } from "../../lib/errors.ts";
+import type { Image } from "../../model/image.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 
 export class ImageNames {
@@ -16,20 +17,32 @@ export class ImageNames {
   #tags = new Map<string, Digest>();
   /** `name@sha256:…` -> image id. */
   #digests = new Map<string, Digest>();
+  /** The keys of `#digests` that no registry has confirmed. */
+  #local = new Set<string>();
 
   constructor(path: string) {
     this.#path = path;
   }
 
-  /** A name whose image is not `known` is what a crash between two writes of a removal leaves. */
-  async open(known: (id: Digest) => boolean): Promise<void> {
+  /**
+   * Drops names whose image is not `known`, which a crash during a removal leaves behind. Files of earlier releases
+   * do not list local digests; for them, `looksLocal` decides.
+   */
+  async open(known: (id: Digest) => boolean, looksLocal: (id: Digest) => boolean): Promise<void> {
     const names = checkNames(await readChecked(this.#path), this.#path);
     this.#tags = new Map(names.tags.filter(([, id]) => known(id)));
     this.#digests = new Map(names.digests.filter(([, id]) => known(id)));
+    const local =
+      names.local ?? [...this.#digests].flatMap(([name, id]) => (looksLocal(id) ? [name] : []));
+    this.#local = new Set(local.filter((name) => this.#digests.has(name)));
   }
 
   async save(): Promise<void> {
-    await writeChecked(this.#path, { tags: [...this.#tags], digests: [...this.#digests] });
+    await writeChecked(this.#path, {
+      tags: [...this.#tags],
+      digests: [...this.#digests],
+      local: [...this.#local],
+    });
   }
 
   lookUp(reference: Reference): Digest | undefined {
@@ -38,14 +51,19 @@ export class ImageNames {
       : this.#digests.get(digestName(reference, reference.digest));
   }
 
-  /** Names `id` by the reference's tag, and by `digest` when its manifest is known. */
-  set(reference: Reference, id: Digest, digest: Digest | null): void {
+  /** Names `id` by the reference's tag, and by `digest` when its manifest is known. `isLocal` means that the digest did not come from a registry. */
+  set(reference: Reference, id: Digest, digest: Digest | null, isLocal = false): void {
     if (reference.tag !== null) this.#tags.set(familiar({ ...reference, digest: null }), id);
-    if (digest !== null) this.#digests.set(digestName(reference, digest), id);
+    if (digest === null) return;
+    const name = digestName(reference, digest);
+    if (!isLocal) this.#local.delete(name);
+    else if (!this.#digests.has(name)) this.#local.add(name);
+    this.#digests.set(name, id);
   }
 
   /** True when the name was there. */
   delete(name: string): boolean {
+    this.#local.delete(name);
     return this.#tags.delete(name) || this.#digests.delete(name);
   }
 
@@ -57,10 +75,12 @@ export class ImageNames {
       .sort();
   }
 
-  of(id: Digest): { readonly tags: readonly string[]; readonly digests: readonly string[] } {
+  of(id: Digest): Pick<Image, "tags" | "digests" | "localDigests"> {
     const ofId = (names: ReadonlyMap<string, Digest>) =>
       [...names].flatMap(([name, to]) => (to === id ? [name] : [])).sort();
-    return { tags: ofId(this.#tags), digests: ofId(this.#digests) };
+    const digests = ofId(this.#digests);
+    const localDigests = digests.filter((name) => this.#local.has(name));
+    return { tags: ofId(this.#tags), digests, ...(localDigests.length > 0 && { localDigests }) };
   }
 }
 
@@ -79,11 +99,13 @@ function checkNames(
 ): {
   readonly tags: readonly (readonly [string, string])[];
   readonly digests: readonly (readonly [string, string])[];
+  readonly local: readonly string[] | null;
 } {
-  if (value === null) return { tags: [], digests: [] };
-  const names = value as { tags?: unknown; digests?: unknown };
+  if (value === null) return { tags: [], digests: [], local: [] };
+  const names = value as { tags?: unknown; digests?: unknown; local?: unknown };
   if (!Array.isArray(names.tags) || !Array.isArray(names.digests)) {
     throw failure("internal", `reading ${path}: it is no list of image names; remove it`);
   }
-  return { tags: names.tags, digests: names.digests };
+  const local = Array.isArray(names.local) ? names.local : null;
+  return { tags: names.tags, digests: names.digests, local };
 }

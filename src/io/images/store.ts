@@ -230,7 +230,12 @@ class DiskImageStore implements ImageStore {
         if (withoutName !== undefined) return { id: image, newer: true };
         // A pinned name gives no tag, as in docker.
         const tag = reference.digest === null ? reference.tag : null;
-        catalog.names.set({ ...reference, tag }, image, isOwn ? null : digest);
+        catalog.names.set(
+          { ...reference, tag },
+          image,
+          isOwn && tag !== null ? null : digest,
+          isOwn,
+        );
         await catalog.names.save();
         return { id: image, newer: before !== image };
       });
@@ -533,7 +538,7 @@ class DiskImageStore implements ImageStore {
           manifests,
           parent: null,
         });
-        for (const tag of tags) names.set(parseReference(tag), id, manifests[0] ?? null);
+        for (const tag of tags) names.set(parseReference(tag), id, manifests[0] ?? null, true);
         loaded.push({ id, tags });
       }
       await names.save();

@@ -2,7 +2,11 @@
 
 /** Opening a connection, with its TLS handshake. */
 export const connectMs = 30_000;
-/** How long a registry that did not answer is left alone, where an image that is here does as well. */
+/** How long a registry may take to resolve a tag for a deployment. */
+export const lookupMs = 20_000;
+/** The same for an image that was built or loaded in the swarm, which must deploy quickly without the registry. */
+export const localLookupMs = 3_000;
+/** How long a registry that did not answer is skipped for images that were built or loaded in the swarm. */
 export const awayMs = 60_000;
 /** Silence that ends an attempt: before the headers of an answer, or within its body. */
 export const silenceMs = 30_000;

@@ -1,6 +1,6 @@
 /** Refusals of registries in docker's words (distribution registry/client/errors.go, moby distribution/errors.go). */
 
-import { type ErrorCode, failure, type ShoalError } from "../../lib/errors.ts";
+import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Challenge } from "./http/challenge.ts";
 import { retryAfterMsMax } from "./limits.ts";
@@ -11,6 +11,13 @@ export interface Asked {
   readonly name: string;
   /** With tag or digest. */
   readonly reference: string;
+}
+
+/** The registry states that it has no image of this name, as opposed to refusing or failing the request. */
+export class UnknownImage extends ShoalError {
+  constructor(message: string) {
+    super("not-found", message);
+  }
 }
 
 const messages: Readonly<Record<string, string>> = {

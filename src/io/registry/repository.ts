@@ -15,7 +15,7 @@ import { readBytes, readText } from "./http/read.ts";
 import { type Answer, unreachable } from "./http/transport.ts";
 import { answerBytesMax, manifestBytesMax, tagsMax } from "./limits.ts";
 import { manifestTypes, mediaTypeOf } from "./media-type.ts";
-import { refusalOf } from "./refusal.ts";
+import { refusalOf, UnknownImage } from "./refusal.ts";
 
 interface Manifest {
   readonly descriptor: Descriptor;
@@ -141,10 +141,21 @@ export class Repository implements BlobSource {
     if (answer.status < 400) return answered;
     const text = await readText(answer.body, answerBytesMax, this.#urlOf(endpoint, path));
     const tag = /^manifests\/(.*)$/.exec(path)?.[1] ?? null;
-    throw refusalOf(answer.status, text, parseChallenges(answer.headers("www-authenticate")), {
-      name: familiarName(this.#reference),
-      reference: tag === null ? familiar(this.#reference) : nameOf(this.#reference, tag),
-    });
+    const refusal = refusalOf(
+      answer.status,
+      text,
+      parseChallenges(answer.headers("www-authenticate")),
+      {
+        name: familiarName(this.#reference),
+        reference: tag === null ? familiar(this.#reference) : nameOf(this.#reference, tag),
+      },
+    );
+    // Docker Hub answers 401 for a repository that does not exist. None of its official images is private.
+    const isOfficial = !familiarName(this.#reference).includes("/");
+    const isUnknown = answer.status === 404 || (answer.status === 401 && isOfficial);
+    throw tag !== null && isUnknown && refusal.code === "not-found"
+      ? new UnknownImage(refusal.message)
+      : refusal;
   }
 
   async #whole(

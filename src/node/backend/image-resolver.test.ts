@@ -1,0 +1,107 @@
+/** Goal: a deployment never keeps an old image silently, and local images need no registry. How: a mock registry on loopback and a clock that the test fires. */
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { parseReference } from "../../image/reference.ts";
+import { systemClock } from "../../io/host/system-clock.ts";
+import { systemRandom } from "../../io/host/system-random.ts";
+import { RegistryClient } from "../../io/registry/client.ts";
+import { sendJson, serveRegistry, type TestServer } from "../../io/registry/testing/server.ts";
+import type { Clock, InstantMs } from "../../lib/clock.ts";
+import { silentLog } from "../../lib/log.ts";
+import type { Image } from "../../model/image.ts";
+import { resolveImage } from "./image-resolver.ts";
+
+const { signal } = new AbortController();
+const old = `sha256:${"a".repeat(64)}`;
+const entry = { mediaType: "application/vnd.oci.image.manifest.v1+json", digest: old, size: 1 };
+let registry: TestServer;
+let client: RegistryClient;
+/** A status, or "silent" to let the current timeout expire. */
+let behavior: number | "silent";
+let timer: { readonly ms: number; readonly fire: () => void };
+let warnings: string[];
+
+const clock: Clock = {
+  now: () => 0 as InstantMs,
+  wakeAt(ms, fire) {
+    timer = { ms, fire };
+    return () => {};
+  },
+};
+
+beforeEach(async () => {
+  warnings = [];
+  registry = await serveRegistry((_asked, response) => {
+    if (behavior === "silent") timer.fire();
+    else sendJson(response, behavior, { schemaVersion: 2, manifests: [entry] });
+  });
+  client = new RegistryClient({
+    settings: { registryMirrors: [], insecureRegistries: [], certificatesDirectory: "/none" },
+    environment: {},
+    clock: systemClock,
+    random: systemRandom,
+  });
+});
+afterEach(async () => {
+  await client.close();
+  await registry.close();
+});
+
+const fromRegistry = ["pulled", "pinned by a service"] as const;
+const local = ["built", "loaded", "retagged", "built on another manager", "pinned by ID"] as const;
+type Origin = (typeof fromRegistry | typeof local)[number];
+
+/** Resolves `app:latest` in a swarm whose copy has the digest `old`. */
+async function resolve(origin: Origin): Promise<string> {
+  const repository = `${registry.host}/app`;
+  const digests = [`${repository}@${old}`];
+  const tagged: Partial<Record<Origin, Partial<Image>>> = {
+    pulled: { digests },
+    built: { id: old, digests: [] },
+    loaded: { digests, localDigests: digests },
+    retagged: { id: old, digests: [`busybox@${old}`] },
+  };
+  const byId = origin === "pinned by ID" ? { id: old } : null;
+  const options = {
+    client,
+    images: {
+      find: (name: string) => (name === old ? byId : (tagged[origin] ?? null)) as Image | null,
+      holds: () => false,
+      openBlob: () => Promise.reject(new Error("the store has no blobs")),
+    },
+    pinned: () => ({ digest: old, platforms: [] }),
+    named: async () =>
+      origin === "built on another manager" ? { id: old, createdAt: 1, isOwn: true } : null,
+    clock,
+    log: { ...silentLog, warn: (_fields: object, message: string) => warnings.push(message) },
+  };
+  const found = await resolveImage(options, parseReference(`${repository}:latest`), null, signal);
+  return found.descriptor.digest;
+}
+
+test.each(fromRegistry)(
+  "the errors of the registry are returned for an image %s",
+  async (origin) => {
+    for (behavior of [401, 403, 429, 500, 503]) await expect(resolve(origin)).rejects.toThrow();
+    behavior = "silent";
+    await expect(resolve(origin)).rejects.toThrow("did not answer within 20 s");
+    expect(warnings).toHaveLength(6);
+    // The timeout does not keep the next deployment from the registry.
+    behavior = 200;
+    expect(await resolve(origin)).not.toBe(old);
+  },
+);
+
+test.each(fromRegistry)("an image %s is kept if the registry does not know it", async (origin) => {
+  behavior = 404;
+  expect(await resolve(origin)).toBe(old);
+  expect(warnings).toEqual([expect.stringContaining("using the swarm's copy")]);
+});
+
+test.each(local)("an image %s waits for a silent registry once, for 3 s", async (origin) => {
+  for (behavior of [401, 404, 429, "silent"] as const) expect(await resolve(origin)).toBe(old);
+  expect(timer.ms).toBe(3_000);
+  const requests = registry.asked.length;
+  expect(await resolve(origin)).toBe(old);
+  expect(registry.asked).toHaveLength(requests);
+  expect(warnings).toEqual([]);
+});

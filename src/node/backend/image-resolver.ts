@@ -1,0 +1,134 @@
+/** Resolves an image name to the digest that a service is pinned to (`GET /distribution`). */
+import type { RegistryBackend } from "../../api/registry-backend.ts";
+import type { ImageStore } from "../../image/image-store.ts";
+import { isFromRegistry } from "../../image/origin.ts";
+import { familiar, familiarName, type Reference } from "../../image/reference.ts";
+import { abortable } from "../../io/content/abortable.ts";
+import type { RegistryClient } from "../../io/registry/client.ts";
+import { distributionOf } from "../../io/registry/distribution.ts";
+import { localLookupMs, lookupMs } from "../../io/registry/limits.ts";
+import { UnknownImage } from "../../io/registry/refusal.ts";
+import { type KeptBlobs, Repository } from "../../io/registry/repository.ts";
+import { after, type Clock } from "../../lib/clock.ts";
+import { failure, messageOf } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { PinnedImage } from "../../manager/control/pinned-images.ts";
+import type { Image } from "../../model/image.ts";
+import type { Distribution, RegistryCredentials } from "../../model/registry.ts";
+import type { NamedImage } from "../../wire/session.ts";
+
+/** The media type that is reported for an image that no registry has described. */
+const pinnedType = "application/vnd.docker.distribution.manifest.v2+json";
+
+export interface ImageResolverOptions {
+  readonly client: RegistryClient;
+  readonly images: Pick<ImageStore, "find"> & KeptBlobs;
+  /** Returns the digest that the swarm's services use for a name and tag. */
+  readonly pinned: (name: string) => PinnedImage | null;
+  /** Returns the image that the managers have under a name. */
+  readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+/** The swarm's own copy of an image. */
+interface Fallback {
+  readonly distribution: Distribution;
+  /** True if the registry cannot have replaced the image: it was built or loaded in the swarm, or it is named by digest. */
+  readonly isIndependent: boolean;
+}
+
+/**
+ * Asks the registry. The swarm's copy is the result only if it is independent of the registry, or if the registry does
+ * not know the name. Any other error is returned, so that the client warns and leaves the tag for the nodes to pull.
+ */
+export async function resolveImage(
+  options: ImageResolverOptions,
+  reference: Reference,
+  credentials: RegistryCredentials | null,
+  signal: AbortSignal,
+): ReturnType<RegistryBackend["distribution"]> {
+  const { client, images, clock, log } = options;
+  const { domain, digest, tag } = reference;
+  const fallback = await fallbackOf(options, reference, signal);
+  if (fallback?.isIndependent && client.isAway(domain)) return fallback.distribution;
+  const repository = new Repository(client, reference, credentials, images);
+  const timeoutMs = fallback?.isIndependent ? localLookupMs : lookupMs;
+  try {
+    return await within(clock, timeoutMs, signal, (limited) =>
+      distributionOf(repository, digest ?? tag ?? "", limited),
+    );
+  } catch (cause) {
+    signal.throwIfAborted();
+    const isLate = cause instanceof Timeout;
+    if (isLate) client.wasSilent(domain);
+    const error = isLate
+      ? failure("unavailable", `registry ${domain} did not answer within ${timeoutMs / 1000} s`)
+      : cause;
+    const fields = { image: familiar(reference), error: messageOf(error) };
+    if (fallback === null || !(fallback.isIndependent || error instanceof UnknownImage)) {
+      log.warn(fields, "the registry did not resolve the image");
+      throw error;
+    }
+    const level = fallback.isIndependent ? "info" : "warn";
+    log[level](fields, "the registry did not resolve the image; using the swarm's copy");
+    return fallback.distribution;
+  }
+}
+
+async function fallbackOf(
+  { images, pinned, named, clock }: ImageResolverOptions,
+  reference: Reference,
+  signal: AbortSignal,
+): Promise<Fallback | null> {
+  const name = familiar(reference);
+  const image = images.find(name);
+  if (image !== null) {
+    const isIndependent = reference.digest !== null || !isFromRegistry(image, reference);
+    return { distribution: distributionOfImage(image, reference), isIndependent };
+  }
+  // An image that only another manager has is known here through the services that use it.
+  const used = reference.digest === null ? pinned(name) : null;
+  if (used === null) return null;
+  const distribution = {
+    descriptor: { mediaType: pinnedType, digest: used.digest, size: 0 },
+    platforms: used.platforms.map((platform) => ({ ...platform, variant: "" })),
+  };
+  // Registries name images by manifest, so a service that is pinned to an image ID did not use one.
+  if (images.find(used.digest)?.id === used.digest) return { distribution, isIndependent: true };
+  const found = await within(clock, localLookupMs, signal, (limited) => named(name, limited)).catch(
+    // Without an answer from the managers, the image is treated as the registry's.
+    () => null,
+  );
+  return { distribution, isIndependent: found?.isOwn === true };
+}
+
+/** An image without a manifest digest is pinned by its ID, which every node that has the image knows. */
+function distributionOfImage(image: Image, reference: Reference): Distribution {
+  const prefix = `${familiarName(reference)}@`;
+  const known = image.digests.find((name) => name.startsWith(prefix))?.slice(prefix.length);
+  const { os, architecture, variant } = image;
+  return {
+    descriptor: { mediaType: pinnedType, digest: reference.digest ?? known ?? image.id, size: 0 },
+    platforms: [{ os: os || "linux", architecture, variant }],
+  };
+}
+
+class Timeout extends Error {}
+
+/** Runs `work`, and aborts it with a Timeout after `ms`. */
+async function within<T>(
+  clock: Clock,
+  ms: number,
+  signal: AbortSignal,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const late = new AbortController();
+  const cancel = clock.wakeAt(after(clock.now(), ms), () => late.abort(new Timeout()));
+  const limited = AbortSignal.any([signal, late.signal]);
+  try {
+    return await abortable(work(limited), limited);
+  } finally {
+    cancel();
+  }
+}
