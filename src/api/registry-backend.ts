@@ -29,12 +29,14 @@ export interface RegistryBackend {
     readonly credentials: RegistryCredentials | null;
     readonly signal: AbortSignal;
   }): AsyncIterable<PullProgress | PushedTag>;
-  /** Resolves a name: in its registry, or else on this node. */
+  /** Resolves a name in its registry, or to an image that was built or loaded in the swarm. */
   distribution(
     name: string,
     credentials: RegistryCredentials | null,
     signal: AbortSignal,
   ): Promise<Distribution>;
+  /** Downloads an HTTP or HTTPS URL through the daemon's proxies. Rejects "invalid" with the reason. */
+  download(url: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>>;
   /** Answers the token that the registry gives in place of the password, or "". */
   login(credentials: RegistryCredentials, signal: AbortSignal): Promise<string>;
   search(

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { linkSync, statSync } from "node:fs";
 import { createServer } from "node:http";
-import { type AddressInfo, connect } from "node:net";
+import { connect } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/host/web-socket.ts";
@@ -417,30 +417,23 @@ test("import takes repo, tag, changes and message", async () => {
   });
 });
 
-test("import fetches from an address, and says why it cannot", async () => {
-  const files = createServer((request, response) => {
-    response.writeHead(request.url === "/root.tar" ? 200 : 404).end("tar");
-  });
-  await new Promise<void>((resolve) => files.listen(0, "127.0.0.1", resolve));
-  const { port } = files.address() as AddressInfo;
+test("import downloads a URL, and does not record its password", async () => {
   const load = (from: string) =>
     served.call("POST", `/images/create?fromSrc=${encodeURIComponent(from)}`);
-  try {
-    expect((await load(`127.0.0.1:${port}/root.tar`)).status).toBe(200);
-    expect(served.world.calls[0]?.value).toMatchObject({
-      message: `Imported from 127.0.0.1:${port}/root.tar`,
-      archive: "tar",
-    });
-    expect((await load(`http://127.0.0.1:${port}/none`)).text).toContain(
-      "answered with status 404",
-    );
-    expect((await load("file:///etc/passwd")).text).toContain("it is no web address");
-  } finally {
-    files.close();
-  }
-  expect((await load(`http://127.0.0.1:${port}/root.tar`)).text).toContain(
-    "connect: connection refused",
-  );
+  expect((await load("ana:sesame@files.example/root.tar")).status).toBe(200);
+  expect(served.world.calls[0]?.value).toMatchObject({
+    message: "Imported from xxxxx:xxxxx@files.example/root.tar",
+    archive: "http://ana:sesame@files.example/root.tar",
+  });
+  expect((await load("https://files.example/none")).status).toBe(400);
+});
+
+test("info shows the proxies without their credentials", async () => {
+  expect(JSON.parse((await served.call("GET", "/info")).text)).toMatchObject({
+    HttpProxy: "http://xxxxx:xxxxx@proxy:3128",
+    HttpsProxy: "",
+    NoProxy: ".lan",
+  });
 });
 
 test("images are saved, and pruned by docker's filters", async () => {

@@ -5,6 +5,8 @@ export type { Descriptor, PullProgress, RegistryCredentials } from "../model/reg
 
 /** Contents by digest. Errors are ShoalErrors in docker's words; "unavailable" means that a later try may succeed. */
 export interface BlobSource {
+  /** True if `blob` enforces its own timeout until the first byte, so that the reader must not. */
+  readonly limitsFirstByte?: boolean;
   /** Bytes from `offset` on; the reader checks size and digest. */
   blob(
     descriptor: Descriptor,

@@ -67,7 +67,7 @@ export async function startDaemon(
       swarm: () => openedSwarm,
     });
   const { engine, networks, ownNetworks, bridge, publish } = parts;
-  const registries = registryClientOf(config, () => openedSwarm);
+  const registries = registryClientOf(config, () => openedSwarm, log);
   const peerBlobs = new PeerBlobs(images, clock);
   const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
@@ -122,6 +122,7 @@ export async function startDaemon(
     containers: () => engine.list(),
     directoryOf: records.directoryOf,
     pull: (request) => registry.pull(request),
+    downloader: registries.downloader,
     platform: normalized({ os: "linux", architecture: host.architecture, variant: "" }),
     clock,
     log,
@@ -203,7 +204,7 @@ async function metricsOf(options: NodeMetricsOptions): Promise<NodeMetrics | nul
   return new Opened(options);
 }
 
-function registryClientOf(config: Config, swarm: () => SwarmNode | null): RegistryClient {
+function registryClientOf(config: Config, swarm: () => SwarmNode | null, log: Log): RegistryClient {
   const swarmRoot = (host: string) => {
     const addresses = swarm()?.local().managers ?? [];
     const isManager = addresses.some(({ address }) => address.replace(/:\d+$/, "") === host);
@@ -217,7 +218,13 @@ function registryClientOf(config: Config, swarm: () => SwarmNode | null): Regist
     HTTPS_PROXY: httpsProxy,
     NO_PROXY: noProxy,
   };
-  return new RegistryClient({ settings, environment, clock: systemClock, random: systemRandom });
+  return new RegistryClient({
+    settings,
+    environment,
+    clock: systemClock,
+    random: systemRandom,
+    log,
+  });
 }
 
 /** Images of tasks: from a manager that has them, else from their registry. Names are asked for over the agent's session. */

@@ -1,9 +1,10 @@
 /** Images of this node. */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { failure, messageOf } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
 import type { RemovedImage } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeHistory, writeImage, writeImageSummary } from "../convert/image.ts";
@@ -61,7 +62,10 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
     if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
     const signal = clientSignal(request, reply, context.closing);
     const from = query.get("fromSrc");
-    const archive = from === "-" ? bodyStream(request) : await downloaded(from, signal);
+    // As in dockerd, a URL without a scheme uses HTTP.
+    const url = from.includes("://") ? from : `http://${from}`;
+    const archive =
+      from === "-" ? bodyStream(request) : await backend.registry.download(url, signal);
     const id = await backend.images.importRoot(archive, importOptions(query));
     const stream = openStream(reply, "application/json", signal);
     await stream.write(`${JSON.stringify({ status: id })}\n`);
@@ -201,23 +205,6 @@ function nameAndVerb(request: FastifyRequest): { readonly name: string; readonly
   return { name: path.slice(0, Math.max(at, 0)), verb: path.slice(at + 1) };
 }
 
-/** Downloads an archive to import; an address without a scheme is http, as in docker. */
-async function downloaded(from: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
-  const address = from.includes("://") ? from : `http://${from}`;
-  const failed = (why: string, cause?: unknown) =>
-    failure("invalid", `fetching ${address} to import it: ${why}`, cause);
-  if (!/^https?:/i.test(address) || !URL.canParse(address)) throw failed("it is no web address");
-  try {
-    const { ok, status, body } = await fetch(address, { signal });
-    if (ok && body !== null) return body;
-    throw failed(`the server answered with status ${status}`);
-  } catch (error) {
-    if (error instanceof ShoalError) throw error;
-    // fetch says only that it failed; its cause says why.
-    throw failed(messageOf(error instanceof Error && error.cause ? error.cause : error), error);
-  }
-}
-
 function importOptions(query: Query) {
   const repository = query.get("repo");
   const tag = query.get("tag");
@@ -226,7 +213,7 @@ function importOptions(query: Query) {
   return {
     reference,
     changes: query.all("changes"),
-    message: query.get("message") || `Imported from ${query.get("fromSrc")}`,
+    message: query.get("message") || `Imported from ${maskCredentials(query.get("fromSrc"))}`,
     platform: platform === "" ? null : platform,
   };
 }

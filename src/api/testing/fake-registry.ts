@@ -40,6 +40,12 @@ export function fakeRegistry(did: (name: string, value: unknown) => void): Regis
         ],
       };
     },
+    async download(url) {
+      if (!url.startsWith("http://")) throw failure("invalid", `fetching ${url}: not found`);
+      return (async function* () {
+        yield new TextEncoder().encode(url);
+      })();
+    },
     async login(credentials) {
       did("registry.login", credentials);
       return "";

@@ -34,7 +34,6 @@ import {
   stagesFor,
 } from "../../build/stages.ts";
 import { stepNames } from "../../build/step-names.ts";
-import type { NativeCore } from "../../engine/native-core.ts";
 import { emptyRun } from "../../image/config.ts";
 import type { ImageWork } from "../../image/image-store.ts";
 import { type Platform, parsePlatform, platformName } from "../../image/platform.ts";
@@ -51,7 +50,7 @@ import type { BuildCache } from "./cache.ts";
 import type { BuildContext } from "./context.ts";
 import { BuildReport } from "./report.ts";
 import { StepRecorder, withSteps } from "./shared-steps.ts";
-import { type BuildSource, namedFiles, openSource } from "./source.ts";
+import { type BuildSource, namedFiles, openSource, type SourceParts } from "./source.ts";
 import { copyFiles, makeDirectories } from "./steps/copy-instruction.ts";
 import { type BuilderParts, LayerMaker } from "./steps/layer-maker.ts";
 import { runInstruction } from "./steps/run-instruction.ts";
@@ -79,11 +78,7 @@ export class Build {
   readonly #ran: Instruction[] = [];
   readonly #report: BuildReport;
   readonly #slices: TimeSlices;
-  readonly #parts: {
-    readonly native: NativeCore;
-    readonly place: () => string;
-    readonly report: BuildReport;
-  };
+  readonly #parts: SourceParts;
   /** The instruction that is carried out. */
   #place: BuildPlace = { file: "", text: "", first: 0, last: 0 };
   /** Directories of named contexts that are here. */
@@ -115,7 +110,8 @@ export class Build {
     this.#report = new BuildReport(tell, () => options.clock.now());
     let places = 0;
     const place = () => join(work.directory, `files-${places++}`);
-    this.#parts = { native: options.native, place, report: this.#report };
+    const { native, downloader } = options;
+    this.#parts = { native, downloader, place, report: this.#report };
     this.#work = work;
     this.#cache = new StepRecorder(cache);
     this.#cacheMounts = cacheMounts;

@@ -30,6 +30,7 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
     try {
       return await read({
         native: options.native,
+        downloader: options.downloader,
         place: () => join(work.directory, "files"),
         report: new BuildReport(tell, () => options.clock.now()),
       });

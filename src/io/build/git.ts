@@ -5,8 +5,10 @@ import { lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { failure } from "../../lib/errors.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
 import { removeRecursively } from "../files/remove-tree.ts";
+import type { Downloader } from "../registry/http/download.ts";
 
 const run = promisify(execFile);
 /** Longest output of git that is read, in bytes. */
@@ -29,13 +31,17 @@ function readAddress(address: string): GitAddress {
   const repository = whole.startsWith("github.com/") ? `https://${whole}` : whole;
   const [reference = "", directory = ""] = fragment.split(":", 2);
   if (reference.startsWith("-")) {
-    throw failure("invalid", `${address}: ${reference} is no branch, tag or commit`);
+    throw failure(
+      "invalid",
+      `${maskCredentials(address)}: ${reference} is no branch, tag or commit`,
+    );
   }
   return { repository, reference: reference || "HEAD", directory };
 }
 
 /** Fetches one commit into the new directory `into`, with its submodules; answers where its files are. */
 export async function fetchRepository(
+  downloader: Downloader,
   address: string,
   into: string,
   keepsHistory: boolean,
@@ -44,6 +50,7 @@ export async function fetchRepository(
   const { repository, reference, directory } = readAddress(address);
   // The node's own settings and keys are nothing for those who build on it.
   const env = {
+    ...downloader.gitEnvironment(),
     PATH: process.env["PATH"],
     HOME: into,
     GIT_ALLOW_PROTOCOL: "https:http:git",
@@ -63,10 +70,13 @@ export async function fetchRepository(
     if (signal.aborted) throw error;
     const { code, stderr } = error as { readonly code?: unknown; readonly stderr?: string };
     const why = code === "ENOENT" ? "git is not installed on this node" : stderr?.trim();
-    throw failure("invalid", `fetching ${address}: ${why}`, error);
+    throw failure("invalid", `fetching ${maskCredentials(address)}: ${why}`, error);
   }
   if (!keepsHistory) await removeRecursively(join(into, ".git"));
   const found = await resolveWithin(into, directory);
   if (found !== null && (await lstat(found)).isDirectory()) return found;
-  throw failure("invalid", `${address}: the repository has no directory ${directory}`);
+  throw failure(
+    "invalid",
+    `${maskCredentials(address)}: the repository has no directory ${directory}`,
+  );
 }

@@ -6,7 +6,9 @@ import { sourceText } from "../../build/source-text.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { compressionOf } from "../../image/compression.ts";
 import { failure } from "../../lib/errors.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
 import { peeked } from "../content/archive-spool.ts";
+import type { Downloader } from "../registry/http/download.ts";
 import { fileArchive } from "../tar/tar-files.ts";
 import {
   type BuildContext,
@@ -16,7 +18,7 @@ import {
   withoutIgnored,
 } from "./context.ts";
 import { fetchRepository } from "./git.ts";
-import { fetchFile, isGitAddress } from "./remote.ts";
+import { isAddress, isGitAddress } from "./remote.ts";
 import type { BuildReport } from "./report.ts";
 
 const tarHeadBytes = 512;
@@ -28,6 +30,7 @@ export interface BuildSource {
 }
 export interface SourceParts {
   readonly native: NativeCore;
+  readonly downloader: Downloader;
   /** A new directory of the build's own. */
   readonly place: () => string;
   readonly report: BuildReport;
@@ -53,7 +56,7 @@ export async function openSource(request: BuildRequest, parts: SourceParts): Pro
 /** The files that came with the request or from an address; `text` when that is a Dockerfile alone. */
 async function fetchedContext(
   { args, client, remote, context, signal }: BuildRequest,
-  { native, place, report }: SourceParts,
+  { native, downloader, place, report }: SourceParts,
 ): Promise<{ readonly text: string | null; readonly context: BuildContext }> {
   const directory = place();
   const unpacked = async (archive: AsyncIterable<Uint8Array>) => {
@@ -66,14 +69,15 @@ async function fetchedContext(
     );
   }
   if (isGitAddress(remote)) {
-    return await report.step(`[internal] load git source ${remote}`, async () => {
+    const shown = isAddress(remote) ? maskCredentials(remote) : remote;
+    return await report.step(`[internal] load git source ${shown}`, async () => {
       const keepsHistory = /^(1|t|true)$/i.test(args.get("BUILDKIT_CONTEXT_KEEP_GIT_DIR") ?? "");
-      const files = await fetchRepository(remote, directory, keepsHistory, signal);
+      const files = await fetchRepository(downloader, remote, directory, keepsHistory, signal);
       return { text: null, context: { directory: files, digests: null } };
     });
   }
   return await report.step(`[internal] load remote build context`, async () => {
-    const { body } = await fetchFile(remote, signal);
+    const { body } = await downloader.open(remote, signal);
     // Servers send Dockerfiles and archives under any content type, so the content decides.
     const { head, all } = await peeked(
       report.transfer("transferring context:", body),

@@ -202,7 +202,7 @@ export class BlobFetcher {
     const { digest, size } = descriptor;
     tell({ status: "downloading", current: part.size });
     if (part.size === size && size > 0) return;
-    const silence = this.#silence(digest, signal);
+    const silence = this.#silence(digest, source.limitsFirstByte === true, signal);
     const file = await open(path, part.size === 0 ? "w" : "r+", 0o600);
     try {
       const asked = source.blob(descriptor, part.size, silence.signal);
@@ -237,8 +237,8 @@ export class BlobFetcher {
     }
   }
 
-  /** A signal that also ends when nothing is heard for too long. */
-  #silence(digest: Digest, signal: AbortSignal) {
+  /** Returns a signal that also aborts when the source is silent for too long. With `startsLater`, the first byte starts the timer. */
+  #silence(digest: Digest, startsLater: boolean, signal: AbortSignal) {
     const clock = monotonic(this.#options.clock);
     const quiet = new AbortController();
     let heardAt = clock.now();
@@ -251,11 +251,14 @@ export class BlobFetcher {
         quiet.abort(failure("unavailable", `blob ${digest}: nothing came for ${seconds} s`));
       }
     };
-    watch();
+    let isWatching = !startsLater;
+    if (isWatching) watch();
     return {
       signal: AbortSignal.any([signal, quiet.signal]),
       heard: () => {
         heardAt = clock.now();
+        if (!isWatching) watch();
+        isWatching = true;
       },
       end: () => forget(),
     };

@@ -4,6 +4,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
+import type { RegistryCredentials } from "../../model/registry.ts";
 import { isWithin } from "./http/proxy.ts";
 
 export interface RegistrySettings {
@@ -31,6 +32,8 @@ export interface Endpoint {
   readonly base: string;
   readonly isMirror: boolean;
   readonly tls: EndpointTls;
+  /** The login of a mirror, which never gets the user's credentials for Docker Hub. */
+  readonly credentials?: RegistryCredentials;
 }
 
 export const hubDomain = "docker.io";
@@ -50,9 +53,30 @@ export async function endpointsOf(
   const mirrors = settings.registryMirrors.map(async (text) => {
     const url = new URL(text);
     const base = `${url.origin}${url.pathname.replace(/\/+$/, "")}`;
-    return { base, isMirror: true, tls: (await securityOf(url.host, settings)).tls };
+    const credentials = await readLogin(
+      join(settings.certificatesDirectory, url.host, "credentials"),
+    );
+    const mirror = { base, isMirror: true, tls: (await securityOf(url.host, settings)).tls };
+    return credentials === null ? mirror : { ...mirror, credentials };
   });
   return [...(await Promise.all(mirrors)), ...own];
+}
+
+/** Reads a file that contains `USER:PASSWORD`. Returns null if it does not exist. */
+async function readLogin(path: string): Promise<RegistryCredentials | null> {
+  const text = await readFile(path, "utf8").catch((error: NodeJS.ErrnoException) => {
+    if (error.code === "ENOENT" || error.code === "ENOTDIR") return null;
+    throw error;
+  });
+  if (text === null) return null;
+  const [, username, password] = /^([^:\n]+):(.*)\r?\n?$/.exec(text) ?? [];
+  if (username === undefined || password === undefined) {
+    throw failure(
+      "invalid",
+      `reading a mirror's login: ${path} must contain one line, USER:PASSWORD`,
+    );
+  }
+  return { username, password, identityToken: "", registryToken: "", serverAddress: "" };
 }
 
 async function securityOf(

@@ -8,16 +8,28 @@ export const lookupMs = 20_000;
 export const localLookupMs = 3_000;
 /** How long a registry that did not answer is skipped for images that were built or loaded in the swarm. */
 export const awayMs = 60_000;
-/** Silence that ends an attempt: before the headers of an answer, or within its body. */
-export const silenceMs = 30_000;
-/** Silence that ends an attempt while a blob is sent, and until the registry has checked and stored it. */
-export const uploadSilenceMs = 120_000;
+/** How long one address of a host may take to accept a connection before the next address is tried. */
+export const addressAttemptMs = 2_500;
+/** The longest wait for a manifest, a token or any other small response. */
+export const responseMs = 120_000;
+/** The same for a mirror, because the registry itself can answer instead. */
+export const mirrorResponseMs = 30_000;
+/** The longest wait for the first byte of a blob, or for a registry to store one. Caches and virus scanners take minutes. */
+export const blobWaitMs = 180_000;
+/** Attempt N of a blob waits N times `blobWaitMs`, up to this factor. */
+export const blobWaitFactorMax = 5;
+/** The longest silence of a web server during `ADD` or `docker import`. */
+export const downloadSilenceMs = 300_000;
+/** Redirects that are followed for such a download. */
+export const downloadRedirectsMax = 20;
 /** Largest manifest or index, in bytes. */
 export const manifestBytesMax: number = 4 * 1024 * 1024;
 /** Largest answer of a token server, list of tags or error, in bytes. */
 export const answerBytesMax: number = 1024 * 1024;
 /** Redirects that are followed for one request. */
 export const redirectsMax = 5;
+/** Origins whose challenge is answered for one request. */
+export const challengesMax = 3;
 /** Attempts of one request while the registry names a time to come again. */
 export const attemptsMax = 5;
 /** Chance that is added to a wait, so that the nodes of one service do not come back together. */

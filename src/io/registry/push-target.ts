@@ -20,8 +20,8 @@ interface Place {
 
 interface UploadState {
   place: Place;
-  /** A try of it has begun and did not come to its end. */
-  isBroken: boolean;
+  /** The number of attempts that have started. */
+  attempts: number;
 }
 interface Sending {
   readonly blob: Descriptor;
@@ -78,7 +78,7 @@ export class PushTarget implements ImageTarget {
     }
     const begun = await accepted(answered ?? (await post(uploads)));
     begun.answer.drop();
-    const state = { place: await this.#placeOf(begun), isBroken: false };
+    const state = { place: await this.#placeOf(begun), attempts: 0 };
     return {
       send: (blob, open, tell, sending) => this.#send(state, { blob, open, tell, signal: sending }),
     };
@@ -100,8 +100,8 @@ export class PushTarget implements ImageTarget {
   }
 
   async #send(upload: UploadState, { blob, open, tell, signal }: Sending): Promise<void> {
-    const offset = upload.isBroken ? await this.#received(upload, blob, signal) : 0;
-    upload.isBroken = true;
+    const offset = upload.attempts > 0 ? await this.#received(upload, blob, signal) : 0;
+    upload.attempts += 1;
     const { endpoint, path } = upload.place;
     const separator = path.includes("?") ? "&" : "?";
     const range = offset > 0 && offset < blob.size;
@@ -116,6 +116,7 @@ export class PushTarget implements ImageTarget {
         length: blob.size - offset,
         open: async () => counted(await open(offset), offset, tell),
       },
+      waitMs: this.#client.blobWaitMs(upload.attempts),
       signal,
     } as const;
     (await accepted(await this.#ask(question, endpoint))).answer.drop();

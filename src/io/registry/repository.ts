@@ -26,6 +26,9 @@ interface Manifest {
 export type KeptBlobs = Pick<ImageStore, "holds" | "openBlob">;
 
 export class Repository implements BlobSource {
+  readonly limitsFirstByte = true;
+  /** How often each blob was requested. */
+  readonly #attempts = new Map<string, number>();
   readonly #client: RegistryClient;
   readonly #reference: Reference;
   readonly #credentials: RegistryCredentials | null;
@@ -86,7 +89,10 @@ export class Repository implements BlobSource {
     signal: AbortSignal,
   ): Promise<AsyncIterable<Uint8Array>> {
     const path = `blobs/${descriptor.digest}`;
-    const whole = { method: "GET", path, signal } as const;
+    const attempt = (this.#attempts.get(descriptor.digest) ?? 0) + 1;
+    this.#attempts.set(descriptor.digest, attempt);
+    const waitMs = this.#client.blobWaitMs(attempt);
+    const whole = { method: "GET", path, waitMs, signal } as const;
     const part = { ...whole, headers: { range: `bytes=${offset}-` } };
     let answered = await this.#askAny(offset === 0 ? whole : part);
     // A server that refuses the range still has the whole.

@@ -41,6 +41,7 @@ export function createRegistryBackend(
     },
     distribution: async (name, credentials, signal) =>
       await resolveImage(parts, withDefaultTag(referenceOf(name, null)), credentials, signal),
+    download: async (url, signal) => (await client.downloader.open(url, signal)).body,
     login: (credentials, signal) =>
       client.login(domainOfAddress(credentials.serverAddress), credentials, signal),
     search: (term, limit, credentials, signal) =>

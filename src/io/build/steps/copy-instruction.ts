@@ -94,21 +94,21 @@ async function sourcesOf(
   copy: CopyInstruction,
   expand: (word: string) => string,
 ): Promise<readonly CopySource[]> {
-  const { native, run } = maker.context;
+  const { native, downloader, run } = maker.context;
   const tree = await maker.treeOf(copy.from);
   const found: CopySource[] = [];
   for (const source of copy.sources.map(expand)) {
     run.signal.throwIfAborted();
     if (copy.kind === "add" && isGitAddress(source)) {
       const place = maker.place("repository");
-      const root = await fetchRepository(source, place, copy.keepsHistory, run.signal);
+      const root = await fetchRepository(downloader, source, place, copy.keepsHistory, run.signal);
       const whole = { path: "/", name: "", parent: "/", isDirectory: true, keepsOwner: false };
       found.push({ root, ...whole, digests: null });
       continue;
     }
     const isFetched = copy.kind === "add" && isAddress(source);
     const sources = isFetched
-      ? [await fetchedSource(source, copy.checksum, maker.place("fetched"), run.signal)]
+      ? [await fetchedSource(downloader, source, copy.checksum, maker.place("fetched"), run.signal)]
       : await findSources(tree, source);
     const unpacks = copy.kind === "add" && (copy.unpack ?? !isFetched);
     for (const one of sources) {

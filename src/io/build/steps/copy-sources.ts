@@ -12,7 +12,9 @@ import { compressionOf } from "../../../image/compression.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
+import { maskCredentials } from "../../../lib/url-credentials.ts";
 import { resolveWithin } from "../../files/link-free-path.ts";
+import type { Downloader } from "../../registry/http/download.ts";
 import { download } from "../remote.ts";
 
 export interface CopySource {
@@ -105,15 +107,17 @@ export async function textSources(
 
 /** A file that ADD fetches. */
 export async function fetchedSource(
+  downloader: Downloader,
   address: string,
   checksum: string | null,
   root: string,
   signal: AbortSignal,
 ): Promise<CopySource> {
   const name = basename(new URL(address).pathname);
-  if (name === "") throw failure("invalid", `cannot determine filename from url: ${address}`);
+  if (name === "")
+    throw failure("invalid", `cannot determine filename from url: ${maskCredentials(address)}`);
   await mkdir(root);
-  await download(address, join(root, name), checksum, signal);
+  await download(downloader, address, join(root, name), checksum, signal);
   return fileSource(root, name);
 }
 

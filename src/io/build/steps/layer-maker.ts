@@ -13,6 +13,7 @@ import { failure } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
 import { type LayeredRoot, mountLayers } from "../../files/layered-root.ts";
 import { packed } from "../../native/archives.ts";
+import type { Downloader } from "../../registry/http/download.ts";
 import type { BuildContext } from "../context.ts";
 import type { StepRecorder } from "../shared-steps.ts";
 import type { SourceTree } from "./copy-sources.ts";
@@ -23,6 +24,7 @@ import type { RunParts } from "./run-step.ts";
 export interface BuilderParts {
   readonly native: NativeCore;
   readonly images: ImageStore;
+  readonly downloader: Downloader;
   readonly control: ContainerControl;
   readonly container: (id: string) => Promise<Container>;
   /** Where a container's own files lie. */

@@ -169,8 +169,11 @@ class Sender {
     let upload: Upload | null = null;
     let sent = 0;
     const attempt = async () => {
+      // A registry may finish storing a layer after the attempt that sent it has timed out.
+      if (await this.#target.has(blob.digest, signal)) {
+        return say(upload === null ? "Layer already exists" : "Pushed");
+      }
       if (upload === null) {
-        if (await this.#target.has(blob.digest, signal)) return say("Layer already exists");
         const from = repositoryWith(catalog, this.#reference, blob.digest);
         upload = await this.#target.begin(blob.digest, from, signal);
         if (upload === null) return say(`Mounted from ${from}`);

@@ -18,6 +18,13 @@ export interface Access {
   readonly credentials: RegistryCredentials | null;
   readonly scope: string;
 }
+/** A 401 response. Its origin differs from the endpoint's after a redirect. */
+export interface Demand {
+  readonly origin: string;
+  readonly challenges: readonly Challenge[];
+  /** False if the origin must not get the user's credentials, or name a token server that gets them. */
+  readonly isTrusted: boolean;
+}
 interface Authorization {
   readonly header: string;
   readonly expiresAtMs: number;
@@ -29,7 +36,7 @@ const clientId = "docker";
 
 export class Authorizations {
   readonly #transport: Transport;
-  /** By endpoint, scope and a hash of the credentials: never across users. */
+  /** Keyed by endpoint, challenging origin, scope and credentials, so that users never share one. */
   readonly #known = new Map<string, Authorization>();
 
   readonly #clock: Pick<Clock, "now">;
@@ -40,29 +47,27 @@ export class Authorizations {
   }
 
   /** The authorization found earlier for the same question, while it holds; null: none. */
-  known(access: Access): string | null {
-    const found = this.#known.get(keyOf(access));
+  known(access: Access, origin: string): string | null {
+    const found = this.#known.get(keyOf(access, origin));
     return found !== undefined && found.expiresAtMs > this.#clock.now() ? found.header : null;
   }
 
   /** The token that the registry gave in place of a password, or "". */
-  identityToken(access: Access): string {
-    return this.#known.get(keyOf(access))?.identityToken ?? "";
+  identityToken(access: Access, origin: string): string {
+    return this.#known.get(keyOf(access, origin))?.identityToken ?? "";
   }
 
-  /** The header that answers a 401's challenges. Rejects "unauthorized" where the credentials do not do. */
-  async answer(
-    access: Access,
-    challenges: readonly Challenge[],
-    signal: AbortSignal,
-  ): Promise<string> {
-    const found = await this.#find(access, challenges, signal);
-    const key = keyOf(access);
+  /** Obtains the authorization that `known` then returns. Rejects "unauthorized" if the credentials are refused. */
+  async answer(access: Access, demand: Demand, signal: AbortSignal): Promise<void> {
+    const { origin, challenges, isTrusted } = demand;
+    const credentials = isTrusted ? access.credentials : null;
+    const endpoint = { ...access.endpoint, base: origin };
+    const found = await this.#find({ ...access, endpoint, credentials }, challenges, signal);
+    const key = keyOf(access, origin);
     this.#known.delete(key);
     const [oldest] = this.#known.keys();
     if (this.#known.size >= authorizationsMax && oldest !== undefined) this.#known.delete(oldest);
     this.#known.set(key, found);
-    return found.header;
   }
 
   async #find(
@@ -190,8 +195,8 @@ function basicOf({ username, password }: RegistryCredentials): string {
   return `Basic ${Buffer.from(`${username}:${password}`).toString("base64")}`;
 }
 
-function keyOf({ endpoint, credentials, scope }: Access): string {
+function keyOf({ endpoint, credentials, scope }: Access, origin: string): string {
   return createHash("sha256")
-    .update(JSON.stringify([endpoint.base, scope, credentials]))
+    .update(JSON.stringify([endpoint.base, origin, scope, credentials]))
     .digest("base64");
 }

@@ -1,7 +1,7 @@
 /** Which proxy a request goes through, by the environment as Go's programs read it (golang.org/x/net/http/httpproxy). */
 import { BlockList, isIP } from "node:net";
 
-type Environment = Readonly<Record<string, string | undefined>>;
+export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** The proxy's URL for `url`; null: none. */
 export function proxyFor(url: URL, environment: Environment): string | null {

@@ -1,19 +1,19 @@
 /** One HTTP request to a registry: its certificates, proxies, time-outs, and what went wrong in the words of Go's client. */
-import { createHash, X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
-import {
-  checkServerIdentity,
-  createSecureContext,
-  type DetailedPeerCertificate,
-  rootCertificates,
-  type SecureContext,
-} from "node:tls";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
 import { failure, messageOf, type ShoalError } from "../../../lib/errors.ts";
+import { maskCredentials } from "../../../lib/url-credentials.ts";
 import type { EndpointTls } from "../endpoints.ts";
-import { connectMs, droppedBytesMax, redirectsMax, silenceMs, uploadSilenceMs } from "../limits.ts";
-import { proxyFor } from "./proxy.ts";
+import {
+  addressAttemptMs,
+  connectMs,
+  droppedBytesMax,
+  redirectsMax,
+  responseMs,
+} from "../limits.ts";
+import { type Environment, proxyFor } from "./proxy.ts";
+import { systemTls, Trust } from "./trust.ts";
 
 export type Method = "GET" | "HEAD" | "POST" | "PUT";
 /** Bytes to send, asked for anew at each try. */
@@ -26,38 +26,49 @@ export interface Question {
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: string | Body;
+  /** Returns the Authorization header for an origin. It is called for the URL and for the target of each redirect. */
+  readonly authorization?: (origin: string) => string | null;
+  /** The longest wait for the response, and for each part of its body. The default is `responseMs`. */
+  readonly waitMs?: number;
+  readonly redirectsMax?: number;
   readonly signal: AbortSignal;
 }
 export interface Answer {
+  /** The origin that answered, after all redirects. */
+  readonly origin: string;
   readonly status: number;
   /** The value of a header, the first of several; null when it is not there. */
   header(name: string): string | null;
   headers(name: string): readonly string[];
   readonly body: AsyncIterable<Uint8Array>;
-  /** For who does not read the body: the connection can be used again. */
+  /** Discards the body, so that the connection can be reused. */
   drop(): void;
 }
 
-/** Where Linux distributions keep the authorities that this machine trusts. */
-const systemAuthorities = "/etc/ssl/certs/ca-certificates.crt";
+/** By default, Node abandons each address of a host but the last after 250 ms, which a distant server cannot meet. */
+const socketOptions = { timeout: connectMs, autoSelectFamilyAttemptTimeout: addressAttemptMs };
 
 export class Transport {
   readonly #agents = new Map<string, Dispatcher>();
-  readonly #environment: Readonly<Record<string, string | undefined>>;
+  readonly #environment: Environment;
+  readonly #trust: Trust;
 
-  constructor(environment: Readonly<Record<string, string | undefined>>) {
+  constructor(environment: Environment) {
     this.#environment = environment;
+    this.#trust = new Trust(environment);
   }
 
-  /** Follows redirects, to other hosts without Authorization. Rejects "unavailable" when nobody answered. */
+  /** Follows redirects. An Authorization header never goes to another origin. Rejects "unavailable" without a response. */
   async send(question: Question, tls: EndpointTls): Promise<Answer> {
     let { url, headers } = question;
     for (let redirects = 0; ; redirects++) {
-      const answer = await this.#sendOnce({ ...question, url, headers }, tls);
+      const authorization = question.authorization?.(new URL(url).origin) ?? null;
+      const all = authorization === null ? headers : { ...headers, authorization };
+      const answer = await this.#sendOnce({ ...question, url, headers: all }, tls);
       const location = answer.header("location");
       if (![301, 302, 303, 307, 308].includes(answer.status) || location === null) return answer;
       answer.drop();
-      if (redirects === redirectsMax || !URL.canParse(location, url)) {
+      if (redirects === (question.redirectsMax ?? redirectsMax) || !URL.canParse(location, url)) {
         throw failure("unavailable", `${shown(question)}: stopped after ${redirects} redirects`);
       }
       const next = new URL(location, url);
@@ -76,10 +87,11 @@ export class Transport {
   }
 
   async #sendOnce(question: Question, tls: EndpointTls): Promise<Answer> {
-    const { method, url, headers, body = null, signal } = question;
+    const { method, url, headers, body = null, waitMs = responseMs, signal } = question;
     signal.throwIfAborted();
     const all = { "user-agent": "docker/28.2.2 (shoal)", ...headers };
-    const options = { method, signal, dispatcher: this.#agentFor(new URL(url), tls) };
+    const dispatcher = this.#agentFor(new URL(url), tls);
+    const options = { method, signal, dispatcher, headersTimeout: waitMs, bodyTimeout: waitMs };
     const bytes = body === null || typeof body === "string" ? null : await body.open();
     try {
       const answer =
@@ -89,12 +101,12 @@ export class Transport {
               ...options,
               headers: { ...all, "content-length": String(body.length) },
               body: Readable.from(bytes, { objectMode: false }),
-              headersTimeout: uploadSilenceMs,
             });
       // Readers see the error where they read; without one it would end the process.
       answer.body.on("error", () => {});
       const values = (name: string) => [answer.headers[name] ?? []].flat();
       return {
+        origin: new URL(url).origin,
         status: answer.statusCode,
         header: (name) => values(name)[0] ?? null,
         headers: values,
@@ -115,71 +127,47 @@ export class Transport {
       .digest("base64");
     const found = this.#agents.get(key);
     if (found !== undefined) return found;
-    const times = { headersTimeout: silenceMs, bodyTimeout: silenceMs, connectTimeout: connectMs };
     const agent =
       proxy === null
-        ? new Agent({ ...times, connect: connectorFor(tls) })
-        : new ProxyAgent({ ...times, uri: proxy, requestTls: securityOf(tls) });
+        ? new Agent({ connect: this.#connectorFor(tls) })
+        : this.#proxyAgent(proxy, url.protocol === "https:" ? tls : null);
     this.#agents.set(key, agent);
     return agent;
   }
-}
 
-/** Authorities are read once somebody took the connection: without a way to the registry that would be for nothing. */
-function connectorFor(tls: EndpointTls): buildConnector.connector {
-  const plain = buildConnector({ timeout: connectMs });
-  let secure: buildConnector.connector | null = null;
-  return (options, callback) => {
-    if (options.protocol !== "https:") return plain(options, callback);
-    plain({ ...options, protocol: "http:", port: options.port || "443" }, (...outcome) => {
-      const [error, httpSocket] = outcome;
-      if (error !== null) return callback(error, null);
-      secure ??= buildConnector(securityOf(tls));
-      secure({ ...options, httpSocket }, callback);
-    });
-  };
-}
-
-function securityOf(tls: EndpointTls) {
-  const { verify, swarmRoot } = tls;
-  return {
-    ...{ secureContext: contextOf(tls), rejectUnauthorized: verify, timeout: connectMs },
-    ...(swarmRoot !== undefined && { checkServerIdentity: namesUnder(swarmRoot) }),
-  };
-}
-
-/** Checks a server's name unless `root` certified it. */
-function namesUnder(root: string): typeof checkServerIdentity {
-  const { raw } = new X509Certificate(root);
-  return (host, certificate) => {
-    let issuer = (certificate as DetailedPeerCertificate).issuerCertificate;
-    while (issuer !== undefined && !issuer.raw.equals(raw)) {
-      if (issuer.issuerCertificate === issuer) break;
-      issuer = issuer.issuerCertificate;
+  #proxyAgent(proxy: string, tls: EndpointTls | null): Dispatcher {
+    try {
+      const isSecure = new URL(proxy).protocol === "https:";
+      return new ProxyAgent({
+        uri: proxy,
+        // Proxies such as Squid allow CONNECT only to port 443, so HTTP requests are not tunneled.
+        proxyTunnel: false,
+        proxyTls: { ...socketOptions, ...(isSecure && this.#trust.optionsFor(systemTls)) },
+        requestTls: { timeout: connectMs, ...(tls !== null && this.#trust.optionsFor(tls)) },
+      });
+    } catch (error) {
+      throw failure("invalid", `using the proxy ${maskCredentials(proxy)}: ${messageOf(error)}`);
     }
-    return issuer?.raw.equals(raw) ? undefined : checkServerIdentity(host, certificate);
-  };
-}
-
-/** Reading all authorities takes a moment: once for everybody without certificates of their own. */
-let usualContext: SecureContext | null = null;
-
-function contextOf({ authorities, certificate, key, swarmRoot }: EndpointTls): SecureContext {
-  const own = certificate === null || key === null ? {} : { cert: certificate, key };
-  if (authorities.length === 0 && certificate === null && swarmRoot === undefined) {
-    usualContext ??= createSecureContext({ ca: [...systemRoots()] });
-    return usualContext;
   }
-  const ca = [...systemRoots(), ...authorities, ...(swarmRoot === undefined ? [] : [swarmRoot])];
-  return createSecureContext({ ca, ...own });
-}
 
-function systemRoots(): readonly string[] {
-  try {
-    return [readFileSync(systemAuthorities, "utf8")];
-  } catch {
-    // A machine without that file has the authorities that Node brings.
-    return rootCertificates;
+  /** Reads the authorities only after a TCP connection succeeds, which spares a node without internet access the work. */
+  #connectorFor(tls: EndpointTls): buildConnector.connector {
+    const plain = buildConnector(socketOptions);
+    let secure: buildConnector.connector | null = null;
+    return (options, callback) => {
+      if (options.protocol !== "https:") return plain(options, callback);
+      plain({ ...options, protocol: "http:", port: options.port || "443" }, (...outcome) => {
+        const [error, httpSocket] = outcome;
+        if (error !== null) return callback(error, null);
+        try {
+          secure ??= buildConnector({ timeout: connectMs, ...this.#trust.optionsFor(tls) });
+        } catch (cause) {
+          httpSocket.destroy();
+          return callback(new Error(`loading the TLS certificates: ${messageOf(cause)}`), null);
+        }
+        secure({ ...options, httpSocket }, callback);
+      });
+    };
   }
 }
 
@@ -217,11 +205,13 @@ function reasonOf(url: string, error: unknown): string {
     case "UND_ERR_CONNECT_TIMEOUT":
       return `dial tcp ${at}: i/o timeout`;
     case "UND_ERR_HEADERS_TIMEOUT":
+      return "timeout awaiting response headers";
     case "UND_ERR_BODY_TIMEOUT":
-      return `no byte came for ${silenceMs / 1000} s`;
+      return "timeout awaiting the response body";
     case "UNABLE_TO_VERIFY_LEAF_SIGNATURE":
     case "DEPTH_ZERO_SELF_SIGNED_CERT":
     case "SELF_SIGNED_CERT_IN_CHAIN":
+    case "UNABLE_TO_GET_ISSUER_CERT":
     case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
       return "tls: failed to verify certificate: x509: certificate signed by unknown authority";
     default:

@@ -1,0 +1,113 @@
+/** The certificate authorities that TLS connections to registries, proxies and web servers trust. */
+import { X509Certificate } from "node:crypto";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import {
+  type ConnectionOptions,
+  checkServerIdentity,
+  createSecureContext,
+  type DetailedPeerCertificate,
+  rootCertificates,
+  type SecureContext,
+} from "node:tls";
+import type { EndpointTls } from "../endpoints.ts";
+import type { Environment } from "./proxy.ts";
+
+/** The CA bundles of Linux distributions, in the order in which Go programs try them. The first that exists is used. */
+const bundles: readonly string[] = [
+  "/etc/ssl/certs/ca-certificates.crt",
+  "/etc/pki/tls/certs/ca-bundle.crt",
+  "/etc/ssl/ca-bundle.pem",
+  "/etc/pki/tls/cacert.pem",
+  "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+  "/etc/ssl/cert.pem",
+];
+/** Directories whose certificates are trusted in addition to the bundle. */
+const directories: readonly string[] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
+
+/** Verifies servers against the system's authorities only. */
+export const systemTls: EndpointTls = {
+  authorities: [],
+  certificate: null,
+  key: null,
+  verify: true,
+};
+
+export class Trust {
+  readonly #environment: Environment;
+  /** Creating a context parses every authority, so all endpoints without certificates of their own share one. */
+  #systemContext: SecureContext | null = null;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  /** Returns the options of `tls.connect` for an endpoint. */
+  optionsFor(
+    tls: EndpointTls,
+  ): Pick<ConnectionOptions, "secureContext" | "rejectUnauthorized" | "checkServerIdentity"> {
+    const { verify, swarmRoot } = tls;
+    return {
+      secureContext: this.#contextFor(tls),
+      rejectUnauthorized: verify,
+      ...(swarmRoot !== undefined && { checkServerIdentity: namesUnder(swarmRoot) }),
+    };
+  }
+
+  #contextFor({ authorities, certificate, key, swarmRoot }: EndpointTls): SecureContext {
+    const extra = [...authorities, ...(swarmRoot === undefined ? [] : [swarmRoot])];
+    const create = () =>
+      createSecureContext({
+        ca: [...systemAuthorities(this.#environment), ...extra],
+        // As in Go, an intermediate authority or the server's own certificate may be the trust anchor.
+        allowPartialTrustChain: true,
+        ...(certificate !== null && key !== null && { cert: certificate, key }),
+      });
+    if (extra.length > 0 || certificate !== null) return create();
+    this.#systemContext ??= create();
+    return this.#systemContext;
+  }
+}
+
+/** Returns the machine's authorities as PEM, each once. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the default paths. */
+function systemAuthorities(environment: Environment): readonly string[] {
+  const { SSL_CERT_FILE: file, SSL_CERT_DIR: list, NODE_EXTRA_CA_CERTS: extra } = environment;
+  let found: readonly string[] = [];
+  for (const path of file ? [file] : bundles) if (found.length === 0) found = certificatesIn(path);
+  const files = (list ? list.split(":") : directories).flatMap(filesIn);
+  found = [...found, ...files.flatMap(certificatesIn)];
+  // A machine without any authorities uses those that are built into Node.
+  if (found.length === 0 && !file && !list) found = rootCertificates;
+  return [...new Set([...found, ...(extra ? certificatesIn(extra) : [])])];
+}
+
+function filesIn(directory: string): readonly string[] {
+  try {
+    return readdirSync(directory).map((name) => join(directory, name));
+  } catch {
+    return [];
+  }
+}
+
+function certificatesIn(path: string): readonly string[] {
+  try {
+    const pem = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+    return readFileSync(path, "utf8").match(pem) ?? [];
+  } catch {
+    // Each distribution has only some of the paths.
+    return [];
+  }
+}
+
+/** Checks a server's name unless `root` certified it. */
+function namesUnder(root: string): typeof checkServerIdentity {
+  const { raw } = new X509Certificate(root);
+  return (host, certificate) => {
+    let issuer = (certificate as DetailedPeerCertificate).issuerCertificate;
+    while (issuer !== undefined && !issuer.raw.equals(raw)) {
+      if (issuer.issuerCertificate === issuer) break;
+      issuer = issuer.issuerCertificate;
+    }
+    return issuer?.raw.equals(raw) ? undefined : checkServerIdentity(host, certificate);
+  };
+}
