@@ -3,12 +3,9 @@ import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createApiServer } from "../api/server.ts";
-import type { ImageStore } from "../image/image-store.ts";
 import { normalized } from "../image/platform.ts";
 import { openBuilder } from "../io/build/builder.ts";
 import { answers } from "../io/cluster/client.ts";
-import { PeerBlobs } from "../io/content/peer-blobs.ts";
-import { findNamed, findPeers } from "../io/content/peer-images.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
 import { hostInfo } from "../io/host/info.ts";
@@ -17,30 +14,24 @@ import { systemRandom } from "../io/host/system-random.ts";
 import { acceptWebSocket } from "../io/host/web-socket.ts";
 import { RegistryClient } from "../io/registry/client.ts";
 import type { Log } from "../lib/log.ts";
-import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
-import type { TaskImages } from "../worker/task-images.ts";
-import type { AgentOptions } from "./agent-contract.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
 import { createElsewhereBackend } from "./backend/elsewhere.ts";
 import { createEngineBackend, taskLogLines } from "./backend/engine.ts";
 import { createLocalNetworks } from "./backend/local-networks.ts";
 import { createSwarmLogs } from "./backend/logs.ts";
-import { createRegistryBackend } from "./backend/registry.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { type Config, version } from "./config.ts";
-import { ImageNameClient } from "./image-names.ts";
+import { imageSources } from "./image-sources.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, openEngine } from "./open-engine.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener } from "./open-worker.ts";
-import { findOnManagers, managersAsPeers } from "./peers.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
 import { copiesAside, swarmFiles } from "./swarm-state.ts";
-import { createTaskImages } from "./task-images.ts";
 
 export interface Daemon {
   stop(): Promise<void>;
@@ -68,18 +59,16 @@ export async function startDaemon(
     });
   const { engine, networks, ownNetworks, bridge, publish } = parts;
   const registries = registryClientOf(config, () => openedSwarm, log);
-  const peerBlobs = new PeerBlobs(images, clock);
   const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
-  const forTasks = findTaskImages(pulledImages, registries, () => swarm, host.architecture, log);
+  const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
   const worker = createWorkerOpener({
-    images: forTasks.images,
+    images: sources.forTasks,
     networks,
     engine: metrics?.timedEngine() ?? engine,
     ...{ clock, random, log },
   });
   const encryption = encryptionProbe(native);
-  const findImage = findOnManagers(() => swarm, peerBlobs);
   const swarm: SwarmNode = createSwarmNode({
     files: swarmFiles(dataRoot),
     slowdown: config.slowdown,
@@ -87,10 +76,10 @@ export async function startDaemon(
     random,
     log,
     describe: (dataPathAddress) => describeNode(config, host, dataPathAddress, encryption),
-    openAgent: (options) => worker.openAgent(forTasks.sharingSession(options)),
+    openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
-    blobs: (digest, query, address, response) => peerBlobs.answer(digest, query, address, response),
-    findImage,
+    blobs: (...request) => sources.blobs.answer(...request),
+    findImage: sources.findImage,
     engine: (connection) => api.takeManager(connection),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),
     beforeLeave: () => networks.leaveCluster(),
@@ -105,14 +94,6 @@ export async function startDaemon(
     const [copies, warnings] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
     return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings });
   };
-  const registry = createRegistryBackend({
-    client: registries,
-    images: pulledImages,
-    pinned: (name) => pinOf(swarm, name),
-    named: (name, signal) => findImage(name, `linux/${host.architecture}`, signal),
-    clock,
-    log,
-  });
   const builds = await openBuilder({
     dataRoot,
     native: patient,
@@ -121,7 +102,7 @@ export async function startDaemon(
     container: (id) => engine.get(id),
     containers: () => engine.list(),
     directoryOf: records.directoryOf,
-    pull: (request) => registry.pull(request),
+    pull: (request) => sources.registry.pull(request),
     downloader: registries.downloader,
     platform: normalized({ os: "linux", architecture: host.architecture, variant: "" }),
     clock,
@@ -131,7 +112,7 @@ export async function startDaemon(
   const own = createEngineBackend({ engine, images, files, commit, swarm, info });
   const backend = {
     dashboard,
-    registry,
+    registry: sources.registry,
     builds: metrics?.countedBuilds(builds) ?? builds,
     elsewhere: createElsewhereBackend(swarm, engine),
     ...own,
@@ -191,12 +172,6 @@ async function writePidFile(path: string | null): Promise<() => Promise<void>> {
   };
 }
 
-/** The image that the swarm's services run by this name; a worker does not know. */
-function pinOf(swarm: SwarmNode, name: string) {
-  const manager = swarm.managerOrNull();
-  return manager === null ? null : pinnedImage(manager.store.view(), name);
-}
-
 /** Null where the settings ask for none: then their code is not loaded. */
 async function metricsOf(options: NodeMetricsOptions): Promise<NodeMetrics | null> {
   if (options.config.metrics === null) return null;
@@ -225,30 +200,6 @@ function registryClientOf(config: Config, swarm: () => SwarmNode | null, log: Lo
     random: systemRandom,
     log,
   });
-}
-
-/** Images of tasks: from a manager that has them, else from their registry. Names are asked for over the agent's session. */
-function findTaskImages(
-  store: ImageStore,
-  client: RegistryClient,
-  swarm: () => SwarmNode,
-  architecture: string,
-  log: Log,
-): { readonly images: TaskImages; sharingSession(options: AgentOptions): AgentOptions } {
-  // A service's image is pinned by a manager, which then has it.
-  const peers = managersAsPeers(swarm);
-  const names = new ImageNameClient((...question) => findNamed(peers, ...question));
-  return {
-    images: createTaskImages({
-      ...{ images: store, client, clock: systemClock, log },
-      peers: (digest, signal) => findPeers(peers, digest, signal),
-      named: (name, signal) => names.find(name, `linux/${architecture}`, signal),
-    }),
-    sharingSession: (options) => ({
-      ...options,
-      connect: async (...target) => names.share(await options.connect(...target)),
-    }),
-  };
 }
 
 /** The engine's own id, made once: docker shows it, and the ids of the predefined networks come from it. */

@@ -44,7 +44,7 @@ export interface TaskImagesOptions {
 }
 
 export function createTaskImages(options: TaskImagesOptions): TaskImages {
-  const { images, client, peers, named, log } = options;
+  const { images, client, log } = options;
   const clock = monotonic(options.clock);
   /** One pull for all tasks that want the same with the same credentials. */
   const running = new Map<string, Promise<unknown>>();
@@ -60,13 +60,13 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     const name = familiar({ ...reference, digest: null, tag: reference.tag });
     const wasHere = images.find(container.image) !== null;
     if (!wasHere) tell(`pulling ${name}`);
-    const missing = wasHere ? "" : await fromNodes(reference, null, tell, signal);
+    const missing = wasHere ? "" : await fromNodes(options, reference, null, tell, signal);
     const own = images.find(container.image);
     const isLocal = own !== null && !isFromRegistry(own, reference);
     // A manager's copy of a registry's tag may be outdated, so the registry is asked as well.
     if (missing === null && (reference.digest !== null || isLocal)) return "current";
     if (isLocal && (client.isAway(reference.domain) || isOfficialName(reference))) {
-      await fromNodes(reference, own, tell, signal);
+      await fromNodes(options, reference, own, tell, signal);
       return "current";
     }
     const credentials = readRegistryAuth(container.registryAuth);
@@ -90,49 +90,9 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
         log.warn(fields, "pulling the image failed; using the node's copy, which may be outdated");
         tell(`pulling ${name} failed, using the node's copy: ${error.message}`);
       }
-      if (wasHere) await fromNodes(reference, own, tell, signal);
+      if (wasHere) await fromNodes(options, reference, own, tell, signal);
       return isLocal ? "current" : "stale";
     }
-  }
-
-  /** Takes what the reference stands for from a node that has it, unless `own` is as new. Answers null, or why no node gave it. */
-  async function fromNodes(
-    reference: Reference,
-    own: Image | null,
-    tell: Tell,
-    signal: AbortSignal,
-  ): Promise<string | null> {
-    const name = familiar(reference);
-    const found = reference.digest === null ? await named(name, signal) : null;
-    const pin = reference.digest ?? found?.id;
-    if (pin === undefined) return "no manager has it";
-    if (own !== null && (own.createdAt ?? 0) >= (found?.createdAt ?? 0)) return null;
-    let reason = `nobody has ${pin}`;
-    for await (const { digest, source } of peers(pin, signal)) {
-      try {
-        if (reference.digest !== null) {
-          await take(
-            options,
-            `${familiarName(reference)}@${digest}`,
-            { source, isOwn: true },
-            tell,
-            signal,
-          );
-        } else {
-          const tagged: BlobSource = {
-            manifest: (_tag, ends) => source.manifest(digest, ends),
-            blob: (descriptor, offset, ends) => source.blob(descriptor, offset, ends),
-          };
-          await take(options, name, { source: tagged, isOwn: found?.isOwn === true }, tell, signal);
-        }
-        return null;
-      } catch (error) {
-        signal.throwIfAborted();
-        reason = messageOf(error);
-        log.warn({ image: name, pin, error: reason }, "a node's image did not come");
-      }
-    }
-    return reason;
   }
 
   return {
@@ -170,6 +130,48 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       }
     },
   };
+}
+
+/** Takes what the reference stands for from a node that has it, unless `own` is as new. Answers null, or why no node gave it. */
+async function fromNodes(
+  options: TaskImagesOptions,
+  reference: Reference,
+  own: Image | null,
+  tell: Tell,
+  signal: AbortSignal,
+): Promise<string | null> {
+  const { peers, named, log } = options;
+  const name = familiar(reference);
+  const found = reference.digest === null ? await named(name, signal) : null;
+  const pin = reference.digest ?? found?.id;
+  if (pin === undefined) return "no manager has it";
+  if (own !== null && (own.createdAt ?? 0) >= (found?.createdAt ?? 0)) return null;
+  let reason = `nobody has ${pin}`;
+  for await (const { digest, source } of peers(pin, signal)) {
+    try {
+      if (reference.digest !== null) {
+        await take(
+          options,
+          `${familiarName(reference)}@${digest}`,
+          { source, isOwn: true },
+          tell,
+          signal,
+        );
+      } else {
+        const tagged: BlobSource = {
+          manifest: (_tag, ends) => source.manifest(digest, ends),
+          blob: (descriptor, offset, ends) => source.blob(descriptor, offset, ends),
+        };
+        await take(options, name, { source: tagged, isOwn: found?.isOwn === true }, tell, signal);
+      }
+      return null;
+    } catch (error) {
+      signal.throwIfAborted();
+      reason = messageOf(error);
+      log.warn({ image: name, pin, error: reason }, "a node's image did not come");
+    }
+  }
+  return reason;
 }
 
 /** True for a name like `app`. Users cannot push to Docker Hub's `library`, so an image there is unrelated to a local one. */

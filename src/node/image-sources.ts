@@ -1,0 +1,63 @@
+/** Connects the node's image store to its sources: registries, and the managers of its swarm. */
+import type { RegistryBackend } from "../api/registry-backend.ts";
+import type { ImageStore } from "../image/image-store.ts";
+import { PeerBlobs } from "../io/content/peer-blobs.ts";
+import { findNamed, findPeers } from "../io/content/peer-images.ts";
+import { systemClock as clock } from "../io/host/system-clock.ts";
+import type { RegistryClient } from "../io/registry/client.ts";
+import type { Log } from "../lib/log.ts";
+import { pinnedImage } from "../manager/control/pinned-images.ts";
+import type { TaskImages } from "../worker/task-images.ts";
+import type { AgentOptions } from "./agent-contract.ts";
+import { createRegistryBackend } from "./backend/registry.ts";
+import { type FindImage, ImageNameClient } from "./image-names.ts";
+import { findOnManagers, managersAsPeers } from "./peers.ts";
+import type { SwarmNode } from "./swarm-node.ts";
+import { createTaskImages } from "./task-images.ts";
+
+export interface ImageSources {
+  readonly registry: RegistryBackend;
+  readonly forTasks: TaskImages;
+  /** Serves this node's images to other nodes. */
+  readonly blobs: PeerBlobs;
+  /** Searches all managers for a name. Only a manager can call it. */
+  readonly findImage: FindImage;
+  /** Lets tasks look up image names over the agent's session. */
+  sharingSession(options: AgentOptions): AgentOptions;
+}
+
+export function imageSources(
+  images: ImageStore,
+  client: RegistryClient,
+  swarm: () => SwarmNode,
+  architecture: string,
+  log: Log,
+): ImageSources {
+  const platform = `linux/${architecture}`;
+  const peers = managersAsPeers(swarm);
+  const blobs = new PeerBlobs(images, clock);
+  const findImage = findOnManagers(swarm, blobs);
+  const names = new ImageNameClient((...question) => findNamed(peers, ...question));
+  const common = { images, client, clock, log };
+  return {
+    blobs,
+    findImage,
+    registry: createRegistryBackend({
+      ...common,
+      pinned(name) {
+        const manager = swarm().managerOrNull();
+        return manager === null ? null : pinnedImage(manager.store.view(), name);
+      },
+      named: (name, signal) => findImage(name, platform, signal),
+    }),
+    forTasks: createTaskImages({
+      ...common,
+      peers: (digest, signal) => findPeers(peers, digest, signal),
+      named: (name, signal) => names.find(name, platform, signal),
+    }),
+    sharingSession: (options) => ({
+      ...options,
+      connect: async (...target) => names.share(await options.connect(...target)),
+    }),
+  };
+}
