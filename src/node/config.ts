@@ -12,6 +12,7 @@ import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { ulimitNames } from "../model/validate.ts";
+import type { AutoJoinSettings } from "./auto-join.ts";
 import { ownPrograms } from "./own-programs.ts";
 import { proxiesOf } from "./proxy-settings.ts";
 import {
@@ -68,6 +69,8 @@ export interface Config {
   readonly metrics: ServedAddress | null;
   /** The registry of this node; null: it has none. */
   readonly registry: RegistryConfig | null;
+  /** Null: the node joins a swarm only by a command. */
+  readonly autoJoin: AutoJoinSettings | null;
   readonly coreBinary: string;
   readonly pidFile: string | null;
   /** How long a stop may take before the process ends anyway. */
@@ -171,11 +174,26 @@ function configOf(settings: Settings): Config {
     dashboard: addressOf("dashboard", settings.text("dashboard")),
     metrics: addressOf("metrics-addr", settings.text("metrics-addr")),
     registry: registryOf(settings),
+    autoJoin: autoJoinOf(settings),
     coreBinary: settings.text("core") ?? ownPrograms().core,
     pidFile: settings.text("pidfile"),
     shutdownTimeoutMs: (settings.count("shutdown-timeout") ?? defaultShutdownSeconds) * 1000,
     slowdown: checkedSlowdown(settings.count("slowdown") ?? 1),
   };
+}
+
+function autoJoinOf(settings: Settings): AutoJoinSettings | null {
+  const managers = settings.list("join");
+  const tokenFile = settings.text("join-token-file");
+  if (managers.length === 0 && tokenFile === null) return null;
+  if (managers.length === 0 || tokenFile === null) {
+    throw failure("invalid", "the settings join and join-token-file must be given together");
+  }
+  for (const address of managers) {
+    const [, host, port = "2377"] = /^(\w[\w.-]*)(?::(\d{1,5}))?$/.exec(address) ?? [];
+    if (host === undefined || !isPort(port)) throw invalid("join", address, "HOST or HOST:PORT");
+  }
+  return { managers, tokenFile: resolve(tokenFile) };
 }
 
 function checkedSlowdown(factor: number): number {

@@ -16,6 +16,7 @@ import { RegistryClient } from "../io/registry/client.ts";
 import type { Log } from "../lib/log.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { openApiSockets } from "./api-sockets.ts";
+import { AutoJoin } from "./auto-join.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
 import { createElsewhereBackend } from "./backend/elsewhere.ts";
 import { createEngineBackend, taskLogLines } from "./backend/engine.ts";
@@ -90,8 +91,11 @@ export async function startDaemon(
   swarm.onManager((manager) => swarmEvents.follow(manager));
   swarm.onManager((manager) => metrics?.follow(manager));
 
+  const joiner =
+    config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
   const info = async () => {
-    const [copies, warnings] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
+    const [copies, ofEngine] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
+    const warnings = [...(joiner?.warnings() ?? []), ...ofEngine];
     return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings });
   };
   const builds = await openBuilder({
@@ -143,8 +147,10 @@ export async function startDaemon(
   });
   const removePidFile = await writePidFile(config.pidFile);
   log.info({ hosts: config.hosts, version }, "API listening");
+  void joiner?.run();
   return {
     async stop() {
+      joiner?.stop();
       await unlink();
       await closeRegistry();
       await dashboard.close();

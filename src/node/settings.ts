@@ -69,6 +69,8 @@ const settings: readonly Setting[] = [
     "insecure-registry",
     "Registry without checked TLS: HOST, HOST:PORT or CIDR",
   ),
+  list("join", "join", "Join the swarm of the manager at HOST[:PORT]; needs --join-token-file"),
+  text("join-token-file", "File with the join token; it is removed after the join"),
   list("labels", "label", "Set key=value labels of this engine"),
   {
     ...text("live-restore", "Only true: containers always outlive the daemon"),

@@ -3,7 +3,9 @@ import { failure } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
 import { labelMap } from "../../specs/values.ts";
 import { say } from "../cli.ts";
+import { cloudConfig, type PackageSource, packageSource } from "../cloud-init.ts";
 import type { CommandSpec } from "../command.ts";
+import type { Flags } from "../flag.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { ago, humanDuration } from "../output/units.ts";
 import { listFormatFlag, quietFlag } from "./common-flags.ts";
@@ -23,6 +25,8 @@ interface JoinTokenJson {
   readonly Token?: string;
 }
 const path = "/shoal/v1/swarm/join-tokens";
+/** A token in user data stays readable from the cloud's metadata service, so it expires after an hour. */
+const userDataExpiryNs = 3_600e9;
 
 const create: CommandSpec = {
   name: "create",
@@ -35,20 +39,41 @@ const create: CommandSpec = {
       kind: "string",
       help: 'Availability of the nodes that join with it ("active", "pause", "drain")',
     },
-    { name: "expires", kind: "duration", help: "Time until it ends (default: it has no end)" },
+    {
+      name: "allow-manager",
+      kind: "bool",
+      help: "Allow a manager's token in cloud-init user data",
+    },
+    {
+      name: "expires",
+      kind: "duration",
+      help: "Time until it expires (default: never, or 1h for cloud-init)",
+    },
+    {
+      name: "format",
+      kind: "string",
+      help: '"cloud-init" prints user data that installs Shoal and joins the swarm',
+    },
     { name: "label", short: "l", kind: "list", help: "Labels of the nodes that join with it" },
+    { name: "package-sha256", kind: "string", help: "SHA-256 of the package, for cloud-init" },
+    { name: "package-url", kind: "string", help: "URL of Shoal's .deb, for cloud-init" },
     quietFlag("Only display token"),
-    { name: "uses", kind: "uint", help: "Number of nodes that may join with it (default: any)" },
+    {
+      name: "uses",
+      kind: "uint",
+      help: "Number of nodes that may join with it (default: any, or 1 for cloud-init)",
+    },
   ],
   run: async ({ cli, args, flags }) => {
     const expires = flags.ns("expires");
     if (expires !== null && expires <= 0) throw failure("invalid", "--expires must be positive");
     if (flags.number("uses") === 0) throw failure("invalid", "--uses must be positive");
+    const source = cloudInitSource(flags, args[0] ?? "");
     const made = await cli.engine().json<JoinTokenJson>("POST", `${path}/create`, {
       body: {
         Role: args[0] ?? "",
-        ExpiresIn: expires ?? 0,
-        Uses: flags.number("uses") ?? 0,
+        ExpiresIn: expires ?? (source === null ? 0 : userDataExpiryNs),
+        Uses: flags.number("uses") ?? (source === null ? 0 : 1),
         Labels: labelMap(flags.list("label")),
         Availability: flags.text("availability") ?? "",
       },
@@ -58,12 +83,40 @@ const create: CommandSpec = {
       return 0;
     }
     const { Swarm } = await cli.engine().json<InfoJson>("GET", "/info");
+    if (source !== null) {
+      const managers = (Swarm?.RemoteManagers ?? []).flatMap(({ Addr }) => Addr ?? []);
+      cli.out.write(cloudConfig(made.Token ?? "", managers, source));
+      return 0;
+    }
     const manager = Swarm?.RemoteManagers?.find(({ NodeID }) => NodeID === Swarm.NodeID);
     say(cli, `To add a ${made.Role} to this swarm, run the following command:\n`);
     say(cli, `    docker swarm join --token ${made.Token} ${manager?.Addr ?? ""}\n`);
     return 0;
   },
 };
+
+/** Returns the package for `--format cloud-init`, or null without that flag. */
+function cloudInitSource(flags: Flags, role: string): PackageSource | null {
+  const format = flags.text("format");
+  if (format === null) {
+    const stray = ["allow-manager", "package-url", "package-sha256"].find((name) =>
+      flags.has(name),
+    );
+    if (stray !== undefined) throw failure("invalid", `--${stray} needs --format cloud-init`);
+    return null;
+  }
+  if (format !== "cloud-init") {
+    throw failure("invalid", `invalid --format "${format}": the only format is cloud-init`);
+  }
+  if (flags.on("quiet")) throw failure("invalid", "--quiet and --format cannot be combined");
+  if (role === "manager" && !flags.on("allow-manager")) {
+    throw failure(
+      "invalid",
+      "user data stays readable on the machine, also by containers; join as a worker and promote it, or add --allow-manager",
+    );
+  }
+  return packageSource(flags.text("package-url"), flags.text("package-sha256"));
+}
 
 const ls: CommandSpec = {
   name: "ls",

@@ -1,0 +1,124 @@
+/** Joins a swarm without a command, from the settings `join` and `join-token-file`. */
+import { createHash } from "node:crypto";
+import { readFile, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { readChecked, writeChecked } from "../io/files/checked-json.ts";
+import { after, type Clock, monotonic } from "../lib/clock.ts";
+import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import type { Log } from "../lib/log.ts";
+import { digestOfToken } from "../manager/ca/join-token.ts";
+import { firstManager } from "./join.ts";
+import type { SwarmNode } from "./swarm-node.ts";
+
+/** The wait after a failed attempt doubles from the first value up to the second. */
+const retryMsMin = 1_000;
+const retryMsMax = 30_000;
+
+export interface AutoJoinSettings {
+  /** Addresses or names of managers, with an optional port. Names are resolved at each attempt. */
+  readonly managers: readonly string[];
+  readonly tokenFile: string;
+}
+
+export interface AutoJoinParts extends AutoJoinSettings {
+  readonly dataRoot: string;
+  readonly swarm: Pick<SwarmNode, "state" | "join">;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Returns the first address at which a manager of the token's swarm responds. */
+  readonly findManager?: typeof firstManager;
+}
+
+export class AutoJoin {
+  readonly #parts: AutoJoinParts;
+  /** Holds the digest of the token that must not be used again, so that a node stays out after `docker swarm leave`. */
+  readonly #usedPath: string;
+  #refusedToken: string | null = null;
+  #problem: string | null = null;
+  #isStopped = false;
+  #cancelRetry: () => void = () => {};
+
+  constructor(parts: AutoJoinParts) {
+    this.#parts = parts;
+    this.#usedPath = join(parts.dataRoot, "used-join-token.json");
+  }
+
+  /** Makes the first attempt, and schedules more until the node is in a swarm. Never rejects. */
+  async run(retryMs: number = retryMsMin): Promise<void> {
+    const { clock, log } = this.#parts;
+    const problem = await this.#attempt().catch(messageOf);
+    if (problem !== null && problem !== this.#problem) log.warn({}, `joining a swarm: ${problem}`);
+    this.#problem = problem;
+    if (problem === null || this.#isStopped) return;
+    const timer = monotonic(clock);
+    this.#cancelRetry = timer.wakeAt(after(timer.now(), retryMs), () => {
+      void this.run(Math.min(2 * retryMs, retryMsMax));
+    });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancelRetry();
+  }
+
+  /** Returns the warning for `docker info` while the node has not joined. */
+  warnings(): readonly string[] {
+    if (this.#problem === null || this.#parts.swarm.state() !== null) return [];
+    return [`WARNING: this node has not joined its swarm yet: ${this.#problem}`];
+  }
+
+  /** Returns why the node has not joined, or null if nothing is left to do. */
+  async #attempt(): Promise<string | null> {
+    const { swarm, tokenFile, managers, log, findManager = firstManager } = this.#parts;
+    const token = await readToken(tokenFile);
+    const used = (await readChecked(this.#usedPath)) as { readonly digest?: string } | null;
+    const digest = createHash("sha256").update(token).digest("hex");
+    if (used !== null && (token === "" || used.digest === digest)) return null;
+    if (swarm.state() !== null) {
+      await writeChecked(this.#usedPath, { digest });
+      return null;
+    }
+    if (token === "") return `waiting for a token in ${tokenFile}`;
+    if (token === this.#refusedToken) return this.#problem;
+    try {
+      // A join blocks other swarm commands, so it starts only when a manager responds.
+      const address = await findManager(managers, digestOfToken(token));
+      if (this.#isStopped) return null;
+      await swarm.join({
+        remoteAddresses: [address, ...managers.filter((other) => other !== address)],
+        joinToken: token,
+        listenAddress: "0.0.0.0:2377",
+        advertiseAddress: "",
+        dataPathAddress: "",
+        availability: "active",
+      });
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+      this.#refusedToken = token;
+      return `the token was refused: ${messageOf(error)}; write a valid one to ${tokenFile}`;
+    }
+    await writeChecked(this.#usedPath, { digest });
+    log.info({ nodeId: swarm.state()?.nodeId }, "joined the swarm");
+    await rm(tokenFile, { force: true }).catch((error: unknown) =>
+      log.warn(
+        { error },
+        `the join token in ${tokenFile} could not be removed; remove it yourself`,
+      ),
+    );
+    return null;
+  }
+}
+
+/** Returns an empty string if the file does not exist. */
+async function readToken(path: string): Promise<string> {
+  try {
+    return (await readFile(path, "utf8")).trim();
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return "";
+    throw failure("unavailable", `reading the join token from ${path}: ${messageOf(error)}`, error);
+  }
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof ShoalError && error.code !== "unavailable" && error.code !== "internal";
+}
