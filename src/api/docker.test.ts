@@ -33,7 +33,7 @@ const words: readonly (readonly [string, readonly (string | RegExp)[]])[] = [
       `NodeID: ${ids.node}`,
       "Is Manager: true",
       "Nodes: 2",
-      "Server Version: 0.1.0",
+      "Server Version: 29.0.0+shoal.0.1.0",
     ],
   ],
   [

@@ -4,6 +4,13 @@ import { failure } from "../lib/errors.ts";
 export const apiVersion = "1.52";
 export const minApiVersion = "1.24";
 export const productVersion = "0.1.0";
+/** The first Docker release with this API version. */
+const dockerRelease = "29.0.0";
+
+/** Returns the server's version for tools that compare it with Docker's releases, such as Testcontainers and cAdvisor. */
+export function comparableVersion(shoalVersion: string): string {
+  return `${dockerRelease}+shoal.${shoalVersion}`;
+}
 
 const prefix = /^\/v([0-9]+(?:\.[0-9.]*)?)(?=\/|\?|$)/;
 

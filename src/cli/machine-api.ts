@@ -29,7 +29,9 @@ export class HttpEngineApi implements EngineApi {
   }
   async summary(url: string): Promise<EngineSummary> {
     return await this.#with(url, async (engine) => {
-      const { Version } = await engine.json<{ Version?: string }>("GET", "/version");
+      const { Version: full } = await engine.json<{ Version?: string }>("GET", "/version");
+      // Shoal's own version follows the Docker release whose API it serves.
+      const Version = full?.replace(/^.*\+shoal\./, "");
       const { Swarm: swarm } = await engine.json<InfoJson>("GET", "/info");
       const state = swarm?.LocalNodeState ?? "inactive";
       const role = swarm?.ControlAvailable === true ? "manager" : "worker";

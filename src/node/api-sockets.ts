@@ -14,7 +14,7 @@ const dockerSocket = "/var/run/docker.sock";
 /** How long another daemon may take to accept a connection, in milliseconds; a slow one lives, too. */
 const probeTimeoutMs = 1_000;
 
-/** Opens every host of the configuration. Resolves to what takes the link away again. */
+/** Opens every host of the configuration. Resolves to a function that removes the link to the daemon's own socket. */
 export async function openApiSockets(
   api: ApiServer,
   config: Pick<Config, "hosts" | "tls" | "socketGroup">,
@@ -24,7 +24,6 @@ export async function openApiSockets(
   const unixLimit = new ConnectionLimit(listenerCaps.unixApi, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
   const limit = (server: Server) => unixLimit.guardHttp(server);
-  let linked: string | null = null;
   for (const host of config.hosts) {
     if (host.kind === "fd") {
       for (const fd of passedSockets(process.env, process.pid)) await api.listen({ fd }, limit);
@@ -35,7 +34,6 @@ export async function openApiSockets(
       await api.listen({ path: host.path, mode: 0o660 }, limit);
       const gid = groupId(await readFile("/etc/group", "utf8").catch(() => ""), config.socketGroup);
       if (gid !== null) await chown(host.path, process.getuid?.() ?? 0, gid);
-      linked ??= host.path;
       continue;
     }
     if (config.tls === null) {
@@ -47,8 +45,34 @@ export async function openApiSockets(
     const where = { host: host.host, port: host.port, tls: await readTls(config.tls) };
     await api.listen(where, (server) => tcpLimit.guardHttp(server));
   }
-  if (linked === null) return async () => {};
-  return await linkDockerSocket(linked, dockerSocket, log);
+  const socket = await apiSocketOf(config);
+  if (socket === null) return async () => {};
+  const removeLink = await linkDockerSocket(socket.path, dockerSocket, log);
+  // A socket of systemd stays while the daemon is stopped, and a connection to it starts the daemon.
+  return socket.isPassed ? async () => {} : removeLink;
+}
+
+/** Returns the API's first Unix socket, or null if it has none with a path. */
+export async function apiSocketOf({
+  hosts,
+}: Pick<Config, "hosts">): Promise<{ readonly path: string; readonly isPassed: boolean } | null> {
+  const own = hosts.find((host) => host.kind === "unix");
+  if (own !== undefined) return { path: own.path, isPassed: false };
+  if (!hosts.some(({ kind }) => kind === "fd")) return null;
+  const table = await readFile("/proc/net/unix", "utf8");
+  for (const fd of passedSockets(process.env, process.pid)) {
+    const path = unixSocketPath(table, await readlink(`/proc/self/fd/${fd}`));
+    if (path !== null) return { path, isPassed: true };
+  }
+  return null;
+}
+
+/** Looks up a descriptor's target, such as `socket:[123]`, in the text of /proc/net/unix. */
+export function unixSocketPath(table: string, target: string): string | null {
+  for (const [, inode, path] of table.matchAll(/^(?:\S+ +){6}(\d+) (\/.*)$/gm)) {
+    if (target === `socket:[${inode}]`) return path ?? null;
+  }
+  return null;
 }
 
 /** Descriptors of the sockets that systemd passed (sd_listen_fds(3)). Throws docker's error when there is none. */

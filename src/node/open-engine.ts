@@ -32,6 +32,7 @@ import type { NodeDescription } from "../model/node.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { uplinkPrefix } from "../overlay-net/plan.ts";
 import { createNodeNetworks, type NodeNetworks } from "../worker/node-networks.ts";
+import { apiSocketOf } from "./api-sockets.ts";
 import { type Config, version } from "./config.ts";
 import { surveyDataRoot } from "./data-root-warnings.ts";
 import { openNetworks } from "./open-networks.ts";
@@ -82,7 +83,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const repositories = new Repositories(dataRoot);
   await repositories.open();
   const images = await openImages(options, native, repositories);
-  const apiSocket = config.hosts.find((host) => host.kind === "unix")?.path ?? null;
+  const apiSocket = (await apiSocketOf(config))?.path ?? null;
   const pools = config.defaultAddressPools;
   const { bridge, ownNetworks } = await openNetworks({
     dataRoot,

@@ -5,7 +5,7 @@ import { inGoWords } from "../../lib/go-errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 import type { LocalSwarm, SystemInfo } from "../backend.ts";
-import { apiVersion, minApiVersion } from "../version.ts";
+import { apiVersion, comparableVersion, minApiVersion } from "../version.ts";
 import { writeClusterInfo } from "./cluster.ts";
 import { writeGenericResource } from "./generic-resource.ts";
 import { defaultRuntime } from "./host-config.ts";
@@ -44,7 +44,7 @@ export function writeVersion(info: SystemInfo): object {
         Details: { GitCommit: info.gitCommit },
       },
     ],
-    Version: info.version,
+    Version: comparableVersion(info.version),
     ApiVersion: apiVersion,
     MinAPIVersion: minApiVersion,
     GitCommit: info.gitCommit,
@@ -133,7 +133,7 @@ export function writeInfo(
     Name: info.hostname,
     Labels: info.labels,
     ExperimentalBuild: false,
-    ServerVersion: info.version,
+    ServerVersion: comparableVersion(info.version),
     Runtimes: { [defaultRuntime]: { path: defaultRuntime } },
     DefaultRuntime: defaultRuntime,
     Swarm: writeLocalSwarm(swarm),
