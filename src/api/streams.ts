@@ -88,7 +88,9 @@ export class Upgrades {
       // A client that goes is seen by whoever reads or writes.
       socket.on("error", () => {});
       if (head.byteLength > 0) socket.unshift(head);
-      before(request, socket, () => this.#route(request, socket, usual));
+      returnBodyToSocket(request, socket, () =>
+        before(request, socket, () => this.#route(request, socket, usual)),
+      );
     });
   }
 
@@ -242,6 +244,33 @@ function decoded(text: string): string {
     // No name has such a part: nothing will be found by it.
     return text;
   }
+}
+
+/**
+ * Node 26 delivers the body of an upgrade request on the request, and earlier versions leave it
+ * in the socket. This puts it back, so that handlers and forwarding find it in one place.
+ */
+function returnBodyToSocket(request: IncomingMessage, socket: Duplex, done: () => void): void {
+  if (!(Number(request.headers["content-length"]) > 0)) {
+    done();
+    return;
+  }
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  const take = (chunk: Buffer): void => {
+    chunks.push(chunk);
+    bytes += chunk.byteLength;
+    // This much is enough for the handler to refuse the body.
+    if (bytes > jsonBodyBytesMax) finish();
+  };
+  const finish = (): void => {
+    request.off("data", take).off("end", finish);
+    if (bytes > 0) socket.unshift(Buffer.concat(chunks));
+    done();
+  };
+  // A client that disconnects also closes the socket, which ends the request.
+  request.on("error", () => {});
+  request.on("data", take).on("end", finish);
 }
 
 /** The body of an upgraded request, which stands before the stream's first byte. */
