@@ -28,7 +28,7 @@ import { type Config, version } from "./config.ts";
 import { imageSources } from "./image-sources.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
-import { describeNode, encryptionProbe, openEngine } from "./open-engine.ts";
+import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener } from "./open-worker.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
@@ -53,11 +53,11 @@ export async function startDaemon(
   const [engineId, host] = await Promise.all([engineIdOf(dataRoot), hostInfo(dataRoot)]);
 
   let openedSwarm: SwarmNode | null = null;
-  const { supervisor, native, patient, images, repositories, records, files, commit, ...parts } =
-    await openEngine({
-      ...{ config, log, clock, random, engineId, host },
-      swarm: () => openedSwarm,
-    });
+  const parts = await openEngine({
+    ...{ config, log, clock, random, engineId, host },
+    swarm: () => openedSwarm,
+  });
+  const { supervisor, native, images, repositories, files, commit } = parts;
   const { engine, networks, ownNetworks, bridge, publish } = parts;
   const registries = registryClientOf(config, () => openedSwarm, log);
   const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
@@ -87,8 +87,7 @@ export async function startDaemon(
     onFatal,
   });
   openedSwarm = swarm;
-  const swarmEvents = createSwarmEvents(engine.events);
-  swarm.onManager((manager) => swarmEvents.follow(manager));
+  swarm.onManager(createSwarmEvents(engine.events).follow);
   swarm.onManager((manager) => metrics?.follow(manager));
 
   const joiner =
@@ -99,16 +98,10 @@ export async function startDaemon(
     return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings });
   };
   const builds = await openBuilder({
+    ...builderParts(parts, host.architecture),
     dataRoot,
-    native: patient,
-    images,
-    control: engine.control,
-    container: (id) => engine.get(id),
-    containers: () => engine.list(),
-    directoryOf: records.directoryOf,
     pull: (request) => sources.registry.pull(request),
     downloader: registries.downloader,
-    platform: normalized({ os: "linux", architecture: host.architecture, variant: "" }),
     clock,
     log,
   });
@@ -165,6 +158,19 @@ export async function startDaemon(
       await unlock();
       await removePidFile();
     },
+  };
+}
+
+/** Returns the parts of the engine that the builder uses. */
+function builderParts({ patient, images, engine, records }: NodeEngine, architecture: string) {
+  return {
+    native: patient,
+    images,
+    control: engine.control,
+    container: (id: string) => engine.get(id),
+    containers: () => engine.list(),
+    directoryOf: records.directoryOf,
+    platform: normalized({ os: "linux", architecture, variant: "" }),
   };
 }
 
