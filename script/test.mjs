@@ -1,6 +1,6 @@
 // Runs the kinds of tests one after the other, shows what they print, and adds up what they counted.
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { isExpectedSkip, readCargoResults } from "../dist/conformance/cargo-results.js";
@@ -111,6 +111,22 @@ function cargoTests() {
   for (const [, test, why] of output.matchAll(/^thread '([^']+)'[^\n]* panicked at ([^\n]+)/gm)) failures.push(`cargo test: ${test}: ${why}`);
 }
 
+/** Type-checks the core for arm64 if Rust's standard library for that target is installed. */
+function checkArm64() {
+  const target = "aarch64-unknown-linux-gnu";
+  const name = `cargo check for ${target}`;
+  const library = spawnSync("rustc", ["--print", "target-libdir", "--target", target], { cwd: "native", encoding: "utf8" });
+  if (library.status !== 0 || !existsSync(library.stdout.trim())) {
+    skips.push({ name, reason: `the target is not installed; run "rustup target add ${target}"` });
+    sum.skipped += 1;
+    return;
+  }
+  // A type check links nothing, so the C code of the ring crate needs no cross compiler. The separate target directory keeps the
+  // empty results of these stand-ins away from real cross builds.
+  const env = { ...process.env, CC_aarch64_unknown_linux_gnu: "true", AR_aarch64_unknown_linux_gnu: "true" };
+  check(name, "cargo", ["check", "--locked", "--quiet", "-p", "shoal-core", "--target", target, "--target-dir", "target/arm64-check"], { cwd: "native", env });
+}
+
 const wants = (name) => kind === "all" || kind === name;
 if (wants("unit")) {
   check("biome", "node_modules/.bin/biome", ["ci", "."]);
@@ -122,6 +138,7 @@ if (wants("native")) {
   const cwd = "native";
   check("cargo fmt", "cargo", ["fmt", "--check"], { cwd });
   check("cargo clippy", "cargo", ["clippy", "--profile", "tested", "--locked", "--quiet", "--all-targets", "--", "-D", "warnings"], { cwd });
+  checkArm64();
   cargoTests();
 }
 if (wants("cluster")) vitest("cluster");

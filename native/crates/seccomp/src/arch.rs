@@ -3,6 +3,21 @@
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
+// A filter that is built for another architecture kills every system call.
+#[cfg(not(all(
+    target_endian = "little",
+    target_pointer_width = "64",
+    any(
+        target_arch = "x86_64",
+        target_arch = "aarch64",
+        target_arch = "riscv64",
+        target_arch = "loongarch64"
+    )
+)))]
+compile_error!(
+    "shoal-core has seccomp support only for 64-bit little-endian x86_64, aarch64, riscv64 and loongarch64"
+);
+
 /// An architecture whose system call table this crate has; all are little-endian.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Arch {
