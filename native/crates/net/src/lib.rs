@@ -8,6 +8,7 @@ pub mod link;
 pub mod macvlan;
 pub mod named_netns;
 pub mod namespace;
+mod neighbour_table;
 pub mod netfilter;
 pub mod netlink;
 pub mod networks;

@@ -273,6 +273,14 @@ fn add_vxlan(
     }
     let local = Ipv4Addr::read(&add.local)?;
     let wanted = Vxlan { vni, local, port };
+    // A small overlay network works with the default table, so a failure does not stop the operation.
+    if let Err(error) =
+        crate::namespace::inside(&host.namespace, crate::neighbour_table::raise_thresholds)
+    {
+        eprintln!(
+            "shoal-core: raising net.ipv4.neigh.default.gc_thresh1 to gc_thresh3: {error}; large overlay networks may drop packets"
+        );
+    }
     vni::add_vxlan(host, sandboxes, &add.sandbox, wanted, checked_mtu(mtu)?)
 }
 
