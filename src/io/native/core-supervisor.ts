@@ -1,6 +1,6 @@
 /** Keeps a resident `shoal-core serve` running: detached, so that it outlives this process; started again when it is gone. */
 import { execFile, spawn } from "node:child_process";
-import { closeSync, mkdirSync, openSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { closeSync, fstatSync, mkdirSync, openSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
@@ -156,6 +156,7 @@ class ProcessSupervisor implements CoreSupervisor {
     writeBuild(this.#buildPath, binary);
     const logPath = join(execRoot, "core.log");
     const output = openSync(logPath, "a", 0o600);
+    const logStart = fstatSync(output).size;
     let ended: string | null = null;
     let deadline = performance.now() + startTimeoutMs;
     try {
@@ -183,13 +184,23 @@ class ProcessSupervisor implements CoreSupervisor {
       const socket = await connected(socketPath);
       if (socket !== null || this.#closed) return socket;
       if (isLate) {
-        throw failure(
-          "unavailable",
-          `starting ${binary}: ${ended ?? `no answer at ${socketPath} in ${startTimeoutMs} ms`}; see ${logPath}, and that script/setup has built it`,
-        );
+        const why = ended ?? `no answer at ${socketPath} in ${startTimeoutMs} ms`;
+        const reported = ended === null ? "" : lastLine(logPath, logStart);
+        const detail = reported || `see ${logPath}, and that script/setup has built it`;
+        throw failure("unavailable", `starting ${binary}: ${why}; ${detail}`);
       }
       await new Promise((resolve) => setTimeout(resolve, pollMs));
     }
+  }
+}
+
+/** Returns the last line that the core wrote to its log after the offset `start`, or "". */
+function lastLine(logPath: string, start: number): string {
+  try {
+    return readFileSync(logPath).subarray(start).toString().trim().split("\n").at(-1) ?? "";
+  } catch {
+    // The caller then refers to the log file instead.
+    return "";
   }
 }
 

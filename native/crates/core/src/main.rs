@@ -27,6 +27,7 @@ const USAGE: &str = "usage:
   shoal-core serve --root DIR --socket PATH [--cgroup-parent PATH] [--pool N]
   shoal-core init [--keep] [--restart] -- COMMAND [ARG...]
   shoal-core hold-lookups [NETNS...]
+  shoal-core check-storage DIR
   shoal-core --help";
 /// Name and version, as `--version` and hello tell them.
 const BINARY: &str = concat!("shoal-core ", env!("CARGO_PKG_VERSION"));
@@ -41,11 +42,12 @@ enum Mode {
     Init(init_command::Options),
     Zygote(Option<u64>),
     HoldLookups(Vec<PathBuf>),
+    CheckStorage(PathBuf),
 }
 
 fn main() -> ExitCode {
     let own = std::env::args_os().nth(1).is_some_and(|command| {
-        ["serve", "init", "zygote", "hold-lookups"]
+        ["serve", "init", "zygote", "hold-lookups", "check-storage"]
             .iter()
             .any(|name| command == *name)
     });
@@ -62,6 +64,7 @@ fn main() -> ExitCode {
         Ok(Mode::HoldLookups(paths)) => {
             exit_code(paths.iter().try_for_each(|path| hold_lookups(path)))
         }
+        Ok(Mode::CheckStorage(directory)) => exit_code(check_storage(&directory)),
         Ok(Mode::Init(options)) => {
             ExitCode::from(u8::try_from(init_command::run(&options)).unwrap_or(255))
         }
@@ -70,6 +73,18 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// Prints as JSON whether the file system of `directory` can hold the root file systems of containers.
+fn check_storage(directory: &std::path::Path) -> Result<(), Failure> {
+    use shoal_runtime::host_check::{supports_d_type, try_overlay};
+    let d_type = supports_d_type(directory)?;
+    let problem = try_overlay(directory)
+        .err()
+        .map(|failure| failure.to_string());
+    let report = serde_json::json!({"supportsDType": d_type, "overlayProblem": problem});
+    println!("{report}");
+    Ok(())
 }
 
 fn exit_code(outcome: Result<(), Failure>) -> ExitCode {
@@ -91,6 +106,10 @@ fn parse(args: &[String]) -> Result<Mode, String> {
         "zygote" => Ok(Mode::Zygote(
             rest.first().and_then(|text| text.parse().ok()),
         )),
+        "check-storage" => match rest {
+            [directory] => Ok(Mode::CheckStorage(directory.into())),
+            _ => Err("check-storage needs exactly one directory".into()),
+        },
         other => Err(format!("unknown command {other:?}")),
     }
 }

@@ -13,8 +13,8 @@ use shoal_protocol::calls::{
 };
 use shoal_protocol::{Doing, Failure, FailureCode, VERSION, read_frame};
 use shoal_runtime::cgroup::{self, detect};
-use shoal_runtime::rlimits;
 use shoal_runtime::sys::{affinity, file, process, socket};
+use shoal_runtime::{host_check, rlimits};
 use std::io::BufReader;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileTypeExt;
@@ -45,6 +45,7 @@ pub struct Options {
 
 /// Serves until `shutdown` or a signal; returns only with the reason why it could not start or go on.
 pub fn run(options: &Options) -> Result<(), Failure> {
+    host_check::require_mount_setattr()?;
     let store = Store::open(&options.root)?;
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").doing("reading mountinfo")?;
     let layout = detect::layout(&mountinfo);

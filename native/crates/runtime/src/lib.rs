@@ -11,6 +11,7 @@ mod environment;
 pub mod exec;
 pub mod filesystem;
 pub mod hooks;
+pub mod host_check;
 pub mod id;
 mod init;
 pub mod labels;

@@ -1,6 +1,6 @@
 //! The container's root: an overlay over its layers, or a directory, mounted inside the container's own mount namespace.
 
-use crate::sys::{FsContext, MountAttr, Syscall, is};
+use crate::sys::{FsContext, MountAttr, Syscall, file, is};
 use shoal_protocol::{Doing, Failure, calls::Rootfs, ignore_missing};
 use std::fs;
 use std::io;
@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 /// Most layers that overlayfs stacks.
 pub const LAYERS_MAX: usize = 500;
+/// mount(2) silently truncates its options to one page, including the final NUL byte. The smallest page has 4 KiB.
+const MOUNT_OPTIONS_BYTES_MAX: usize = 4095;
 /// A root is not used again when the machine has crashed, so that nothing of it need be on disk: without this a container's end writes out the
 /// whole file system that its directory is on, and its next start waits for that (Linux 5.10).
 const VOLATILE: &str = "volatile";
@@ -118,7 +120,7 @@ pub fn mount(
     }
 }
 
-/// A mount of the root that is attached nowhere, for another mount namespace. Only on Linux 6.5 and later.
+/// A mount of the root that is attached nowhere, for another mount namespace. Only on Linux 6.8 and later.
 pub fn detached(calls: &dyn Syscall, rootfs: &Rootfs, attributes: u64) -> io::Result<OwnedFd> {
     let empty = format!("{}/{EMPTY}", rootfs.directory);
     overlay(calls, &lower(rootfs, &empty), rootfs, attributes).map_err(|(error, _)| error)
@@ -231,10 +233,20 @@ fn mount_overlay(
                 .map_err(|error| Failure::io(doing(), &error))?;
             Ok(root)
         }
-        // Before Linux 6.5 layers cannot be added one by one.
+        // Linux before 6.8 has no `lowerdir+`, and fsconfig(2) accepts no path of more than 255 bytes.
         Err((error, _)) if is(&error, libc::EINVAL) => {
-            overlay_by_data(calls, &layers, rootfs, attributes)
-                .map_err(|error| explained(calls, &layers, doing(), &error, None))
+            let explain = |error| explained(calls, &layers, doing(), &error, None);
+            let options = MountOptions::new(calls, &layers, rootfs).map_err(explain)?;
+            if options.text.len() > MOUNT_OPTIONS_BYTES_MAX {
+                return Err(Failure::invalid(
+                    doing(),
+                    format!(
+                        "the mount options need {} bytes, but mount(2) accepts {MOUNT_OPTIONS_BYTES_MAX}; use an image with fewer layers, or Linux 6.8 or later with layer paths of at most 255 bytes",
+                        options.text.len()
+                    ),
+                ));
+            }
+            overlay_by_options(calls, &options, dir, attributes).map_err(explain)
         }
         Err((error, complaint)) => Err(explained(calls, &layers, doing(), &error, complaint)),
     }
@@ -302,41 +314,63 @@ fn expect_writable(calls: &dyn Syscall, root: &OwnedFd, dir: &str) -> io::Result
     Err(io::Error::from_raw_os_error(libc::EROFS))
 }
 
-fn overlay_by_data(
+/// The options of an overlay for mount(2).
+struct MountOptions {
+    text: String,
+    /// The descriptors that `text` refers to. They must stay open until the overlay is mounted.
+    _layers: Vec<OwnedFd>,
+}
+
+impl MountOptions {
+    /// Names the layers by their paths if these fit, and otherwise as `/proc/self/fd/N`, which leaves room for about 200 layers.
+    fn new(calls: &dyn Syscall, layers: &[&str], rootfs: &Rootfs) -> io::Result<Self> {
+        let text = options_text(layers.iter().map(|layer| escaped(layer)), rootfs);
+        if text.len() <= MOUNT_OPTIONS_BYTES_MAX {
+            return Ok(Self {
+                text,
+                _layers: Vec::new(),
+            });
+        }
+        let opened = layers
+            .iter()
+            .map(|layer| calls.open(layer, libc::O_PATH | libc::O_DIRECTORY))
+            .collect::<io::Result<Vec<_>>>()?;
+        Ok(Self {
+            text: options_text(opened.iter().map(file::proc_path), rootfs),
+            _layers: opened,
+        })
+    }
+}
+
+fn options_text(layers: impl Iterator<Item = String>, rootfs: &Rootfs) -> String {
+    let lower = layers.collect::<Vec<_>>().join(":");
+    let dir = escaped(&rootfs.directory);
+    let mode = if rootfs.keep {
+        format!("{INDEX}=off")
+    } else {
+        VOLATILE.to_owned()
+    };
+    format!("lowerdir={lower},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}")
+}
+
+fn escaped(path: &str) -> String {
+    path.replace('\\', "\\\\")
+        .replace(':', "\\:")
+        .replace(',', "\\,")
+}
+
+fn overlay_by_options(
     calls: &dyn Syscall,
-    layers: &[&str],
-    rootfs: &Rootfs,
+    options: &MountOptions,
+    dir: &str,
     attributes: u64,
 ) -> io::Result<OwnedFd> {
-    let dir = &rootfs.directory;
-    let escaped = |path: &str| {
-        path.replace('\\', "\\\\")
-            .replace(':', "\\:")
-            .replace(',', "\\,")
-    };
-    let lower: Vec<String> = layers.iter().map(|layer| escaped(layer)).collect();
-    let data = format!(
-        "lowerdir={},upperdir={},workdir={}",
-        lower.join(":"),
-        escaped(&format!("{dir}/{UPPER}")),
-        escaped(&format!("{dir}/{WORK}"))
-    );
     let flags = if attributes & libc::MOUNT_ATTR_NODEV != 0 {
         libc::MS_NODEV
     } else {
         0
     };
-    let option = if rootfs.keep {
-        format!("{INDEX}=off")
-    } else {
-        VOLATILE.to_owned()
-    };
-    let mount = |data: &str| calls.mount("overlay", dir, "overlay", flags, data);
-    match mount(&format!("{data},{option}")) {
-        // Before Linux 5.10.
-        Err(error) if is(&error, libc::EINVAL) => mount(&data)?,
-        other => other?,
-    }
+    calls.mount("overlay", dir, "overlay", flags, &options.text)?;
     let root = calls.open(dir, libc::O_PATH | libc::O_DIRECTORY)?;
     expect_writable(calls, &root, dir)?;
     Ok(root)

@@ -1,5 +1,6 @@
 //! Containers from create to delete, through the real binary.
 
+mod old_kernels;
 mod settings;
 #[path = "../support/mod.rs"]
 mod support;
