@@ -2,6 +2,7 @@
 
 import type { Duplex } from "node:stream";
 import type { Ipv4 } from "../lib/ipv4.ts";
+import type { CgroupSupport } from "../model/cgroup-support.ts";
 import type { Cluster, ClusterSpec } from "../model/cluster.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { Image, ImageStep, ImageUsage } from "../model/image.ts";
@@ -100,6 +101,10 @@ export interface SystemInfo {
   readonly fileSystem: string;
   readonly dataRoot: string;
   readonly cgroupVersion: "1" | "2";
+  readonly cgroups: CgroupSupport;
+  readonly ipv4Forwarding: boolean;
+  /** Whether the data root's file system reports the types of directory entries; null if this could not be checked. */
+  readonly supportsDType: boolean | null;
   readonly storageDriver: string;
   readonly labels: readonly string[];
   readonly genericResources: readonly GenericResource[];

@@ -1,4 +1,5 @@
 /** From a request of `docker create` to a container that has not run: everything it names is found, its record is written, its volumes are there. */
+
 import { randomBytes, randomInt } from "node:crypto";
 import type { CreateRequest } from "../api/container-backend.ts";
 import { platformProblem } from "../image/config.ts";
@@ -25,6 +26,7 @@ import { withPossibleLimits } from "./kernel-limits.ts";
 import type { KeyedQueue } from "./keyed-queue.ts";
 import { resolveLinks } from "./links.ts";
 import { refusePrivateDataRoot } from "./mount-propagation.ts";
+import { checkNanoCpus, supportedLimits } from "./unsupported-limits.ts";
 import type { Volumes } from "./volumes.ts";
 
 const idBytes = 32;
@@ -60,7 +62,10 @@ export class ContainerCreator {
     }
     const { image, warnings } = await this.#findImage(request);
     const { spec, inherited, ...resolved } = await this.#resolve(request).catch(withoutNotFound);
-    const possible = await withPossibleLimits(resolved.host.resources, context.host);
+    const support = context.host.cgroupSupport();
+    checkNanoCpus(request.limits.nanoCpus, support);
+    const supported = supportedLimits(request.limits, resolved.host.resources, support);
+    const possible = await withPossibleLimits(supported.resources, context.host);
     const host = {
       ...withDefaultModes(resolved.host, context.defaults),
       resources: possible.resources,
@@ -83,7 +88,7 @@ export class ContainerCreator {
         name,
         spec,
         labels: {},
-        limits: request.limits,
+        limits: supported.limits,
         logDriver: request.logDriver,
         networks: [],
         files: () => [],
@@ -94,7 +99,7 @@ export class ContainerCreator {
       inherited,
     );
     await this.#options.turns.take(id, () => this.#write({ ...made, host }, image));
-    return { id, warnings: [...warnings, ...possible.warnings] };
+    return { id, warnings: [...warnings, ...supported.warnings, ...possible.warnings] };
   }
 
   async #findImage({

@@ -1,4 +1,5 @@
 /** The engine's records of containers beside the core's own state, and the host's facts that it needs; io/ implements both. */
+import type { CgroupSupport } from "../model/cgroup-support.ts";
 import type { Container } from "../model/container.ts";
 import type { DeviceFile } from "./cdi.ts";
 import type { ResolvConf } from "./etc-files.ts";
@@ -71,6 +72,7 @@ export interface HostFacts {
   bindSource(path: string): Promise<string>;
   /** The most open files that a process may have here. */
   openFilesMax(): Promise<number>;
+  cgroupSupport(): CgroupSupport;
   /** Where the kernel tells how often each processor was too hot. */
   heatPaths(): Promise<readonly string[]>;
   /** The device at a path, or all below a directory but terminals and the like; links are followed at the path itself. Rejects with the system's own error when nothing is there. */

@@ -1,4 +1,5 @@
 /** Operations of users on containers, in docker's words. Tasks are run through the engine itself. */
+
 import type {
   AttachRequest,
   ContainerControl,
@@ -26,6 +27,7 @@ import { withPossibleLimits } from "./kernel-limits.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import { resourceUpdateOf } from "./resource-update.ts";
+import { checkNanoCpus, supportedChange } from "./unsupported-limits.ts";
 import type { UserContainers } from "./user-containers.ts";
 
 /** The longest that the end of an attached stream waits for the exit to be recorded, in milliseconds. */
@@ -35,7 +37,7 @@ export interface ControlsOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
   readonly records: ContainerRecords;
-  readonly host: Pick<HostFacts, "exists">;
+  readonly host: Pick<HostFacts, "exists" | "cgroupSupport">;
   readonly engine: Pick<Engine, "start" | "stop" | "kill" | "remove">;
   readonly creator: ContainerCreator;
   readonly endpoints: ContainerEndpoints;
@@ -206,7 +208,10 @@ export class Controls implements ContainerControl {
     const { id, state } = entry.container;
     const weights = { blockWeight: asked.blockWeight ?? 0, blockWeightDevices: [] };
     const possible = await withPossibleLimits(weights, this.#options.host);
-    const change = { ...asked, blockWeight: possible.resources.blockWeight || null };
+    const support = this.#options.host.cgroupSupport();
+    checkNanoCpus(asked.nanoCpus, support);
+    const supported = supportedChange(asked, support);
+    const change = { ...supported.value, blockWeight: possible.resources.blockWeight || null };
     const { container, resources } = resourceUpdateOf(entry.container, change);
     if (state === "running") {
       await this.#options.native
@@ -218,7 +223,7 @@ export class Controls implements ContainerControl {
     }
     await this.#change(entry, container);
     this.#publish(entry, "update", {});
-    return possible.warnings;
+    return [...supported.warnings, ...possible.warnings];
   }
 
   async remove(

@@ -1,6 +1,8 @@
 /** The core's request for a new container: its record turned into files, mounts and an OCI configuration. */
+
 import type { ImageStore } from "../image/image-store.ts";
 import { failure } from "../lib/errors.ts";
+import type { Log } from "../lib/log.ts";
 import type { Container, MountPoint } from "../model/container.ts";
 import { withoutInterfaceSysctls } from "../model/endpoint-options.ts";
 import { plainHostConfig } from "../model/host-config.ts";
@@ -17,6 +19,7 @@ import { findHostParts } from "./host-parts.ts";
 import { shmBytes } from "./oci-mounts.ts";
 import type { Joins } from "./oci-namespaces.ts";
 import { type OciInput, ociSpec } from "./oci-spec.ts";
+import { supportedLimits } from "./unsupported-limits.ts";
 import type { ContainerUser } from "./user.ts";
 import type { Volumes } from "./volumes.ts";
 
@@ -31,6 +34,7 @@ export interface CreateContext {
   readonly volumes: Volumes;
   readonly initPath: string;
   readonly cgroupParent: string;
+  readonly log: Log;
 }
 /** Parts of a container that its record does not hold. */
 export interface CreateParts {
@@ -49,7 +53,8 @@ export async function prepareCreate(
   { image, user, files, joins }: CreateParts,
 ): Promise<NativeCreate> {
   const { images, records, host } = context;
-  const { id, spec, limits, hostname, hostNetwork = false, host: options, devices } = container;
+  const { id, spec, hostname, hostNetwork = false, devices } = container;
+  const { limits, host: options } = enforceableLimits(context, container);
   const asked = options ?? (devices && { ...plainHostConfig, ...devices });
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
@@ -98,6 +103,21 @@ export async function prepareCreate(
     seccomp: spec.seccomp ?? "default",
     health: nativeHealthcheck(container.healthcheck, spec.shell),
   };
+}
+
+/** The container starts without the limits that this host cannot enforce. A task has no client to warn, so the warnings are logged. */
+function enforceableLimits(
+  context: CreateContext,
+  { id, name, limits: requested, host }: Container,
+): { readonly limits: Container["limits"]; readonly host: Container["host"] } {
+  const support = context.host.cgroupSupport();
+  const { limits, resources, warnings } = supportedLimits(
+    requested,
+    host?.resources ?? null,
+    support,
+  );
+  for (const warning of warnings) context.log.warn({ id, name }, warning);
+  return { limits, host: host && resources ? { ...host, resources } : host };
 }
 
 /** Log shippers read the tag, labels and variables from each line of the file. */

@@ -50,7 +50,10 @@ export async function startDaemon(
   const startedAtMs = clock.now();
   for (const root of [dataRoot, execRoot]) await mkdir(root, { recursive: true, mode: 0o711 });
   const unlock = await lockDirectory(dataRoot);
-  const [engineId, host] = await Promise.all([engineIdOf(dataRoot), hostInfo(dataRoot)]);
+  const [engineId, host] = await Promise.all([
+    engineIdOf(dataRoot),
+    hostInfo(dataRoot, config.coreBinary),
+  ]);
 
   let openedSwarm: SwarmNode | null = null;
   const parts = await openEngine({

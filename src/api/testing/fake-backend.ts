@@ -1,5 +1,7 @@
 /** For tests: a swarm of plain arrays behind the API. It decides nothing; tests set what it holds and read what it was asked. */
+
 import { failure } from "../../lib/errors.ts";
+import { fullCgroupSupport } from "../../model/cgroup-support.ts";
 import type { Backend, LogsQuery } from "../backend.ts";
 import { fakeBuilds } from "./fake-builds.ts";
 import { fakeCluster } from "./fake-cluster.ts";
@@ -46,6 +48,9 @@ export function fakeBackend(world: World): Backend {
         memoryBytes: 8 * 1024 ** 3,
         dataRoot: "/var/lib/shoal",
         cgroupVersion: "2",
+        cgroups: fullCgroupSupport,
+        ipv4Forwarding: true,
+        supportsDType: true,
         storageDriver: "overlay2",
         labels: [],
         genericResources: [{ kind: "gpu", value: null, name: "a" }],

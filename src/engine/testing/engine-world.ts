@@ -1,9 +1,11 @@
 /** An engine over a fake core, with everything that a disk would hold in memory: the daemon can end and begin again in it. */
+
 import type { CreateRequest } from "../../api/container-backend.ts";
 import { emptyRun } from "../../image/config.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
+import { fullCgroupSupport } from "../../model/cgroup-support.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import type { HostConfig } from "../../model/host-config.ts";
@@ -163,6 +165,7 @@ function hostFacts(): HostFacts {
     createBindSource: async () => {},
     bindSource: async (path) => path,
     openFilesMax: async () => 1_024,
+    cgroupSupport: () => fullCgroupSupport,
     heatPaths: async () => [],
     devices: async () => [],
     deviceFiles: async () => [],

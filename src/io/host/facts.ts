@@ -1,4 +1,5 @@
 /** Facts of the host that containers depend on: its resolver, its paths, its processes. */
+
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { access, readdir, readFile, realpath } from "node:fs/promises";
@@ -7,6 +8,7 @@ import { promisify } from "node:util";
 import type { HostFacts } from "../../engine/container-records.ts";
 import { parseResolvConf } from "../../engine/etc-files.ts";
 import { failure } from "../../lib/errors.ts";
+import { cgroupSupport } from "../native/cgroup-support.ts";
 import { createBindSource, type EnginePaths, resolveBindSource } from "./bind-sources.ts";
 import { deviceFiles } from "./device-files.ts";
 import { devicesAt } from "./devices.ts";
@@ -58,6 +60,7 @@ export const hostFacts: HostFacts = {
     const hard = /^Max open files\s+\S+\s+(\S+)/m.exec(limits)?.[1] ?? "";
     return /^\d+$/.test(hard) ? Number(hard) : openFilesUnlimited;
   },
+  cgroupSupport,
   heatPaths() {
     heatPaths ??= heatPathsBelow(processorsDirectory);
     return heatPaths;

@@ -1,8 +1,13 @@
 /** Facts about this machine, read from the kernel: for `docker info`, for placement, and for the overlay's MTU. */
+
 import { execFile } from "node:child_process";
 import { createSocket } from "node:dgram";
+import { readFileSync } from "node:fs";
 import { readFile, statfs } from "node:fs/promises";
 import { availableParallelism, machine, networkInterfaces, release, totalmem } from "node:os";
+import type { CgroupSupport } from "../../model/cgroup-support.ts";
+import { cgroupSupport } from "../native/cgroup-support.ts";
+import { checkStorage, type StorageCheck } from "../native/storage-check.ts";
 
 /** How long `ip` may take. */
 const ipTimeoutMs = 2_000;
@@ -24,10 +29,12 @@ export interface HostInfo {
   /** The file system of the data root, in docker's word: `extfs`. */
   readonly fileSystem: string;
   readonly memoryBytes: number;
+  readonly cgroups: CgroupSupport;
+  readonly storage: StorageCheck;
 }
 
 /** Facts that do not change while the daemon runs. */
-export async function hostInfo(dataRoot: string): Promise<HostInfo> {
+export async function hostInfo(dataRoot: string, coreBinary: string): Promise<HostInfo> {
   const osRelease = await readFile("/etc/os-release", "utf8").catch(() => "");
   const field = (name: string) =>
     new RegExp(`^${name}="?([^"\n]*)"?$`, "m").exec(osRelease)?.[1] ?? "";
@@ -41,7 +48,20 @@ export async function hostInfo(dataRoot: string): Promise<HostInfo> {
     memoryNodes: await online("node", "0"),
     fileSystem: await fileSystemOf(dataRoot),
     memoryBytes: totalmem(),
+    cgroups: cgroupSupport(),
+    storage: await checkStorage(coreBinary, dataRoot),
   };
+}
+
+/** Whether this network namespace forwards IPv4 packets at the moment. */
+export function forwardsIpv4(): boolean {
+  return readFileSync("/proc/sys/net/ipv4/ip_forward", "utf8").trim() !== "0";
+}
+
+/** Whether the name of an interface in this network namespace begins with `prefix`. */
+export function hasInterface(prefix: string): boolean {
+  const lines = readFileSync("/proc/self/net/dev", "utf8").split("\n");
+  return lines.some((line) => line.trimStart().startsWith(prefix));
 }
 
 async function online(kind: "cpu" | "node", otherwise: string): Promise<string> {

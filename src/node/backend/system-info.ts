@@ -2,9 +2,11 @@
 import { hostname } from "node:os";
 import type { SystemInfo } from "../../api/backend.ts";
 
-import type { HostInfo } from "../../io/host/info.ts";
+import { forwardsIpv4, type HostInfo, hasInterface } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
+import { uplinkPrefix } from "../../overlay-net/plan.ts";
 import { type Config, version } from "../config.ts";
+import { hostWarnings } from "./host-warnings.ts";
 
 export interface SystemInfoParts {
   readonly engineId: string;
@@ -28,6 +30,9 @@ export function systemInfo({
   copies,
   warnings,
 }: SystemInfoParts): SystemInfo {
+  const ipv4Forwarding = forwardsIpv4();
+  // The core enables forwarding when it connects the first network to the host. Until then, it is not a fault if forwarding is off.
+  const needsForwarding = !ipv4Forwarding && hasInterface(uplinkPrefix);
   return {
     id: engineId,
     hostname: config.nodeName ?? hostname(),
@@ -45,6 +50,9 @@ export function systemInfo({
     memoryBytes: host.memoryBytes,
     dataRoot: config.dataRoot,
     cgroupVersion: native.identity?.cgroup === "v2" ? "2" : "1",
+    cgroups: host.cgroups,
+    ipv4Forwarding,
+    supportsDType: host.storage.supportsDType,
     storageDriver: "overlay2",
     labels: config.labels,
     genericResources: config.genericResources,
@@ -56,7 +64,12 @@ export function systemInfo({
     startedAtMs,
     // It says "shoal-core 0.1.0".
     coreVersion: native.identity?.binary.split(" ").at(-1) ?? null,
-    warnings: [...warningsOf(config), ...copies.map(copyText), ...warnings],
+    warnings: [
+      ...hostWarnings(host, config.dataRoot, needsForwarding),
+      ...warningsOf(config),
+      ...copies.map(copyText),
+      ...warnings,
+    ],
   };
 }
 
