@@ -82,6 +82,8 @@ export interface LocalSwarm {
   readonly warnings: readonly string[];
 }
 export interface SystemInfo {
+  /** The configured addresses of `host-gateway`. Absent or empty: the default address. */
+  readonly hostGatewayIps?: readonly string[];
   readonly id: string;
   readonly hostname: string;
   readonly version: string;
@@ -365,6 +367,8 @@ export interface LocalNetwork {
   readonly subnet: { readonly block: string; readonly gateway: string } | null;
   /** Absent: it has IPv4 alone. */
   readonly ipv6?: { readonly subnet: string; readonly gateway: string };
+  /** The range that a predefined network allocates addresses from. Absent or null: its whole subnet. */
+  readonly addressRange?: string | null;
   /** As its user asked for it. Absent: predefined. */
   readonly asked?: LocalNetworkSpec;
   /** Of a predefined one, as docker tells them. */
@@ -380,6 +384,8 @@ export interface NetworkFinding {
   readonly problem: { readonly what: string; readonly advice: string } | null;
 }
 export interface NetworkBackend {
+  /** Default driver options of new bridge networks. */
+  readonly defaultBridgeOptions?: Readonly<Record<string, string>>;
   /** Swarm networks: all on a manager; on a worker those that its tasks use. */
   list(): Promise<readonly Network[]>;
   local(): Promise<readonly LocalNetwork[]>;

@@ -10,7 +10,7 @@ import type { Image } from "../model/image.ts";
 import { withDefaultLog } from "../model/log-options.ts";
 import { randomName } from "../model/random-name.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../model/task.ts";
-import { withDefaultModes } from "./container-defaults.ts";
+import { defaultsFor, withDefaultModes } from "./container-defaults.ts";
 import { joinedId, withJoinedIds } from "./container-joins.ts";
 import { checkName, checkNameIsFree } from "./container-names.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
@@ -82,7 +82,7 @@ export class ContainerCreator {
     checkNameIsFree(name, table.containers());
     const id = randomBytes(idBytes).toString("hex");
     const made = containerOf(
-      context,
+      { ...context, ...(context.defaults && { defaults: defaultsFor(host, context.defaults) }) },
       {
         id,
         name,

@@ -3,6 +3,7 @@ import type { Container } from "../model/container.ts";
 import { hostGateway } from "../model/defaults.ts";
 import { disablesIpv6 } from "../model/endpoint-options.ts";
 import { legacyLinks } from "../model/links.ts";
+import { type ContainerDefaults, withHostGateways } from "./container-defaults.ts";
 import { joinedId } from "./container-joins.ts";
 import type { ContainerRecords, HostFacts } from "./container-records.ts";
 import {
@@ -19,13 +20,15 @@ import type { OciInput } from "./oci-spec.ts";
 interface EtcContext {
   readonly host: HostFacts;
   readonly records: ContainerRecords;
+  readonly defaults?: ContainerDefaults;
 }
 
 /** Makes the container's own hosts, hostname and resolv.conf. In the network of another it has the other's. */
 export async function writeEtcFiles(
-  { host, records }: EtcContext,
+  context: EtcContext,
   container: Container,
 ): Promise<OciInput["etc"]> {
+  const { records } = context;
   const owner = joinedId(container.host?.networkMode ?? "");
   if (owner !== null) {
     const pathOf = (name: string) => `${records.directoryOf(owner)}/${name}`;
@@ -35,17 +38,18 @@ export async function writeEtcFiles(
       resolvConf: pathOf("resolv.conf"),
     };
   }
-  const paths = await records.writeFiles(container.id, await render(host, container));
+  const paths = await records.writeFiles(container.id, await render(context, container));
   return { hosts: paths.hosts, hostname: paths.hostname, resolvConf: paths["resolv.conf"] };
 }
 
 /** Applies a change of a running container's networks to its files. Lines that the container wrote itself are kept. */
 export async function updateEtcFiles(
-  { host, records }: EtcContext,
+  context: EtcContext,
   before: Container,
   after: Container,
 ): Promise<void> {
-  const [old, next] = await Promise.all([render(host, before), render(host, after)]);
+  const { records } = context;
+  const [old, next] = await Promise.all([render(context, before), render(context, after)]);
   const aliases = (container: Container) => legacyLinks(container).map(({ alias }) => alias);
   const unlinked = aliases(before).filter((alias) => !aliases(after).includes(alias));
   // The line of a link is found by its alias, because the linked container may have another address by now.
@@ -67,7 +71,7 @@ export async function updateEtcFiles(
 }
 
 async function render(
-  host: HostFacts,
+  { defaults, host }: EtcContext,
   container: Container,
 ): Promise<Record<"hosts" | "hostname" | "resolv.conf", string>> {
   const { hostname, networks, spec, hostNetwork = false } = container;
@@ -80,10 +84,11 @@ async function render(
   const hasIpv6 = !disablesIpv6(spec.sysctls);
   const isOnlyLocal = networks.every(({ networkName }) => networkName === "bridge");
   const names = hostNames(hostname, container.host?.domainname ?? "");
+  const extra = withHostGateways(spec.hosts, defaults);
   return {
     hosts: isHosts
       ? await host.hostsFile()
-      : hostsFile(names, addresses, spec.hosts, hostNetwork ? "127.0.0.1" : hostGateway, hasIpv6),
+      : hostsFile(names, addresses, extra, hostNetwork ? "127.0.0.1" : hostGateway, hasIpv6),
     hostname: hostnameFile(hostname),
     "resolv.conf": resolvConfFile(
       networks.length > 0 && !(isOnlyLocal && canAskItself(dns.nameservers)),

@@ -66,7 +66,7 @@ function sharedMemory(input: OciInput): readonly OciMount[] {
   if (input.sharedMemory !== undefined) {
     return [mount(shm, "bind", input.sharedMemory, ["bind", "rprivate", ...safe])];
   }
-  const size = host?.shmBytes || shmBytes;
+  const size = host?.shmBytes || input.spec.defaultShmBytes || shmBytes;
   return [mount(shm, "tmpfs", "shm", [...safe, "mode=1777", `size=${size}`])];
 }
 

@@ -112,6 +112,8 @@ export interface ContainerSpec {
   readonly init: boolean | null;
   /** Set by a node with `--init` on a container that leaves `init` open. */
   readonly defaultInit?: true;
+  /** The node's `default-shm-size` when the container was created. It is set only in container records. */
+  readonly defaultShmBytes?: number;
   /** The shell of a `CMD-SHELL` health check. If absent, it is `/bin/sh -c`. */
   readonly shell?: readonly string[];
   readonly isolation: string | null;

@@ -127,8 +127,8 @@ test.each([
   ['{"hosts": "unix:///a"}', 'hosts must be a list of texts: ["…"], not "unix:///a"'],
   ['{"max-concurrent-downloads": -1}', "must be a whole number from 0, not -1"],
   [
-    '{"bip": "10.0.0.1/24", "debug": true, "mirrors": []}',
-    "the following directives don't match any configuration option: bip, mirrors",
+    '{"bipp": "10.0.0.1/24", "debug": true, "mirrors": []}',
+    "the following directives don't match any configuration option: bipp, mirrors",
   ],
   ['{"live-restore": false}', '"live-restore": false is not supported, only true'],
   ['{"storage-driver": "btrfs"}', '"storage-driver": btrfs is not supported, only overlay2'],

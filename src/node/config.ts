@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { ContainerDefaults } from "../engine/container-defaults.ts";
+import type { ResolvConf } from "../engine/etc-files.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import { parseCidr } from "../lib/ipv4.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
@@ -13,6 +14,15 @@ import type { GenericResource } from "../model/resources.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { ulimitNames } from "../model/validate.ts";
 import type { AutoJoinSettings } from "./auto-join.ts";
+import { noticesOf } from "./dockerd-keys.ts";
+import {
+  type BridgeSettings,
+  bridgeOptionsOf,
+  bridgeSettingsOf,
+  dnsSettingsOf,
+  hostGatewayIpsOf,
+  networkNoticesOf,
+} from "./network-settings.ts";
 import { ownPrograms } from "./own-programs.ts";
 import { proxiesOf } from "./proxy-settings.ts";
 import {
@@ -63,6 +73,13 @@ export interface Config {
   readonly maxConcurrentDownloads: number;
   /** Where this node's own networks get their subnets from; empty: the defaults. */
   readonly defaultAddressPools: readonly AddressPool[];
+  readonly bridge: BridgeSettings;
+  /** Default driver options of new bridge networks. */
+  readonly defaultBridgeOptions: Readonly<Record<string, string>>;
+  /** Each non-empty field replaces that of the host's resolv.conf for containers. */
+  readonly dns: ResolvConf;
+  /** Log messages about accepted settings that have no effect. */
+  readonly notices: readonly string[];
   /** Where the dashboard is served; null: nowhere. */
   readonly dashboard: ServedAddress | null;
   /** Where Prometheus finds this node's figures; null: nowhere. */
@@ -165,12 +182,19 @@ function configOf(settings: Settings): Config {
       init: settings.switch("init") ?? false,
       ipcMode: modeOf(settings, "default-ipc-mode", ["private", "shareable"]),
       cgroupnsMode: modeOf(settings, "default-cgroupns-mode", ["private", "host"]),
+      shmBytes: shmBytesOf(settings.text("default-shm-size") ?? "0"),
+      noNewPrivileges: settings.switch("no-new-privileges") ?? false,
+      hostGatewayIps: hostGatewayIpsOf(settings),
     },
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
     proxies: proxiesOf((key) => settings.text(key), process.env),
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
+    bridge: bridgeSettingsOf(settings),
+    defaultBridgeOptions: bridgeOptionsOf(settings),
+    dns: dnsSettingsOf(settings),
+    notices: [...noticesOf((key) => settings.has(key)), ...networkNoticesOf(settings)],
     dashboard: addressOf("dashboard", settings.text("dashboard")),
     metrics: addressOf("metrics-addr", settings.text("metrics-addr")),
     registry: registryOf(settings),
@@ -269,6 +293,15 @@ function modeOf(settings: Settings, key: string, modes: readonly string[]): stri
   const mode = settings.text(key) ?? "";
   if (mode === "" || modes.includes(mode)) return mode;
   throw invalid(key, mode, modes.join(" or "));
+}
+
+/** Reads a size such as `64M` or `1.5GiB`. All units are powers of 1024, as in dockerd. */
+function shmBytesOf(text: string): number {
+  const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/i.exec(text) ?? [];
+  const power = ["", "k", "m", "g", "t"].indexOf(unit.toLowerCase());
+  const bytes = Math.floor(Number(amount) * 1024 ** power);
+  if (Number.isSafeInteger(bytes)) return bytes;
+  throw invalid("default-shm-size", text, "use a size such as 64M or 1G");
 }
 
 /** Reads `nofile=SOFT:HARD`, or one number for both. */

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { silentLog } from "../lib/log.ts";
 import { chooseSubnet, defaultPools, openLocalNetwork } from "./local-network.ts";
+import { defaultBridgeSettings } from "./network-settings.ts";
 
 test.each([
   ["the first", null, ["192.0.2.0/24"], "172.17.0.0/16"],
@@ -32,6 +33,9 @@ test.each([
 
 const pools = [{ base: "10.150.0.0/16", size: 24 }];
 const routes = ["172.17.5.0/24"];
+const ipv4 = { subnet: "10.9.0.0/24", gateway: "10.9.0.254", addressRange: null };
+const settings = { ...defaultBridgeSettings, ipv4 };
+const inUse = { routes: [], interfaces: ["shoal-local"] };
 test.each([
   ["stays with other pools until a reboot", { pools }, "172.17.0.0/16"],
   ["moves into other pools after a reboot", { pools, bootId: "second" }, "10.150.0.0/24"],
@@ -46,11 +50,43 @@ test.each([
     { pools, machine: { routes, interfaces: ["shoal-local"] } },
     "172.17.0.0/16",
   ],
+  ["moves to the subnet of bip", { settings }, "10.9.0.0/24"],
+  ["does not move to it under containers", { settings, machine: inUse }, "172.17.0.0/16"],
+  [
+    "uses it inside a wider route",
+    { settings, machine: { routes: ["10.0.0.0/8"], interfaces: [] } },
+    "10.9.0.0/24",
+  ],
 ])("at a restart the default bridge %s", async (_, change, subnet) => {
+  const first = await firstStart();
+  await openLocalNetwork(first);
+  expect((await openLocalNetwork({ ...first, ...change })).subnet).toBe(subnet);
+});
+
+test("after bip is removed, the bridge returns to the pools once its containers have stopped", async () => {
+  const first = await firstStart();
+  await openLocalNetwork({ ...first, settings });
+  expect(await openLocalNetwork({ ...first, machine: inUse })).toMatchObject({
+    ...ipv4,
+    warnings: [expect.stringContaining("keeps its previous settings")],
+  });
+  expect(await openLocalNetwork(first)).toMatchObject({ subnet: "172.17.0.0/16", warnings: [] });
+});
+
+test.each([
+  [{ otherSubnets: ["10.9.0.0/16"] }, "10.9.0.0/16 of a user-defined network"],
+  [{ machine: { routes: ["10.9.0.0/24"], interfaces: [] } }, "route to 10.9.0.0/24"],
+])("bip is refused with %j", async (change, message) => {
+  await expect(openLocalNetwork({ ...(await firstStart()), settings, ...change })).rejects.toThrow(
+    message,
+  );
+});
+
+async function firstStart() {
   const dataRoot = await mkdtemp(join(tmpdir(), "shoal-bridge-"));
   onTestFinished(() => rm(dataRoot, { recursive: true }));
   const machine = { routes: [], interfaces: [] };
-  const first = {
+  return {
     dataRoot,
     engineId: "e",
     machine,
@@ -59,6 +95,4 @@ test.each([
     pools: defaultPools,
     log: silentLog,
   };
-  await openLocalNetwork(first);
-  expect((await openLocalNetwork({ ...first, ...change })).subnet).toBe(subnet);
-});
+}

@@ -1,23 +1,24 @@
 /** The network that this node has for itself: docker's `bridge`, with a subnet that nothing else here uses. */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
-import { failure } from "../lib/errors.ts";
+import { failure, ShoalError } from "../lib/errors.ts";
 import { formatCidr, formatIpv4, overlaps, parseCidr } from "../lib/ipv4.ts";
 import type { Log } from "../lib/log.ts";
 import { defaultGateway, firstFreeSubnet } from "../overlay-net/addresses.ts";
+import { blockOf, planIpv6, subnetOfNumber } from "../overlay-net/ipv6.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { localUplinkName } from "../overlay-net/plan.ts";
 import type { MachineNetworks } from "../overlay-net/plan-local.ts";
 import type { AddressPool } from "./config.ts";
+import { type BridgeSettings, defaultBridgeSettings } from "./network-settings.ts";
 
 /** Tried in this order, as docker does; `--default-address-pool` takes their place. */
 export const defaultPools: readonly AddressPool[] = [
   ...Array.from({ length: 15 }, (_, at) => ({ base: `172.${17 + at}.0.0/16`, size: 16 })),
   { base: "192.168.0.0/16", size: 20 },
 ];
-
-const defaultMtu = 1500;
 
 /** Id of a network that exists on this node alone. */
 export function localNetworkId(engineId: string, name: string): string {
@@ -31,48 +32,148 @@ export interface BridgeOptions {
   readonly bootId: string;
   /** Subnets of the user-defined networks of this node. */
   readonly otherSubnets: readonly string[];
+  /** Their IPv6 subnets, by network name. */
+  readonly otherIpv6Subnets?: ReadonlyMap<string, string>;
+  readonly settings?: BridgeSettings;
   readonly pools: readonly AddressPool[];
   readonly log: Log;
 }
 
-/**
- * Opens the default bridge network. Its subnet never changes while containers are connected. Otherwise it changes when the host has
- * got a route into it or, as with dockerd, at the first start after a reboot when the address pools no longer contain it.
- */
-export async function openLocalNetwork(options: BridgeOptions): Promise<LocalNetwork> {
-  const { bootId, dataRoot, engineId, log, machine, otherSubnets, pools } = options;
+/** The properties of the default bridge network that cannot change while containers are connected. */
+type Layout = Pick<
+  LocalNetwork,
+  "subnet" | "gateway" | "addressRange" | "mtu" | "ipv6" | "isolated"
+>;
+
+/** The content of local-network.json. Earlier releases wrote only `subnet` and `bootId`. */
+interface SavedBridge extends Partial<Layout> {
+  readonly bootId?: string;
+  /** True if the subnet came from `bip` or `fixed-cidr`. */
+  readonly isConfigured?: boolean;
+}
+
+export interface DefaultBridge extends LocalNetwork {
+  /** Warnings for `docker info`. */
+  readonly warnings: readonly string[];
+}
+
+const deferredWarning =
+  "The default bridge network keeps its previous settings, because containers are connected to it. To apply the changed settings (bip, fixed-cidr, ipv6, fixed-cidr-v6, mtu, icc), stop these containers and restart the daemon.";
+
+/** Opens the default bridge network. Its layout never changes while containers are connected. */
+export async function openLocalNetwork(options: BridgeOptions): Promise<DefaultBridge> {
+  const { bootId, dataRoot, engineId, log, machine, settings = defaultBridgeSettings } = options;
   const path = join(dataRoot, "local-network.json");
-  const saved = (await readChecked(path)) as { subnet?: unknown; bootId?: unknown } | null;
-  const known = typeof saved?.subnet === "string" ? saved.subnet : null;
-  const isInUse = machine.interfaces.includes(localUplinkName({ number: 0 }));
-  const stays =
-    known !== null &&
-    (isInUse || (saved?.bootId === bootId && !overlapsAny(known, machine.routes)));
-  const subnet = stays ? known : chooseSubnet(known, [...machine.routes, ...otherSubnets], pools);
-  if (
-    stays &&
-    !overlapsAny(
-      subnet,
-      pools.map(({ base }) => base),
-    )
-  ) {
-    log.warn(
-      { subnet },
-      "the default bridge network keeps its subnet, which is outside the address pools, until the host reboots",
-    );
+  const saved = ((await readChecked(path)) ?? {}) as SavedBridge;
+  if (saved.subnet !== undefined && parseCidr(saved.subnet) === null) {
+    throw failure("internal", `reading ${path}: "${saved.subnet}" is no subnet`);
   }
-  if (subnet !== known || saved?.bootId !== bootId) await writeChecked(path, { subnet, bootId });
-  const block = parseCidr(subnet)?.block;
-  if (block === undefined) throw failure("internal", `reading ${path}: "${subnet}" is no subnet`);
+  const isInUse = machine.interfaces.includes(localUplinkName({ number: 0 }));
+  const current = isInUse ? savedLayout(saved) : null;
+  const ipv4 = settings.ipv4 ?? ipv4Of(pooledSubnet(options, saved, isInUse));
+  // A network that is running with this subnet is not refused because of a route that was added later.
+  if (settings.ipv4 !== null && ipv4.subnet !== current?.subnet)
+    refuseOverlap(ipv4.subnet, options);
+  const wanted: Layout = {
+    ...ipv4,
+    mtu: settings.mtu,
+    isolated: settings.isolated,
+    ...ipv6Of(ipv4, settings, options),
+  };
+  const layout = current ?? wanted;
+  const isDeferred = !isDeepStrictEqual(layout, wanted);
+  if (isDeferred) log.warn({ current, wanted }, deferredWarning);
+  const isConfigured = isDeferred ? saved.isConfigured === true : settings.ipv4 !== null;
+  const next: SavedBridge = { ...layout, bootId, isConfigured };
+  if (!isDeepStrictEqual(next, saved)) await writeChecked(path, next);
   return {
     id: localNetworkId(engineId, "bridge"),
     name: "bridge",
     number: 0,
-    subnet: formatCidr(block),
-    gateway: formatIpv4(defaultGateway(block)),
-    ...{ addressRange: null, reservedAddresses: [], isStatic: false, portAddress: null },
-    ...{ mtu: defaultMtu, internal: false, isolated: false },
+    ...layout,
+    reservedAddresses: [],
+    isStatic: false,
+    internal: false,
+    portAddress: settings.portAddress,
+    warnings: isDeferred ? [`WARNING: ${deferredWarning}`] : [],
   };
+}
+
+type Ipv4Layout = NonNullable<BridgeSettings["ipv4"]>;
+
+function ipv4Of(subnet: string): Ipv4Layout {
+  return { subnet, gateway: formatIpv4(defaultGateway(blockOf(subnet))), addressRange: null };
+}
+
+function savedLayout({
+  addressRange,
+  gateway,
+  ipv6,
+  isolated,
+  mtu,
+  subnet,
+}: SavedBridge): Layout | null {
+  if (subnet === undefined) return null;
+  return {
+    subnet,
+    gateway: gateway ?? ipv4Of(subnet).gateway,
+    addressRange: addressRange ?? null,
+    isolated: isolated ?? false,
+    mtu: mtu ?? defaultBridgeSettings.mtu,
+    ...(ipv6 !== undefined && { ipv6 }),
+  };
+}
+
+/**
+ * Returns a subnet from the address pools. The previous one is replaced when the host has got a route into it or, as with dockerd,
+ * at the first start after a reboot when the pools no longer contain it.
+ */
+function pooledSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: boolean): string {
+  const { bootId, log, machine, otherSubnets, pools } = options;
+  const known = saved.isConfigured ? null : (saved.subnet ?? null);
+  const stays =
+    known !== null && (isInUse || (saved.bootId === bootId && !overlapsAny(known, machine.routes)));
+  if (!stays) return chooseSubnet(known, [...machine.routes, ...otherSubnets], pools);
+  const bases = pools.map(({ base }) => base);
+  if (!overlapsAny(known, bases)) {
+    log.warn(
+      { subnet: known },
+      "the default bridge network keeps its subnet, which is outside the address pools, until the host reboots",
+    );
+  }
+  return known;
+}
+
+/** A wider route, such as that of a VPN, is no conflict: the bridge's route is more specific. */
+function refuseOverlap(subnet: string, { machine, otherSubnets }: BridgeOptions): void {
+  const { prefixLength } = blockOf(subnet);
+  const network = otherSubnets.find((other) => overlapsAny(subnet, [other]));
+  const route = machine.routes.find(
+    (other) => overlapsAny(subnet, [other]) && blockOf(other).prefixLength >= prefixLength,
+  );
+  if (network === undefined && route === undefined) return;
+  const conflict =
+    network === undefined
+      ? `the host's route to ${route}; choose another subnet, or remove the route if it belongs to an unused docker0`
+      : `the subnet ${network} of a user-defined network; choose another subnet, or start without the setting and remove that network`;
+  throw failure("invalid", `the subnet ${subnet} of bip or fixed-cidr overlaps ${conflict}`);
+}
+
+function ipv6Of(
+  { gateway, subnet }: Ipv4Layout,
+  settings: BridgeSettings,
+  { otherIpv6Subnets = new Map() }: BridgeOptions,
+): Pick<Layout, "ipv6"> {
+  if (settings.ipv6 === null) return {};
+  const ipv6 = planIpv6(
+    "bridge",
+    { subnet: settings.ipv6.subnet, gateway: null },
+    { block: blockOf(subnet), gateway },
+    subnetOfNumber(0),
+    otherIpv6Subnets,
+  );
+  if (ipv6 instanceof ShoalError) throw failure("invalid", `fixed-cidr-v6: ${ipv6.message}`);
+  return { ipv6 };
 }
 
 function overlapsAny(subnet: string, others: readonly string[]): boolean {

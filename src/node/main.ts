@@ -18,6 +18,7 @@ async function main(): Promise<void> {
   }
   await checkDefaultLogPatterns(config.logDriver);
   const log = createLog(config.logLevel);
+  for (const notice of config.notices) log.warn({}, notice);
   const die = (error: unknown): void => {
     log.error(
       { error: messageOf(error), stack: error instanceof Error ? error.stack : undefined },

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import type { ContainerBackend, ContainerFiles } from "../api/container-backend.ts";
 import type { ContainerRecords } from "../engine/container-records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
+import { mergeResolvConf } from "../engine/etc-files.ts";
 import type { EventLog } from "../engine/event-log.ts";
 import type { NativeCore } from "../engine/native-core.ts";
 import { patientCore } from "../engine/patient-core.ts";
@@ -89,11 +90,14 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     dataRoot,
     engineId,
     pools,
+    settings: config.bridge,
+    defaultOptions: config.defaultBridgeOptions,
     clock,
     random,
     log,
   });
   const publish: EventLog["publish"] = (event) => engine.events.publish(event);
+  const resolvConf = async () => mergeResolvConf(config.dns, await hostFacts.resolvConf());
   const networks = createNodeNetworks({
     native,
     clock,
@@ -101,7 +105,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     locals: () => ownNetworks.all(),
     managers: placeManagers(swarm),
     publish,
-    upstreams: async () => (await hostFacts.resolvConf()).nameservers,
+    upstreams: async () => (await resolvConf()).nameservers,
   });
   const records = createContainerRecords(dataRoot, execRoot);
   const engine: Engine = createEngine({
@@ -111,7 +115,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     volumes: createVolumeStore(dataRoot),
     logs: jsonFileLogs,
-    host: createHostFacts({ apiSocket, dataRoot }),
+    host: { ...createHostFacts({ apiSocket, dataRoot }), resolvConf },
     networks: networks.containers,
     readFile: (id, path) => readSmallFile(files, id, path),
     clock,
@@ -150,7 +154,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     files,
     commit,
     publish,
-    warnings: async () => [...engine.warnings(), ...(await foreignFiles())],
+    warnings: async () => [...engine.warnings(), ...bridge.warnings, ...(await foreignFiles())],
   };
 }
 

@@ -27,6 +27,8 @@ export interface OwnNetworksOptions {
   readonly dataRoot: string;
   readonly bridge: LocalNetwork;
   readonly pools: readonly SubnetPool[];
+  /** Default driver options of new bridge networks. */
+  readonly defaultOptions?: LocalNetworkSpec["driverOptions"];
   readonly machine: () => Promise<MachineNetworks>;
   readonly clock: Clock;
   readonly random: Random;
@@ -54,6 +56,10 @@ export class OwnNetworks {
   static async open(options: OwnNetworksOptions): Promise<OwnNetworks> {
     const { dataRoot } = options;
     return new OwnNetworks(options, join(dataRoot, fileName), await readOwnNetworks(dataRoot));
+  }
+
+  get defaultOptions(): LocalNetworkSpec["driverOptions"] {
+    return this.#options.defaultOptions ?? {};
   }
 
   /** Oldest first. */

@@ -2,10 +2,11 @@
 import { parseArgs } from "node:util";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { maskCredentials } from "../lib/url-credentials.ts";
+import { dockerdKeys, refuseUnsupported } from "./dockerd-keys.ts";
 import { parseJsonText } from "./json-text.ts";
 import { withFlatProxies } from "./proxy-settings.ts";
 
-type Kind = "text" | "list" | "switch" | "count" | "map" | "pools" | "ulimits";
+type Kind = "text" | "list" | "switch" | "count" | "map" | "tree" | "size" | "pools" | "ulimits";
 interface Setting {
   /** In the file. */
   readonly key: string;
@@ -13,12 +14,13 @@ interface Setting {
   readonly flag: string;
   readonly short?: string;
   readonly kind: Kind;
-  readonly help: string;
-  /** The one value that is true of this daemon; others are refused by name. */
-  readonly only?: string | boolean;
+  /** Absent: `shoald --help` does not list the flag. */
+  readonly help?: string;
 }
 
 const settings: readonly Setting[] = [
+  ...dockerdKeys,
+  text("bip", "Gateway address and prefix length of the default bridge network"),
   text("cgroup-parent", 'Parent cgroup of containers (default "/shoal")'),
   text(
     "core",
@@ -39,19 +41,27 @@ const settings: readonly Setting[] = [
   ),
   text("default-ipc-mode", "Default IPC mode of standalone containers: private or shareable"),
   {
+    key: "default-network-opts",
+    flag: "default-network-opt",
+    kind: "tree",
+    help: "Default driver option of new bridge networks: bridge=OPTION=VALUE",
+  },
+  {
+    ...text("default-shm-size", "Default size of /dev/shm in containers (default 64M)"),
+    kind: "size",
+  },
+  {
     key: "default-ulimits",
     flag: "default-ulimit",
     kind: "ulimits",
     help: "Limit of containers that name none: nofile=SOFT:HARD",
   },
-  list(
-    "exec-opts",
-    "exec-opt",
-    "Only native.cgroupdriver=cgroupfs",
-    "native.cgroupdriver=cgroupfs",
-  ),
+  list("dns", "dns", "DNS server for containers (default: the host's)"),
+  list("dns-opts", "dns-opt", "Resolver option for containers (default: the host's)"),
+  list("dns-search", "dns-search", "DNS search domain for containers (default: the host's)"),
   text("exec-root", 'Root directory for run-time files (default "/run/shoal")'),
-  { ...text("experimental", "Only false"), kind: "switch", only: false },
+  text("fixed-cidr", "IPv4 range for containers on the default bridge network"),
+  text("fixed-cidr-v6", "IPv6 subnet of the default bridge network"),
   { ...text("group", 'Group that owns the unix socket (default "docker")'), short: "G" },
   {
     ...list(
@@ -61,8 +71,19 @@ const settings: readonly Setting[] = [
     ),
     short: "H",
   },
+  list(
+    "host-gateway-ips",
+    "host-gateway-ip",
+    "Address that host-gateway in --add-host resolves to",
+  ),
+  // The older key for a single address. Its flag belongs to the list above.
+  { key: "host-gateway-ip", flag: "host-gateway-ip", kind: "text" },
   text("http-proxy", "Proxy for outgoing HTTP requests (default: $HTTP_PROXY)"),
   text("https-proxy", "Proxy for outgoing HTTPS requests (default: $HTTPS_PROXY)"),
+  {
+    ...text("icc", "Let containers on the default bridge network reach each other (default true)"),
+    kind: "switch",
+  },
   { ...text("init", "Run an init in containers that do not say"), kind: "switch" },
   list(
     "insecure-registries",
@@ -71,17 +92,19 @@ const settings: readonly Setting[] = [
   ),
   list("join", "join", "Join the swarm of the manager at HOST[:PORT]; needs --join-token-file"),
   text("join-token-file", "File with the join token; it is removed after the join"),
+  text("ip", "Host address for ports published from the default bridge network (default 0.0.0.0)"),
+  { ...text("ipv6", "Enable IPv6 on the default bridge network"), kind: "switch" },
   list("labels", "label", "Set key=value labels of this engine"),
-  {
-    ...text("live-restore", "Only true: containers always outlive the daemon"),
-    kind: "switch",
-    only: true,
-  },
   text("log-driver", 'Log driver of containers that name none (default "json-file")'),
   { ...text("log-level", 'debug, info, warn or error (default "info")'), short: "l" },
   { key: "log-opts", flag: "log-opt", kind: "map", help: "Options of that log driver" },
   { ...text("max-concurrent-downloads", "Layers pulled at once (default 3)"), kind: "count" },
   text("metrics-addr", "Serve Prometheus metrics at ADDRESS:PORT (default: off)"),
+  { ...text("mtu", "MTU of the default bridge network (default 1500)"), kind: "count" },
+  {
+    ...text("no-new-privileges", "Set no-new-privileges on new containers by default"),
+    kind: "switch",
+  },
   text("no-proxy", "Comma-separated hosts that bypass the proxy (default: $NO_PROXY)"),
   list(
     "node-generic-resources",
@@ -104,7 +127,6 @@ const settings: readonly Setting[] = [
     ...text("slowdown", "Least factor on heartbeats and timeouts between nodes (default 1)"),
     kind: "count",
   },
-  { ...text("storage-driver", "Only overlay2"), short: "s", only: "overlay2" },
   { ...text("tls", "Use TLS on tcp hosts (default true)"), kind: "switch" },
   text("tlscacert", "Trust client certificates signed by this CA"),
   text("tlscert", "Path to the TLS certificate"),
@@ -118,9 +140,12 @@ const settings: readonly Setting[] = [
 function text(key: string, help: string): Setting {
   return { key, flag: key, kind: "text", help };
 }
-function list(key: string, flag: string, help: string, only?: string): Setting {
-  return { key, flag, kind: "list", help, ...(only !== undefined && { only }) };
+function list(key: string, flag: string, help: string): Setting {
+  return { key, flag, kind: "list", help };
 }
+
+/** Every key that the configuration file may have, except `proxies`. */
+export const settingKeys: readonly string[] = settings.map(({ key }) => key);
 
 type Value = string | number | boolean | readonly string[];
 
@@ -129,6 +154,9 @@ export class Settings {
   readonly #values: ReadonlyMap<string, Value>;
   constructor(values: ReadonlyMap<string, Value>) {
     this.#values = values;
+  }
+  has(key: string): boolean {
+    return this.#values.has(key);
   }
   text(key: string): string | null {
     const value = this.#values.get(key);
@@ -204,7 +232,7 @@ export function readArguments(args: readonly string[]): Arguments {
       throw usageError(`flag needs an argument: ${token.rawName}`);
     } else if (setting === undefined) {
       configFile = token.value;
-    } else if (setting.kind === "text") {
+    } else if (setting.kind === "text" || setting.kind === "size") {
       values.set(setting.key, token.value);
     } else if (setting.kind === "count") {
       if (!/^\d{1,9}$/.test(token.value)) {
@@ -216,7 +244,7 @@ export function readArguments(args: readonly string[]): Arguments {
       values.set(setting.key, [...(typeof before === "object" ? before : []), token.value]);
     }
   }
-  for (const [key, value] of values) requireOnly(key, value, (setting) => `--${setting.flag}`);
+  refuseUnsupported(values, "flags");
   return { values, configFile, help: asked.has("help"), version: asked.has("version") };
 }
 
@@ -245,8 +273,8 @@ export function readSettingsFile(bytes: Uint8Array): ReadonlyMap<string, Value> 
       );
     }
     values.set(key, value);
-    requireOnly(key, value, () => `"${key}"`);
   }
+  refuseUnsupported(values, "file");
   return values;
 }
 
@@ -277,6 +305,8 @@ const forms: Readonly<Record<Kind, string>> = {
   switch: "true or false",
   count: "a whole number from 0",
   map: 'an object of texts: {"NAME": "VALUE"}',
+  tree: "an object",
+  size: 'a size such as "64M"',
   pools: 'a list of pools: [{"base": "CIDR", "size": BITS}]',
   ulimits: 'an object of limits: {"NAME": {"Name": "NAME", "Soft": NUMBER, "Hard": NUMBER}}',
 };
@@ -301,6 +331,10 @@ function flagValueOf(kind: Kind, value: unknown): Value | null {
       );
       return plain ? entries.map(([name, item]) => `${name}=${String(item)}`) : null;
     }
+    case "tree":
+      return isObject(value) ? entriesOf(value) : null;
+    case "size":
+      return typeof value === "string" || typeof value === "number" ? String(value) : null;
     case "pools":
       if (!Array.isArray(value) || !value.every(isObject)) return null;
       return value.map((pool) =>
@@ -322,15 +356,12 @@ function flagValueOf(kind: Kind, value: unknown): Value | null {
   }
 }
 
-function requireOnly(key: string, value: Value, nameOf: (setting: Setting) => string): void {
-  const setting = settings.find((candidate) => candidate.key === key);
-  if (setting?.only === undefined) return;
-  const given = typeof value === "object" ? value : [value];
-  const other = given.find((item) => item !== setting.only);
-  if (other === undefined) return;
-  throw failure(
-    "invalid",
-    `${nameOf(setting)}: ${String(other)} is not supported, only ${setting.only}`,
+/** Flattens nested objects to `NAME=NAME=VALUE` entries, the form that dockerd's flags have. */
+function entriesOf(tree: Readonly<Record<string, unknown>>): readonly string[] {
+  return Object.entries(tree).flatMap(([name, item]) =>
+    isObject(item)
+      ? entriesOf(item).map((entry) => `${name}=${entry}`)
+      : `${name}=${typeof item === "string" ? item : JSON.stringify(item)}`,
   );
 }
 
@@ -354,6 +385,8 @@ const words: Readonly<Record<Kind, string>> = {
   switch: "",
   count: "int",
   map: "map",
+  tree: "map",
+  size: "bytes",
   pools: "pool",
   ulimits: "ulimit",
 };
@@ -361,7 +394,9 @@ const words: Readonly<Record<Kind, string>> = {
 /** Every flag with what it means, in the order of their names. */
 export function flagHelp(): string {
   const lines = [
-    ...settings.map(({ flag, short, kind, help }) => ({ flag, short, word: words[kind], help })),
+    ...settings.flatMap(({ flag, short, kind, help }) =>
+      help === undefined ? [] : { flag, short, word: words[kind], help },
+    ),
     {
       flag: "config-file",
       short: undefined,

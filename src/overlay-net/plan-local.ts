@@ -149,6 +149,33 @@ export function optionWarnings(spec: LocalNetworkSpec): readonly string[] {
   });
 }
 
+/** Returns why a bridge network cannot have these driver options, or null. */
+export function driverOptionsProblem(
+  driverOptions: LocalNetworkSpec["driverOptions"],
+): string | null {
+  const unknown = Object.keys(driverOptions).find((name) => !known.bridge.includes(name));
+  if (unknown !== undefined) return `the driver option ${unknown} is not supported; remove it`;
+  const hasIpv6 = parseBoolean(driverOptions[enableIpv6Option] ?? "false");
+  if (hasIpv6 && parseBoolean(driverOptions[masqueradeOption] ?? "true") === false) {
+    return `${masqueradeOption}=false is not supported together with IPv6`;
+  }
+  const options = readOptions({ ...plainBridge, driverOptions });
+  return options instanceof ShoalError ? options.message : null;
+}
+
+const plainBridge: LocalNetworkSpec = {
+  name: "",
+  driver: "bridge",
+  driverOptions: {},
+  labels: {},
+  internal: false,
+  attachable: false,
+  subnet: null,
+  gateway: null,
+  addressRange: null,
+  reservedAddresses: {},
+};
+
 function freeSubnet(
   taken: readonly UsedSubnet[],
   routes: readonly string[],

@@ -69,7 +69,7 @@ export class TaskNetworks implements Networks {
 
   async connect(task: AssignedTask): Promise<Networking> {
     this.#use(task);
-    const asked = usesHost(task) ? [] : task.hostPorts;
+    const asked = usesHost(task) ? [] : this.#hostPortsOf(task);
     for (;;) {
       this.#users.takePorts(task.id, asked);
       const failures = asked.length > 0 ? await this.#applyFor(task) : noFailures;
@@ -102,6 +102,16 @@ export class TaskNetworks implements Networks {
 
   onApplied(listener: (revision: number) => void): void {
     this.#listeners.push(listener);
+  }
+
+  /** Ports that are published through the default bridge network are bound to its configured host address. */
+  #hostPortsOf(task: AssignedTask): AssignedTask["hostPorts"] {
+    const { id, portAddress } = this.#bridge;
+    if (portAddress === null) return task.hostPorts;
+    const attachments = this.#users.get(task.id)?.attachments ?? [];
+    const gateways = gatewaysOf(this.#reconciler.assignment.networks, [this.#bridge]);
+    if (wayOut({ attachments }, gateways)?.attachment.networkId !== id) return task.hostPorts;
+    return task.hostPorts.map((port) => ({ hostAddress: portAddress, ...port }));
   }
 
   async #applyFor(task: AssignedTask): Promise<NetworkFailures> {

@@ -48,10 +48,11 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     revision: `shoal-${productVersion}`,
   };
   const workers = async (): Promise<readonly EncodableOf<"Worker">[]> => {
-    const { id, hostname, architecture } = await system.info();
+    const { id, hostname, architecture, hostGatewayIps = [] } = await system.info();
     const labels = {
       "org.mobyproject.buildkit.worker.hostname": hostname,
-      "org.mobyproject.buildkit.worker.moby.host-gateway-ip": hostGateway,
+      "org.mobyproject.buildkit.worker.moby.host-gateway-ip":
+        hostGatewayIps.join(",") || hostGateway,
       // Without it clients refuse outputs of type docker and oci themselves.
       "org.mobyproject.buildkit.worker.snapshotter": "overlayfs",
     };

@@ -19,8 +19,13 @@ import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { timeText } from "./time.ts";
 
+type DriverOptions = Readonly<Record<string, string>>;
+
 /** Reads the body of `network create`. Throws ShoalError("invalid") on a wrong shape, ("not-implemented") on an option that does not exist yet. */
-export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
+export function readNetworkSpec(
+  body: unknown,
+  bridgeDefaults: DriverOptions = {},
+): NetworkSpec | LocalNetworkSpec {
   const fields = GoJsonReader.root(body, "network create", "CreateRequest");
   fields.ignore("CheckDuplicate");
   const driver = readDriver(fields);
@@ -31,12 +36,13 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
       `scope ${scope} is not supported for ${driver} networks (${ownScope} is)`,
     );
   }
-  if (readEnabled(fields, "EnableIPv4", enableIpv4Option) === false) {
+  const driverOptions = readDriverOptions(fields, driver === "bridge" ? bridgeDefaults : {});
+  if (readEnabled(fields, driverOptions, "EnableIPv4", enableIpv4Option) === false) {
     throw driver === "overlay"
       ? failure("invalid", "IPv4 cannot be disabled in a Swarm scoped network")
       : fields.unsupported("networks without IPv4 are not supported yet");
   }
-  const hasIpv6 = readEnabled(fields, "EnableIPv6", enableIpv6Option) ?? false;
+  const hasIpv6 = readEnabled(fields, driverOptions, "EnableIPv6", enableIpv6Option) ?? false;
   if (driver === "overlay") {
     fields.refuse("ConfigOnly", "config-only networks of the cluster");
     fields.refuse("ConfigFrom", "networks of the cluster from a config-only network");
@@ -44,7 +50,7 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
   const common = {
     name: fields.text("Name"),
     labels: fields.textMap("Labels"),
-    driverOptions: fields.textMap("Options"),
+    driverOptions,
     internal: fields.flag("Internal"),
     attachable: fields.flag("Attachable"),
     ...readIpam(fields, hasIpv6),
@@ -61,9 +67,24 @@ export function readNetworkSpec(body: unknown): NetworkSpec | LocalNetworkSpec {
   return driver === "overlay" ? { ...common, driver, ingress } : { ...common, driver, ...configs };
 }
 
+/** Adds the daemon's defaults to the request's options. A network that copies a configuration network gets none. */
+function readDriverOptions(fields: GoJsonReader, defaults: DriverOptions): DriverOptions {
+  const own = fields.textMap("Options");
+  if (Object.keys(defaults).length === 0 || fields.object("ConfigFrom")?.text("Network"))
+    return own;
+  const setsIpv6 = fields.flagOrNull("EnableIPv6") !== null;
+  const added = Object.entries(defaults).filter(([name]) => !setsIpv6 || name !== enableIpv6Option);
+  return { ...Object.fromEntries(added), ...own };
+}
+
 /** Reads the field that enables an address family or, if it is unset, the driver option with the same meaning. */
-function readEnabled(fields: GoJsonReader, field: string, option: string): boolean | null {
-  const text = fields.textMap("Options")[option];
+function readEnabled(
+  fields: GoJsonReader,
+  options: DriverOptions,
+  field: string,
+  option: string,
+): boolean | null {
+  const text = options[option];
   const enabled = text === undefined ? null : parseBoolean(text);
   if (text !== undefined && enabled === null) {
     throw failure("invalid", `driver-opt "${option}" is not a valid bool`);
@@ -245,7 +266,8 @@ export function writeNodeNetwork(network: LocalNetwork): object {
 
 /** A network of this node alone. */
 export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail | null): object {
-  const { asked, ipv6, subnet } = network;
+  const { addressRange = null, asked, ipv6, subnet } = network;
+  const pool = asked ?? { addressRange, reservedAddresses: {} };
   return {
     Name: network.name,
     Id: network.id,
@@ -258,7 +280,7 @@ export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail |
       Driver: "default",
       Options: asked?.ipamOptions ?? null,
       Config: [
-        ...(subnet === null ? [] : [writePool(subnet.block, subnet.gateway, asked)]),
+        ...(subnet === null ? [] : [writePool(subnet.block, subnet.gateway, pool)]),
         ...ipv6Pools(ipv6),
       ],
     },

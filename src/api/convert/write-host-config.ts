@@ -57,7 +57,7 @@ export function writeHostConfig(container: Container): object {
     ...omitEmpty({ StorageOpt: host.storageOptions, Tmpfs: writeTmpfs(spec) }),
     UTSMode: host.utsMode,
     UsernsMode: host.usernsMode,
-    ShmSize: host.shmBytes || shmBytesDefault,
+    ShmSize: host.shmBytes || spec.defaultShmBytes || shmBytesDefault,
     ...omitEmpty({ Sysctls: spec.sysctls }),
     Runtime: host.runtime || defaultRuntime,
     Isolation: spec.isolation ?? "",

@@ -110,7 +110,7 @@ export function networkRoutes(app: FastifyInstance, { backend, clock, log }: Api
   });
 
   app.post("/networks/create", async (request, reply) => {
-    const spec = readNetworkSpec(await readJson(request));
+    const spec = readNetworkSpec(await readJson(request), backend.networks.defaultBridgeOptions);
     const { id, warning } = await backend.networks.create(spec);
     // The docker command does not print the warnings of this route.
     if (warning !== "") log.warn({ network: spec.name }, warning);

@@ -16,6 +16,8 @@ const shortIdDigits = 12;
 export interface LocalNetworks {
   /** Predefined ones first. */
   all(): readonly LocalNetwork[];
+  /** Default driver options of new bridge networks. */
+  readonly defaultOptions?: LocalNetworkSpec["driverOptions"];
   /** Answers its id. Its name is free. */
   create(spec: LocalNetworkSpec): Promise<string>;
   /** Refused for predefined ones, and while a container is connected. */
@@ -42,6 +44,8 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
       name: "bridge",
       driver: "bridge",
       subnet: { block: bridge.subnet, gateway: bridge.gateway },
+      addressRange: bridge.addressRange,
+      ...(bridge.ipv6 !== undefined && { ipv6: bridge.ipv6 }),
       driverOptions: bridgeOptions(bridge),
     },
     { name: "host", driver: "host", subnet: null },
@@ -58,6 +62,7 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
     });
   return {
     all: () => [...predefined, ...own.rows.map(writeOwn)],
+    defaultOptions: own.defaultOptions,
     async create(spec) {
       const { id } = await own.create(spec);
       publish("create", id, spec);

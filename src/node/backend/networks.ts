@@ -51,6 +51,7 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
         ? await localNetworks.ofTasks()
         : networksOf(await view());
     },
+    defaultBridgeOptions: localNetworks.defaultOptions ?? {},
     local: async () => localNetworks.all(),
     async get(reference) {
       const local = localNetworks.all();

@@ -60,6 +60,7 @@ export function systemInfo({
     registryMirrors: config.registryMirrors,
     insecureRegistries: config.insecureRegistries,
     proxies: config.proxies,
+    hostGatewayIps: config.containerDefaults.hostGatewayIps ?? [],
     debug: config.logLevel === "debug",
     startedAtMs,
     // It says "shoal-core 0.1.0".

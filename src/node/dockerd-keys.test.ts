@@ -1,0 +1,88 @@
+/** Goal: each of dockerd's settings works, is logged as having no effect, or is refused with a remedy; the manual lists them all. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { type Config, parseConfig } from "./config.ts";
+import { dockerdKeys } from "./dockerd-keys.ts";
+import { settingKeys } from "./settings.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "shoal-keys-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+function parse(content: object, ...flags: string[]): Config {
+  const path = join(folder, "daemon.json");
+  writeFileSync(path, JSON.stringify(content));
+  const config = parseConfig(["--config-file", path, ...flags]);
+  if (typeof config === "string") throw new Error(`expected a configuration, got ${config}`);
+  return config;
+}
+
+test.each([
+  ["experimental", true],
+  ["features", { buildkit: true }],
+  ["builder", { gc: { enabled: true, policy: [{ all: true }] } }],
+  ["default-runtime", "runc"],
+  ["iptables", true],
+  ["userland-proxy", false],
+  ["storage-opts", []],
+  ["fixed-cidr-v6", "fd00::/64"],
+])("%s: %j is accepted with a log message", (key, value) => {
+  expect(parse({ [key]: value }).notices).toEqual([
+    expect.stringContaining(`"${key}" has no effect`),
+  ]);
+});
+
+test.each([
+  [{ iptables: false }, '"iptables": false is not supported, only true. Shoal always manages'],
+  [{ runtimes: { nvidia: { path: "runtime" } } }, "For GPUs, use --gpus"],
+  [{ features: { cdi: false } }, '"features": cdi=false is not supported'],
+  [{ builder: { entitlements: { "network-host": false } } }, "Remove the entitlement"],
+  [{ "userns-remap": "default", "selinux-enabled": true }, /"selinux-enabled".*\n"userns-remap"/],
+  [{ features: true }, "features must be an object, not true"],
+  [{ bip: "10.1.0.0/24" }, "such as 10.1.0.1/24"],
+  [{ bip: "10.1.0.1" }, 'invalid bip "10.1.0.1"'],
+  [{ bip: "10.1.0.1/24", "fixed-cidr": "10.2.0.0/25" }, "within the subnet of bip"],
+  [{ mtu: 1000, ipv6: true }, "from 1280 to 65535"],
+  [{ ipv6: true, "fixed-cidr-v6": "10.0.0.0/8" }, "invalid fixed-cidr-v6"],
+  [{ ip: "::1" }, "use an IPv4 address"],
+  [{ dns: ["dns.example"] }, 'invalid dns "dns.example"'],
+  [{ "dns-search": ["a\nnameserver 10.0.0.1"] }, "single word"],
+  [{ "host-gateway-ips": ["10.0.0.1", "10.0.0.2"] }, "at most one IPv4"],
+  [{ "default-shm-size": "large" }, "such as 64M"],
+  [{ "default-network-opts": { overlay: { encrypted: "" } } }, "only the bridge driver"],
+  [{ "default-network-opts": { bridge: { mtu: "1400" } } }, "option mtu is not supported"],
+])("%j is refused", (content, message) => {
+  expect(() => parse(content)).toThrow(message);
+});
+
+test("flags mean the same as keys", () => {
+  const mtu = "com.docker.network.driver.mtu";
+  const fromFile = parse({
+    bip: "10.1.0.1/24",
+    icc: false,
+    dns: ["10.0.0.1", "10.0.0.2"],
+    "dns-opts": ["ndots:2"],
+    "host-gateway-ip": "10.0.0.3",
+    "default-shm-size": 1024 ** 3,
+    "default-network-opts": { bridge: { [mtu]: "1400" } },
+    containerd: "/run/containerd.sock",
+  });
+  const flags = `--bip 10.1.0.1/24 --icc=false --dns 10.0.0.1,10.0.0.2 --dns-opt ndots:2 --host-gateway-ip 10.0.0.3 --default-shm-size 1g --default-network-opt bridge=${mtu}=1400 --containerd=/run/containerd.sock`;
+  expect(parse({}, ...flags.split(" "))).toEqual(fromFile);
+  expect(() => parse({}, "--iptables=false")).toThrow("--iptables: false is not supported");
+});
+
+const manual = readFileSync(new URL("../../docs/daemon.md", import.meta.url), "utf8");
+
+test("the manual names every key", () => {
+  expect(settingKeys.filter((key) => !manual.includes(`\`${key}\``))).toEqual([]);
+});
+
+test.each(dockerdKeys)("the manual has the row of $key", ({ accepts, behavior, key, remedy }) => {
+  const row = manual.split("\n").find((line) => line.startsWith(`| \`${key}\` |`));
+  expect(row).toContain(behavior);
+  if (typeof accepts === "function") return;
+  expect(row).toContain(remedy);
+  for (const value of accepts) expect(row).toContain(`\`${JSON.stringify(value)}\``);
+});

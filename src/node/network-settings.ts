@@ -1,0 +1,175 @@
+/** Reads dockerd's settings for the default bridge network, for DNS, and for new networks. */
+import { isIP } from "node:net";
+import type { ResolvConf } from "../engine/etc-files.ts";
+import { failure, type ShoalError } from "../lib/errors.ts";
+import { contains, formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
+import { formatCidr6, parseCidr6 } from "../lib/ipv6.ts";
+import type { LocalNetworkSpec } from "../model/network.ts";
+import { enableIpv4Option, enableIpv6Option, parseBoolean } from "../model/network-options.ts";
+import { defaultGateway, isHostAddress } from "../overlay-net/addresses.ts";
+import { driverOptionsProblem } from "../overlay-net/plan-local.ts";
+import { prefixLengthMin } from "../overlay-net/subnets.ts";
+import type { Settings } from "./settings.ts";
+
+export interface BridgeSettings {
+  /** From `bip` and `fixed-cidr`. Null: the subnet comes from the address pools. */
+  readonly ipv4: {
+    readonly subnet: string;
+    readonly gateway: string;
+    readonly addressRange: string | null;
+  } | null;
+  /** Null: IPv6 is disabled. A null subnet is chosen by the daemon. */
+  readonly ipv6: { readonly subnet: string | null } | null;
+  readonly mtu: number;
+  /** True if `icc` is false. */
+  readonly isolated: boolean;
+  /** The host address of published ports that specify none. Null: all addresses. */
+  readonly portAddress: string | null;
+}
+
+export const defaultBridgeSettings: BridgeSettings = {
+  ipv4: null,
+  ipv6: null,
+  mtu: 1500,
+  isolated: false,
+  portAddress: null,
+};
+
+const prefixLengthMax = 30;
+const mtuMin = 68;
+const ipv6MtuMin = 1280;
+const mtuMax = 65_535;
+
+export function bridgeSettingsOf(settings: Settings): BridgeSettings {
+  const ipv6 = ipv6Of(settings);
+  const mtu = settings.count("mtu") || defaultBridgeSettings.mtu;
+  const least = ipv6 === null ? mtuMin : ipv6MtuMin;
+  if (mtu < least || mtu > mtuMax) {
+    throw invalid("mtu", String(mtu), `use a number of bytes from ${least} to ${mtuMax}`);
+  }
+  const ip = settings.text("ip") ?? "0.0.0.0";
+  if (parseIpv4(ip) === null) throw invalid("ip", ip, "use an IPv4 address of this host");
+  return {
+    ipv4: ipv4Of(settings.text("bip"), settings.text("fixed-cidr")),
+    ipv6,
+    mtu,
+    isolated: settings.switch("icc") === false,
+    portAddress: ip === "0.0.0.0" ? null : ip,
+  };
+}
+
+function ipv4Of(bip: string | null, fixedCidr: string | null): BridgeSettings["ipv4"] {
+  const range = fixedCidr === null ? null : checkedCidr("fixed-cidr", fixedCidr).block;
+  if (bip === null) {
+    if (range === null) return null;
+    const subnet = formatCidr(range);
+    return { subnet, gateway: formatIpv4(defaultGateway(range)), addressRange: null };
+  }
+  const { address, block } = checkedCidr("bip", bip);
+  if (!isHostAddress(block, address)) {
+    const example = `${formatIpv4(defaultGateway(block))}/${block.prefixLength}`;
+    throw invalid("bip", bip, `use the address of the gateway, such as ${example}`);
+  }
+  if (range !== null && (range.prefixLength < block.prefixLength || !contains(block, range.base))) {
+    throw invalid("fixed-cidr", formatCidr(range), `it must be within the subnet of bip ${bip}`);
+  }
+  return {
+    subnet: formatCidr(block),
+    gateway: formatIpv4(address),
+    addressRange: range === null ? null : formatCidr(range),
+  };
+}
+
+function checkedCidr(key: string, text: string): NonNullable<ReturnType<typeof parseCidr>> {
+  const parsed = parseCidr(text);
+  const length = parsed?.block.prefixLength ?? 0;
+  if (parsed !== null && length >= prefixLengthMin && length <= prefixLengthMax) return parsed;
+  throw invalid(
+    key,
+    text,
+    `use an IPv4 address with a prefix length from /${prefixLengthMin} to /${prefixLengthMax}`,
+  );
+}
+
+function ipv6Of(settings: Settings): BridgeSettings["ipv6"] {
+  if (settings.switch("ipv6") !== true) return null;
+  const text = settings.text("fixed-cidr-v6");
+  if (text === null) return { subnet: null };
+  const block = parseCidr6(text)?.block;
+  if (block === undefined) throw invalid("fixed-cidr-v6", text, "use a subnet such as fd00::/64");
+  return { subnet: formatCidr6(block) };
+}
+
+/** Returns a log message for each network setting that has no effect, as in dockerd. */
+export function networkNoticesOf(settings: Settings): readonly string[] {
+  return settings.text("fixed-cidr-v6") !== null && settings.switch("ipv6") !== true
+    ? ['The setting "fixed-cidr-v6" has no effect, because "ipv6" is not true.']
+    : [];
+}
+
+/** Each non-empty field replaces that of the host's resolv.conf. */
+export function dnsSettingsOf(settings: Settings): ResolvConf {
+  const words = (key: string) => {
+    const wrong = settings.list(key).find((word) => !/^[^\s\p{Cc}]+$/u.test(word));
+    if (wrong !== undefined) throw invalid(key, wrong, "each entry must be a single word");
+    return settings.list(key);
+  };
+  const servers = settings.list("dns").flatMap((entry) => entry.split(","));
+  return {
+    nameservers: servers.map((server) => checkedAddress("dns", server)),
+    search: words("dns-search"),
+    options: words("dns-opts"),
+  };
+}
+
+/** Returns the addresses that replace `host-gateway` in a container's extra hosts. */
+export function hostGatewayIpsOf(settings: Settings): readonly string[] {
+  const single = settings.text("host-gateway-ip");
+  const list = settings.list("host-gateway-ips");
+  if (single !== null && list.length > 0) {
+    throw failure("invalid", "host-gateway-ip and host-gateway-ips cannot be used together");
+  }
+  const addresses = (single === null ? list : [single]).map((address) =>
+    checkedAddress("host-gateway-ip", address),
+  );
+  if (new Set(addresses.map((address) => isIP(address))).size < addresses.length) {
+    throw invalid("host-gateway-ip", list.join(","), "use at most one IPv4 and one IPv6 address");
+  }
+  return addresses;
+}
+
+function checkedAddress(key: string, text: string): string {
+  if (isIP(text) !== 0 && !text.includes("%")) return text;
+  throw invalid(key, text, "use an IP address without a port or a zone");
+}
+
+/** Returns the default driver options of new bridge networks. They are checked now, so that `network create` does not fail later. */
+export function bridgeOptionsOf(settings: Settings): LocalNetworkSpec["driverOptions"] {
+  const key = "default-network-opts";
+  const entries = settings.list(key).map((entry) => {
+    const [, driver, name, value = ""] = /^([^=]+)=([^=]+)=(.*)$/.exec(entry) ?? [];
+    if (name === undefined) throw invalid(key, entry, "use DRIVER=OPTION=VALUE");
+    if (driver !== "bridge") {
+      throw invalid(
+        key,
+        entry,
+        "only the bridge driver has default options; pass this one to `docker network create --opt`, or set it in the stack file's driver_opts",
+      );
+    }
+    if (name === enableIpv6Option && parseBoolean(value) === null) {
+      throw invalid(key, entry, "use true or false");
+    }
+    if (name === enableIpv4Option && parseBoolean(value) !== true) {
+      throw invalid(key, entry, "networks without IPv4 are not supported");
+    }
+    return [name, value] as const;
+  });
+  const options = Object.fromEntries(entries);
+  const problem = driverOptionsProblem(options);
+  if (problem !== null) throw failure("invalid", `invalid ${key}: ${problem}`);
+  return options;
+}
+
+function invalid(key: string, value: string, advice: string): ShoalError {
+  return failure("invalid", `invalid ${key} ${JSON.stringify(value)}: ${advice}`);
+}
