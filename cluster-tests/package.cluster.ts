@@ -2,15 +2,18 @@
  * Goal: the packages work on a machine that has no checkout. How: each is installed as a user does it, and makes a swarm in
  * a mount namespace where the checkout and its npm packages are hidden.
  */
-import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { checkout, isLong, must, programs, run, until } from "./lib/command.ts";
+import { DebianHost, enabledLink } from "./lib/debian-host.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 import { busyboxTar } from "./lib/swarm.ts";
 
 /** npm builds the packages of a git URL: on a slow machine that takes a while. */
 const installMsMax = 400_000;
+
+const daemonPattern = "^/usr/lib/shoal/bin/node .*/shoald ";
 
 let packages: string;
 let files: readonly string[];
@@ -54,10 +57,6 @@ test("its init script starts, restarts and stops the daemon, and containers go o
   const node = await LoneNode.create("init");
   try {
     await debianInstall(node);
-    await node.inside("mount", "-t", "tmpfs", "none", "/run");
-    const flags = `--data-root ${node.dataRoot} --cgroup-parent ${node.cgroupParent} -H unix://${node.socket}`;
-    const settings = `SHOAL_OPTS="${flags}"\nSHOAL_LOGFILE=${node.folder}/log`;
-    await node.inside("sh", "-c", `echo '${settings}' > /etc/default/shoal`);
     const script = async (verb: string) => (await node.tryInside("/etc/init.d/shoal", verb)).code;
     const running = () => until("shoald to answer", () => node.docker("ps", "-q", "--no-trunc"));
     expect(await script("status")).toBe(3);
@@ -75,10 +74,7 @@ test("its init script starts, restarts and stops the daemon, and containers go o
 test("`shoal machine` installs it over ssh on a host whose key it pins, and upgrades it", async () => {
   const node = await LoneNode.create("ssh");
   try {
-    for (const folder of ["/usr", "/etc", "/root", "/var/lib/dpkg", "/var/cache"]) {
-      await changeForNodeAlone(node, folder);
-    }
-    await node.inside("mount", "-t", "tmpfs", "none", "/run");
+    await DebianHost.create(node);
     const key = join(node.folder, "key");
     const listen = `dropbear -R -r ${key}.host`;
     await node.inside(
@@ -114,9 +110,11 @@ dropbearkey -t ed25519 -f ${key}.host >&2 && ${listen}`,
     const settings = await machine("env", "--shell", "sh", "host");
     const docker = `${settings}\ndocker info --format "{{.DockerRootDir}}"`;
     expect(await node.inside("sh", "-c", docker)).toBe(node.dataRoot);
-    const pid = await machine("ssh", "host", "pgrep", "-f", "'^node .*/shoald '");
+    const pid = await machine("ssh", "host", "pgrep", "-f", `'${daemonPattern}'`);
+    expect(pid).toMatch(/^\d+$/);
+    expect((await node.tryInside("/etc/init.d/shoal", "status")).code).toBe(3);
     await machine("upgrade", "host");
-    expect(await machine("ssh", "host", "pgrep", "-f", "'^node .*/shoald '")).not.toBe(pid);
+    expect(await machine("ssh", "host", "pgrep", "-f", `'${daemonPattern}'`)).not.toBe(pid);
     await machine("regenerate-certs", "-f", "--client-certs", "host");
     expect(await node.inside("sh", "-c", docker)).toBe(node.dataRoot);
 
@@ -134,10 +132,119 @@ dropbearkey -t ed25519 -f ${key}.host >&2 && ${listen}`,
   }
 });
 
-test("the command says so when there is no Node", async () => {
-  const root = join(packages, "root");
-  await must("dpkg-deb", ["--extract", fileOf(".deb"), root]);
-  const program = join(root, "usr/bin/shoal");
+test("without systemd, dpkg starts, restarts and stops the daemon, and keeps containers and data", async () => {
+  const node = await LoneNode.create("sysv");
+  try {
+    const host = await DebianHost.create(node);
+    const running = () => until("shoald to answer", () => node.docker("ps", "-q", "--no-trunc"));
+    const daemon = async () => (await node.tryInside("pgrep", "-f", daemonPattern)).out;
+    await host.dpkg("--install", fileOf(".deb"));
+    await running();
+    for (const program of ["/usr/bin/shoal", "/usr/bin/shoald"]) {
+      expect(await node.inside("env", "PATH=/nowhere", program, "--version")).toMatch(
+        /^Shoal version /,
+      );
+    }
+    expect(await host.sh("cat /usr/share/doc/shoal/LICENSE-node")).toContain("Node.js");
+    await node.loadBusybox();
+    const id = await node.docker("run", "-d", "-v", "kept:/kept", "busybox", "sleep", "1d");
+    const container = await node.processes("sleep 1d");
+    expect(container).toHaveLength(1);
+
+    // A disabled service that is running is restarted, and stays disabled.
+    await host.sh("update-rc.d shoal disable");
+    const before = await daemon();
+    await host.dpkg("--install", fileOf(".deb"));
+    expect(await running()).toBe(id);
+    expect(await daemon()).not.toBe(before);
+    expect(await host.enabled()).toEqual({ systemd: false, init: false });
+
+    await host.dpkg("--purge", "shoal");
+    expect(await daemon()).toBe("");
+    expect(await host.sh("find /etc/rc?.d /etc/init.d /etc/systemd -name '*shoal*'")).toBe("");
+
+    await host.sh(`mkdir -p /etc/shoal; echo '{"no-such-key": 1}' > /etc/shoal/daemon.json`);
+    await host.dpkg("--install", fileOf(".deb"));
+    await until("the daemon to refuse its settings", () =>
+      host.sh(`grep no-such-key ${node.folder}/log`),
+    );
+    await host.sh("/etc/init.d/shoal stop; rm /etc/shoal/daemon.json; /etc/init.d/shoal start");
+    expect(await running()).toBe(id);
+    expect(await node.processes("sleep 1d")).toEqual(container);
+    expect(await node.docker("volume", "ls", "-q")).toBe("kept");
+  } finally {
+    await node.destroy();
+  }
+});
+
+test("with systemd, the maintainer scripts respect the operator's choices", async () => {
+  const node = await LoneNode.create("systemd");
+  try {
+    const host = await DebianHost.create(node);
+    await host.mockSystemd();
+    const { current, earlier } = await host.smallPackages(fileOf(".deb"));
+    const [install, purge] = [`dpkg --install ${current}`, "dpkg --purge shoal"];
+    const fromEarlier = `${purge}; dpkg --install ${earlier}`;
+    const steps = [
+      [install, "start shoal.service", true],
+      [install, "restart shoal.service", true],
+      ["dpkg --remove shoal", "stop shoal.service shoal.socket", true],
+      [install, "restart shoal.service", true],
+      [`rm ${enabledLink}; ${install}`, "", false],
+      [`${fromEarlier}; ${install}; ${install}`, "", false],
+      [`touch /run/active; ${install}; rm /run/active`, "restart shoal.service", false],
+      [
+        `${fromEarlier}; ln -s /lib/systemd/system/shoal.service ${enabledLink}; ${install}`,
+        "restart shoal.service",
+        true,
+      ],
+      [purge, "stop shoal.service shoal.socket", false],
+      [`echo 'exit 101' >> /usr/sbin/policy-rc.d; ${install}`, "", true],
+    ] as const;
+    for (const [commands, request, isEnabled] of steps) {
+      // Only the requests of the last installation or removal count.
+      await host.sh(`dpkg() { : > /run/requests; command dpkg "$@"; }; ${commands}`);
+      const seen = [await host.sh("cat /run/requests"), (await host.enabled()).systemd];
+      expect(seen, commands).toEqual([request, isEnabled]);
+    }
+  } finally {
+    await node.destroy();
+  }
+});
+
+test("the daemon notifies systemd, and containers do not inherit its OOM score", async () => {
+  const node = await LoneNode.create("unit");
+  try {
+    const notified = join(node.folder, "notified");
+    const scripts = {
+      "systemd-notify": `echo "$NOTIFY_SOCKET $*" > ${notified}`,
+      // A positive value is inherited in the same way as the unit's, and needs no CAP_SYS_RESOURCE.
+      unit: `echo 300 > /proc/self/oom_score_adj\nPATH=${node.folder}:$PATH NOTIFY_SOCKET=/mock exec ${node.program} "$@"`,
+    };
+    for (const [name, text] of Object.entries(scripts)) {
+      await writeFile(join(node.folder, name), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
+    }
+    node.program = join(node.folder, "unit");
+    await node.start();
+    expect(await until("the notification", () => node.inside("grep", ".", notified))).toBe(
+      "/mock --ready",
+    );
+    await node.loadBusybox();
+    const id = await node.docker("run", "-d", "--init", "busybox", "sleep", "1d");
+    const scores = ["/proc/1/oom_score_adj", "/proc/self/oom_score_adj"];
+    expect(await node.docker("exec", id, "cat", ...scores)).toBe("0\n0");
+    const pid = await node.docker("inspect", "--format", "{{.State.Pid}}", id);
+    const monitor = await node.inside("ps", "-o", "ppid=", "-p", pid);
+    expect(await node.inside("cat", `/proc/${monitor}/oom_score_adj`)).toBe("300");
+    expect(await node.inside("cat", `/proc/${monitor}/environ`)).not.toContain("NOTIFY_SOCKET");
+  } finally {
+    await node.destroy();
+  }
+});
+
+test("the npm package's command says so when there is no Node", async () => {
+  await must("tar", ["-C", packages, "-xf", fileOf(".tgz")]);
+  const program = join(packages, "package/bin/shoal");
   expect(await must(program, ["--version"])).toMatch(/^Shoal version /);
   const { code, err } = await run(program, ["--version"], { env: { PATH: "/nowhere" } });
   expect([code, err]).toEqual([
@@ -184,9 +291,11 @@ async function runService(node: LoneNode, programs: string): Promise<void> {
   await until("the containers to be gone", async () => (node.cgroups().length === 0 ? true : null));
 }
 
+/** Installs the package under a policy that forbids starting the service. */
 async function debianInstall(node: LoneNode): Promise<void> {
-  for (const folder of ["/usr", "/etc", "/var/lib/dpkg"]) await changeForNodeAlone(node, folder);
-  await node.inside("dpkg", "--log=/dev/null", "--no-triggers", "--install", fileOf(".deb"));
+  const host = await DebianHost.create(node);
+  await host.sh("echo 'exit 101' >> /usr/sbin/policy-rc.d");
+  await host.dpkg("--install", fileOf(".deb"));
 }
 
 /** Answers the folder of the programs. */
@@ -202,13 +311,4 @@ async function npmInstall(
     timeoutMs: installMsMax,
   });
   return join(folder, "node_modules/.bin");
-}
-
-/** Changes below `folder` are seen by the node alone, and go with it. */
-async function changeForNodeAlone(node: LoneNode, folder: string): Promise<void> {
-  const changes = join(node.folder, "changes", folder);
-  const [upper, work] = [join(changes, "upper"), join(changes, "work")];
-  for (const path of [upper, work]) await mkdir(path, { recursive: true });
-  const options = `lowerdir=${folder},upperdir=${upper},workdir=${work}`;
-  await node.inside("mount", "-t", "overlay", "none", "-o", options, folder);
 }

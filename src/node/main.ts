@@ -1,6 +1,7 @@
 /** The daemon's entry point: arguments, signals, exit codes. */
 import { containFault } from "../io/faults/fault-scope.ts";
 import { createLog } from "../io/host/pino-log.ts";
+import { takeReadyNotifier } from "../io/host/systemd-notify.ts";
 import { messageOf, ShoalError } from "../lib/errors.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
 import { parseConfig, usage, version } from "./config.ts";
@@ -32,6 +33,7 @@ async function main(): Promise<void> {
   };
   process.on("uncaughtException", onFault);
   process.on("unhandledRejection", onFault);
+  const notifyReady = takeReadyNotifier(process.env);
   const daemon = await startDaemon(config, log, (error) => {
     log.error({ error: error.message }, "shoald stops: the manager's log cannot be written");
     process.exit(74);
@@ -52,6 +54,9 @@ async function main(): Promise<void> {
   };
   process.on("SIGTERM", () => stop("SIGTERM"));
   process.on("SIGINT", () => stop("SIGINT"));
+  await notifyReady().catch((error: unknown) => {
+    log.error({ error: messageOf(error) }, "systemd could not be notified that shoald is ready");
+  });
 }
 
 /** One line for what the world did; a bug shows where it is. */

@@ -118,14 +118,15 @@ export class QemuDriver implements Driver {
 
   async create(machine: MachineRecord): Promise<void> {
     await this.#connectBox(machine);
-    const image = await ensureImage(join(this.#store.path, "cache"), this.#parts.say);
     const disk = this.#file(machine, "disk.qcow2");
     if (existsSync(disk)) return;
+    const packageFile = await this.#parts.packageFile();
+    const image = await ensureImage(join(this.#store.path, "cache"), packageFile, this.#parts.say);
     // The disk comes last: with it everything is there.
     await must(`unpacking Shoal's package for ${machine.name}`, [
       // Its units are for systemd; their folder ./lib would replace the guest's link of that name.
       ...["sh", "-c", 'dpkg-deb --fsys-tarfile "$1" > "$2" && tar --delete -f "$2" ./lib', "sh"],
-      ...[await this.#parts.packageFile(), this.#file(machine, "shoal.tar")],
+      ...[packageFile, this.#file(machine, "shoal.tar")],
     ]);
     const accelerator = await this.#chooseAccelerator(image);
     await writeFile(this.#file(machine, "accelerator"), accelerator);

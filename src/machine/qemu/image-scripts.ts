@@ -5,15 +5,7 @@ import { guestInitScript, ramdiskScript } from "./guest-scripts.ts";
 export const debianSuite = "trixie";
 
 const packages = [
-  ...[
-    "nodejs",
-    "iproute2",
-    "nftables",
-    "kmod",
-    "busybox-static",
-    "dropbear-bin",
-    "openssh-sftp-server",
-  ],
+  ...["iproute2", "nftables", "kmod", "busybox-static", "dropbear-bin", "openssh-sftp-server"],
   ...["ca-certificates", "mount", "procps"],
 ];
 /** Documentation below /usr/share that a guest does without: each file costs time when the disk is made. */
@@ -54,10 +46,20 @@ rm -r ram
 mv /boot/vmlinuz-* /boot/kernel
 `;
 
+/** Returns whether a package with these Depends and Recommends fields needs Debian's Node.js or its shared library. */
+export function needsDebianNode(relations: string): boolean {
+  return /\b(nodejs|libnode\d+)\b/.test(relations);
+}
+
 /** Argv of the program that unpacks and sets up Debian in `root`; `files` is a folder with guestFiles. */
-export function bootstrapCommand(root: string, files: string): readonly string[] {
+export function bootstrapCommand(
+  root: string,
+  files: string,
+  withNode: boolean,
+): readonly string[] {
+  const included = withNode ? ["nodejs", ...packages] : packages;
   return [
-    ...["mmdebstrap", "--variant=apt", `--include=${packages.join(",")}`],
+    ...["mmdebstrap", "--variant=apt", `--include=${included.join(",")}`],
     ...leftOut.map((path) => `--dpkgopt=path-exclude=/usr/share/${path}`),
     '--customize-hook=mkdir -p "$1/usr/lib/shoal-guest"',
     ...Object.keys(guestFiles).map(

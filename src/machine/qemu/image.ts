@@ -8,7 +8,7 @@ import { failure } from "../../lib/errors.ts";
 import { imageLockWaitMs } from "../limits.ts";
 import { withLock } from "../lock.ts";
 import { must, run } from "../process.ts";
-import { bootstrapCommand, guestFiles } from "./image-scripts.ts";
+import { bootstrapCommand, guestFiles, needsDebianNode } from "./image-scripts.ts";
 
 export interface GuestImage {
   readonly folder: string;
@@ -21,8 +21,16 @@ export interface GuestImage {
 const diskSize = "20G";
 
 /** The image below `cache`, made when it is not there. An image of other scripts is another one: machines keep theirs. */
-export async function ensureImage(cache: string, say: (line: string) => void): Promise<GuestImage> {
-  const scripts = JSON.stringify([guestFiles, bootstrapCommand("", "")]);
+export async function ensureImage(
+  cache: string,
+  packageFile: string,
+  say: (line: string) => void,
+): Promise<GuestImage> {
+  const fields = ["dpkg-deb", "--field", packageFile, "Depends", "Recommends"];
+  const withNode = needsDebianNode(
+    await must("reading the dependencies of Shoal's package", fields),
+  );
+  const scripts = JSON.stringify([guestFiles, bootstrapCommand("", "", withNode)]);
   const name = `debian-${createHash("sha256").update(scripts).digest("hex").slice(0, 12)}`;
   const folder = join(cache, name);
   const image = imageIn(folder);
@@ -30,7 +38,7 @@ export async function ensureImage(cache: string, say: (line: string) => void): P
   await withLock(
     `the image ${folder}`,
     async () => {
-      if (!existsSync(folder)) await make(cache, folder, say);
+      if (!existsSync(folder)) await make(cache, folder, withNode, say);
     },
     imageLockWaitMs,
   );
@@ -46,7 +54,12 @@ export function imageIn(folder: string): GuestImage {
   };
 }
 
-async function make(cache: string, folder: string, say: (line: string) => void): Promise<void> {
+async function make(
+  cache: string,
+  folder: string,
+  withNode: boolean,
+  say: (line: string) => void,
+): Promise<void> {
   const found = await run(["sh", "-c", "command -v mmdebstrap && command -v mke2fs"]);
   if (found.code !== 0) {
     throw failure(
@@ -65,7 +78,7 @@ async function make(cache: string, folder: string, say: (line: string) => void):
   await must("making the image: installing Debian", [
     // Its mounts of this box's /dev and /sys end with it, however it ends: else the next call would remove what is in them.
     ...["unshare", "--mount", "--propagation", "private"],
-    ...bootstrapCommand(root, join(work, "files")),
+    ...bootstrapCommand(root, join(work, "files"), withNode),
   ]);
   say("Making its disk...");
   const image = imageIn(work);

@@ -8,11 +8,19 @@ import { type SshTarget, sshCommand } from "./ssh-command.ts";
 
 const packagePath = "/var/cache/shoal-machine/shoal.deb";
 
-/** Node and ip come from Debian where they are missing; a Node that is too old is the user's to change. */
+/**
+ * Installs the package, after any of its dependencies that the host lacks. Only earlier packages, which contain no Node.js,
+ * recommend Debian's. The package does not start the daemon, because the machine's settings are already on the host.
+ */
 const installScript = `set -e
 command -v dpkg > /dev/null || { echo "it is no Debian: there is no dpkg" >&2; exit 1; }
 missing=
-command -v node > /dev/null || missing="$missing nodejs"
+for name in $(dpkg-deb --field ${packagePath} Depends | tr , '\\n' | awk '{ print $1 }'); do
+  dpkg-query --show --showformat '\${db:Status-Status}\\n' "$name" 2> /dev/null | grep -qx installed || missing="$missing $name"
+done
+if dpkg-deb --field ${packagePath} Recommends | grep -qw nodejs; then
+  command -v node > /dev/null || missing="$missing nodejs"
+fi
 command -v ip > /dev/null || missing="$missing iproute2"
 if [ -n "$missing" ]; then
   export DEBIAN_FRONTEND=noninteractive
@@ -33,12 +41,14 @@ if [ -d /run/systemd/system ]; then
   systemctl start shoal.socket
   systemctl restart shoal.service
 elif pgrep -f '^shoal-core init --keep' > /dev/null; then
-  pid=$(pgrep -f '^node .*/shoald ' | head -n 1)
+  pid=$(pgrep -f '^(/usr/lib/shoal/bin/)?node .*/shoald ' | head -n 1)
   if [ -n "$pid" ]; then
     kill -TERM "$pid"
     while kill -0 "$pid" 2> /dev/null; do sleep 0.1; done
   fi
 else
+  # An earlier installation of the package may have started a daemon without the machine's settings.
+  if [ -e /run/shoald.pid ]; then /etc/init.d/shoal stop >&2; fi
   setsid shoal-core init --keep --restart -- sh ${hostFolder}/daemon unix:///run/shoal/shoal.sock >> /var/log/shoald.log 2>&1 < /dev/null &
 fi
 `;
