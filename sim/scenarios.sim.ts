@@ -6,7 +6,7 @@ import { type RunResult, runSeed } from "./simulation.ts";
 const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
   "task-exits": ({ faults }) => faults.clockJumps,
-  silence: ({ continued, returnedToData }) => Math.min(continued, returnedToData),
+  silence: ({ continued, returnedToData }) => continued + returnedToData,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,

@@ -1,5 +1,4 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { after } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
 import { insertRow } from "../store/actions.ts";
@@ -47,10 +46,9 @@ test.each([
       return noChange;
     },
   };
-  const clock = { ...t.clock, now: () => after(t.clock.now(), looks * eachMs) };
   createControllerLoop({
     ...t,
-    clock,
+    stopwatch: () => looks * eachMs,
     random: createTestRandom(),
     log: silentLog,
     controllers: [controller],
