@@ -12,6 +12,7 @@ const layers: Record<string, readonly string[]> = {
   store: ["lib", "model"],
   scheduler: ["lib", "model", "store"],
   "overlay-net": ["lib", "model", "wire"],
+  doctor: ["lib", "model", "overlay-net"],
   build: ["lib", "model"],
   image: ["lib", "model", "build"],
   wire: ["lib", "model", "raft", "store"],
@@ -36,6 +37,7 @@ const layers: Record<string, readonly string[]> = {
     "image",
     "build",
     "api",
+    "doctor",
   ],
   node: [
     "lib",
@@ -54,12 +56,13 @@ const layers: Record<string, readonly string[]> = {
     "io",
     "dashboard",
     "metrics",
+    "doctor",
   ],
-  cli: ["lib", "model", "image", "specs", "machine", "node"],
+  cli: ["lib", "model", "image", "specs", "machine", "node", "doctor"],
 };
 /** Paths whose code only decides: no node builtins, no packages, no clock, no chance. */
 const pure =
-  /^(lib|model|raft|store|scheduler|overlay-net|build|specs)\/|^manager\/(orchestrator|allocator|placement)\/|^manager\/dispatcher\/assignments/;
+  /^(lib|model|raft|store|scheduler|overlay-net|doctor|build|specs)\/|^manager\/(orchestrator|allocator|placement)\/|^manager\/dispatcher\/assignments/;
 /** Packages that belong to one folder. */
 const owners: Record<string, string> = {
   fastify: "api",

@@ -27,6 +27,8 @@ export interface Cli extends Omit<Terminal, "out" | "err"> {
   readonly raw: Pick<Terminal, "out" | "err">;
   /** Connected on first use. Throws `invalid` when the daemon's address is not one. */
   engine(): EngineClient;
+  /** Whether the command line selects a daemon with `--host`. */
+  hasHostFlag?(): boolean;
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal;
 }

@@ -16,6 +16,7 @@ import {
 import { completionCommand } from "./commands/completion.ts";
 import { containerCommands } from "./commands/container.ts";
 import { dashboard } from "./commands/dashboard.ts";
+import { doctor } from "./commands/doctor.ts";
 import { imageCommands, imageGroup } from "./commands/image.ts";
 import { networkGroup } from "./commands/network.ts";
 import { nodeGroup } from "./commands/node.ts";
@@ -79,6 +80,7 @@ const commands: readonly CommandSpec[] = [
   ...imageCommands,
   ...systemCommands,
   dashboard,
+  doctor,
   simulate,
   // Its code is needed by few calls.
   completionCommand(async (shell) => {
@@ -133,6 +135,7 @@ export async function runShoal(
       return directory === null ? terminal.env : { ...terminal.env, DOCKER_CONFIG: directory };
     },
     signal,
+    hasHostFlag: () => hostOptions(root.opts()).host !== null,
     engine: () => {
       engine ??= new EngineClient(resolveEndpoint(hostOptions(root.opts()), terminal.env));
       return engine;

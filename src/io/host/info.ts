@@ -196,7 +196,8 @@ export async function addressTowards(host: string): Promise<string | null> {
   }
 }
 
-function littleEndianAddress(hex: string): string {
+/** Converts an address of /proc/net/route to dotted notation. */
+export function littleEndianAddress(hex: string): string {
   const value = Number.parseInt(hex, 16);
   return [0, 8, 16, 24].map((shift) => (value >>> shift) & 0xff).join(".");
 }

@@ -1,0 +1,124 @@
+/** Checks the host's routes and name servers against the subnets that Shoal allocates. */
+import { type Cidr, formatCidr, overlaps, parseCidr } from "../lib/ipv4.ts";
+import { defaultAddressPool } from "../model/defaults.ts";
+import { firstFreeSubnet } from "../overlay-net/addresses.ts";
+import { uplinkPrefix } from "../overlay-net/plan.ts";
+import type { Finding, HostFacts } from "./types.ts";
+
+/** The ranges from which a replacement pool is proposed. They avoid the default pools of bridge networks. */
+const spareRanges = ["10.192.0.0/10", "172.16.0.0/16", "198.18.0.0/15"];
+/** Cloud networks are commonly a /16, of which a host has a route to its own subnet only. */
+const sitePrefixLength = 16;
+
+interface Blocks {
+  /** The routes of Shoal's networks. */
+  readonly own: readonly Cidr[];
+  /** The other routes, without the default route. */
+  readonly routes: readonly Cidr[];
+  /** The name servers that only the default route leads to. The allocators do not avoid them. */
+  readonly servers: readonly Cidr[];
+}
+
+const blocksOf = (texts: readonly string[]) => texts.flatMap((one) => parseCidr(one)?.block ?? []);
+const within = (blocks: readonly Cidr[], others: readonly Cidr[]) =>
+  blocks.filter((block) => others.some((other) => overlaps(block, other)));
+const listOf = (blocks: readonly Cidr[]) =>
+  blocks.map((block) => formatCidr(block).replace("/32", "")).join(", ");
+
+export function addressFindings(
+  facts: Pick<HostFacts, "inSwarm" | "network" | "settings">,
+): readonly Finding[] {
+  const { namedDevices, nameServers } = facts.network;
+  const destinations = (isOwn: boolean) =>
+    blocksOf(
+      facts.network.routes
+        .filter(
+          ({ device }) =>
+            isOwn === (device.startsWith(uplinkPrefix) || namedDevices.includes(device)),
+        )
+        .map(({ destination }) => destination),
+    ).filter(({ prefixLength }) => prefixLength > 0);
+  const routes = destinations(false);
+  const servers = blocksOf(nameServers.map((address) => `${address}/32`)).filter(
+    (server) => within([server], routes).length === 0,
+  );
+  const blocks = { own: destinations(true), routes, servers };
+  const hasOverlay = within(blocks.own, blocksOf([defaultAddressPool])).length > 0;
+  return [
+    nameServerFinding(blocks),
+    swarmPoolFinding(blocks, facts.inSwarm ?? hasOverlay),
+    bridgePoolFinding(blocks, facts.settings.bridgePools),
+  ];
+}
+
+function sparePool({ own, routes, servers }: Blocks): string {
+  const taken = [...own, ...routes, ...servers];
+  const free = firstFreeSubnet(blocksOf(spareRanges), sitePrefixLength, taken);
+  return free === null ? "UNUSED_RANGE" : formatCidr(free);
+}
+
+function nameServerFinding(blocks: Blocks): Finding {
+  const check = "name servers";
+  const hidden = within(blocks.servers, blocks.own);
+  if (hidden.length === 0) {
+    return { check, status: "ok", message: "No Shoal network on this host hides a name server." };
+  }
+  return {
+    check,
+    status: "failed",
+    message: `The host routes ${listOf(hidden)} into Shoal's network ${listOf(within(blocks.own, hidden))}.`,
+    advice: `Recreate that network with another --subnet, or set "bip" if it is the default bridge network. For a new swarm, use --default-addr-pool ${sparePool(blocks)}.`,
+  };
+}
+
+function swarmPoolFinding(blocks: Blocks, inSwarm: boolean): Finding {
+  const check = "swarm address pool";
+  const pool = blocksOf([defaultAddressPool]);
+  // Only managers know the pool of an existing swarm, so a member is judged by the subnets that it has.
+  const sites = within(blocks.own, pool).flatMap((block) =>
+    blocksOf([formatCidr({ base: block.base, prefixLength: sitePrefixLength })]),
+  );
+  const clashes = within([...blocks.routes, ...blocks.servers], inSwarm ? sites : pool);
+  if (clashes.length === 0) {
+    const message = inSwarm
+      ? "The host's routes and name servers are clear of the overlay subnets on this node."
+      : `The host's routes and name servers are outside ${defaultAddressPool}.`;
+    return { check, status: "ok", message };
+  }
+  const risk =
+    "Shoal avoids the nodes' routes, but an overlay subnet hides the hosts behind the default route that have its addresses.";
+  const spare = sparePool(blocks);
+  if (inSwarm) {
+    return {
+      check,
+      status: "warning",
+      message: `The host uses ${listOf(clashes)}, in the same /16 as Shoal's ${listOf(within(blocks.own, within(sites, clashes)))}.`,
+      advice: `${risk} If your network uses these subnets, recreate the networks with another --subnet, or recreate the swarm with --default-addr-pool ${spare}.`,
+    };
+  }
+  return {
+    check,
+    status: "warning",
+    message: `The host uses ${listOf(clashes)}, which overlaps the default pool ${defaultAddressPool}.`,
+    advice: `${risk} Create the swarm with a pool that your network does not use, for example:`,
+    commands: [`shoal swarm init --default-addr-pool ${spare}`],
+  };
+}
+
+function bridgePoolFinding(blocks: Blocks, pools: HostFacts["settings"]["bridgePools"]): Finding {
+  const check = "bridge address pools";
+  const advice = `Set a range that your network does not use in daemon.json, for example "default-address-pools": [{"base": "${sparePool(blocks)}", "size": 24}], and restart the daemon.`;
+  const hasRoom = pools.some(
+    ({ base, size }) => firstFreeSubnet(blocksOf([base]), size, blocks.routes) !== null,
+  );
+  if (!hasRoom) {
+    const message = "The host's routes overlap every subnet of the pools.";
+    return { check, status: "failed", message, advice };
+  }
+  const exposed = within(blocks.servers, blocksOf(pools.map(({ base }) => base)));
+  if (exposed.length === 0) {
+    return { check, status: "ok", message: "The pools have subnets that the host does not use." };
+  }
+  const message = `A bridge network can get a subnet that hides the name server ${listOf(exposed)}.`;
+  return { check, status: "warning", message, advice };
+}

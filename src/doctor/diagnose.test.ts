@@ -1,0 +1,202 @@
+import { expect, test } from "vitest";
+import { fullCgroupSupport } from "../model/cgroup-support.ts";
+import { diagnoseHost } from "./diagnose.ts";
+import type { HostFacts, KernelFacts, NetworkFacts, SocketFacts, StorageFacts } from "./types.ts";
+
+const modules =
+  "overlay veth bridge vxlan br_netfilter nf_tables nft_ct nft_nat nft_fib_ipv4 nft_masq esp4".split(
+    " ",
+  );
+const installedWithout = (absent: string) =>
+  modules
+    .filter((name) => name !== absent)
+    .map((name) => `kernel/net/${name}.ko.xz:\n`)
+    .join("");
+
+const kernel = (change: Partial<KernelFacts>) => ({
+  kernel: {
+    release: "6.1.0-18-amd64",
+    loaded: [],
+    config: null,
+    builtIn: "",
+    installed: installedWithout(""),
+    ...change,
+  },
+});
+const storage = (change: Partial<StorageFacts>) => ({
+  storage: {
+    dataRoot: "/data",
+    type: "ext4",
+    readOnly: false,
+    xfsFileTypes: null,
+    freeBytes: 2 ** 35,
+    freeInodes: 1e6,
+    ...change,
+  },
+});
+const sockets = (change: Partial<SocketFacts>) => ({
+  sockets: { cluster: null, dataPath: null, api: [], docker: null, ...change },
+});
+const network = (change: Partial<NetworkFacts>) => ({
+  network: {
+    routes: [],
+    nameServers: [],
+    uplink: "eth0",
+    uplinkMtu: 1500,
+    namedDevices: [],
+    ...change,
+  },
+});
+/** Each route is `DEVICE CIDR`. */
+const routed = (routes: readonly string[], ...nameServers: string[]) =>
+  network({
+    nameServers,
+    routes: ["eth0 0.0.0.0/0", ...routes].map((route) => {
+      const [device = "", destination = ""] = route.split(" ");
+      return { device, destination };
+    }),
+  });
+const heldBy = (name: string) => ({ owner: { pid: 7, name } });
+const apiHeldBy = (name: string) =>
+  sockets({ api: [{ address: "/run/shoal/shoal.sock", listener: heldBy(name) }] });
+
+const healthy: HostFacts = {
+  isRoot: true,
+  daemonPid: null,
+  inSwarm: false,
+  configuration: { error: null },
+  settings: {
+    clusterPort: 2377,
+    dataPathPort: 4789,
+    bridgeMtu: 1500,
+    bridgePools: [{ base: "172.16.0.0/12", size: 16 }],
+  },
+  cgroups: fullCgroupSupport,
+  firewall: [],
+  clock: { synchronized: true },
+  ...kernel({}),
+  ...storage({}),
+  ...sockets({}),
+  ...routed(["eth0 192.168.1.0/24"], "192.168.1.1"),
+};
+const noCgroups = {
+  memory: false,
+  swap: false,
+  cpuShares: false,
+  cpuQuota: false,
+  cpuset: false,
+  pids: false,
+};
+
+function problemsOf(change: Partial<HostFacts>) {
+  return diagnoseHost({ ...healthy, ...change }).filter(({ status }) => status !== "ok");
+}
+
+test.each<[string, Partial<HostFacts>]>([
+  ["a healthy host", {}],
+  ["Linux 5.12", kernel({ release: "5.12.0" })],
+  [
+    "a feature that is built in",
+    kernel({ installed: installedWithout("veth"), config: "CONFIG_VETH=y\n" }),
+  ],
+  ["XFS with file types", storage({ type: "xfs", xfsFileTypes: true })],
+  ["Btrfs, which has no inode count", storage({ type: "btrfs", freeInodes: null })],
+  [
+    "the daemon's own ports",
+    {
+      daemonPid: 7,
+      inSwarm: true,
+      ...sockets({ cluster: heldBy("node"), dataPath: { owner: null }, docker: "shoal" }),
+    },
+  ],
+  ["socket activation", apiHeldBy("systemd")],
+  ["a name server that has its own route", routed(["eth0 172.20.0.0/24"], "172.20.0.2")],
+  [
+    "a swarm with a distant pool",
+    { inSwarm: true, ...routed(["eth0 10.0.5.0/24", "shoal001000 10.192.0.0/24"], "10.0.0.2") },
+  ],
+])("reports nothing for %s", (_, change) => {
+  expect(problemsOf(change)).toEqual([]);
+});
+
+test.each<[string, string, string, Partial<HostFacts>]>([
+  ["configuration", "failed", "unknown key", { configuration: { error: "unknown key" } }],
+  ["kernel", "failed", "5.12", kernel({ release: "5.10.0-28-amd64" })],
+  [
+    "kernel vxlan",
+    "failed",
+    "CONFIG_VXLAN",
+    kernel({ installed: installedWithout("vxlan"), config: "CONFIG_VXLAN=m\n" }),
+  ],
+  [
+    "kernel vxlan",
+    "skipped",
+    "not readable",
+    kernel({ installed: installedWithout("vxlan"), builtIn: null }),
+  ],
+  ["kernel esp4", "note", "encrypted", kernel({ installed: installedWithout("esp4") })],
+  [
+    "cgroups",
+    "warning",
+    "cgroup_enable=memory",
+    { cgroups: { ...fullCgroupSupport, memory: false } },
+  ],
+  ["cgroups", "failed", "Mount cgroup2", { cgroups: noCgroups }],
+  ["data root", "failed", "overlayfs", storage({ type: "nfs4" })],
+  ["data root", "failed", "read-only", storage({ readOnly: true })],
+  ["data root", "failed", "ftype=0", storage({ type: "xfs", xfsFileTypes: false })],
+  ["data root", "skipped", "xfs_info", storage({ type: "xfs" })],
+  ["data root", "warning", "reboot", storage({ type: "tmpfs" })],
+  ["free space", "warning", "2.0 GiB", storage({ freeBytes: 2 ** 31 })],
+  ["free space", "failed", "0.5 GiB", storage({ freeBytes: 2 ** 29 })],
+  ["free space", "failed", "12 free inodes", storage({ freeInodes: 12 })],
+  ["firewall", "skipped", "root", { firewall: [{ unavailable: "It requires root." }] }],
+  ["tcp 2377", "failed", "docker swarm leave", sockets({ cluster: heldBy("dockerd") })],
+  ["tcp 2377", "skipped", "root", { isRoot: false, ...sockets({ cluster: { owner: null } }) }],
+  ["udp 4789", "failed", "--data-path-port", sockets({ dataPath: { owner: null } })],
+  [
+    "udp 4789",
+    "failed",
+    "socat (PID 7)",
+    { inSwarm: true, ...sockets({ dataPath: heldBy("socat") }) },
+  ],
+  ["/run/shoal/shoal.sock", "failed", "dockerd (PID 7)", apiHeldBy("dockerd")],
+  ["docker.sock", "warning", "DOCKER_HOST", sockets({ docker: heldBy("dockerd") })],
+  ["clock", "warning", "NTP", { clock: { synchronized: false } }],
+  ["mtu", "warning", '"mtu": 1450', network({ uplinkMtu: 1450 })],
+  [
+    "swarm address pool",
+    "warning",
+    "init --default-addr-pool 10.192.0.0/16",
+    routed(["eth0 10.0.5.0/24"], "10.0.0.2"),
+  ],
+  [
+    "swarm address pool",
+    "warning",
+    "--default-addr-pool 172.16.0.0/16",
+    routed(["tun0 10.0.0.0/8"]),
+  ],
+  [
+    "swarm address pool",
+    "warning",
+    "--subnet",
+    { inSwarm: null, ...routed(["eth0 10.0.5.0/24", "shoal001000 10.0.0.0/24"]) },
+  ],
+  ["bridge address pools", "failed", "default-address-pools", routed(["tun0 172.16.0.0/12"])],
+  ["bridge address pools", "warning", "172.31.0.2", routed(["eth0 172.31.16.0/20"], "172.31.0.2")],
+])("reports %s as %s and mentions %s", (check, status, text, change) => {
+  const problems = problemsOf(change);
+  expect(problems).toMatchObject([{ check, status }]);
+  expect(problems.flatMap((one) => [one.message, one.advice, one.commands]).join(" ")).toContain(
+    text,
+  );
+});
+
+test("fails if a network of Shoal hides a name server", () => {
+  const routes = routed(["eth0 10.0.5.0/24", "shoal001000 10.0.0.0/24"], "10.0.0.2");
+  expect(problemsOf({ inSwarm: true, ...routes })[0]).toMatchObject({
+    check: "name servers",
+    status: "failed",
+    message: "The host routes 10.0.0.2 into Shoal's network 10.0.0.0/24.",
+  });
+});

@@ -1,0 +1,75 @@
+/** Checks the kernel's version and features. */
+import type { Finding, KernelFacts } from "./types.ts";
+
+/** Each feature's module, its build option, and the part of Shoal that needs it. */
+const features = [
+  ["overlay", "OVERLAY_FS", "the root file systems of containers"],
+  ["veth", "VETH", "container networks"],
+  ["bridge", "BRIDGE", "container networks"],
+  ["vxlan", "VXLAN", "overlay networks"],
+  ["br_netfilter", "BRIDGE_NETFILTER", "load balancing"],
+  ["nf_tables", "NF_TABLES", "published ports and egress"],
+  ["nft_ct", "NFT_CT", "published ports and egress"],
+  ["nft_nat", "NFT_NAT", "published ports"],
+  ["nft_fib_ipv4", "NFT_FIB_IPV4", "published ports"],
+  ["nft_masq", "NFT_MASQ", "egress"],
+  ["esp4", "INET_ESP", "encrypted overlay networks only"],
+] as const;
+
+export function kernelFindings(kernel: KernelFacts): readonly Finding[] {
+  return [versionFinding(kernel), ...features.map((feature) => featureFinding(kernel, feature))];
+}
+
+function versionFinding({ release }: KernelFacts): Finding {
+  const check = "kernel";
+  const [major = 0, minor = 0] = release.split(".").map((part) => Number.parseInt(part, 10));
+  if (major > 5 || (major === 5 && minor >= 12)) {
+    return { check, status: "ok", message: `Linux ${release} is supported.` };
+  }
+  return {
+    check,
+    status: "failed",
+    message: `Linux ${release} is older than 5.12.`,
+    advice:
+      "Upgrade to Linux 5.12 or later. An older kernel can start containers only if its distribution backported mount_setattr(2).",
+  };
+}
+
+/** Returns `present` for a module that is loaded or built in, and `loadable` for one that the kernel loads on first use. */
+export function moduleState(
+  { builtIn, config, installed, loaded }: KernelFacts,
+  module: string,
+  option: string,
+): "present" | "loadable" | "missing" | "unknown" {
+  const file = new RegExp(`(^|/)${module}\\.ko`, "m");
+  const value = new RegExp(`^CONFIG_${option}=(.)`, "m").exec(config ?? "")?.[1];
+  if (loaded.includes(module) || value === "y" || file.test(builtIn ?? "")) return "present";
+  if (file.test(installed ?? "")) return "loadable";
+  return config !== null || (builtIn !== null && installed !== null) ? "missing" : "unknown";
+}
+
+function featureFinding(
+  kernel: KernelFacts,
+  [module, option, use]: (typeof features)[number],
+): Finding {
+  const check = `kernel ${module}`;
+  switch (moduleState(kernel, module, option)) {
+    case "present":
+      return { check, status: "ok", message: "The module is loaded or built in." };
+    case "loadable":
+      return { check, status: "ok", message: "The module is installed." };
+    case "unknown":
+      return {
+        check,
+        status: "skipped",
+        message: "The kernel's configuration and module lists are not readable.",
+      };
+    case "missing":
+      return {
+        check,
+        status: module === "esp4" ? "note" : "failed",
+        message: `The kernel lacks ${module}, which is required for ${use}.`,
+        advice: `Install the modules of Linux ${kernel.release}, or boot a kernel with CONFIG_${option}.`,
+      };
+  }
+}

@@ -1,0 +1,81 @@
+/** Checks that no other program holds the swarm's ports or the API's addresses. */
+import { type Finding, type HostFacts, type Listener, skipped } from "./types.ts";
+
+type Facts = Pick<HostFacts, "daemonPid" | "inSwarm" | "isRoot" | "settings" | "sockets">;
+
+export function socketFindings(facts: Facts): readonly Finding[] {
+  const { settings, sockets } = facts;
+  if ("unavailable" in sockets) return [skipped("ports", sockets)];
+  const leave =
+    sockets.cluster?.owner?.name === "dockerd"
+      ? "Move dockerd's workloads elsewhere and take it out of its swarm with `docker swarm leave`"
+      : "Stop that program";
+  return [
+    listenerFinding(
+      facts,
+      `tcp ${settings.clusterPort}`,
+      sockets.cluster,
+      `${leave}, or give Shoal another port with --listen-addr and --advertise-addr.`,
+    ),
+    dataPathFinding(facts, sockets.dataPath),
+    ...sockets.api.map(({ address, listener }) =>
+      listenerFinding(
+        facts,
+        address,
+        listener,
+        'Stop that program, or change "hosts" in daemon.json.',
+      ),
+    ),
+    dockerSocketFinding(facts, sockets.docker),
+  ];
+}
+
+function listenerFinding(
+  { daemonPid, isRoot }: Facts,
+  check: string,
+  listener: Listener | null,
+  advice: string,
+): Finding {
+  if (listener === null) return { check, status: "ok", message: "The address is free." };
+  const { owner } = listener;
+  if (owner === null && !isRoot) {
+    return skipped(check, {
+      unavailable: "The address is in use. Identifying its owner requires root.",
+    });
+  }
+  if (owner?.pid === daemonPid) return { check, status: "ok", message: "Shoal listens here." };
+  if (owner?.name === "systemd" && check.endsWith("/shoal.sock")) {
+    return { check, status: "ok", message: "systemd holds the socket for Shoal." };
+  }
+  const name = owner === null ? "an unidentified program" : `${owner.name} (PID ${owner.pid})`;
+  return { check, status: "failed", message: `The address is in use by ${name}.`, advice };
+}
+
+function dataPathFinding(facts: Facts, listener: Listener | null): Finding {
+  const check = `udp ${facts.settings.dataPathPort}`;
+  const advice = "or create the swarm with another --data-path-port.";
+  if (listener === null || listener.owner !== null || !facts.isRoot) {
+    return listenerFinding(facts, check, listener, `Stop that program, ${advice}`);
+  }
+  // The socket of a VXLAN device belongs to the kernel, so no process identifies its user.
+  if (facts.inSwarm === true) {
+    return { check, status: "ok", message: "The kernel holds the port, as expected in a swarm." };
+  }
+  return {
+    check,
+    status: "failed",
+    message: "A tunnel in the kernel, such as an overlay network of dockerd, uses the port.",
+    advice: `Remove that tunnel, ${advice}`,
+  };
+}
+
+function dockerSocketFinding(facts: Facts, listener: Listener | "shoal" | null): Finding {
+  const check = "docker.sock";
+  if (listener === "shoal")
+    return { check, status: "ok", message: "The path leads to Shoal's socket." };
+  const advice =
+    "The docker command connects to that program by default. Select Shoal with DOCKER_HOST or `docker -H`.";
+  const finding = listenerFinding(facts, check, listener, advice);
+  // Shoal works without this path.
+  return finding.status === "failed" ? { ...finding, status: "warning" } : finding;
+}

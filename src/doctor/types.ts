@@ -1,0 +1,100 @@
+/** The facts that `shoal doctor` gathers about a host, and the findings that it derives from them. */
+import type { CgroupSupport } from "../model/cgroup-support.ts";
+import type { Ruleset } from "./ruleset.ts";
+
+export interface Finding {
+  readonly check: string;
+  /** Only `failed` changes the exit code. */
+  readonly status: "ok" | "note" | "skipped" | "warning" | "failed";
+  readonly message: string;
+  readonly advice?: string;
+  /** Shell commands that carry out the advice, to be run as root. */
+  readonly commands?: readonly string[];
+}
+
+/** A fact that could not be read, with the reason as a sentence. */
+export interface Unavailable {
+  readonly unavailable: string;
+}
+
+export function skipped(check: string, { unavailable }: Unavailable): Finding {
+  return { check, status: "skipped", message: unavailable };
+}
+
+export interface KernelFacts {
+  readonly release: string;
+  /** The names in /sys/module. */
+  readonly loaded: readonly string[];
+  /** The contents of the build configuration, modules.builtin and modules.dep. Each is null if it is unreadable. */
+  readonly config: string | null;
+  readonly builtIn: string | null;
+  readonly installed: string | null;
+}
+
+export interface StorageFacts {
+  readonly dataRoot: string;
+  /** The type of the file system, as in /proc/mounts. */
+  readonly type: string;
+  readonly readOnly: boolean;
+  /** Whether an XFS file system has `ftype=1`. Null if that is unknown, and for other types. */
+  readonly xfsFileTypes: boolean | null;
+  readonly freeBytes: number;
+  /** Null if the file system has no fixed number of inodes. */
+  readonly freeInodes: number | null;
+}
+
+export interface Listener {
+  /** Null for a socket of the kernel, or of a process that this user cannot inspect. */
+  readonly owner: { readonly pid: number; readonly name: string } | null;
+}
+
+export interface SocketFacts {
+  readonly cluster: Listener | null;
+  readonly dataPath: Listener | null;
+  /** The API's addresses, each a path or `tcp PORT`. */
+  readonly api: readonly { readonly address: string; readonly listener: Listener | null }[];
+  /** The listener at /var/run/docker.sock, or `shoal` if that path leads to one of the API's addresses. */
+  readonly docker: Listener | "shoal" | null;
+}
+
+export interface Route {
+  readonly device: string;
+  /** In CIDR notation. */
+  readonly destination: string;
+}
+
+export interface NetworkFacts {
+  readonly routes: readonly Route[];
+  readonly nameServers: readonly string[];
+  /** The interface of the default route or, without one, of the first route that is not Shoal's. */
+  readonly uplink: string | null;
+  readonly uplinkMtu: number | null;
+  /** Shoal's interfaces whose names a user chose with a driver option. */
+  readonly namedDevices: readonly string[];
+}
+
+export interface Settings {
+  readonly clusterPort: number;
+  readonly dataPathPort: number;
+  readonly bridgeMtu: number;
+  /** The address pools of bridge networks. */
+  readonly bridgePools: readonly { readonly base: string; readonly size: number }[];
+}
+
+export interface HostFacts {
+  readonly isRoot: boolean;
+  /** The process ID of shoald, or null if it is not running. */
+  readonly daemonPid: number | null;
+  /** Null if the node's swarm state is unreadable. */
+  readonly inSwarm: boolean | null;
+  /** The reason why the daemon would refuse its configuration, or null. */
+  readonly configuration: { readonly error: string | null } | Unavailable;
+  readonly settings: Settings;
+  readonly kernel: KernelFacts;
+  readonly cgroups: CgroupSupport | Unavailable;
+  readonly storage: StorageFacts | Unavailable;
+  readonly firewall: readonly (Ruleset | Unavailable)[];
+  readonly sockets: SocketFacts | Unavailable;
+  readonly clock: { readonly synchronized: boolean } | Unavailable;
+  readonly network: NetworkFacts;
+}

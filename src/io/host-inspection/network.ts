@@ -1,0 +1,45 @@
+/** Reads the routes, interfaces and name servers of this network namespace. */
+import type { NetworkFacts } from "../../doctor/types.ts";
+import { parseResolvConf } from "../../engine/etc-files.ts";
+import { uplinkPrefix } from "../../overlay-net/plan.ts";
+import { littleEndianAddress } from "../host/info.ts";
+import { readTable, readText, toolOutput } from "./read.ts";
+
+/** The container core puts its interfaces into this device group: "shoa" as a number. */
+const deviceGroup = String(0x73686f61);
+/** The second file has the servers behind the stub resolver of systemd-resolved. */
+const resolverFiles = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+
+interface Link {
+  readonly ifname: string;
+  readonly mtu: number;
+  readonly group?: string;
+}
+
+export async function readNetwork(configuredServers: readonly string[]): Promise<NetworkFacts> {
+  const links = JSON.parse((await toolOutput("ip", "-j", "link", "show")) || "[]") as Link[];
+  const routes = readTable("/proc/net/route").map(
+    ([device = "", base = "", , , , , , mask = ""]) => {
+      const bits = Number.parseInt(mask, 16).toString(2).replaceAll("0", "").length;
+      return { device, destination: `${littleEndianAddress(base)}/${bits}` };
+    },
+  );
+  const namedDevices = links
+    .filter(({ group, ifname }) => group === deviceGroup && !ifname.startsWith(uplinkPrefix))
+    .map(({ ifname }) => ifname);
+  const foreign = routes.filter(
+    ({ device }) =>
+      device !== "*" && !device.startsWith(uplinkPrefix) && !namedDevices.includes(device),
+  );
+  const main = foreign.find(({ destination }) => destination === "0.0.0.0/0") ?? foreign[0];
+  const servers = resolverFiles.flatMap(
+    (path) => parseResolvConf(readText(path) ?? "").nameservers,
+  );
+  return {
+    routes,
+    nameServers: [...new Set([...servers, ...configuredServers])],
+    uplink: main?.device ?? null,
+    uplinkMtu: links.find(({ ifname }) => ifname === main?.device)?.mtu ?? null,
+    namedDevices,
+  };
+}

@@ -1,0 +1,100 @@
+/** Finds the daemon and the owners of listening sockets in /proc, without connecting to any of them. */
+import { readlinkSync, realpathSync, statSync } from "node:fs";
+import { basename } from "node:path";
+import type { HostFacts, Listener, Settings } from "../../doctor/types.ts";
+import { attempt, readNames, readTable, readText } from "./read.ts";
+
+const tcpListening = "0A";
+const udpUnconnected = "07";
+const unixListening = "00010000";
+
+export interface Daemon {
+  readonly pid: number;
+  readonly args: readonly string[];
+}
+
+function processIds(): readonly number[] {
+  return readNames("/proc").map(Number).filter(Number.isInteger);
+}
+
+/** Returns the shoald of this network namespace, or null. */
+export function findDaemon(): Daemon | null {
+  // Each network namespace has its own inode for this file, and every user can read it.
+  const namespaceOf = (pid: number | "self") => attempt(() => statSync(`/proc/${pid}/net/dev`).ino);
+  for (const pid of processIds()) {
+    const [program = "", ...words] = (readText(`/proc/${pid}/cmdline`) ?? "")
+      .split("\0")
+      .slice(0, -1);
+    const at = words.findIndex((word) => !word.startsWith("-"));
+    const isDaemon = basename(program).startsWith("node") && basename(words[at] ?? "") === "shoald";
+    // The daemon's arguments select the files that are inspected, so only a process of root is trusted.
+    const isRoot = () => /^Uid:\s+0\s/m.test(readText(`/proc/${pid}/status`) ?? "");
+    if (isDaemon && isRoot() && namespaceOf(pid) === namespaceOf("self")) {
+      return { pid, args: words.slice(at + 1) };
+    }
+  }
+  return null;
+}
+
+/** `api` has the paths and TCP ports of the API. */
+export function readSockets(
+  { clusterPort, dataPathPort }: Settings,
+  api: readonly (string | number)[],
+  daemonPid: number | null,
+): HostFacts["sockets"] {
+  if (readText("/proc/net/tcp") === null) return { unavailable: "/proc/net is not readable." };
+  const owners = socketOwners(daemonPid);
+  const listenerOf = (inode: string | undefined): Listener | null => {
+    if (inode === undefined) return null;
+    const pid = owners.get(`socket:[${inode}]`);
+    if (pid === undefined) return { owner: null };
+    return { owner: { pid, name: readText(`/proc/${pid}/comm`)?.trim() ?? "a process" } };
+  };
+  const onPort = (protocol: "tcp" | "udp", port: number) => {
+    const state = protocol === "tcp" ? tcpListening : udpUnconnected;
+    const rows = [...readTable(`/proc/net/${protocol}`), ...readTable(`/proc/net/${protocol}6`)];
+    const row = rows.find(
+      ([, local = "", , actual]) =>
+        actual === state && Number.parseInt(local.slice(-4), 16) === port,
+    );
+    return listenerOf(row?.[9]);
+  };
+  const resolved = (path: string) => attempt(() => realpathSync(path)) ?? path;
+  const onPath = (path: string) => {
+    const row = readTable("/proc/net/unix").findLast(
+      ([, , , flags, , , , bound = ""]) =>
+        flags === unixListening && resolved(bound) === resolved(path),
+    );
+    return listenerOf(row?.[6]);
+  };
+  const dockerPath = "/var/run/docker.sock";
+  const isOurLink = api.some(
+    (one) => typeof one === "string" && resolved(one) === resolved(dockerPath),
+  );
+  return {
+    cluster: onPort("tcp", clusterPort),
+    dataPath: onPort("udp", dataPathPort),
+    api: api.map((one) =>
+      typeof one === "string"
+        ? { address: one, listener: onPath(one) }
+        : { address: `tcp ${one}`, listener: onPort("tcp", one) },
+    ),
+    docker: isOurLink ? "shoal" : onPath(dockerPath),
+  };
+}
+
+/** Maps descriptor targets to processes. For a shared socket, the daemon takes precedence, and init comes last. */
+function socketOwners(daemonPid: number | null): ReadonlyMap<string, number> {
+  const owners = new Map<string, number>();
+  const pids = [
+    ...processIds().toSorted((a, b) => a - b),
+    ...(daemonPid === null ? [] : [daemonPid]),
+  ];
+  for (const pid of pids) {
+    for (const fd of readNames(`/proc/${pid}/fd`)) {
+      const target = attempt(() => readlinkSync(`/proc/${pid}/fd/${fd}`));
+      if (target?.startsWith("socket:")) owners.set(target, pid);
+    }
+  }
+  return owners;
+}

@@ -1,0 +1,36 @@
+/** Reads files and the output of tools that a host may not have. */
+import { execFile } from "node:child_process";
+import { readdirSync, readFileSync } from "node:fs";
+
+const toolTimeoutMs = 10_000;
+const toolOutputBytesMax = 64 * 1024 * 1024;
+
+/** Returns the result of `read`, or null if a system call fails, as for a missing file or a process that has exited. */
+export function attempt<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === undefined) throw error;
+    return null;
+  }
+}
+
+export const readText = (path: string): string | null => attempt(() => readFileSync(path, "utf8"));
+export const readNames = (path: string): readonly string[] =>
+  attempt(() => readdirSync(path)) ?? [];
+
+/** Returns the rows of a table in /proc, without its heading. */
+export function readTable(path: string): readonly (readonly string[])[] {
+  const lines = (readText(path) ?? "").trim().split("\n");
+  return lines.slice(1).map((line) => line.trim().split(/\s+/));
+}
+
+/** Returns the tool's output, or null if it is not installed or fails. */
+export function toolOutput(tool: string, ...args: string[]): Promise<string | null> {
+  const PATH = `${process.env["PATH"] ?? "/usr/bin:/bin"}:/usr/sbin:/sbin`;
+  const env = { ...process.env, PATH, LC_ALL: "C" };
+  return new Promise((resolve) => {
+    const options = { env, timeout: toolTimeoutMs, maxBuffer: toolOutputBytesMax };
+    execFile(tool, args, options, (error, output) => resolve(error ? null : output));
+  });
+}

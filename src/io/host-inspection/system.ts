@@ -1,0 +1,72 @@
+/** Reads the facts about the kernel, the cgroups, the data root and the clock. */
+import { existsSync, readFileSync, realpathSync, statfsSync } from "node:fs";
+import { release } from "node:os";
+import { dirname } from "node:path";
+import { gunzipSync } from "node:zlib";
+import type { HostFacts, KernelFacts } from "../../doctor/types.ts";
+import { cgroupSupport } from "../native/cgroup-support.ts";
+import { attempt, readNames, readText, toolOutput } from "./read.ts";
+
+/** The kernel's maximum error stays at this value while the clock is not synchronized. */
+const unsynchronizedErrorUs = 16_000_000;
+
+export function readKernel(): KernelFacts {
+  const version = release();
+  return {
+    release: version,
+    loaded: readNames("/sys/module"),
+    config:
+      attempt(() => gunzipSync(readFileSync("/proc/config.gz")).toString()) ??
+      readText(`/boot/config-${version}`),
+    builtIn: readText(`/lib/modules/${version}/modules.builtin`),
+    installed: readText(`/lib/modules/${version}/modules.dep`),
+  };
+}
+
+export function readCgroups(): HostFacts["cgroups"] {
+  return attempt(cgroupSupport) ?? { unavailable: "The cgroup file system is not readable." };
+}
+
+/** Inspects the data root or, if it does not exist yet, the directory in which it would be created. */
+export async function readStorage(dataRoot: string): Promise<HostFacts["storage"]> {
+  const unreadable = { unavailable: `This user cannot inspect ${dataRoot}.` };
+  let existing = dataRoot;
+  while (!existsSync(existing)) {
+    existing = dirname(existing);
+    // The trailing dot needs search permission. Without it, a missing entry proves nothing.
+    if (existsSync(existing) && !existsSync(`${existing}/.`)) return unreadable;
+  }
+  const path = attempt(() => realpathSync(existing));
+  const space = attempt(() => statfsSync(existing));
+  const mount = (readText("/proc/self/mounts") ?? "")
+    .split("\n")
+    .map((line) => {
+      const [, escaped = "", type = "", options = ""] = line.split(" ");
+      const point = escaped.replace(/\\(\d{3})/g, (_, code) =>
+        String.fromCharCode(Number.parseInt(code, 8)),
+      );
+      return { point, type, options: options.split(",") };
+    })
+    .filter(({ point }) => point === "/" || (point !== "" && `${path}/`.startsWith(`${point}/`)))
+    .sort((a, b) => a.point.length - b.point.length)
+    .at(-1);
+  if (path === null || space === null || mount === undefined) return unreadable;
+  const xfs = mount.type === "xfs" ? await toolOutput("xfs_info", mount.point) : null;
+  return {
+    dataRoot,
+    type: mount.type,
+    readOnly: mount.options.includes("ro"),
+    xfsFileTypes: xfs === null ? null : xfs.includes("ftype=1"),
+    freeBytes: space.bavail * space.bsize,
+    freeInodes: space.files === 0 ? null : space.ffree,
+  };
+}
+
+/** Both tools report the kernel's own state, from adjtimex(2), and send no network request. */
+export async function readClock(): Promise<HostFacts["clock"]> {
+  const state = await toolOutput("timedatectl", "show", "--property=NTPSynchronized");
+  if (state?.includes("=")) return { synchronized: state.includes("=yes") };
+  const errorUs = /maxerror:\s*(\d+)/.exec((await toolOutput("busybox", "adjtimex")) ?? "")?.[1];
+  if (errorUs !== undefined) return { synchronized: Number(errorUs) < unsynchronizedErrorUs };
+  return { unavailable: "Reading the clock's state requires timedatectl or busybox." };
+}

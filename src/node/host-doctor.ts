@@ -1,0 +1,92 @@
+/** Gathers the facts for `shoal doctor`, with the settings that the daemon on this host has or would have. */
+import { join, resolve } from "node:path";
+import type { HostFacts, Settings } from "../doctor/types.ts";
+import { readChecked } from "../io/files/checked-json.ts";
+import { readFirewall } from "../io/host-inspection/firewall.ts";
+import { readNetwork } from "../io/host-inspection/network.ts";
+import { type Daemon, findDaemon, readSockets } from "../io/host-inspection/processes.ts";
+import { readCgroups, readClock, readKernel, readStorage } from "../io/host-inspection/system.ts";
+import { messageOf } from "../lib/errors.ts";
+import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
+import { type Config, parseConfig } from "./config.ts";
+import { defaultPools } from "./local-network.ts";
+import { defaultBridgeSettings } from "./network-settings.ts";
+import type { SwarmState } from "./swarm-state.ts";
+
+const defaultClusterPort = 2377;
+/** The default address of the API, which is also that of the package's socket unit. */
+const defaultSocket = "/run/shoal/shoal.sock";
+
+export interface DoctorOptions {
+  readonly configFile: string | null;
+  readonly dataRoot: string | null;
+}
+
+export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts> {
+  const isRoot = process.geteuid?.() === 0;
+  const daemon = findDaemon();
+  const daemonPid = daemon?.pid ?? null;
+  const { config, configuration } = readConfig(
+    options.configFile === null ? argumentsOf(daemon) : ["--config-file", options.configFile],
+  );
+  const dataRoot = resolve(options.dataRoot ?? config?.dataRoot ?? defaultDataRoot);
+  // The ports belong to the running daemon's swarm, even if the options name another data root.
+  const stateRoot = (daemon && readConfig(argumentsOf(daemon)).config?.dataRoot) ?? dataRoot;
+  // Undefined means that the state is unreadable, and null that the node is not in a swarm.
+  const swarm = (await readChecked(join(stateRoot, "swarm/state.json")).catch(() => undefined)) as
+    | SwarmState
+    | null
+    | undefined;
+  const settings: Settings = {
+    clusterPort: swarm?.listenPort ?? defaultClusterPort,
+    dataPathPort: swarm?.dataPathPort ?? defaultDataPathPort,
+    bridgeMtu: (config?.bridge ?? defaultBridgeSettings).mtu,
+    bridgePools: config?.defaultAddressPools.length ? config.defaultAddressPools : defaultPools,
+  };
+  const api = config?.hosts.map((host) =>
+    host.kind === "tcp" ? host.port : host.kind === "unix" ? host.path : defaultSocket,
+  );
+  const kernel = readKernel();
+  return {
+    isRoot,
+    daemonPid,
+    inSwarm: swarm === undefined ? null : swarm !== null,
+    configuration,
+    settings,
+    kernel,
+    cgroups: readCgroups(),
+    storage: await readStorage(dataRoot),
+    firewall: await readFirewall(kernel, isRoot),
+    sockets: readSockets(settings, api ?? [defaultSocket], daemonPid),
+    clock: await readClock(),
+    network: await readNetwork(config?.dns.nameservers ?? []),
+  };
+}
+
+/** Returns the daemon's arguments, with relative paths resolved against its working directory. */
+function argumentsOf(daemon: Daemon | null): readonly string[] {
+  if (daemon === null) return [];
+  return daemon.args
+    .join("\0")
+    .replace(/(--(?:data-root|exec-root|config-file)[=\0])(?!\/)/g, `$1/proc/${daemon.pid}/cwd/`)
+    .split("\0")
+    .slice(0, daemon.args.length);
+}
+
+function readConfig(args: readonly string[]): {
+  readonly config: Config | null;
+  readonly configuration: HostFacts["configuration"];
+} {
+  try {
+    const config = parseConfig(args);
+    return { config: typeof config === "string" ? null : config, configuration: { error: null } };
+  } catch (error) {
+    const isDenied =
+      ((error as Error).cause as NodeJS.ErrnoException | undefined)?.code === "EACCES";
+    const unavailable = "This user cannot read the settings, so the defaults are assumed.";
+    return {
+      config: null,
+      configuration: isDenied ? { unavailable } : { error: messageOf(error) },
+    };
+  }
+}
