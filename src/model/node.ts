@@ -25,13 +25,15 @@ export interface NodeDescription {
   readonly engineLabels: Labels;
   /** Where VXLAN frames reach it: IPv4. */
   readonly dataPathAddress: string;
+  /** No interface of the node has `dataPathAddress`, as behind 1:1 NAT. */
+  readonly externalDataPath?: true;
   /** Longest packet of the path to other nodes, in bytes. */
   readonly underlayMtu: number;
   /** Destinations of its own routes, CIDR: a new subnet must not overlap one. */
   readonly routes: readonly string[];
   /** Absent from nodes of earlier releases: they cannot follow a rotation of the root certificate. */
   readonly certificate?: HeldCertificate;
-  /** Why its kernel cannot encrypt networks between nodes; null: it can. Absent from nodes of earlier releases, which cannot. */
+  /** Why it cannot encrypt networks between nodes; null: it can. Absent from nodes of earlier releases, which cannot. */
   readonly encryptionProblem?: string | null;
   /** Absent in the first two releases. Read it with the functions of feature-level.ts. */
   readonly featureLevel?: number;

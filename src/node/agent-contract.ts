@@ -25,8 +25,8 @@ export interface AgentOptions {
   readonly nodeId: string;
   /** `host:port` where others reach this node, as it is now. */
   readonly clusterAddress: () => string;
-  /** Also looks where this node is. */
-  readonly describe: () => Promise<NodeDescription>;
+  /** Also checks this node's addresses. `peers` are the data path addresses of the other nodes. */
+  readonly describe: (peers: readonly string[]) => Promise<NodeDescription>;
   readonly databaseDirectory: string;
   /** Where managers may be, best first. */
   readonly managers: readonly string[];

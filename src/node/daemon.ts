@@ -79,7 +79,7 @@ export async function startDaemon(
     clock,
     random,
     log,
-    describe: (dataPathAddress) => describeNode(config, host, dataPathAddress, encryption),
+    describe: (place) => describeNode(config, host, place, encryption),
     openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.answer(...request),

@@ -18,7 +18,7 @@ import {
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
-import { askedOf, isHere, thisHost } from "./own-addresses.ts";
+import { askedOf, isHere, type NodePlace, thisHost } from "./own-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 export interface FoundedCluster {
@@ -34,7 +34,7 @@ export async function foundCluster(
   parts: {
     readonly clock: Clock;
     readonly random: Random;
-    readonly describe: (dataPathAddress: string) => Promise<NodeDescription>;
+    readonly describe: (place: NodePlace) => Promise<NodeDescription>;
   },
 ): Promise<FoundedCluster> {
   if (request.spec.externalCas !== undefined && request.spec.externalCas.length > 0) {
@@ -45,7 +45,8 @@ export async function foundCluster(
   }
   const { clock, random } = parts;
   const state = await foundingState(request, random);
-  const { routes } = await parts.describe(state.dataPathAddress);
+  const { dataPathAddress } = state;
+  const { routes } = await parts.describe({ dataPathAddress, peers: [], isAlone: true });
   const pools = request.addressPools.length > 0 ? request.addressPools : [defaultAddressPool];
   const subnetSize = request.subnetSize || defaultSubnetSize;
   validatePools(request.addressPools, subnetSize, routes);

@@ -16,8 +16,9 @@ import { jsonFileLogs } from "../io/containers/logs/json-file-log.ts";
 import { createContainerRecords } from "../io/containers/records.ts";
 import { readSmallFile } from "../io/containers/small-file.ts";
 import { createVolumeStore } from "../io/containers/volume-store.ts";
+import { inspectDataPath } from "../io/host/data-path.ts";
 import { createHostFacts, hostFacts } from "../io/host/facts.ts";
-import { type HostInfo, ipv4Routes, mtuOf } from "../io/host/info.ts";
+import { type HostInfo, ipv4Routes } from "../io/host/info.ts";
 import { openImageStore } from "../io/images/store.ts";
 import { packed } from "../io/native/archives.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
@@ -37,6 +38,7 @@ import { apiSocketOf } from "./api-sockets.ts";
 import { type Config, version } from "./config.ts";
 import { surveyDataRoot } from "./data-root-warnings.ts";
 import { openNetworks } from "./open-networks.ts";
+import type { NodePlace } from "./own-addresses.ts";
 import type { OwnNetworks } from "./own-networks.ts";
 import { placeManagers } from "./place-managers.ts";
 import type { SwarmNode } from "./swarm-node.ts";
@@ -188,9 +190,15 @@ async function openImages(
 export async function describeNode(
   config: Config,
   host: HostInfo,
-  dataPathAddress: string,
+  { dataPathAddress, peers, isAlone }: NodePlace,
   encryptionProblem: () => Promise<string | null>,
 ): Promise<NodeDescription> {
+  const { isExternal, mtu } = await inspectDataPath(dataPathAddress, peers);
+  // ESP in transport mode does not survive address translation. A single node sends no ESP.
+  const natProblem =
+    isExternal && !isAlone
+      ? `its data path address ${dataPathAddress} is not assigned to any of its interfaces, and encrypted networks do not work through NAT`
+      : null;
   return {
     hostname: config.nodeName ?? systemHostname(),
     os: "linux",
@@ -200,9 +208,10 @@ export async function describeNode(
     engineVersion: version,
     engineLabels: Object.fromEntries(config.labels.map(splitLabel)),
     dataPathAddress,
-    underlayMtu: await mtuOf(dataPathAddress),
+    ...(isExternal && { externalDataPath: true }),
+    underlayMtu: mtu,
     routes: await ipv4Routes(uplinkPrefix),
-    encryptionProblem: await encryptionProblem(),
+    encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
   };
 }

@@ -22,6 +22,14 @@ export interface OwnAddresses {
   /** Why others cannot reach this node; null when they can as far as can be known here. */
   readonly problem: string | null;
 }
+/** A node's position in the swarm, which its description depends on. */
+export interface NodePlace {
+  readonly dataPathAddress: string;
+  /** The data path addresses of the other nodes that share a network with it. */
+  readonly peers: readonly string[];
+  /** The swarm has no other node. */
+  readonly isAlone: boolean;
+}
 export interface HostAddresses {
   interfaces(): Promise<readonly HostInterface[]>;
   /** The own address from which another host is reached; null when there is no way to it. */

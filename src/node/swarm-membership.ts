@@ -30,7 +30,7 @@ import { clonedText, expiredText, removedText } from "./docker-messages.ts";
 import { keepManagerLock } from "./manager-lock.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { type OpenedManager, openManager } from "./open-manager.ts";
-import { ownAddresses } from "./own-addresses.ts";
+import { type NodePlace, ownAddresses } from "./own-addresses.ts";
 import { SwarmAccess } from "./swarm-access.ts";
 import type { SwarmFiles, SwarmState } from "./swarm-state.ts";
 import { untilReady } from "./until-ready.ts";
@@ -43,7 +43,7 @@ export interface MembershipOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly describe: (dataPathAddress: string) => Promise<NodeDescription>;
+  readonly describe: (place: NodePlace) => Promise<NodeDescription>;
   /** Reads the worker's database and does nothing yet. Throws naming it when it is damaged. */
   readonly openAgent: (options: AgentOptions) => Promise<AgentHandle>;
   readonly handlers: Omit<ClusterHandlers, "access">;
@@ -318,9 +318,10 @@ export class SwarmMembership {
     this.#agent = await openAgent({
       nodeId: this.#state.nodeId,
       clusterAddress: () => this.#state.clusterAddress,
-      describe: async () => {
+      describe: async (peers) => {
         await this.#lookForAddresses();
-        const description = await describe(this.#state.dataPathAddress);
+        const { dataPathAddress } = this.#state;
+        const description = await describe({ dataPathAddress, peers, isAlone: this.#isAlone() });
         return this.isLocked
           ? description
           : { ...description, certificate: this.#certificate.held };
@@ -343,6 +344,11 @@ export class SwarmMembership {
         this.#refusal = null;
       },
     });
+  }
+
+  #isAlone(): boolean {
+    const nodeCount = this.#opened?.manager.store.view().table("nodes").size ?? 0;
+    return this.#state.role === "manager" && this.#state.managers.length <= 1 && nodeCount <= 1;
   }
 
   async #connect(address: string, timeoutFactor: number): Promise<Channel<ToManager, ToAgent>> {

@@ -16,6 +16,7 @@ import { digestOfToken } from "../manager/ca/join-token.ts";
 import { rotationNotes } from "../manager/ca/root-rotation.ts";
 import { readUnlockKey } from "../manager/ca/unlock-key.ts";
 import { theCluster } from "../manager/control/swarm.ts";
+import { encryptionWarnings } from "../manager/encryption-warnings.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
@@ -310,6 +311,7 @@ class NodeInSwarm implements SwarmNode {
           ...massOutageWarnings(rows),
           ...rotationNotes(rows, clock.now()),
           ...swarmLabelWarnings(rows),
+          ...encryptionWarnings(rows),
         ];
       },
     };

@@ -61,7 +61,8 @@ export interface AgentOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly describe: () => Promise<NodeDescription>;
+  /** `peers` are the data path addresses of the other nodes that share a network with this one. */
+  readonly describe: (peers: readonly string[]) => Promise<NodeDescription>;
   /** How busy this machine is, for people who look at the cluster; null while there is nothing new. Absent: not told. */
   readonly load?: () => NodeLoad | null;
   /** Where managers are and what this node is meant to be; to be kept for the next start. */
@@ -204,9 +205,9 @@ class WorkerAgent implements Agent {
   async start(): Promise<void> {
     const { db, describe, executor, networks } = this.#options;
     const state = await db.load();
-    this.#description = await describe();
-    this.#followAddress();
     this.#assignments = restoredState(state);
+    this.#description = await describe(this.#peerAddresses());
+    this.#followAddress();
     this.#dataPathPort = state.dataPathPort;
     for (const { taskId, status } of state.statuses) {
       if (!this.#assignments.tasks.has(taskId)) continue;
@@ -462,6 +463,14 @@ class WorkerAgent implements Agent {
     });
   }
 
+  #peerAddresses(): readonly string[] {
+    const addresses = new Set<string>();
+    for (const { nodeId, nodeAddress } of this.#assignments.peers.values()) {
+      if (nodeId !== this.#options.nodeId) addresses.add(nodeAddress);
+    }
+    return [...addresses];
+  }
+
   #described(): NodeDescription {
     const description = this.#description;
     if (description === null) throw new Error("the agent is started before it describes its node");
@@ -496,7 +505,7 @@ class WorkerAgent implements Agent {
 
   /** Describes this node again, and sends the description if it changed. */
   async #describe(): Promise<void> {
-    const description = await this.#options.describe();
+    const description = await this.#options.describe(this.#peerAddresses());
     if (this.#stopped) return;
     const moved = this.#followAddress();
     if (JSON.stringify(description) !== JSON.stringify(this.#description)) {

@@ -1,4 +1,4 @@
-/** Facts about this machine, read from the kernel: for `docker info`, for placement, and for the overlay's MTU. */
+/** Facts about this machine, read from the kernel: for `docker info` and for placement. */
 
 import { execFile } from "node:child_process";
 import { createSocket } from "node:dgram";
@@ -113,20 +113,7 @@ export async function interfaceNames(): Promise<readonly string[]> {
     .flatMap((line) => /^\s*(.+):/.exec(line)?.[1] ?? []);
 }
 
-/** The MTU of the interface that has `address`; 1500 when none has it. */
-export async function mtuOf(address: string): Promise<number> {
-  const usual = 1500;
-  const links = await currentLinks();
-  for (const [name, addresses] of Object.entries(networkInterfaces())) {
-    if (!(addresses ?? []).some((entry) => entry.address === address)) continue;
-    const mtu = links.get(name)?.mtu;
-    if (mtu !== undefined) return mtu;
-  }
-  return usual;
-}
-
 interface Link {
-  readonly mtu: number;
   readonly kind: string;
 }
 let known: { readonly addresses: string; readonly at: number; readonly links: Links } | null = null;
@@ -150,14 +137,11 @@ async function readLinks(): Links {
   });
   const links = (out === "" ? [] : JSON.parse(out)) as readonly {
     readonly ifname?: string;
-    readonly mtu?: number;
     readonly linkinfo?: { readonly info_kind?: string };
   }[];
   return new Map(
-    links.flatMap(({ ifname, mtu, linkinfo }) =>
-      ifname === undefined || mtu === undefined
-        ? []
-        : [[ifname, { mtu, kind: linkinfo?.info_kind ?? "device" }]],
+    links.flatMap(({ ifname, linkinfo }) =>
+      ifname === undefined ? [] : [[ifname, { kind: linkinfo?.info_kind ?? "device" }]],
     ),
   );
 }

@@ -5,6 +5,13 @@ import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
+import { mtuOption } from "../../model/network-options.ts";
+import {
+  automaticMtu,
+  mtuWithin,
+  overheadBytes,
+  smallestUnderlay,
+} from "../../model/overlay-mtu.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { validateNetworkSpec } from "../../model/validate.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
@@ -16,12 +23,6 @@ import { ingressNetwork } from "../ingress.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 
-/** Bytes that ESP with AES-GCM adds to a packet whose length is a multiple of four. */
-const espOverheadBytes = 34;
-/** Bytes that VXLAN adds to a packet over IPv4. */
-const vxlanOverheadBytes = 50;
-/** MTU of the path between nodes where no node reported one. */
-const underlayMtuDefault = 1500;
 const predefined = new Set(["bridge", "host", "none"]);
 
 /** A new network. Of two planned from one view, the store refuses the later one as stale: it is planned again. */
@@ -96,34 +97,23 @@ function refuseUnencryptable(view: View, spec: NetworkSpec): void {
   const [first] = nodes.flatMap(({ description }) => description ?? []);
   throw failure(
     "not-implemented",
-    `${doing} is not supported by any node of this swarm: ${first?.hostname} says that ${first?.encryptionProblem}. Add a node whose kernel has it, or leave the option out and join the nodes over an encrypted network, such as WireGuard, with \`--data-path-addr\``,
+    `${doing} is not supported by any node of this swarm: ${first?.hostname} says that ${first?.encryptionProblem}. Add a node that supports it, or leave the option out and join the nodes over an encrypted network, such as WireGuard, with \`--data-path-addr\``,
   );
 }
 
-/** The option, or the smallest of the nodes' paths, less what VXLAN and encryption add. */
+/** Returns the option's value, or the smallest MTU of the nodes, minus the bytes that VXLAN and encryption add. */
 function mtuOf(view: View, spec: NetworkSpec): number {
-  const mtu = underlayMtuOf(view, spec) - vxlanOverheadBytes;
-  if (!isEncrypted({ spec })) return mtu;
-  const inside = mtu - espOverheadBytes;
-  return inside - (inside % 4);
-}
-
-function underlayMtuOf(view: View, spec: NetworkSpec): number {
-  const option = spec.driverOptions["com.docker.network.driver.mtu"];
-  if (option !== undefined) {
-    const mtu = Number(option);
-    const least = 68 + vxlanOverheadBytes + (isEncrypted({ spec }) ? espOverheadBytes : 0);
-    if (!Number.isInteger(mtu) || mtu < least || mtu > 65_535) {
-      throw failure(
-        "invalid",
-        `invalid value "${option}" for com.docker.network.driver.mtu: bytes, ${least} to 65535`,
-      );
-    }
-    return mtu;
+  const option = spec.driverOptions[mtuOption];
+  if (option === undefined) {
+    return automaticMtu(smallestUnderlay(view.table("nodes").all()).mtu, spec);
   }
-  let smallest = underlayMtuDefault;
-  for (const node of view.table("nodes").all()) {
-    if (node.description !== null) smallest = Math.min(smallest, node.description.underlayMtu);
+  const mtu = Number(option);
+  const least = 68 + overheadBytes(spec);
+  if (!Number.isInteger(mtu) || mtu < least || mtu > 65_535) {
+    throw failure(
+      "invalid",
+      `invalid value "${option}" for ${mtuOption}: bytes, ${least} to 65535`,
+    );
   }
-  return smallest;
+  return mtuWithin(mtu, spec);
 }

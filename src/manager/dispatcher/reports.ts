@@ -83,6 +83,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     isNumber(value["resources"]["nanoCpus"]) &&
     isNumber(value["resources"]["memoryBytes"]) &&
     isNumber(value["underlayMtu"]) &&
+    (value["externalDataPath"] ?? true) === true &&
     Array.isArray(value["routes"]) &&
     value["routes"].every((route) => typeof route === "string") &&
     Object.values(value["engineLabels"]).every((label) => typeof label === "string") &&

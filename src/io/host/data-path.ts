@@ -1,0 +1,64 @@
+/** Inspects the host's data path, which carries VXLAN packets to the other nodes. */
+import { execFile } from "node:child_process";
+import { isIPv4 } from "node:net";
+import { networkInterfaces } from "node:os";
+import { addressTowards } from "./info.ts";
+
+const ipTimeoutMs = 2_000;
+/** Routes are looked up for at most this many peers. */
+const peersMax = 64;
+/** The MTU of Ethernet, which is assumed if the real one cannot be read. */
+const defaultMtu = 1500;
+
+export interface DataPath {
+  /** No interface has the data path address, as behind 1:1 NAT. */
+  readonly isExternal: boolean;
+  /** The smallest MTU of the interface that has the address and of the interfaces that lead to the peers. */
+  readonly mtu: number;
+}
+export interface DataPathHost {
+  /** Returns the host's IPv4 addresses, each with the MTU of its interface. */
+  addresses(): Promise<ReadonlyMap<string, number>>;
+  /** Returns the source address of the route to a host, or null if there is no route. */
+  towards(host: string): Promise<string | null>;
+}
+
+/** `address` is the node's data path address, and `peers` are those of the other nodes. */
+export async function inspectDataPath(
+  address: string,
+  peers: readonly string[],
+  host: DataPathHost = { addresses: readAddresses, towards: addressTowards },
+): Promise<DataPath> {
+  const addresses = await host.addresses();
+  const isExternal = !addresses.has(address) && !address.startsWith("127.");
+  const targets = peers.filter(isIPv4).sort().slice(0, peersMax);
+  // Until peers are known, the route to the external address stands in for the routes to them.
+  if (isExternal && targets.length === 0) targets.push(address);
+  const sources = await Promise.all(targets.map((target) => host.towards(target)));
+  const mtus = [address, ...sources].flatMap((source) => addresses.get(source ?? "") ?? []);
+  return { isExternal, mtu: mtus.length === 0 ? defaultMtu : Math.min(...mtus) };
+}
+
+/**
+ * Uses `ip`, because /sys can show another network namespace, and because Node.js omits interfaces
+ * without a carrier. The result is not cached, so that a lowered MTU is noticed.
+ */
+async function readAddresses(): Promise<ReadonlyMap<string, number>> {
+  const text = await new Promise<string>((resolve) => {
+    const args = ["-j", "-4", "address", "show"];
+    execFile("ip", args, { timeout: ipTimeoutMs }, (error, out) => resolve(error ? "" : out));
+  });
+  if (text === "") {
+    const entries = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
+    return new Map(entries.map(({ address }) => [address, defaultMtu]));
+  }
+  const links = JSON.parse(text) as readonly {
+    readonly mtu?: number;
+    readonly addr_info?: readonly { readonly local: string }[];
+  }[];
+  return new Map(
+    links.flatMap(({ mtu = defaultMtu, addr_info: addresses = [] }) =>
+      addresses.map(({ local }) => [local, mtu] as const),
+    ),
+  );
+}
