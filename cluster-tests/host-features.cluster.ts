@@ -66,16 +66,6 @@ test("docker run and docker update discard a memory limit with a warning", async
   });
 });
 
-test("docker info follows the host's IPv4 forwarding", async () => {
-  await node.docker("run", "-d", "busybox", "sleep", "99");
-  expect(await info()).toMatchObject({ IPv4Forwarding: true });
-  await node.inside("sh", "-c", "echo 0 >/proc/sys/net/ipv4/ip_forward");
-  const disabled = await info();
-  await node.inside("sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward");
-  expect(disabled).toMatchObject({ IPv4Forwarding: false });
-  expect(disabled.Warnings.join()).toContain("WARNING: IPv4 forwarding is disabled");
-});
-
 test("a task with a memory limit runs, and the daemon logs the discarded limit", async () => {
   await node.init();
   const options = ["--detach", "--no-resolve-image", "--name", "web", "--limit-memory", "64m"];

@@ -44,6 +44,9 @@ const network = (change: Partial<NetworkFacts>) => ({
     uplink: "eth0",
     uplinkMtu: 1500,
     namedDevices: [],
+    ownDevices: [],
+    forwardsIpv4: false,
+    hasIptables: true,
     ...change,
   },
 });
@@ -69,6 +72,8 @@ const healthy: HostFacts = {
     clusterPort: 2377,
     dataPathPort: 4789,
     bridgeMtu: 1500,
+    iptables: true,
+    ipForward: true,
     bridgePools: [{ base: "172.16.0.0/12", size: 16 }],
   },
   cgroups: fullCgroupSupport,

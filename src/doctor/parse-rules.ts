@@ -1,4 +1,5 @@
 /** Converts the listings of iptables and nft into rulesets. */
+import { groupBy } from "../overlay-net/group-by.ts";
 import type { Chain, Condition, Rule, Ruleset } from "./ruleset.ts";
 
 const unevaluated: Condition = { field: "other", values: [], negated: false };
@@ -24,6 +25,10 @@ export function parseIptables(tool: string, listing: string): Ruleset {
   const lines = listing
     .split("\n")
     .map((line): readonly string[] => line.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []);
+  const rules = groupBy(
+    lines.filter(([verb]) => verb === "-A"),
+    ([, chain = ""]) => chain,
+  );
   const chains = lines
     .filter(([verb]) => verb === "-P" || verb === "-N")
     .map(
@@ -31,9 +36,7 @@ export function parseIptables(tool: string, listing: string): Ruleset {
         name,
         hook: verb === "-P" ? name.toLowerCase() : null,
         policy: policy === "DROP" ? "drop" : "accept",
-        rules: lines
-          .filter(([first, chain]) => first === "-A" && chain === name)
-          .flatMap((words) => iptablesRule(words.slice(2))),
+        rules: (rules.get(name) ?? []).flatMap((words) => iptablesRule(words.slice(2))),
       }),
     );
   return { tool, table: "filter", chains };
@@ -93,6 +96,8 @@ const nftFields = new Map<string | undefined, Condition["field"]>([
   ["iifname", "in"],
   ["oif", "out"],
   ["oifname", "out"],
+  ["iifgroup", "inGroup"],
+  ["oifgroup", "outGroup"],
   ["l4proto", "protocol"],
   ["protocol", "protocol"],
   ["dport", "port"],
@@ -102,6 +107,10 @@ const nftFields = new Map<string | undefined, Condition["field"]>([
 
 /** Converts the output of `nft -j list table`. */
 export function parseNft(table: string, { nftables }: NftListing): Ruleset {
+  const rules = groupBy(
+    nftables.flatMap(({ rule }) => rule ?? []),
+    ({ chain }) => chain,
+  );
   const chains = nftables
     .flatMap(({ chain }) => chain ?? [])
     .map(
@@ -109,7 +118,7 @@ export function parseNft(table: string, { nftables }: NftListing): Ruleset {
         name,
         hook: hook ?? null,
         policy: policy === "drop" ? "drop" : "accept",
-        rules: nftables.flatMap(({ rule }) => (rule?.chain === name ? nftRule(rule.expr, []) : [])),
+        rules: (rules.get(name) ?? []).flatMap(({ expr }) => nftRule(expr, [])),
       }),
     );
   return { tool: "nft", table, chains };

@@ -5,7 +5,7 @@ const depthMax = 32;
 
 export interface Condition {
   /** `other` stands for every match that the model does not evaluate, such as a source address. */
-  readonly field: "in" | "out" | "protocol" | "port" | "state" | "other";
+  readonly field: "in" | "out" | "inGroup" | "outGroup" | "protocol" | "port" | "state" | "other";
   /** Alternatives. An interface name can end in `+`, and a port can be a range `FROM:TO`. */
   readonly values: readonly string[];
   readonly negated: boolean;
@@ -37,11 +37,16 @@ export interface Ruleset {
 export interface Packet {
   readonly in: string;
   readonly out: string;
+  /** The device groups of the two interfaces. The default is 0. */
+  readonly inGroup?: string;
+  readonly outGroup?: string;
   readonly protocol: "tcp" | "udp";
   /** Null stands for any port. */
   readonly port: number | null;
   /** The connection tracking states, in lower case. */
   readonly states: readonly string[];
+  /** Assumes that no match which the model does not evaluate applies. The verdict is then never conditional. */
+  readonly typical?: boolean;
 }
 
 /** `conditional` means that the verdict depends on a match that the model does not evaluate. */
@@ -50,9 +55,10 @@ export type Verdict = "accepted" | "dropped" | "conditional";
 type Outcome = "accept" | "drop" | "return";
 
 export function verdictOf({ chains }: Ruleset, base: Chain, packet: Packet): Verdict {
+  const byName = new Map(chains.map((chain) => [chain.name, chain]));
   const known = new Map<Chain, ReadonlySet<Outcome>>();
   const enter = (name: string | undefined, depth: number): ReadonlySet<Outcome> => {
-    const chain = chains.find((one) => one.name === name);
+    const chain = byName.get(name ?? "");
     if (chain === undefined || depth > depthMax) return new Set(["return"]);
     const outcomes = known.get(chain) ?? walk(chain, depth);
     known.set(chain, outcomes);
@@ -79,14 +85,16 @@ export function verdictOf({ chains }: Ruleset, base: Chain, packet: Packet): Ver
 /** Returns null if the condition holds for only some of the packets that `packet` stands for. */
 function matchOf({ field, negated, values }: Condition, packet: Packet): boolean | null {
   const { port } = packet;
-  if (field === "other" || (field === "port" && port === null)) return null;
+  if (field === "other" || (field === "port" && port === null)) {
+    return packet.typical ? negated : null;
+  }
   const found = values.some((value) => {
     if (field === "state") return packet.states.includes(value);
     if (field === "port") {
       const [from = 0, to = from] = value.split(":").map(Number);
       return port !== null && from <= port && port <= to;
     }
-    const actual = packet[field];
+    const actual = packet[field] ?? "0";
     return value.endsWith("+") ? actual.startsWith(value.slice(0, -1)) : actual === value;
   });
   return found !== negated;

@@ -71,12 +71,18 @@ export interface NetworkFacts {
   readonly uplinkMtu: number | null;
   /** Shoal's interfaces whose names a user chose with a driver option. */
   readonly namedDevices: readonly string[];
+  /** All of Shoal's interfaces, without bridge ports. */
+  readonly ownDevices: readonly string[];
+  readonly forwardsIpv4: boolean;
+  readonly hasIptables: boolean;
 }
 
 export interface Settings {
   readonly clusterPort: number;
   readonly dataPathPort: number;
   readonly bridgeMtu: number;
+  readonly iptables: boolean;
+  readonly ipForward: boolean;
   /** The address pools of bridge networks. */
   readonly bridgePools: readonly { readonly base: string; readonly size: number }[];
 }

@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { ContainerDefaults } from "../engine/container-defaults.ts";
 import type { ResolvConf } from "../engine/etc-files.ts";
+import type { FirewallSettings } from "../io/firewall/host-firewall.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import { parseCidr } from "../lib/ipv4.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
@@ -20,6 +21,7 @@ import {
   bridgeOptionsOf,
   bridgeSettingsOf,
   dnsSettingsOf,
+  firewallSettingsOf,
   hostGatewayIpsOf,
   networkNoticesOf,
 } from "./network-settings.ts";
@@ -74,6 +76,7 @@ export interface Config {
   /** Where this node's own networks get their subnets from; empty: the defaults. */
   readonly defaultAddressPools: readonly AddressPool[];
   readonly bridge: BridgeSettings;
+  readonly firewall: FirewallSettings;
   /** Default driver options of new bridge networks. */
   readonly defaultBridgeOptions: Readonly<Record<string, string>>;
   /** Each non-empty field replaces that of the host's resolv.conf for containers. */
@@ -192,6 +195,7 @@ function configOf(settings: Settings): Config {
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     bridge: bridgeSettingsOf(settings),
+    firewall: firewallSettingsOf(settings),
     defaultBridgeOptions: bridgeOptionsOf(settings),
     dns: dnsSettingsOf(settings),
     notices: [...noticesOf((key) => settings.has(key)), ...networkNoticesOf(settings)],

@@ -23,7 +23,6 @@ test.each([
   ["features", { buildkit: true }],
   ["builder", { gc: { enabled: true, policy: [{ all: true }] } }],
   ["default-runtime", "runc"],
-  ["iptables", true],
   ["userland-proxy", false],
   ["storage-opts", []],
   ["fixed-cidr-v6", "fd00::/64"],
@@ -34,7 +33,7 @@ test.each([
 });
 
 test.each([
-  [{ iptables: false }, '"iptables": false is not supported, only true. Shoal always manages'],
+  [{ "ip-masq": false }, '"ip-masq": false is not supported, only true. Shoal always'],
   [{ runtimes: { nvidia: { path: "runtime" } } }, "For GPUs, use --gpus"],
   [{ features: { cdi: false } }, '"features": cdi=false is not supported'],
   [{ builder: { entitlements: { "network-host": false } } }, "Remove the entitlement"],
@@ -70,7 +69,14 @@ test("flags mean the same as keys", () => {
   });
   const flags = `--bip 10.1.0.1/24 --icc=false --dns 10.0.0.1,10.0.0.2 --dns-opt ndots:2 --host-gateway-ip 10.0.0.3 --default-shm-size 1g --default-network-opt bridge=${mtu}=1400 --containerd=/run/containerd.sock`;
   expect(parse({}, ...flags.split(" "))).toEqual(fromFile);
-  expect(() => parse({}, "--iptables=false")).toThrow("--iptables: false is not supported");
+  expect(() => parse({}, "--ip-masq=false")).toThrow("--ip-masq: false is not supported");
+});
+
+test('"iptables": false is accepted with a log message about published ports', () => {
+  expect(parse({ iptables: false }, "--ip-forward-no-drop")).toMatchObject({
+    firewall: { iptables: false, ip6tables: true, ipForward: true, ipForwardNoDrop: true },
+    notices: [expect.stringContaining("only rules for forwarded traffic protect them")],
+  });
 });
 
 const manual = readFileSync(new URL("../../docs/daemon.md", import.meta.url), "utf8");

@@ -31,8 +31,6 @@ function row(
 
 const noContainerd = "Shoal does not use containerd.";
 const noProxy = "Shoal forwards published ports in the kernel and has no userland proxy.";
-const ownRules = "Shoal always manages its own nftables rules.";
-const bindPorts = "Remove the setting, and publish private ports on 127.0.0.1.";
 const noRealtime = "Shoal does not give containers real-time CPU time.";
 const ownGateway = "Containers on the default bridge network always use its own gateway.";
 const useMacvlan = "Create a macvlan network with --gateway instead.";
@@ -137,20 +135,12 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   row("ip-forward", "switch", [true], "Shoal always enables IP forwarding."),
   row(
-    "ip-forward-no-drop",
-    "switch",
-    [true],
-    "Shoal does not change the policy of the FORWARD chain.",
-  ),
-  row(
     "ip-masq",
     "switch",
     [true],
     "Shoal always masquerades traffic from the default bridge network.",
     "Create a network with --opt com.docker.network.bridge.enable_ip_masquerade=false instead.",
   ),
-  row("ip6tables", "switch", [true], ownRules, bindPorts),
-  row("iptables", "switch", [true], ownRules, bindPorts),
   row("live-restore", "switch", [true], "Containers always keep running when the daemon stops."),
   row("log-format", "text", ["json"], "The daemon always logs JSON lines."),
   row("max-concurrent-uploads", "count", [5], "A push uploads five layers at a time."),

@@ -41,6 +41,8 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     clusterPort: swarm?.listenPort ?? defaultClusterPort,
     dataPathPort: swarm?.dataPathPort ?? defaultDataPathPort,
     bridgeMtu: (config?.bridge ?? defaultBridgeSettings).mtu,
+    iptables: config?.firewall.iptables ?? true,
+    ipForward: config?.firewall.ipForward ?? true,
     bridgePools: config?.defaultAddressPools.length ? config.defaultAddressPools : defaultPools,
   };
   const api = config?.hosts.map((host) =>

@@ -1,6 +1,7 @@
-/** Reads dockerd's settings for the default bridge network, for DNS, and for new networks. */
+/** Reads dockerd's settings for the default bridge network, for DNS, for the firewall and for new networks. */
 import { isIP } from "node:net";
 import type { ResolvConf } from "../engine/etc-files.ts";
+import type { FirewallSettings } from "../io/firewall/host-firewall.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { contains, formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import { formatCidr6, parseCidr6 } from "../lib/ipv6.ts";
@@ -100,11 +101,27 @@ function ipv6Of(settings: Settings): BridgeSettings["ipv6"] {
   return { subnet: formatCidr6(block) };
 }
 
-/** Returns a log message for each network setting that has no effect, as in dockerd. */
+/** Returns a log message for each network setting that has no effect, or less effect than in dockerd. */
 export function networkNoticesOf(settings: Settings): readonly string[] {
-  return settings.text("fixed-cidr-v6") !== null && settings.switch("ipv6") !== true
-    ? ['The setting "fixed-cidr-v6" has no effect, because "ipv6" is not true.']
-    : [];
+  const unused = settings.text("fixed-cidr-v6") !== null && settings.switch("ipv6") !== true;
+  return [
+    ...(unused ? ['The setting "fixed-cidr-v6" has no effect, because "ipv6" is not true.'] : []),
+    ...["iptables", "ip6tables"]
+      .filter((key) => settings.switch(key) === false)
+      .map(
+        (key) =>
+          `Because "${key}" is false, Shoal does not change the host's firewall. It still publishes ports with its own nftables table: only rules for forwarded traffic protect them, not rules for incoming traffic.`,
+      ),
+  ];
+}
+
+export function firewallSettingsOf(settings: Settings): FirewallSettings {
+  return {
+    iptables: settings.switch("iptables") ?? true,
+    ip6tables: settings.switch("ip6tables") ?? true,
+    ipForward: settings.switch("ip-forward") ?? true,
+    ipForwardNoDrop: settings.switch("ip-forward-no-drop") ?? false,
+  };
 }
 
 /** Each non-empty field replaces that of the host's resolv.conf. */

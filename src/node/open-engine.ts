@@ -16,6 +16,7 @@ import { jsonFileLogs } from "../io/containers/logs/json-file-log.ts";
 import { createContainerRecords } from "../io/containers/records.ts";
 import { readSmallFile } from "../io/containers/small-file.ts";
 import { createVolumeStore } from "../io/containers/volume-store.ts";
+import { ManagedFirewall } from "../io/firewall/host-firewall.ts";
 import { inspectDataPath } from "../io/host/data-path.ts";
 import { createHostFacts, hostFacts } from "../io/host/facts.ts";
 import { type HostInfo, ipv4Routes } from "../io/host/info.ts";
@@ -100,7 +101,16 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   });
   const publish: EventLog["publish"] = (event) => engine.events.publish(event);
   const resolvConf = async () => mergeResolvConf(config.dns, await hostFacts.resolvConf());
-  const networks = createNodeNetworks({
+  const firewall = await ManagedFirewall.open({
+    settings: config.firewall,
+    execRoot,
+    native: patient,
+    clock,
+    log,
+    onTableChanged: () => networks.reread(),
+  });
+  const networks: NodeNetworks = createNodeNetworks({
+    firewall,
     native,
     clock,
     log,
@@ -127,7 +137,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     logDriver: config.logDriver,
     defaults: config.containerDefaults,
   });
-  await engine.open();
+  await Promise.all([engine.open(), firewall.start()]);
   const foreignFiles = await surveyDataRoot(dataRoot, engine.volumes.foreignPaths, log);
   const files = createContainerFiles({
     native: patient,
@@ -156,7 +166,12 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     files,
     commit,
     publish,
-    warnings: async () => [...engine.warnings(), ...bridge.warnings, ...(await foreignFiles())],
+    warnings: async () => [
+      ...firewall.warnings(),
+      ...engine.warnings(),
+      ...bridge.warnings,
+      ...(await foreignFiles()),
+    ],
   };
 }
 

@@ -93,6 +93,12 @@ const settings: readonly Setting[] = [
   list("join", "join", "Join the swarm of the manager at HOST[:PORT]; needs --join-token-file"),
   text("join-token-file", "File with the join token; it is removed after the join"),
   text("ip", "Host address for ports published from the default bridge network (default 0.0.0.0)"),
+  toggle("ip-forward-no-drop", "Do not set the FORWARD policy to DROP when enabling IP forwarding"),
+  toggle("ip6tables", "Add rules for containers to the host's ip6tables (default true)"),
+  toggle(
+    "iptables",
+    "Add rules for containers to the host's iptables and firewalld (default true)",
+  ),
   { ...text("ipv6", "Enable IPv6 on the default bridge network"), kind: "switch" },
   list("labels", "label", "Set key=value labels of this engine"),
   text("log-driver", 'Log driver of containers that name none (default "json-file")'),
@@ -139,6 +145,9 @@ const settings: readonly Setting[] = [
 
 function text(key: string, help: string): Setting {
   return { key, flag: key, kind: "text", help };
+}
+function toggle(key: string, help: string): Setting {
+  return { key, flag: key, kind: "switch", help };
 }
 function list(key: string, flag: string, help: string): Setting {
   return { key, flag, kind: "list", help };

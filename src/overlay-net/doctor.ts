@@ -93,7 +93,7 @@ function forwardingFindings(node: string, peers: readonly PeerCheck[]): readonly
     : {
         what: "a firewall drops packets that the machine should pass on",
         advice:
-          "accept forwarded packets from and to the interfaces shoal+, beside dockerd in its chain DOCKER-USER",
+          "run `shoal doctor` on that node, which names the firewall and the remedy, and check the rules in DOCKER-USER",
       };
   return [{ node, peer: null, check: "forwarding", problem }];
 }

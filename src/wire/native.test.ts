@@ -187,6 +187,8 @@ const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: 
   network: { id: 9, call: "network", ops: Object.values(ops) },
   "network-dump": { id: 10, call: "network-dump" },
   "network-features": { id: 29, call: "network-features" },
+  "firewall-changes": { id: 40, call: "firewall-changes" },
+  "firewall-state": { id: 41, call: "firewall-state" },
   "network-probe": {
     id: 28,
     call: "network-probe",
@@ -354,6 +356,8 @@ const results: NativeResults = {
     encryption: { port: 4790, local: "192.168.0.2", remotes: [remote], secrets: [7], sending: 7 },
   },
   "network-features": { encryption: null },
+  "firewall-changes": { ownTable: true, host: false, overflow: false },
+  "firewall-state": { interfaces: ["docker0"], foreignBridges: ["virbr0"], tables: ["ip filter"] },
   "network-probe": { answered: [true] },
   resolver: {},
   unpack: { digest: gzipDigest, ...tar },

@@ -4,6 +4,7 @@
  * native/crates/protocol is the Rust half; native/testdata/*.json are checked from both sides.
  */
 import type { NetworkSecret } from "../model/encryption.ts";
+import type { NativeFirewallCall, NativeFirewallResults } from "./native-firewall.ts";
 import type { OciProcess, OciSpec } from "./oci.ts";
 
 export const nativeVersion = 1;
@@ -445,6 +446,7 @@ export type NativeRequest = {
   | { readonly call: "network-dump" }
   /** Tried at each call. */
   | { readonly call: "network-features" }
+  | NativeFirewallCall
   /** Pings out of a sandbox; null: out of this machine itself. */
   | {
       readonly call: "network-probe";
@@ -516,7 +518,7 @@ export type NativeRequest = {
 export type NativeCall = NativeRequest["call"];
 
 /** The answer of each call; those that send or take an archive answer `{}` before it, and this after it. */
-export interface NativeResults {
+export interface NativeResults extends NativeFirewallResults {
   readonly hello: {
     readonly version: number;
     readonly pid: number;

@@ -4,10 +4,12 @@ import { after, type Clock, sleep } from "../lib/clock.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { asDumped, diffNetworks, type KernelState } from "../overlay-net/diff.ts";
+import { hostInterfacesOf } from "../overlay-net/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { type NetworkState, planNetworks, sandboxPrefix } from "../overlay-net/plan.ts";
 import type { NetworkOp } from "../wire/native.ts";
 import type { NetworkCheckReply } from "../wire/session.ts";
+import type { HostFirewall } from "./host-firewall.ts";
 import {
   driftConfirmMs,
   networkOpsMax,
@@ -26,6 +28,7 @@ export interface NetworkReconcilerOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly users: NetworkUsers;
+  readonly firewall?: HostFirewall;
   /** Networks that this node has for itself. */
   readonly locals: () => readonly LocalNetwork[];
   /** Where a container's resolver asks for names that are not ours. */
@@ -71,6 +74,8 @@ export class NetworkReconciler {
   #wanted = false;
   #pass = 0;
   #retryMs = retryMsMin;
+  /** The next pass must read the kernel, even if the running pass stores what it has seen. */
+  #rereads = false;
   /** The failures that were logged last, so that each is logged once. */
   #told = "";
   #cancelRetry: () => void = () => {};
@@ -185,6 +190,12 @@ export class NetworkReconciler {
     });
   }
 
+  /** Reads the kernel's state again, because another program has changed it. */
+  reread(): void {
+    this.#rereads = true;
+    this.kick();
+  }
+
   /** Looks soon whether all is as wanted. */
   kick(): void {
     this.#wanted = true;
@@ -223,7 +234,11 @@ export class NetworkReconciler {
     const locals = this.#options.locals();
     const want = planNetworks({ ...assignment, locals, users });
     try {
+      const { firewall } = this.#options;
+      const routesIpv6 = [...want.sandboxes.values()].some(({ ipv6, uplink }) => ipv6 && uplink);
+      if (routesIpv6) await firewall?.requireIpv6();
       const kernel = await this.#applyNetworks(want);
+      await firewall?.allow(hostInterfacesOf(want));
       const names = await this.#resolver.apply({
         assignment,
         locals,
@@ -249,6 +264,8 @@ export class NetworkReconciler {
 
   async #applyNetworks(want: NetworkState): Promise<ReturnType<typeof failuresOf>> {
     const { native } = this.#options;
+    if (this.#rereads) this.#have = null;
+    this.#rereads = false;
     const have = this.#have ?? (await native.call("network-dump", {}));
     const ops = diffNetworks(have, want, this.#before);
     this.#have = null;

@@ -9,6 +9,7 @@ import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import type { NetworkCheckReply, NetworkCheckRequest } from "../wire/session.ts";
 import { UserContainerNetworks } from "./container-networks.ts";
 import type { PlaceManagers } from "./container-places.ts";
+import type { HostFirewall } from "./host-firewall.ts";
 import { checkNetworks } from "./network-check.ts";
 import { NetworkReconciler } from "./network-reconciler.ts";
 import { NetworkUsers } from "./network-users.ts";
@@ -30,6 +31,8 @@ export interface NodeNetworks {
   leaveCluster(): Promise<void>;
   /** From now on the kernel is made to be as wanted: tasks and containers that run already have been adopted. */
   start(): void;
+  /** Reads the kernel's state again, because another program has changed it. */
+  reread(): void;
   /** The kernel stays as it is: containers go on. */
   stop(): void;
 }
@@ -37,6 +40,7 @@ export interface NodeNetworksOptions {
   readonly native: NativeCore;
   readonly clock: Clock;
   readonly log: Log;
+  readonly firewall?: HostFirewall;
   /** Networks that this node has for itself; the first one is for all that name none. */
   readonly locals: () => readonly LocalNetwork[];
   /** For places of users' containers on networks of the cluster. */
@@ -65,6 +69,10 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
       return tasks;
     },
     start: () => reconciler.start(),
-    stop: () => reconciler.stop(),
+    reread: () => reconciler.reread(),
+    stop() {
+      reconciler.stop();
+      options.firewall?.stop();
+    },
   };
 }

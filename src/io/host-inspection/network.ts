@@ -1,12 +1,11 @@
 /** Reads the routes, interfaces and name servers of this network namespace. */
+import { deviceGroup } from "../../doctor/forwarding.ts";
 import type { NetworkFacts } from "../../doctor/types.ts";
 import { parseResolvConf } from "../../engine/etc-files.ts";
 import { uplinkPrefix } from "../../overlay-net/plan.ts";
-import { littleEndianAddress } from "../host/info.ts";
+import { forwardsIpv4, littleEndianAddress } from "../host/info.ts";
 import { readTable, readText, toolOutput } from "./read.ts";
 
-/** The container core puts its interfaces into this device group: "shoa" as a number. */
-const deviceGroup = String(0x73686f61);
 /** The second file has the servers behind the stub resolver of systemd-resolved. */
 const resolverFiles = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 
@@ -14,6 +13,7 @@ interface Link {
   readonly ifname: string;
   readonly mtu: number;
   readonly group?: string;
+  readonly master?: string;
 }
 
 export async function readNetwork(configuredServers: readonly string[]): Promise<NetworkFacts> {
@@ -25,7 +25,9 @@ export async function readNetwork(configuredServers: readonly string[]): Promise
     },
   );
   const namedDevices = links
-    .filter(({ group, ifname }) => group === deviceGroup && !ifname.startsWith(uplinkPrefix))
+    .filter(
+      ({ group, ifname }) => group === String(deviceGroup) && !ifname.startsWith(uplinkPrefix),
+    )
     .map(({ ifname }) => ifname);
   const foreign = routes.filter(
     ({ device }) =>
@@ -41,5 +43,10 @@ export async function readNetwork(configuredServers: readonly string[]): Promise
     uplink: main?.device ?? null,
     uplinkMtu: links.find(({ ifname }) => ifname === main?.device)?.mtu ?? null,
     namedDevices,
+    ownDevices: links
+      .filter(({ group, master }) => group === String(deviceGroup) && master === undefined)
+      .map(({ ifname }) => ifname),
+    forwardsIpv4: forwardsIpv4(),
+    hasIptables: (await toolOutput("iptables", "--version")) !== null,
   };
 }

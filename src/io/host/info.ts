@@ -58,12 +58,6 @@ export function forwardsIpv4(): boolean {
   return readFileSync("/proc/sys/net/ipv4/ip_forward", "utf8").trim() !== "0";
 }
 
-/** Whether the name of an interface in this network namespace begins with `prefix`. */
-export function hasInterface(prefix: string): boolean {
-  const lines = readFileSync("/proc/self/net/dev", "utf8").split("\n");
-  return lines.some((line) => line.trimStart().startsWith(prefix));
-}
-
 async function online(kind: "cpu" | "node", otherwise: string): Promise<string> {
   const text = await readFile(`/sys/devices/system/${kind}/online`, "utf8").catch(() => "");
   return text.trim() || otherwise;

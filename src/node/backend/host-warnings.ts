@@ -4,7 +4,6 @@ import type { HostInfo } from "../../io/host/info.ts";
 export function hostWarnings(
   { cgroups, storage, fileSystem }: Pick<HostInfo, "cgroups" | "storage" | "fileSystem">,
   dataRoot: string,
-  needsForwarding: boolean,
 ): readonly string[] {
   const checks: readonly (readonly [applies: boolean, warning: string, remedy?: string])[] = [
     [
@@ -18,11 +17,6 @@ export function hostWarnings(
     [!cgroups.cpuShares, "No cpu shares support"],
     [!cgroups.cpuset, "No cpuset support"],
     [!cgroups.pids, "No pids limit support"],
-    [
-      needsForwarding,
-      "IPv4 forwarding is disabled",
-      "Containers cannot reach other hosts. Run sysctl -w net.ipv4.ip_forward=1 and check /etc/sysctl.d for the setting.",
-    ],
     [
       storage.supportsDType === false,
       `overlay2: the backing ${fileSystem} filesystem is formatted without d_type support, which leads to incorrect behavior.`,

@@ -2,9 +2,8 @@
 import { hostname } from "node:os";
 import type { SystemInfo } from "../../api/backend.ts";
 
-import { forwardsIpv4, type HostInfo, hasInterface } from "../../io/host/info.ts";
+import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
-import { uplinkPrefix } from "../../overlay-net/plan.ts";
 import { type Config, version } from "../config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
@@ -30,9 +29,6 @@ export function systemInfo({
   copies,
   warnings,
 }: SystemInfoParts): SystemInfo {
-  const ipv4Forwarding = forwardsIpv4();
-  // The core enables forwarding when it connects the first network to the host. Until then, it is not a fault if forwarding is off.
-  const needsForwarding = !ipv4Forwarding && hasInterface(uplinkPrefix);
   return {
     id: engineId,
     hostname: config.nodeName ?? hostname(),
@@ -51,7 +47,7 @@ export function systemInfo({
     dataRoot: config.dataRoot,
     cgroupVersion: native.identity?.cgroup === "v2" ? "2" : "1",
     cgroups: host.cgroups,
-    ipv4Forwarding,
+    ipv4Forwarding: forwardsIpv4(),
     supportsDType: host.storage.supportsDType,
     storageDriver: "overlay2",
     labels: config.labels,
@@ -66,7 +62,7 @@ export function systemInfo({
     // It says "shoal-core 0.1.0".
     coreVersion: native.identity?.binary.split(" ").at(-1) ?? null,
     warnings: [
-      ...hostWarnings(host, config.dataRoot, needsForwarding),
+      ...hostWarnings(host, config.dataRoot),
       ...warningsOf(config),
       ...copies.map(copyText),
       ...warnings,

@@ -339,6 +339,8 @@ impl Server {
             CallName::Network => containers.net().network(&parse("network", body)?),
             CallName::NetworkDump => containers.net().network_dump(),
             CallName::NetworkFeatures => Ok(containers.net().network_features()),
+            CallName::FirewallChanges => containers.net().firewall_changes(),
+            CallName::FirewallState => containers.net().firewall_state(),
             CallName::NetworkProbe => containers
                 .net()
                 .network_probe(&parse("network-probe", body)?),

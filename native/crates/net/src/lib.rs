@@ -2,6 +2,7 @@
 
 pub mod encryption;
 mod error;
+mod host_firewall;
 pub mod interface;
 pub mod ipv6;
 pub mod link;
@@ -33,6 +34,8 @@ pub mod types;
 pub mod uplink;
 pub mod vni;
 
+use error::SandboxError;
+use host_firewall::HostFirewall;
 use networks::{Networks, OPERATIONS_MAX};
 use probe::Probe;
 use resolver::Resolver;
@@ -57,6 +60,7 @@ pub struct NetConfig {
 /// The networks of one node. Calls may come from any thread.
 pub struct NetHandler {
     networks: Mutex<Networks>,
+    firewall: Mutex<HostFirewall>,
     resolver: Resolver,
     container_netns: Arc<ContainerNetns>,
 }
@@ -66,10 +70,13 @@ impl NetHandler {
     /// The calling thread must be in the host's network namespace: tunnels end there, and names are asked from there.
     pub fn new(config: NetConfig) -> Result<Self, Failure> {
         let container_netns = Arc::new(config.container_netns);
-        let networks = Networks::new(&config.netns_dir)?;
+        let mut networks = Networks::new(&config.netns_dir)?;
+        let firewall = HostFirewall::open(networks.filter_port())
+            .map_err(|error| Failure::io("observing the host's firewall", &error))?;
         let resolver = Resolver::new(&config.state_dir, Arc::clone(&container_netns))?;
         Ok(Self {
             networks: Mutex::new(networks),
+            firewall: Mutex::new(firewall),
             resolver,
             container_netns,
         })
@@ -109,6 +116,24 @@ impl NetHandler {
     /// Tells what this machine's kernel can do for networks: `{encryption}`, null or why it cannot encrypt.
     pub fn network_features(&self) -> Value {
         json!({ "encryption": encryption::problem() })
+    }
+
+    /// Returns what other programs have changed in the host's firewall since the previous call.
+    pub fn firewall_changes(&self) -> Result<Value, Failure> {
+        let mut firewall = self.firewall.lock().unwrap_or_else(PoisonError::into_inner);
+        let changes = firewall.changes().map_err(SandboxError::from);
+        Ok(json!(changes.map_err(|error| {
+            error.failure("reading the changes of the host's firewall")
+        })?))
+    }
+
+    /// Returns the host's interfaces and nftables tables that matter for its firewall.
+    pub fn firewall_state(&self) -> Result<Value, Failure> {
+        let mut firewall = self.firewall.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = firewall.state().map_err(SandboxError::from);
+        Ok(json!(state.map_err(|error| error.failure(
+            "reading the host's interfaces and nftables tables"
+        ))?))
     }
 
     /// Pings `{targets}` out of a sandbox or of this machine, and answers `{answered}`, true or false for each.

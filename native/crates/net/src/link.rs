@@ -182,7 +182,7 @@ pub fn remove_address<A: Address>(
     ignore(libc::EADDRNOTAVAIL, socket.request(&request))
 }
 
-fn parse(body: &[u8]) -> Option<Link> {
+pub(crate) fn parse(body: &[u8]) -> Option<Link> {
     let (fixed, rest) = body.split_at_checked(16)?;
     let attributes = Attributes::new(rest);
     let info = attributes.nest(nl::IFLA_LINKINFO);

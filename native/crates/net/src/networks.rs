@@ -144,6 +144,11 @@ impl Networks {
             .map_err(|error| error.failure("reading the encryption between nodes"))
     }
 
+    /// Returns the netlink port from which the host's table is changed.
+    pub fn filter_port(&mut self) -> Option<u32> {
+        self.host.filter.socket().ok()?.port().ok()
+    }
+
     /// The network namespace of a sandbox.
     pub fn namespace_of(&mut self, name: &str) -> Result<OwnedFd, Failure> {
         let opened = match self.sandboxes.require(name) {

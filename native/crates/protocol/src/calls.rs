@@ -36,6 +36,8 @@ pub enum CallName {
     Network,
     NetworkDump,
     NetworkFeatures,
+    FirewallChanges,
+    FirewallState,
     NetworkProbe,
     Resolver,
     Unpack,

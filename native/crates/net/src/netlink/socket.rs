@@ -4,6 +4,7 @@ use super::attributes::Attributes;
 use super::constants as nl;
 use super::message::{HEADER_BYTES, Message, aligned};
 use rustix::io::{Errno, retry_on_intr};
+use rustix::net::netlink::SocketAddrNetlink;
 use rustix::net::sockopt::{self, Timeout};
 use rustix::net::{
     self, AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, netlink,
@@ -78,6 +79,7 @@ struct Answer<'a> {
     kind: u16,
     flags: u16,
     sequence: u32,
+    port: u32,
     body: &'a [u8],
 }
 
@@ -114,6 +116,35 @@ impl NetlinkSocket {
             sequence: 0,
             buffer: vec![0; READ_BYTES],
         })
+    }
+
+    /// Binds the socket if necessary and returns its netlink port, which notifications name as the origin of a change.
+    pub fn port(&self) -> io::Result<u32> {
+        let port =
+            || io::Result::Ok(SocketAddrNetlink::try_from(net::getsockname(&self.fd)?)?.pid());
+        if port()? == 0 {
+            net::bind(&self.fd, &SocketAddrNetlink::new(0, 0))?;
+        }
+        port()
+    }
+
+    /// Joins a multicast group. The socket then no longer blocks, and serves only for `drain`.
+    pub fn subscribe(&self, group: u32) -> io::Result<()> {
+        net::bind(&self.fd, &SocketAddrNetlink::new(0, 1 << (group - 1)))?;
+        Ok(rustix::io::ioctl_fionbio(&self.fd, true)?)
+    }
+
+    /// Passes the type, origin port and body of each queued notification to `each`. Returns true if the kernel dropped some.
+    pub fn drain(&mut self, mut each: impl FnMut(u16, u32, &[u8])) -> io::Result<bool> {
+        let mut overflow = false;
+        loop {
+            match self.receive(|answer| each(answer.kind, answer.port, answer.body)) {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(overflow),
+                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => overflow = true,
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Sends one request and waits for its acknowledgement.
@@ -278,6 +309,7 @@ impl NetlinkSocket {
                 kind: u16::from_ne_bytes([rest[4], rest[5]]),
                 flags: u16::from_ne_bytes([rest[6], rest[7]]),
                 sequence: u32::from_ne_bytes([rest[8], rest[9], rest[10], rest[11]]),
+                port: u32::from_ne_bytes([rest[12], rest[13], rest[14], rest[15]]),
                 body,
             });
             rest = rest.get(aligned(length)..).unwrap_or(&[]);

@@ -1,0 +1,183 @@
+//! Observes the firewall of the host's network namespace, so that the daemon runs `iptables` only after a change.
+
+use crate::link::{self, Link};
+use crate::netfilter::constants as nf;
+use crate::netfilter::transaction::TABLE;
+use crate::netlink::attributes::Attributes;
+use crate::netlink::constants as nl;
+use crate::netlink::message::Message;
+use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::os::fd::AsRawFd;
+use std::{fs, io};
+
+/// The device group of Shoal's host interfaces.
+const DEVICE_GROUP: u32 = u32::from_be_bytes(*b"shoa");
+/// Releases that set no device group gave their veth links this prefix.
+const LEGACY_PREFIX: &str = "shoal";
+const NFNLGRP_NFTABLES: u32 = 7;
+const NFT_MSG_GETCHAIN: u16 = 4;
+const NFT_MSG_NEWGEN: u16 = 15;
+/// Every nf_tables object names its table in this attribute.
+const NFTA_TABLE: u16 = 1;
+const NF_INET_LOCAL_IN: u32 = 1;
+const NF_INET_FORWARD: u32 = 2;
+/// `IPT_SO_GET_INFO` and `IP6T_SO_GET_INFO`, and the size of their `struct ipt_getinfo`.
+const SO_GET_INFO: i32 = 64;
+const INFO_BYTES: usize = 84;
+
+/// The changes since the previous call.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Changes {
+    /// Another program changed Shoal's nftables table.
+    pub own_table: bool,
+    /// Other rules changed, or the list of other programs' bridges did.
+    pub host: bool,
+    /// Notifications were lost, so anything may have changed.
+    pub overflow: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct State {
+    /// Shoal's interfaces, without bridge ports.
+    pub interfaces: BTreeSet<String>,
+    pub foreign_bridges: BTreeSet<String>,
+    /// The tables of other programs that have an input or forward chain, as `FAMILY NAME`.
+    pub tables: BTreeSet<String>,
+}
+
+pub struct HostFirewall {
+    links: NetlinkSocket,
+    /// The sockets for requests and for notifications. None if the kernel has no nfnetlink.
+    netfilter: Option<(NetlinkSocket, NetlinkSocket)>,
+    /// The netlink port from which the core changes its own table.
+    own_port: Option<u32>,
+    /// The legacy tables and the foreign bridges at the previous call. Neither has nf_tables notifications.
+    polled: ([Option<[u8; INFO_BYTES]>; 2], BTreeSet<String>),
+}
+
+impl HostFirewall {
+    /// Observes the calling thread's namespace. Later calls must come from the same namespace.
+    pub fn open(own_port: Option<u32>) -> io::Result<Self> {
+        let sockets = || {
+            let notifications = NetlinkSocket::open_netfilter()?;
+            notifications.subscribe(NFNLGRP_NFTABLES)?;
+            io::Result::Ok((NetlinkSocket::open_netfilter()?, notifications))
+        };
+        Ok(Self {
+            links: NetlinkSocket::open()?,
+            netfilter: sockets().ok(),
+            own_port,
+            polled: Default::default(),
+        })
+    }
+
+    pub fn changes(&mut self) -> Result<Changes, NetlinkError> {
+        let polled = (legacy_tables(), self.foreign_bridges()?);
+        let mut changes = Changes {
+            host: polled != self.polled,
+            ..Changes::default()
+        };
+        self.polled = polled;
+        let Some((_, notifications)) = &mut self.netfilter else {
+            return Ok(changes);
+        };
+        changes.overflow = notifications.drain(|kind, port, body| {
+            let kind = kind & 0xff;
+            if kind == NFT_MSG_NEWGEN || Some(port) == self.own_port {
+                return;
+            }
+            let table = body.get(4..).map(Attributes::new);
+            if table.and_then(|attributes| attributes.string(NFTA_TABLE)) == Some(TABLE) {
+                changes.own_table = true;
+            } else if !matches!(kind, nf::NFT_MSG_NEWSETELEM | nf::NFT_MSG_DELSETELEM) {
+                // Programs such as fail2ban change set elements all the time, which never removes a rule.
+                changes.host = true;
+            }
+        })?;
+        Ok(changes)
+    }
+
+    pub fn state(&mut self) -> Result<State, NetlinkError> {
+        let links = link::all(&mut self.links)?.into_iter();
+        Ok(State {
+            interfaces: links
+                .filter(|link| is_own(link) && link.master.is_none())
+                .map(|link| link.name)
+                .collect(),
+            foreign_bridges: self.foreign_bridges()?,
+            tables: self.filtering_tables()?,
+        })
+    }
+
+    fn foreign_bridges(&mut self) -> Result<BTreeSet<String>, NetlinkError> {
+        // The kernel filters the dump, so its cost does not grow with the number of containers.
+        let request = link::message(nl::RTM_GETLINK, 0).nest(nl::IFLA_LINKINFO, |info| {
+            info.string(nl::IFLA_INFO_KIND, "bridge")
+        });
+        let links = self.links.dump(&request, link::parse)?.into_iter();
+        Ok(links
+            .filter(|link| link.kind == "bridge" && !is_own(link))
+            .map(|link| link.name)
+            .collect())
+    }
+
+    fn filtering_tables(&mut self) -> Result<BTreeSet<String>, NetlinkError> {
+        let Some((socket, _)) = &mut self.netfilter else {
+            return Ok(BTreeSet::new());
+        };
+        let request = Message::netfilter(nf::SUBSYSTEM_NFTABLES, NFT_MSG_GETCHAIN, 0, 0);
+        match socket.dump(&request, filtering_table) {
+            // The kernel has no nf_tables.
+            Err(error) if error.is(libc::EINVAL) => Ok(BTreeSet::new()),
+            tables => Ok(tables?.into_iter().collect()),
+        }
+    }
+}
+
+fn is_own(link: &Link) -> bool {
+    link.group == DEVICE_GROUP
+        || (link.kind == "veth" && link.name.starts_with(LEGACY_PREFIX) && link.alias.is_some())
+}
+
+/// Returns the table of a chain if it belongs to another program and the chain is at the input or forward hook.
+fn filtering_table(chain: &[u8]) -> Option<String> {
+    let family = match i32::from(*chain.first()?) {
+        libc::NFPROTO_INET => "inet",
+        libc::NFPROTO_IPV4 => "ip",
+        libc::NFPROTO_IPV6 => "ip6",
+        _ => return None,
+    };
+    let attributes = Attributes::new(chain.get(4..)?);
+    let hook = attributes.nest(nf::NFTA_CHAIN_HOOK)?;
+    let hook = u32::from_be(hook.u32(nf::NFTA_HOOK_HOOKNUM)?);
+    let table = attributes.string(NFTA_TABLE)?;
+    (table != TABLE && matches!(hook, NF_INET_LOCAL_IN | NF_INET_FORWARD))
+        .then(|| format!("{family} {table}"))
+}
+
+/// Returns the sizes and chain offsets of the legacy filter tables for IPv4 and IPv6.
+fn legacy_tables() -> [Option<[u8; INFO_BYTES]>; 2] {
+    [
+        ("ip", AddressFamily::INET, libc::IPPROTO_IP),
+        ("ip6", AddressFamily::INET6, libc::IPPROTO_IPV6),
+    ]
+    .map(|(prefix, family, level)| {
+        // Querying a table that does not exist would create it.
+        let names = fs::read_to_string(format!("/proc/thread-self/net/{prefix}_tables_names"));
+        names.ok()?.lines().find(|name| *name == "filter")?;
+        let raw = Some(net::ipproto::RAW);
+        let socket = net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, raw).ok()?;
+        let mut info = [0; INFO_BYTES];
+        info[..6].copy_from_slice(b"filter");
+        let mut length = INFO_BYTES as libc::socklen_t;
+        let (fd, value) = (socket.as_raw_fd(), info.as_mut_ptr().cast());
+        // SAFETY: the buffer outlives the call, and `length` is its size.
+        let result = unsafe { libc::getsockopt(fd, level, SO_GET_INFO, value, &raw mut length) };
+        (result == 0).then_some(info)
+    })
+}

@@ -1,0 +1,197 @@
+/** Predicts how the host's firewall treats forwarded packets. `shoal doctor` and `docker info` report the result. */
+import { type Chain, type Packet, type Rule, type Ruleset, verdictOf } from "./ruleset.ts";
+
+/** The device group of Shoal's host interfaces: "shoa" as a number. */
+export const deviceGroup = 0x73686f61;
+/** Limits the work on a node with many networks. */
+const interfacesMax = 16;
+
+export const saveAdvice =
+  "Add the rules to your saved firewall configuration, or a reboot removes them.";
+
+export interface ForwardingFacts {
+  readonly rulesets: readonly Ruleset[];
+  /** Shoal's host interfaces. */
+  readonly interfaces: readonly string[];
+  readonly uplink: string | null;
+  /** The name and the value of the setting that lets Shoal change the firewall. */
+  readonly key: string;
+  readonly managed: boolean;
+}
+
+export interface Problem {
+  readonly kind: "dropped" | "bypassed";
+  /** False if the verdict depends on matches that the model does not evaluate. */
+  readonly certain: boolean;
+  readonly message: string;
+  readonly advice: string;
+  readonly commands: readonly string[];
+}
+
+/** A base chain with its ruleset. Every base chain of a hook must accept a packet. */
+export interface Filter {
+  readonly ruleset: Ruleset;
+  readonly chain: Chain;
+}
+
+export function filtersOf(rulesets: readonly Ruleset[], hook: string): readonly Filter[] {
+  return rulesets.flatMap((ruleset) =>
+    ruleset.chains.filter((chain) => chain.hook === hook).map((chain) => ({ ruleset, chain })),
+  );
+}
+
+export function managerOf({ chain, ruleset }: Filter): "ufw" | "firewalld" | null {
+  const targets = chain.rules.map(({ target }) => target ?? "");
+  if (targets.some((name) => /^ufw6?-/.test(name))) return "ufw";
+  const isFirewalld =
+    ruleset.table.endsWith(" firewalld") || targets.some((name) => name.endsWith("_ZONES"));
+  return isFirewalld ? "firewalld" : null;
+}
+
+export function nameOf(filter: Filter): string {
+  const { chain, ruleset } = filter;
+  const owner = ruleset.tool === "nft" ? `nftables table ${ruleset.table}` : ruleset.tool;
+  return managerOf(filter) ?? `The ${chain.name} chain of ${owner}`;
+}
+
+const connection = { protocol: "tcp", port: null, states: ["new"] } as const;
+const outgoing = (device: string, uplink: string | null): Packet => ({
+  ...connection,
+  in: device,
+  out: uplink ?? "",
+  inGroup: String(deviceGroup),
+});
+const published = (device: string, uplink: string | null): Packet => ({
+  ...connection,
+  in: uplink ?? "",
+  out: device,
+  outGroup: String(deviceGroup),
+  states: ["new", "dnat"],
+});
+
+/** Whether no forward chain drops the packet unless an exception applies. */
+function passesByDefault(rulesets: readonly Ruleset[], packet: Packet): boolean {
+  return filtersOf(rulesets, "forward").every(
+    ({ chain, ruleset }) => verdictOf(ruleset, chain, { ...packet, typical: true }) === "accepted",
+  );
+}
+
+/** Whether the firewall forwards packets between interfaces that it has no rules for. */
+export function routesForOthers(rulesets: readonly Ruleset[]): boolean {
+  return passesByDefault(rulesets, { ...connection, in: "", out: "" });
+}
+
+export function forwardingProblems(facts: ForwardingFacts): readonly Problem[] {
+  // Drops in DOCKER-USER are meant for containers, so they are not a problem.
+  const rulesets = facts.rulesets.map((ruleset) => ({
+    ...ruleset,
+    chains: ruleset.chains.filter(({ name }) => name !== "DOCKER-USER"),
+  }));
+  return [
+    ...filtersOf(rulesets, "forward").flatMap((filter) => dropProblems(filter, facts)),
+    ...bypassProblems(facts),
+  ];
+}
+
+function dropProblems(filter: Filter, facts: ForwardingFacts): readonly Problem[] {
+  const { interfaces, managed, uplink } = facts;
+  // With "iptables": false, the operator decides which published ports are reachable.
+  const packets = managed ? [outgoing, published] : [outgoing];
+  const verdicts = (device: string, chain = filter.chain) =>
+    packets.map((packet) => verdictOf(filter.ruleset, chain, packet(device, uplink)));
+  const affected = interfaces
+    .slice(0, interfacesMax)
+    .filter((device) => verdicts(device).some((verdict) => verdict !== "accepted"));
+  if (affected.length === 0) return [];
+  const droppedBy = (chain: Chain) =>
+    affected.filter((device) => verdicts(device, chain).includes("dropped"));
+  const dropped = droppedBy(filter.chain);
+  if (dropped.length === 0) {
+    return [
+      {
+        kind: "dropped",
+        certain: false,
+        message: `${nameOf(filter)} can drop some of the traffic of containers (${affected.join(", ")}).`,
+        advice:
+          "The verdict depends on addresses, ports or other matches. Verify that containers can connect out and that published ports answer.",
+        commands: [],
+      },
+    ];
+  }
+  const acceptAll: Rule = { conditions: [], action: "accept" };
+  // Appended rules leave the operator's own restrictions in effect, so they are preferred where they suffice.
+  const canAppend =
+    droppedBy({ ...filter.chain, rules: [...filter.chain.rules, acceptAll] }).length === 0;
+  const message = `${nameOf(filter)} drops the traffic of containers (${dropped.join(", ")}).`;
+  return [
+    { kind: "dropped", certain: true, message, ...remedyOf(filter, dropped, canAppend, facts) },
+  ];
+}
+
+function remedyOf(
+  filter: Filter,
+  devices: readonly string[],
+  canAppend: boolean,
+  { key, managed }: ForwardingFacts,
+): Pick<Problem, "advice" | "commands"> {
+  const { chain, ruleset } = filter;
+  const manager = managerOf(filter);
+  if (ruleset.tool === "nft" && manager === null) {
+    const rule = (match: string) =>
+      `nft '${canAppend ? "add" : "insert"} rule ${ruleset.table} ${chain.name} ${match} accept'`;
+    const replies = managed ? "" : " ct state established,related";
+    return {
+      advice: `Shoal does not change the nftables tables of other programs. Accept packets from and to the device group of its interfaces. ${saveAdvice}`,
+      commands: [rule(`iifgroup ${deviceGroup}`), rule(`oifgroup ${deviceGroup}${replies}`)],
+    };
+  }
+  if (managed) {
+    return {
+      advice:
+        manager === "firewalld" && ruleset.tool === "nft"
+          ? "Shoal adds its interfaces to a zone unless they are in one already. Check firewall-cmd --get-active-zones and the daemon's log."
+          : "Check the daemon's log, and move rules that drop these packets below the jump to SHOAL-FORWARD.",
+      commands: [],
+    };
+  }
+  const advice = `Shoal does not change the firewall, because "${key}" is false. Remove that setting, or allow outgoing connections with these commands, and each published port with a forwarding rule for its container port.`;
+  if (manager === "ufw") {
+    return { advice, commands: devices.map((device) => `ufw route allow in on ${device}`) };
+  }
+  if (manager === "firewalld") {
+    const add = (device: string) => `firewall-cmd --zone=trusted --change-interface=${device}`;
+    return { advice: `${advice} ${saveAdvice}`, commands: devices.map(add) };
+  }
+  const add = `${ruleset.tool} ${canAppend ? "-A" : "-I"} FORWARD`;
+  return {
+    advice: `${advice} ${saveAdvice}`,
+    commands: devices.flatMap((device) => [
+      `${add} -i ${device} -j ACCEPT`,
+      `${add} -o ${device} -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT`,
+    ]),
+  };
+}
+
+/** Under dockerd, "iptables": false subjects published ports to the rules for incoming traffic. Shoal forwards them instead. */
+function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
+  const { interfaces, key, managed, rulesets, uplink } = facts;
+  if (managed) return [];
+  const incoming = { ...connection, in: uplink ?? "", out: "" };
+  const input = filtersOf(rulesets, "input").find(
+    ({ chain, ruleset }) => verdictOf(ruleset, chain, incoming) !== "accepted",
+  );
+  // The empty name stands for the interface of a future network.
+  const devices = ["", ...interfaces.slice(0, interfacesMax)];
+  const isOpen = devices.some((device) => passesByDefault(rulesets, published(device, uplink)));
+  if (input === undefined || !isOpen) return [];
+  return [
+    {
+      kind: "bypassed",
+      certain: true,
+      message: `${nameOf(input)} does not protect published ports, although "${key}" is false.`,
+      advice:
+        "Shoal has no userland proxy, so connections to published ports are forwarded, and rules for incoming traffic do not apply. Drop forwarded packets by default and allow each public port, or publish private ports on 127.0.0.1.",
+      commands: managerOf(input) === "ufw" ? ["ufw default deny routed"] : [],
+    },
+  ];
+}

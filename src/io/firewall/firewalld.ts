@@ -1,0 +1,117 @@
+/**
+ * Keeps Shoal's interfaces in a firewalld zone that accepts their traffic.
+ * A new zone takes effect only at a reload, which would discard the operator's runtime rules. Shoal therefore
+ * never reloads firewalld, and uses the built-in zone `trusted` until its own zone is available.
+ */
+import { rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { Log } from "../../lib/log.ts";
+import type { ChangeRecord } from "./change-record.ts";
+import { hasCode, runProgram } from "./programs.ts";
+
+const ownZone = "shoal";
+const interimZone = "trusted";
+/** Exit codes of firewall-cmd. Versions before 0.9 have no policies and reject the option. */
+const nameConflict = 26;
+const unknownOption = 2;
+
+const definitions = [
+  {
+    kind: "zone",
+    name: ownZone,
+    xml: `<zone target="ACCEPT"><description>Interfaces of Shoal's container networks</description></zone>`,
+  },
+  {
+    kind: "policy",
+    name: "shoal-forwarding",
+    xml: `<policy target="ACCEPT"><description>Forwarding to Shoal's containers, which Shoal filters itself</description><ingress-zone name="ANY"/><egress-zone name="${ownZone}"/></policy>`,
+  },
+];
+
+const firewallCmd = (...args: readonly string[]) => runProgram("firewall-cmd", args);
+
+export interface ZonePlan {
+  /** The arguments of each call of firewall-cmd. */
+  readonly calls: readonly (readonly string[])[];
+  /** The interfaces that Shoal has in a zone afterwards. */
+  readonly zoned: readonly string[];
+  readonly hasOwnZone: boolean;
+}
+
+/** Plans from the output of `--list-all-zones`. An interface that another program or the operator put into a zone stays there. */
+export function planZones(
+  listing: string,
+  interfaces: readonly string[],
+  zonedBefore: readonly string[],
+): ZonePlan {
+  const zones = new Map<string, string>();
+  let zone = "";
+  let hasOwnZone = false;
+  for (const line of listing.split("\n")) {
+    zone = /^\S+/.exec(line)?.[0] ?? zone;
+    hasOwnZone ||= zone === ownZone;
+    const names = /^\s+interfaces:(.*)/.exec(line)?.[1]?.match(/\S+/g) ?? [];
+    for (const name of names) zones.set(name, zone);
+  }
+  const target = hasOwnZone ? ownZone : interimZone;
+  const own = zonedBefore.filter((name) => [ownZone, interimZone].includes(zones.get(name) ?? ""));
+  const zoned = interfaces.filter((name) => !zones.has(name) || own.includes(name));
+  const call = (where: string, verb: string, names: readonly string[]) =>
+    names.length === 0
+      ? []
+      : [[`--zone=${where}`, ...names.map((one) => `--${verb}-interface=${one}`)]];
+  const gone = (where: string) =>
+    own.filter((name) => !zoned.includes(name) && zones.get(name) === where);
+  const misplaced = zoned.filter((name) => zones.get(name) !== target);
+  const calls = [
+    ...call(target, "change", misplaced),
+    ...[ownZone, interimZone].flatMap((where) => call(where, "remove", gone(where))),
+  ];
+  return { calls, zoned, hasOwnZone };
+}
+
+export class Firewalld {
+  readonly #execRoot: string;
+  readonly #record: ChangeRecord;
+  readonly #log: Log;
+  #defined = false;
+
+  constructor(execRoot: string, record: ChangeRecord, log: Log) {
+    this.#execRoot = execRoot;
+    this.#record = record;
+    this.#log = log;
+  }
+
+  /** Makes `interfaces` the only ones that Shoal has in a zone. Rejects with ProgramError. */
+  async apply(interfaces: readonly string[]): Promise<void> {
+    const before = this.#record.list("zoned");
+    if (interfaces.length === 0 && before.length === 0) return;
+    const plan = planZones(await firewallCmd("--list-all-zones"), interfaces, before);
+    await this.#record.add("zoned", ...plan.zoned);
+    for (const args of plan.calls) {
+      await firewallCmd(...args);
+      this.#log.info(
+        { command: args.join(" ") },
+        "updated the firewalld zone of Shoal's interfaces",
+      );
+    }
+    await this.#record.set("zoned", plan.zoned);
+    if (!plan.hasOwnZone && !this.#defined && interfaces.length > 0) await this.#define();
+  }
+
+  /** Adds the zone and its policy to the permanent configuration. */
+  async #define(): Promise<void> {
+    const path = join(this.#execRoot, "firewalld.xml");
+    for (const { kind, name, xml } of definitions) {
+      await writeFile(path, xml);
+      try {
+        await firewallCmd("--permanent", `--new-${kind}-from-file=${path}`, `--name=${name}`);
+      } catch (error) {
+        if (!hasCode(error, nameConflict, unknownOption)) throw error;
+      } finally {
+        await rm(path, { force: true });
+      }
+    }
+    this.#defined = true;
+  }
+}

@@ -1,0 +1,113 @@
+/**
+ * Plans Shoal's changes to an iptables filter table. The rules use only interface names and verdicts:
+ * iptables-nft stores those as native expressions, so they survive `nft list ruleset` and `nft -f`.
+ */
+
+export const userChain = "DOCKER-USER";
+export const forwardChain = "SHOAL-FORWARD";
+export const bridgedChain = "SHOAL-BRIDGED";
+
+/** The names that dockerd gives its bridges. */
+const dockerdBridge = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
+/** Other names would need quoting, or end in the wildcard `+`. */
+const plainName = /^\w[\w.@-]*$|^[.-][\w.-]*$/;
+
+export interface FilterTable {
+  readonly dropsByDefault: boolean;
+  /** The rules of each chain that Shoal reads, without `-A CHAIN`. A chain that does not exist is absent. */
+  readonly chains: ReadonlyMap<string, readonly string[]>;
+}
+
+export interface WantedRules {
+  readonly interfaces: readonly string[];
+  readonly foreignBridges: readonly string[];
+  /** Sets the FORWARD policy to DROP. */
+  readonly setsPolicy: boolean;
+  /** True if the DROP policy is Shoal's. It must then not affect traffic within the bridges of other programs, such as that of virtual machines. */
+  readonly ownsPolicy: boolean;
+}
+
+/** Parses the output of `iptables -S`. */
+export function parseFilterTable(listing: string): FilterTable {
+  const chains = new Map<string, string[]>([["FORWARD", []]]);
+  for (const line of listing.split("\n")) {
+    const [, verb, chain = "", rule = ""] = /^-([NA]) (\S+) ?(.*)$/.exec(line) ?? [];
+    if (verb === "A") chains.get(chain)?.push(rule.trim());
+    else if ([userChain, forwardChain, bridgedChain].includes(chain)) chains.set(chain, []);
+  }
+  return { dropsByDefault: /^-P FORWARD DROP/m.test(listing), chains };
+}
+
+/** Returns the commands for `iptables-restore --noflush`. They change no rule of another program. */
+export function planRules(table: FilterTable, wanted: WantedRules): readonly string[] {
+  const foreign = wanted.foreignBridges.filter((name) => plainName.test(name));
+  const both = (name: string, target: string) => [
+    `-i ${name} -j ${target}`,
+    `-o ${name} -j ${target}`,
+  ];
+  const forwarded = [
+    // dockerd's rules protect its containers, also from those of Shoal.
+    ...foreign.filter((name) => dockerdBridge.test(name)).flatMap((name) => both(name, "RETURN")),
+    ...wanted.interfaces
+      .filter((name) => plainName.test(name))
+      .flatMap((name) => both(name, "ACCEPT")),
+  ];
+  const bridged = foreign
+    .filter((name) => wanted.ownsPolicy && !dockerdBridge.test(name))
+    .map((name) => `-i ${name} -o ${name} -j ACCEPT`);
+  return [
+    ...(wanted.setsPolicy && !table.dropsByDefault ? ["-P FORWARD DROP"] : []),
+    ...(table.chains.has(userChain) ? [] : [`-N ${userChain}`]),
+    ...fill(table, forwardChain, forwarded),
+    ...leadingJumps(table),
+    ...(bridged.length === 0
+      ? remove(table, bridgedChain)
+      : [...fill(table, bridgedChain, bridged), ...trailingJump(table)]),
+  ];
+}
+
+/** Returns the commands that remove Shoal's chains. DOCKER-USER belongs to the operator and stays. */
+export function planRemoval(table: FilterTable): readonly string[] {
+  return [...remove(table, forwardChain), ...remove(table, bridgedChain)];
+}
+
+const forwardRules = (table: FilterTable) => table.chains.get("FORWARD") ?? [];
+
+function fill(table: FilterTable, chain: string, rules: readonly string[]): readonly string[] {
+  const current = table.chains.get(chain);
+  if (current?.join("\n") === rules.join("\n")) return [];
+  return [`${current ? "-F" : "-N"} ${chain}`, ...rules.map((rule) => `-A ${chain} ${rule}`)];
+}
+
+function deleteJumps(table: FilterTable, chain: string): readonly string[] {
+  return forwardRules(table)
+    .filter((rule) => rule === `-j ${chain}`)
+    .map((rule) => `-D FORWARD ${rule}`);
+}
+
+function remove(table: FilterTable, chain: string): readonly string[] {
+  if (!table.chains.has(chain)) return [];
+  return [...deleteJumps(table, chain), `-F ${chain}`, `-X ${chain}`];
+}
+
+/** Shoal's chain must follow DOCKER-USER. Rules that were later inserted above the two keep their place. */
+function leadingJumps(table: FilterTable): readonly string[] {
+  const rules = forwardRules(table);
+  const user = rules.indexOf(`-j ${userChain}`);
+  const own = rules.indexOf(`-j ${forwardChain}`);
+  if (user === -1) {
+    const jump = `-I FORWARD 1 -j ${userChain}`;
+    return own === -1 ? [jump, `-I FORWARD 2 -j ${forwardChain}`] : [jump];
+  }
+  if (own > user) return [];
+  const before = rules.slice(0, user).filter((rule) => rule !== `-j ${forwardChain}`).length;
+  return [...deleteJumps(table, forwardChain), `-I FORWARD ${before + 2} -j ${forwardChain}`];
+}
+
+/** The exception from the policy comes last, so that it overrides no rule. */
+function trailingJump(table: FilterTable): readonly string[] {
+  const rules = forwardRules(table);
+  const at = rules.indexOf(`-j ${bridgedChain}`);
+  if (at !== -1 && at === rules.length - 1) return [];
+  return [...deleteJumps(table, bridgedChain), `-A FORWARD -j ${bridgedChain}`];
+}

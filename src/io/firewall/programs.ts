@@ -1,0 +1,46 @@
+/** Runs the host's firewall programs. */
+import { execFile } from "node:child_process";
+
+/** Long enough for firewall-cmd on a slow machine while firewalld reloads. */
+const timeoutMs = 30_000;
+/** Limits the listings that are parsed on the event loop. */
+const outputBytesMax = 8 * 1024 * 1024;
+
+export class ProgramError extends Error {
+  /** The exit code, or a code of Node.js such as `ENOENT`. */
+  readonly code: string | number | null;
+
+  constructor(message: string, code: string | number | null) {
+    super(message);
+    this.code = code;
+  }
+}
+
+export const hasCode = (error: unknown, ...codes: readonly (string | number)[]): boolean =>
+  error instanceof ProgramError && codes.includes(error.code ?? "");
+
+/** Returns the program's output. Rejects with ProgramError. */
+export function runProgram(program: string, args: readonly string[], input = ""): Promise<string> {
+  const PATH = `${process.env["PATH"] ?? "/usr/bin:/bin"}:/usr/sbin:/sbin`;
+  const options = {
+    env: { ...process.env, PATH, LC_ALL: "C" },
+    timeout: timeoutMs,
+    killSignal: "SIGKILL",
+    maxBuffer: outputBytesMax,
+  } as const;
+  return new Promise((resolve, reject) => {
+    const child = execFile(program, args, options, (error, output, errors) => {
+      if (error === null) return resolve(output);
+      const reason =
+        error.code === "ENOENT"
+          ? "the program is not installed"
+          : error.killed
+            ? `it did not finish within ${timeoutMs / 1000} s`
+            : (errors.trim() || error.message).replace(/\s+/g, " ").slice(0, 300);
+      const command = [program, ...args].join(" ");
+      reject(new ProgramError(`${command} failed: ${reason}`, error.code ?? null));
+    });
+    // A program that exits without reading its input is reported through its exit code.
+    child.stdin?.on("error", () => {}).end(input);
+  });
+}
