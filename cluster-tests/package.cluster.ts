@@ -172,6 +172,23 @@ test("without systemd, dpkg starts, restarts and stops the daemon, and keeps con
     expect(await running()).toBe(id);
     expect(await node.processes("sleep 1d")).toEqual(container);
     expect(await node.docker("volume", "ls", "-q")).toBe("kept");
+
+    // A reboot sends each container its stop signal, whether or not the daemon is running.
+    await node.docker("rm", "-f", id);
+    const script = 'trap "echo clean; exit" USR1; echo start; while :; do sleep 1 & wait; done';
+    const flags = ["--restart", "unless-stopped", "--stop-signal", "USR1"];
+    const database = await node.docker("run", "-d", ...flags, "busybox", "sh", "-c", script);
+    let log = "start";
+    for (const before of ["true", "/etc/init.d/shoal stop", null]) {
+      await until(`the log ${JSON.stringify(log)}`, async () =>
+        (await node.docker("logs", database).catch(() => "")) === log ? true : null,
+      );
+      if (before === null) break;
+      await host.sh(`${before}; RUNLEVEL=6 /etc/init.d/shoal stop`);
+      expect(await daemon()).toBe("");
+      await host.sh("/etc/init.d/shoal start");
+      log += "\nclean\nstart";
+    }
   } finally {
     await node.destroy();
   }
@@ -188,7 +205,7 @@ test("with systemd, the maintainer scripts respect the operator's choices", asyn
     const steps = [
       [install, "start shoal.service", true],
       [install, "restart shoal.service", true],
-      ["dpkg --remove shoal", "stop shoal.service shoal.socket", true],
+      ["dpkg --remove shoal", "stop shoal.service shoal.socket shoal-containers.service", true],
       [install, "restart shoal.service", true],
       [`rm ${enabledLink}; ${install}`, "", false],
       [`${fromEarlier}; ${install}; ${install}`, "", false],
@@ -198,7 +215,7 @@ test("with systemd, the maintainer scripts respect the operator's choices", asyn
         "restart shoal.service",
         true,
       ],
-      [purge, "stop shoal.service shoal.socket", false],
+      [purge, "stop shoal.service shoal.socket shoal-containers.service", false],
       [`echo 'exit 101' >> /usr/sbin/policy-rc.d; ${install}`, "", true],
     ] as const;
     for (const [commands, request, isEnabled] of steps) {

@@ -2,6 +2,7 @@
 import { after, type Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { signalNumber } from "../lib/signals.ts";
+import type { Container } from "../model/container.ts";
 import { shortIdDigits } from "./container-request.ts";
 import type { ContainerTable, Entry } from "./container-table.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
@@ -13,6 +14,11 @@ export interface StopperOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
   readonly clock: Clock;
+}
+
+/** Returns the container's grace period. A negative stop timeout waits without limit, as in Docker. */
+export function ownGraceMs({ stopTimeoutSeconds }: Pick<Container, "stopTimeoutSeconds">): number {
+  return stopTimeoutSeconds < 0 ? Number.POSITIVE_INFINITY : stopTimeoutSeconds * 1_000;
 }
 
 export class Stopper {
@@ -38,7 +44,7 @@ export class Stopper {
     if (entry === undefined || entry.exit !== null || entry.container.state !== "running") {
       return false;
     }
-    const grace = graceMs ?? entry.container.stopTimeoutSeconds * 1_000;
+    const grace = graceMs ?? ownGraceMs(entry.container);
     if (grace > 0) await this.#signal(entry, signal ?? entry.container.stopSignal, false);
     if (grace > 0 && (await this.#endsWithin(entry, grace))) return true;
     await this.#signal(entry, "SIGKILL", true);

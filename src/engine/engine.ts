@@ -97,6 +97,8 @@ export interface Engine {
   start(id: string): Promise<Container>;
   /** Asks with `signal`, kills after `graceMs`, and waits for the end. Null: the container's own signal and grace. */
   stop(id: string, graceMs: number | null, signal?: string | null): Promise<void>;
+  /** Keeps standalone containers from starting until the next daemon runs. Resolves when no start is in progress. */
+  blockStarts(): Promise<void>;
   /** Ends it at once, and waits for that. */
   kill(id: string): Promise<void>;
   /** Resolves when it ended. Rejects not-found when there is no such container, or it is removed before. */
@@ -279,6 +281,10 @@ class NativeEngine implements Engine {
 
   async stop(id: string, graceMs: number | null, signal: string | null = null): Promise<void> {
     await this.#stopper.stop(id, graceMs, signal);
+  }
+
+  blockStarts(): Promise<void> {
+    return this.#users.blockStarts();
   }
 
   async kill(id: string): Promise<void> {

@@ -1,6 +1,6 @@
 /** The life of containers that users make: started any number of times with the same files, until they are removed. */
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
-import { messageOf, ShoalError } from "../lib/errors.ts";
+import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
 import type { NativeContainer, NativeExit } from "../wire/native.ts";
@@ -51,6 +51,7 @@ interface Life {
 export class UserContainers {
   readonly #options: UserContainersOptions;
   readonly #lives = new Map<string, Life>();
+  #isShuttingDown = false;
 
   constructor(options: UserContainersOptions) {
     this.#options = options;
@@ -61,6 +62,9 @@ export class UserContainers {
     return await this.#options.turns.take(id, async () => {
       const entry = this.#options.table.require(id);
       if (entry.container.state === "running") return false;
+      if (this.#isShuttingDown) {
+        throw failure("unavailable", `cannot start container ${id}: the host is shutting down`);
+      }
       this.#forgetRestart(id);
       entry.container = { ...entry.container, restartCount: 0, stoppedByUser: false };
       await this.#run(entry);
@@ -79,6 +83,13 @@ export class UserContainers {
       await this.#note(entry, waited);
       return waited;
     });
+  }
+
+  /** Refuses further starts, and waits for those in progress. Restart policies apply again in the next daemon. */
+  async blockStarts(): Promise<void> {
+    const { table, turns } = this.#options;
+    this.#isShuttingDown = true;
+    await Promise.all(table.containers().map(({ id }) => turns.take(id, async () => {})));
   }
 
   /** Stops it with `stop` and starts it again. */
@@ -204,7 +215,7 @@ export class UserContainers {
     const changes: Partial<Container> = {
       ...endOf(exit),
       ...{ networks: [], ports: [], restarting: waitMs !== null },
-      restartCount: waitMs === null ? restartCount : restartCount + 1,
+      restartCount: waitMs === null || this.#isShuttingDown ? restartCount : restartCount + 1,
     };
     try {
       await records.save({ ...ended, ...changes }, true);
@@ -232,7 +243,7 @@ export class UserContainers {
     const life = this.#lifeOf(id);
     const start = async () => {
       // Somebody else was faster.
-      if (table.find(id) !== entry || life.cancelRestart !== cancel) return;
+      if (table.find(id) !== entry || life.cancelRestart !== cancel || this.#isShuttingDown) return;
       life.cancelRestart = null;
       life.waitedMs = waitMs;
       try {

@@ -1,4 +1,5 @@
 /** Makes the Raft membership what the node rows say, one change at a time: pure, so that the simulator and a table can ask it. */
+import { featureLevels, hasLevel } from "../model/feature-level.ts";
 import type { MembershipChange, PeerId, RaftStatus } from "../raft/types.ts";
 import type { View } from "../store/types.ts";
 import { learnerLagMax } from "./limits.ts";
@@ -49,6 +50,20 @@ export function nextMembershipStep(view: View, status: RaftStatus): MembershipSt
     if (best !== undefined) return { kind: "transfer", to: best.id };
   }
   return { kind: "none" };
+}
+
+/** Returns the voter that takes over from a leader whose host is shutting down, or null if there is none. */
+export function successorOf(view: View, status: RaftStatus): PeerId | null {
+  const nodes = [...view.table("nodes").by("manager", "yes")];
+  const candidates = status.progress.flatMap(({ id, active, learner, match }) => {
+    const node = nodes.find(({ manager }) => manager?.raftId === id);
+    const isFit = node?.state === "ready" && node.spec.role === "manager";
+    if (!isFit || !active || learner || id === status.id) return [];
+    // A leader of an earlier release would not move the node's tasks.
+    return { id, match, level: Number(hasLevel(node, featureLevels.stagedFailover)) };
+  });
+  candidates.sort((a, b) => b.level - a.level || b.match - a.match || (a.id < b.id ? -1 : 1));
+  return candidates[0]?.id ?? null;
 }
 
 /** After `leaving` is gone, those that answer are still a majority (swarmkit's CanRemoveMember). */

@@ -71,6 +71,8 @@ export interface Node extends Stored {
   readonly description: NodeDescription | null;
   /** A `disconnected` node has stopped its daemon. Its tasks stay in service, and it gets no new ones. */
   readonly state: "unknown" | "ready" | "down" | "disconnected";
+  /** Read it with `isShuttingDown`: a leader of an earlier release does not clear it. */
+  readonly hostShutdown?: boolean;
   /** Set while the node is down. */
   readonly silence?: NodeSilence | null;
   readonly stateMessage: string;
@@ -88,6 +90,11 @@ export interface Node extends Stored {
   readonly changedVersion: number;
   /** Its own address on the ingress network, from which it asks tasks for clients outside; null until it has one. */
   readonly ingressAddress: string | null;
+}
+
+/** Returns true if the node's host is shutting down. Its tasks are then stopped and replaced. */
+export function isShuttingDown(node: Node | undefined): boolean {
+  return node?.state === "disconnected" && node.hostShutdown === true;
 }
 
 /** The fields of a node's row that change when it stops being a manager. */

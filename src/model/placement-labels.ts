@@ -2,6 +2,7 @@
 import { readLabel, shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
+import { isPerSlot, localVolumes, writableExternalMounts } from "./task-volumes.ts";
 
 /** Returns the priority of a service. Tasks of a lower priority are evicted to make room for it. */
 export function priorityOf(labels: Labels): number {
@@ -38,6 +39,20 @@ export function leavesStartFirst({
     !isSticky({ labels }) &&
     (readLabel(shoalLabels.drain, labels) ?? update?.order) === "start-first"
   );
+}
+
+/**
+ * Returns true if the replacements of tasks on a host that is shutting down are to run first.
+ * Replicas without data of their own already run side by side, so one more does no harm.
+ */
+export function startsFirstAtShutdown(spec: ServiceSpec): boolean {
+  if (leavesStartFirst(spec)) return true;
+  const { labels, mode, task } = spec;
+  if (isSticky(spec) || readLabel(shoalLabels.drain, labels) === "stop-first") return false;
+  const hasOwnData =
+    localVolumes(task.container).length > 0 ||
+    writableExternalMounts(task.container).some(isPerSlot);
+  return mode.kind === "replicated" && mode.replicas > 1 && !hasOwnData;
 }
 
 /** Returns the rebalancing mode that a service or the swarm sets, or null if it sets none. */

@@ -250,8 +250,8 @@ export interface Task extends Stored {
   readonly data?: DataLocation;
   /** Read it with `isSuspended`: it can remain on a task that has ended. */
   readonly suspension?: Suspension | null;
-  /** Set if the task stopped because of a silent node. Such a task uses no restart attempt. */
-  readonly stopReason?: "node-silent" | "original-returned" | null;
+  /** Set if the task stopped because its node fell silent or was shut down. Such a task uses no restart attempt. */
+  readonly stopReason?: "node-silent" | "node-shutdown" | "original-returned" | null;
   readonly status: TaskStatus;
   /** When a manager stored that it runs, by its own clock; null or absent before. Update monitoring counts from it. */
   readonly runningAt?: InstantMs | null;

@@ -3,6 +3,7 @@ import type { Timeouts } from "../lib/timeouts.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ToAgent, ToManager } from "../wire/session.ts";
+import type { Agent } from "../worker/agent.ts";
 
 /** The worker side as the swarm side uses it. */
 export interface AgentHandle {
@@ -16,6 +17,8 @@ export interface AgentHandle {
   describe(): void;
   /** Tells the leader that this daemon stops, so that its tasks stay in service. */
   announceStop(): Promise<void>;
+  /** Hands the tasks over and stops them when the host shuts down. */
+  readonly hostShutdown: Agent["hostShutdown"];
   /** The process ends; containers go on. */
   stop(): Promise<void>;
   /** The node leaves the swarm: its tasks are ended and removed first. */

@@ -143,6 +143,18 @@ export function parseConfig(args: readonly string[]): Config | "help" | "version
   return configOf(withFile(given));
 }
 
+/** Returns the settings for `--host-shutdown`, or null without that flag. A wrong setting does not prevent the shutdown. */
+export function hostShutdownConfig(args: readonly string[]): Config | null {
+  const given = readArguments(args);
+  if (!given.hostShutdown || given.help || given.version) return null;
+  try {
+    return configOf(withFile(given));
+  } catch {
+    const execRoot = [...given.values].filter(([key]) => key === "exec-root");
+    return configOf(mergeSettings(new Map(execRoot), new Map()));
+  }
+}
+
 /** The command line together with the file, which need not be there unless it was named. */
 function withFile({ values, configFile }: Arguments): Settings {
   const path = configFile ?? defaultConfigFile;

@@ -9,10 +9,12 @@ import { answers } from "../io/cluster/client.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
 import { hostInfo } from "../io/host/info.ts";
+import { listenForShutdown } from "../io/init-system/shutdown-socket.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { acceptWebSocket } from "../io/host/web-socket.ts";
 import { RegistryClient } from "../io/registry/client.ts";
+import { messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { openApiSockets } from "./api-sockets.ts";
@@ -25,6 +27,8 @@ import { createSwarmLogs } from "./backend/logs.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { type Config, version } from "./config.ts";
+import { NodeShutdown } from "./host-shutdown.ts";
+import { saveDaemonPaths } from "./host-shutdown-command.ts";
 import { imageSources } from "./image-sources.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
@@ -95,9 +99,10 @@ export async function startDaemon(
 
   const joiner =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
+  const shutdown = new NodeShutdown({ engine, swarm, clock, log });
   const info = async () => {
     const [copies, ofEngine] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
-    const warnings = [...(joiner?.warnings() ?? []), ...ofEngine];
+    const warnings = [...(joiner?.warnings() ?? []), ...shutdown.warnings(), ...ofEngine];
     return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings });
   };
   const builds = await openBuilder({
@@ -135,6 +140,7 @@ export async function startDaemon(
   const api = createApiServer({ backend, log, clock, acceptWebSocket, onAnswered });
   await swarm.resume();
   networks.start();
+  const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const unlink = await openApiSockets(api, config, log);
   await dashboard.open(config, backend, api.answer);
   await metrics?.open(backend);
@@ -147,6 +153,7 @@ export async function startDaemon(
   return {
     async stop() {
       joiner?.stop();
+      closeShutdownSocket();
       await unlink();
       await closeRegistry();
       await dashboard.close();
@@ -162,6 +169,19 @@ export async function startDaemon(
       await removePidFile();
     },
   };
+}
+
+/** Prepares for `shoald --host-shutdown`. Resolves to a function that closes the socket. */
+async function openShutdownSocket(
+  config: Config,
+  shutdown: NodeShutdown,
+  log: Log,
+): Promise<() => void> {
+  // A full disk must not keep the daemon from starting.
+  await saveDaemonPaths(config).catch((error: unknown) => {
+    log.warn({ error: messageOf(error) }, "recording the daemon's paths failed");
+  });
+  return await listenForShutdown(config.execRoot, () => shutdown.run());
 }
 
 /** Returns the parts of the engine that the builder uses. */

@@ -1,13 +1,19 @@
 /** The daemon's entry point: arguments, signals, exit codes. */
 import { containFault } from "../io/faults/fault-scope.ts";
 import { createLog } from "../io/host/pino-log.ts";
-import { takeReadyNotifier } from "../io/host/systemd-notify.ts";
+import { takeReadyNotifier } from "../io/init-system/systemd-notify.ts";
 import { messageOf, ShoalError } from "../lib/errors.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
-import { parseConfig, usage, version } from "./config.ts";
+import { hostShutdownConfig, parseConfig, usage, version } from "./config.ts";
 import { startDaemon } from "./daemon.ts";
+import { shutDownHost } from "./host-shutdown-command.ts";
 
 async function main(): Promise<void> {
+  const shutdownConfig = hostShutdownConfig(process.argv.slice(2));
+  if (shutdownConfig !== null) {
+    await shutDownHost(shutdownConfig, createLog(shutdownConfig.logLevel));
+    process.exit(0);
+  }
   const config = parseConfig(process.argv.slice(2));
   if (config === "help") {
     process.stdout.write(usage);
@@ -42,7 +48,7 @@ async function main(): Promise<void> {
   const stop = (signal: string): void => {
     if (stopping) return;
     stopping = true;
-    log.info({ signal }, "stopping; containers go on");
+    log.info({ signal }, "the daemon is stopping; running containers are not affected");
     const timer = setTimeout(() => process.exit(1), config.shutdownTimeoutMs);
     daemon
       .stop()

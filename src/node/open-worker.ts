@@ -77,6 +77,7 @@ export function createWorkerOpener(parts: {
         problem: () => opened.problem,
         describe: () => opened.describe(),
         announceStop: () => opened.announceStop(),
+        hostShutdown: opened.hostShutdown,
         async start() {
           agent = opened;
           await opened.start();

@@ -190,6 +190,7 @@ export interface Arguments {
   readonly values: ReadonlyMap<string, Value>;
   readonly configFile: string | null;
   readonly help: boolean;
+  readonly hostShutdown: boolean;
   readonly version: boolean;
 }
 
@@ -198,6 +199,7 @@ export function readArguments(args: readonly string[]): Arguments {
   const own = {
     "config-file": { type: "string" },
     help: { type: "boolean" },
+    "host-shutdown": { type: "boolean" },
     version: { type: "boolean", short: "v" },
   } as const;
   const { tokens } = parseArgs({
@@ -254,7 +256,13 @@ export function readArguments(args: readonly string[]): Arguments {
     }
   }
   refuseUnsupported(values, "flags");
-  return { values, configFile, help: asked.has("help"), version: asked.has("version") };
+  return {
+    values,
+    configFile,
+    help: asked.has("help"),
+    hostShutdown: asked.has("host-shutdown"),
+    version: asked.has("version"),
+  };
 }
 
 /** Reads the file's bytes. Throws ShoalError("invalid") naming the line, the key or the type that is wrong. */
@@ -413,6 +421,12 @@ export function flagHelp(): string {
       help: 'File of settings, with the keys of dockerd\'s (default "/etc/shoal/daemon.json")',
     },
     { flag: "help", short: undefined, word: "", help: "Print usage" },
+    {
+      flag: "host-shutdown",
+      short: undefined,
+      word: "",
+      help: "Hand this node's tasks over, stop all containers and quit; run it before the host shuts down",
+    },
     { flag: "version", short: "v", word: "", help: "Print the version and quit" },
   ].sort((a, b) => (a.flag < b.flag ? -1 : 1));
   return lines

@@ -191,6 +191,10 @@ export class SwarmMembership {
     await this.#agent?.announceStop();
   }
 
+  get hostShutdown(): AgentHandle["hostShutdown"] | null {
+    return this.#agent?.hostShutdown ?? null;
+  }
+
   /** The answer of the first manager that can be asked: this node itself, then the one that was reached last. */
   async askManagers<T>(ask: (address: string, identity: TlsIdentity) => Promise<T>): Promise<T> {
     const { clusterAddress, managers } = this.#state;

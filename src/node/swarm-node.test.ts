@@ -67,6 +67,7 @@ function open(dataRoot: string): SwarmNode {
         problem: () => unreachable,
         describe: () => {},
         announceStop: async () => {},
+        hostShutdown: { handOver: async () => {}, stopTasks: async () => {} },
         stop: async () => {},
         leave: async () => {},
       };

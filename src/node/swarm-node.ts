@@ -79,6 +79,8 @@ export interface SwarmNode {
   askManagers<T>(ask: (address: string, identity: TlsIdentity) => Promise<T>): Promise<T | null>;
   /** Told when a manager was opened or closed here. */
   onManager(observe: (manager: Manager | null) => void): void;
+  /** Returns the agent's steps of a host shutdown, or null outside of a swarm. */
+  hostShutdown(): SwarmMembership["hostShutdown"];
   stop(): Promise<void>;
 }
 
@@ -324,6 +326,10 @@ class NodeInSwarm implements SwarmNode {
     if (membership.refusal !== null) throw failure("unavailable", membership.refusal);
     if (membership.opened === null) throw failure("unavailable", workerText);
     return membership.opened.manager;
+  }
+
+  hostShutdown(): SwarmMembership["hostShutdown"] {
+    return this.#membership?.hostShutdown ?? null;
   }
 
   managerOrNull(): Manager | null {

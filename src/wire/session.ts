@@ -26,6 +26,8 @@ export type ToManager =
       readonly attempt?: number;
       /** The factor by which the agent has lengthened its own timeouts. Absent: 1. */
       readonly patience?: number;
+      /** Has the effect of a `host-shutdown` message, and keeps the node from being marked ready. */
+      readonly isShuttingDown?: true;
       /** Every status the agent holds; the manager may have missed some. */
       readonly statuses: readonly StatusReport[];
     }
@@ -40,6 +42,8 @@ export type ToManager =
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
   /** The daemon stops and its containers keep running, or the node leaves the swarm. Earlier releases ignore it. */
   | { readonly kind: "stopping"; readonly leavesSwarm: boolean }
+  /** The host is shutting down, and the leader is to move the node's tasks. Earlier releases ignore it. */
+  | { readonly kind: "host-shutdown" }
   /** Asks for the image that the managers have by a name; only after a welcome with `findsImages`. */
   | {
       readonly kind: "find-image";
@@ -72,7 +76,7 @@ export type ToAgent =
   | { readonly kind: "pace"; readonly slowdown: number }
   /** Once a session: the cluster has on record that this node is here, ready, and what it says of itself. */
   | { readonly kind: "registered" }
-  /** The node's `stopping` message is committed. */
+  /** The node's `stopping` or `host-shutdown` message is committed. */
   | { readonly kind: "stopping-stored" }
   /** Where managers are now (`host:port`), and what this node is meant to be. Sent on welcome and on change. */
   | {

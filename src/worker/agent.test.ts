@@ -4,6 +4,7 @@ import { silentLog } from "../lib/log.ts";
 import { aDescription, aNetwork, aStatus, aTaskSpec, instant } from "../model/testing/rows.ts";
 import type { AssignedTask, AssignmentSet, ToAgent } from "../wire/session.ts";
 import { createAgent } from "./agent.ts";
+import { handOverMs, leaderReplyMs } from "./host-shutdown.ts";
 import { describeMs } from "./limits.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
 import {
@@ -370,6 +371,39 @@ describe("agent", () => {
     expect(last().heard).toContainEqual({ kind: "stopping", leavesSwarm: false });
     last().say({ kind: "stopping-stored" });
     await announced;
+  });
+
+  test.each([
+    { leader: "releases the task", isStored: true, isReleased: true, afterMs: 0 },
+    { leader: "keeps the task", isStored: true, isReleased: false, afterMs: handOverMs },
+    { leader: "ignores the notice", isStored: false, isReleased: false, afterMs: leaderReplyMs },
+  ])("a host shutdown stops tasks after $afterMs ms if the leader $leader", async (row) => {
+    const { agent, clock, executor, last } = world();
+    await agent.start();
+    await clock.pass(0);
+    last().welcome();
+    last().say(all(1, [anAssigned("a")]));
+    await clock.pass(10);
+    void agent.hostShutdown.handOver().then(() => agent.hostShutdown.stopTasks(1_000));
+    expect(last().heard).toContainEqual({ kind: "host-shutdown" });
+    if (row.isStored) last().say({ kind: "stopping-stored" });
+    await clock.pass(Math.max(0, row.afterMs - 100));
+    expect(agent.statusOf("a")?.state).toBe("running");
+    const desired = row.isReleased ? "shutdown" : "running";
+    last().say(diff(1, 2, [{ ...anAssigned("a"), desired }, anAssigned("late")]));
+    await clock.pass(200);
+    expect(agent.statusOf("a")?.state).toBe("shutdown");
+    expect(executor.containers.has("late")).toBe(false);
+  });
+
+  test("a host shutdown does not wait for managers that cannot be reached", async () => {
+    const { agent, clock, down } = world({ managers: ["m1"] });
+    down.add("m1");
+    await agent.start();
+    await clock.pass(10);
+    await agent.hostShutdown.handOver();
+    await agent.hostShutdown.stopTasks(1_000);
+    expect(agent.connected).toBe(false);
   });
 
   test("leaving shuts everything down", async () => {

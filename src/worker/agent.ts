@@ -26,6 +26,7 @@ import {
   restoredState,
 } from "./assignments.ts";
 import type { Executor } from "./executor.ts";
+import { HostShutdown } from "./host-shutdown.ts";
 import { describeMs, leaveNetworksMs, removedTasksMax, startsAtOnceMax } from "./limits.ts";
 import type { HeldPlace, Networks } from "./networks.ts";
 import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
@@ -80,6 +81,8 @@ export interface Agent {
   start(): Promise<void>;
   /** Tells the leader that this daemon stops. Resolves when that is stored, or after a short time. */
   announceStop(): Promise<void>;
+  /** Hands the tasks over and stops them when the host shuts down. */
+  readonly hostShutdown: Pick<HostShutdown, "handOver" | "stopTasks">;
   /** This process ends: containers go on. */
   stop(): Promise<void>;
   /** This node leaves the swarm: every task is shut down and removed. Resolves when nothing is left. */
@@ -101,6 +104,7 @@ export function createAgent(options: AgentOptions): Agent {
 }
 
 class WorkerAgent implements Agent {
+  readonly hostShutdown: HostShutdown;
   readonly #options: AgentOptions;
   readonly #session: Session;
   readonly #reports: StatusReports;
@@ -168,6 +172,7 @@ class WorkerAgent implements Agent {
         description: this.#described(),
         clusterAddress: this.#clusterAddress,
         instance: this.#instance,
+        ...(this.hostShutdown.hasBegun && { isShuttingDown: true }),
         statuses: this.#reports.all(),
       }),
       receive: (message) => this.#receive(message),
@@ -177,12 +182,21 @@ class WorkerAgent implements Agent {
         this.#setSuspects([]);
         if (connected) this.#reports.restarted();
         if (connected && this.#stopNotice !== null) this.#session.send(this.#stopNotice);
+        if (connected) this.hostShutdown.repeatNotice();
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
       load: options.load ?? (() => null),
       clock: options.clock,
       random: options.random,
       log: options.log,
+    });
+    this.hostShutdown = new HostShutdown({
+      clock: options.clock,
+      log: options.log,
+      session: this.#session,
+      reports: this.#reports,
+      runners: this.#runners,
+      noticeStored: this.#stopStored,
     });
   }
 
@@ -246,6 +260,7 @@ class WorkerAgent implements Agent {
   }
 
   announceStop(): Promise<void> {
+    if (this.hostShutdown.hasBegun) return Promise.resolve();
     this.#stopNotice = { kind: "stopping", leavesSwarm: false };
     this.#session.send(this.#stopNotice);
     return this.#stopStored.wait(this.#options.clock, stopNoticeMs);
@@ -372,6 +387,8 @@ class WorkerAgent implements Agent {
       known.update(task);
       return;
     }
+    // A leader that does not know of the shutdown still assigns tasks. They start after the boot.
+    if (this.hostShutdown.hasBegun && !isTerminal(task.desired)) return;
     const { clock, db, executor, log, networks } = this.#options;
     const report = (taskId: string, status: TaskStatus): void => {
       const isWanted = this.#assignments.tasks.get(taskId)?.desired === "running";

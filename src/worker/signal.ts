@@ -5,6 +5,10 @@ export class Signal {
   readonly #waiters = new Set<() => void>();
   #hasFired = false;
 
+  get hasFired(): boolean {
+    return this.#hasFired;
+  }
+
   fire(): void {
     this.#hasFired = true;
     for (const wake of this.#waiters) wake();

@@ -48,6 +48,11 @@ export class StatusReports {
     return this.#entries.get(taskId)?.status ?? null;
   }
 
+  /** True if the managers have stored every status. */
+  get areStored(): boolean {
+    return [...this.#entries.values()].every(({ stored }) => stored);
+  }
+
   /** A status from before this process; it goes out with the hello. */
   restore(taskId: string, status: TaskStatus): void {
     this.#entries.set(taskId, { status, inFlight: 0, stored: false, told: null });

@@ -104,6 +104,11 @@ export class TaskRunner {
     this.#changed();
   }
 
+  /** Stops the task although it is still assigned, because the host is shutting down. */
+  shutDown(): void {
+    if (!isTerminal(this.#task.desired)) this.update({ ...this.#task, desired: "shutdown" });
+  }
+
   /** This process ends: nothing more is done, the container goes on. */
   stop(): void {
     this.#stopped = true;

@@ -248,6 +248,7 @@ class LeaderDispatcher implements Dispatcher {
     channel.send({ kind: "assign-all", revision: session.revision, set: setOf(session.have) });
     this.#heartbeats.tellSuspects(session);
     this.#takeStatuses(session, hello.statuses);
+    if (hello.isShuttingDown === true) this.#states.declareShuttingDown(session);
     this.#states.register(session, hello.description);
     log.info({ nodeId: node.id, session: session.id }, "session opened");
     return session;
@@ -280,6 +281,9 @@ class LeaderDispatcher implements Dispatcher {
         return;
       case "stopping":
         this.#states.declareStopping(session, message.leavesSwarm === true);
+        return;
+      case "host-shutdown":
+        this.#states.declareShuttingDown(session);
         return;
       case "hello":
         session.channel.close("hello is said once");

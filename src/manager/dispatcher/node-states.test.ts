@@ -1,7 +1,8 @@
 /** The dispatcher's handling of stopped daemons and of nodes that return from a silence. */
 import { describe, expect, test } from "vitest";
+import { isShuttingDown } from "../../model/node.ts";
 import { updateRow } from "../../store/actions.ts";
-import { type DispatcherWorld, setUp, status } from "../testing/dispatcher-world.ts";
+import { beat, type DispatcherWorld, setUp, status } from "../testing/dispatcher-world.ts";
 import { StoppedDaemons } from "./stopped-daemons.ts";
 
 async function stopDaemon(t: DispatcherWorld, leavesSwarm = false): Promise<void> {
@@ -57,6 +58,39 @@ describe("a daemon that announces its stop", () => {
     daemons.observe("n1", { ...node("n1"), state: "disconnected" });
     await clock.advance(200_000);
     expect(lost).toEqual([lostAfterMs]);
+  });
+});
+
+describe("a host that shuts down", () => {
+  test("is down once its session is lost, and ready after the boot", async () => {
+    const t = setUp();
+    const pair = t.connect("n1");
+    pair.say({ kind: "host-shutdown" });
+    await beat(t, [pair], 200_000);
+    expect(pair.sent).toContainEqual({ kind: "stopping-stored" });
+    expect(isShuttingDown(t.node("n1"))).toBe(true);
+    pair.hangUp();
+    await t.clock.advance(3_100);
+    expect(t.node("n1")).toMatchObject({ state: "down", stateMessage: "the host was shut down" });
+    t.connect("n1");
+    await t.clock.advance(100);
+    expect(t.node("n1")).toMatchObject({ state: "ready", hostShutdown: false });
+  });
+
+  test("does not become ready in a new session", async () => {
+    const t = setUp();
+    const states = new Set<string>();
+    t.store.watch(() => states.add(t.node("n1").state));
+    t.connect("n1", { isShuttingDown: true });
+    await t.clock.advance(100);
+    expect([...states]).toEqual(["disconnected"]);
+  });
+
+  test("is not confused with a later daemon stop after an earlier release was the leader", async () => {
+    const t = setUp();
+    t.proposer.commit([updateRow("nodes", t.node("n1"), { state: "ready", hostShutdown: true })]);
+    await stopDaemon(t);
+    expect(isShuttingDown(t.node("n1"))).toBe(false);
   });
 });
 

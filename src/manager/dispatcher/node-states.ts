@@ -1,6 +1,6 @@
 /** Writes the state of each node into its row: ready, disconnected or down. */
 import { after } from "../../lib/clock.ts";
-import type { Node, NodeDescription } from "../../model/node.ts";
+import { isShuttingDown, type Node, type NodeDescription } from "../../model/node.ts";
 import { isSuspended } from "../../model/task.ts";
 import type { Action, Store, View } from "../../store/types.ts";
 import { addressOf, updateNodeIfOther } from "./node-rows.ts";
@@ -56,8 +56,9 @@ export class NodeStates {
   /** Marks a silent node as down. A node whose daemon was stopped has its own, longer deadline. */
   declareDown(nodeId: string): void {
     this.#write(nodeId, (node) => {
-      if (node.state === "down" || node.state === "disconnected") return null;
       if (this.#parts.sessionOf(nodeId) !== undefined) return null;
+      if (isShuttingDown(node)) return down(node, "the host was shut down");
+      if (node.state === "down" || node.state === "disconnected") return null;
       return down(node, `heartbeat failure for node in "${node.state}" state`);
     });
   }
@@ -80,8 +81,27 @@ export class NodeStates {
       return updateNodeIfOther(node, {
         state: "disconnected",
         stateMessage: "the daemon was stopped; its tasks stay in service for two minutes",
+        ...(node.hostShutdown === true && { hostShutdown: false }),
       });
     };
+    this.#writeNotice(session, write);
+  }
+
+  /** Records that the node's host is shutting down. The node is down as soon as its session is lost. */
+  declareShuttingDown(session: Session): void {
+    this.#stopping.add(session);
+    this.#writeNotice(session, (node) => {
+      if (this.#isPresent(node.id)) return null;
+      return updateNodeIfOther(node, {
+        state: "disconnected",
+        stateMessage: "the host is shutting down",
+        hostShutdown: true,
+        ...(node.silence != null && { silence: null }),
+      });
+    });
+  }
+
+  #writeNotice(session: Session, write: (node: Node) => Action | null): void {
     this.#write(session.nodeId, write, () => {
       if (this.#isCurrent(session)) session.channel.send({ kind: "stopping-stored" });
     });
@@ -105,6 +125,7 @@ export class NodeStates {
         manager: node.manager && { ...node.manager, address: seen.clusterAddress },
         state: "ready",
         stateMessage: "",
+        ...(node.hostShutdown === true && { hostShutdown: false }),
         ...(node.silence != null && { silence: null }),
         description,
       });

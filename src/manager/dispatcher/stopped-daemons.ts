@@ -3,7 +3,7 @@
  * is not down until the grace period ends or its host stops responding.
  */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
-import type { Node } from "../../model/node.ts";
+import { isShuttingDown, type Node } from "../../model/node.ts";
 
 /** How long the tasks of a stopped daemon stay in service. */
 export const stoppedDaemonGraceMs = 120_000;
@@ -42,7 +42,8 @@ export class StoppedDaemons {
 
   /** Starts or ends the watch of a node according to its row. */
   observe(nodeId: string, node: Node | null): void {
-    if (node?.state !== "disconnected") {
+    // A node whose host is shutting down still sends heartbeats, which decide when it is down.
+    if (node?.state !== "disconnected" || isShuttingDown(node)) {
       this.#watches.get(nodeId)?.cancel();
       this.#watches.delete(nodeId);
     } else if (!this.#watches.has(nodeId)) {

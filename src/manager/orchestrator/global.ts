@@ -1,6 +1,6 @@
 /** Controller of global services: one task on each node that may have one. */
 
-import type { Node } from "../../model/node.ts";
+import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { Controller } from "../controller.ts";
@@ -49,6 +49,7 @@ export function mayHave(node: Node, service: Service): boolean {
   return (
     node.description !== null &&
     node.state !== "down" &&
+    !isShuttingDown(node) &&
     node.spec.availability !== "drain" &&
     meetsConstraints(service.spec.task.placement, node)
   );

@@ -1,5 +1,6 @@
 /** Moving a running task to another node: its replacement runs before it stops, so that the service never has fewer tasks. */
 import { after } from "../../lib/clock.ts";
+import { isShuttingDown } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -33,18 +34,23 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
     !isTerminal(task.status.state) && lossOf(task, view) === null && !context.isDirty(task);
   const [only] = slot.live;
   if (only === undefined || slot.number === 0 || !slot.live.every(isSound)) return false;
-  if (slot.live.length === 1) return isOnDrainedNode(only, view) && begin(context, slot, only);
+  if (slot.live.length === 1) {
+    const mustMove = isOnDrainedNode(only, view) || isOnStoppingHost(only, view);
+    return mustMove && begin(context, slot, only);
+  }
   const move = moveOf(slot);
   if (move === null || slot.live.length > 2) return false;
   const { from, to } = move;
-  if (to.status.state === "running") {
+  const isRefused = to.status.state === "pending" && to.status.error !== null;
+  const isHostStopping = isOnStoppingHost(from, view);
+  // A host that is shutting down does not wait for a replacement that no node can take.
+  if (to.status.state === "running" || (isRefused && isHostStopping)) {
     out.add([desire(from, "shutdown", now)]);
     return true;
   }
-  if (!isOnDrainedNode(from, view)) {
+  if (!isOnDrainedNode(from, view) && !isHostStopping) {
     // A rebalancing move is optional: give it up when the target node has no room, or when it takes too long.
     const deadline = after(to.meta.createdAt, progressDeadlineMs);
-    const isRefused = to.status.state === "pending" && to.status.error !== null;
     if (isRefused || deadline <= now) {
       out.add([desire(to, "shutdown", now)]);
       return true;
@@ -66,6 +72,10 @@ function begin(context: ReconcileContext, slot: Slot, task: Task): true {
     successor(context, slot, place, [], startNotBefore),
   ]);
   return true;
+}
+
+function isOnStoppingHost(task: Task, view: View): boolean {
+  return isShuttingDown(view.table("nodes").get(task.nodeId ?? ""));
 }
 
 function isOnDrainedNode(task: Task, view: View): boolean {

@@ -17,7 +17,7 @@ import { homeOf } from "./homes.ts";
 import { pastFailuresMax } from "./limits.ts";
 import { createTask, type DecisionBuilder, desire, type NewTask } from "./rows.ts";
 import { isOver, lossOf, type Slot, startTime, stoppingOf } from "./slots.ts";
-import { isOnDownNode, stopOrSuspend } from "./suspension.ts";
+import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
 
 /** The input and output of reconciling one service. */
 export interface ReconcileContext {
@@ -53,7 +53,7 @@ function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null)
   return counted.length < policy.maxAttempts;
 }
 
-/** Returns false for a task that did not fail: it was moved, made room, or stopped because of a silent node. */
+/** Returns false for a task that did not fail: it was moved, made room, or its node fell silent or was shut down. */
 export function countsAsAttempt({ replaces, madeRoomFor, stopReason }: Task): boolean {
   return replaces === undefined && madeRoomFor === undefined && stopReason == null;
 }
@@ -141,8 +141,9 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     }
     actions.push(stopOrSuspend(task, view, now));
     if (!mayReplace || replacement !== null || !isNeeded(context, task, sound)) continue;
-    if (!shouldRestart(task, slot, isOnDownNode(task, view))) continue;
-    const startNotBefore = ended ? restartTime(task, context) : now;
+    const isLost = isOnDownNode(task, view) || isLostToShutdown(task, view);
+    if (!shouldRestart(task, slot, isLost)) continue;
+    const startNotBefore = ended && !isLost ? restartTime(task, context) : now;
     const place = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
     replacement = successor(context, slot, place, broken, startNotBefore);
   }

@@ -1,5 +1,5 @@
 /** Which services a change makes worth another look. */
-import type { Node } from "../../model/node.ts";
+import { isShuttingDown, type Node } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
 import type { ServiceMode } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
@@ -108,6 +108,7 @@ export function changesFitness(before: Node | null, after: Node | null): boolean
   if (before === null || after === null) return true;
   return (
     (before.state === "down") !== (after.state === "down") ||
+    isShuttingDown(before) !== isShuttingDown(after) ||
     !isSame(before.spec, after.spec) ||
     !isSame(before.description, after.description) ||
     before.address !== after.address ||

@@ -3,7 +3,9 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
 import { defaultStopGraceNs, nsPerMs } from "../../model/defaults.ts";
-import { isSticky, leavesStartFirst } from "../../model/placement-labels.ts";
+import { isShuttingDown } from "../../model/node.ts";
+import { isSticky, leavesStartFirst, startsFirstAtShutdown } from "../../model/placement-labels.ts";
+import type { ServiceSpec } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -93,13 +95,17 @@ export function stoppingOf(slot: Slot, view: View): readonly Task[] {
 }
 
 /** Why a task's node can keep it no longer; null when it can, or until another one has taken over, and for a task without node. */
-export function lossOf(task: Task, view: View): "gone" | "down" | "drain" | null {
+export function lossOf(task: Task, view: View): "gone" | "down" | "drain" | "shutdown" | null {
   if (task.nodeId === null) return null;
   const node = view.table("nodes").get(task.nodeId);
   if (node === undefined) return "gone";
   if (isBefore(task.status.state, "assigned") && isAtHome(task, view)) return null;
   if (node.state === "down") return "down";
-  return node.spec.availability === "drain" && !servesUntilReplaced(task, view) ? "drain" : null;
+  if (node.spec.availability === "drain") {
+    return servesUntilReplaced(task, view, leavesStartFirst) ? null : "drain";
+  }
+  if (!isShuttingDown(node)) return null;
+  return servesUntilReplaced(task, view, startsFirstAtShutdown) ? null : "shutdown";
 }
 
 /** Whether the task waits for the one node that it may go to. */
@@ -108,11 +114,15 @@ function isAtHome({ serviceId, slot }: Task, view: View): boolean {
   return slot > 0 && service !== undefined && isSticky(service.spec);
 }
 
-/** Whether a drained node keeps the task until its replacement runs. */
-function servesUntilReplaced(task: Task, view: View): boolean {
+/** Returns true if a node that is drained or shutting down keeps the task until its replacement runs. */
+function servesUntilReplaced(
+  task: Task,
+  view: View,
+  startsFirst: (spec: ServiceSpec) => boolean,
+): boolean {
   if (task.status.state !== "running" || !isLive(task) || task.slot === 0) return false;
   const spec = view.table("services").get(task.serviceId)?.spec;
-  return spec?.mode.kind === "replicated" && leavesStartFirst(spec);
+  return spec?.mode.kind === "replicated" && startsFirst(spec);
 }
 
 /** A task's own stop grace, in milliseconds. */

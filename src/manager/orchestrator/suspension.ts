@@ -3,6 +3,7 @@
  * node is not told to stop it. When the node returns, either the task or its replacement stops.
  */
 import type { InstantMs } from "../../lib/clock.ts";
+import { isShuttingDown } from "../../model/node.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
@@ -17,8 +18,18 @@ export function isOnDownNode(task: Task, view: View): boolean {
   return !isTerminal(task.status.state) && lossOf(task, view) === "down";
 }
 
+/** Returns true if a live task is about to stop, or was stopped by its node, because the host shuts down. */
+export function isLostToShutdown(task: Task, view: View): boolean {
+  // A node stops a task that the managers want to run only when its host shuts down.
+  if (isTerminal(task.status.state)) return task.status.state === "shutdown";
+  return isShuttingDown(view.table("nodes").get(task.nodeId ?? ""));
+}
+
 /** Takes a live task out of its slot. It is suspended if its node may return with it. */
 export function stopOrSuspend(task: Task, view: View, now: InstantMs): Action {
+  if (isLostToShutdown(task, view)) {
+    return desire(task, "shutdown", now, { stopReason: "node-shutdown" });
+  }
   if (!isOnDownNode(task, view)) return desire(task, "shutdown", now);
   const stopReason = "node-silent";
   const node = view.table("nodes").get(task.nodeId ?? "");
@@ -55,7 +66,7 @@ function afterReturn(context: ReconcileContext, slot: Slot, original: Task): rea
   const { view, now } = context;
   const stop = desire(original, "shutdown", now);
   const restored = { desired: original.suspension?.desired ?? "running" } as const;
-  if (lossOf({ ...original, ...restored }, view) === "drain") return [stop];
+  if (lossOf({ ...original, ...restored }, view) !== null) return [stop];
   const winner = soundTasks(slot, view).find((other) => outranks(context, other, original));
   if (winner !== undefined) return [checkRow("tasks", winner), stop];
   const replacements = slot.tasks.filter(

@@ -1,7 +1,7 @@
 /** Decides whether a pending task waits for a silent node, or for the previous task of its slot. */
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { nsPerMs } from "../../model/defaults.ts";
-import type { Node } from "../../model/node.ts";
+import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { isSuspended, shownSlot, type Task } from "../../model/task.ts";
 import { describeVolumes } from "../../model/task-volumes.ts";
@@ -82,7 +82,8 @@ function isEligible(task: Task, node: Node, mayContinue: boolean): boolean {
   const { availability } = node.spec;
   if (availability === "drain" || node.silence?.hasLeft === true) return false;
   // A paused node takes no new task, but it may return with the old one.
-  if (availability === "pause" && node.state !== "down" && !mayContinue) return false;
+  const isAway = node.state === "down" || isShuttingDown(node);
+  if (availability === "pause" && !isAway && !mayContinue) return false;
   return firstUnmet(requirementsOf(task).constraints, node) === null;
 }
 

@@ -79,6 +79,7 @@ export class WholeNodes {
           problem: () => agent.problem,
           describe: () => agent.describe(),
           announceStop: () => agent.announceStop(),
+          hostShutdown: agent.hostShutdown,
           stop: () => agent.stop(),
           leave: () => agent.stop(),
         };

@@ -1,0 +1,104 @@
+/** `shoald --host-shutdown`: asks the daemon to stop the containers, or stops them itself if the daemon does not. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { isNative } from "../engine/native-core.ts";
+import { readChecked, writeCheckedQuickly } from "../io/files/checked-json.ts";
+import { requestShutdown } from "../io/init-system/shutdown-socket.ts";
+import { systemClock } from "../io/host/system-clock.ts";
+import { connectNative, type NativeClient } from "../io/native/client.ts";
+import { spawnCore } from "../io/native/core-supervisor.ts";
+import { monotonic } from "../lib/clock.ts";
+import { failure, messageOf } from "../lib/errors.ts";
+import type { Log } from "../lib/log.ts";
+import type { Container } from "../model/container.ts";
+import type { NativeContainer } from "../wire/native.ts";
+import { pollUntil } from "../worker/poll.ts";
+import type { Config } from "./config.ts";
+import { shutdownGraceMs } from "./host-shutdown.ts";
+
+/** How long the native core may take to answer, and a container to exit after SIGKILL. */
+const replyMsMax = 20_000;
+const defaultStop = { stopSignal: "SIGTERM", stopTimeoutSeconds: 10 };
+
+export type DaemonPaths = Pick<Config, "execRoot" | "dataRoot" | "coreBinary" | "cgroupParent">;
+
+/** Records the daemon's paths, because the command does not see the flags that the daemon was started with. */
+export async function saveDaemonPaths(config: DaemonPaths): Promise<void> {
+  const { execRoot, dataRoot, coreBinary, cgroupParent } = config;
+  await writeCheckedQuickly(join(execRoot, "paths.json"), { dataRoot, coreBinary, cgroupParent });
+}
+
+/** Resolves when no container is running. */
+export async function shutDownHost(configured: DaemonPaths, log: Log): Promise<void> {
+  const { execRoot } = configured;
+  const reason = await requestShutdown(execRoot);
+  const socketPath = join(execRoot, "core.sock");
+  // Without this socket, no native core has run since the boot.
+  if (reason === null || !existsSync(socketPath)) return;
+  log.info({ reason }, "stopping any running containers without the daemon");
+  const saved = await readChecked(join(execRoot, "paths.json")).catch(() => null);
+  const { dataRoot, coreBinary, cgroupParent } = { ...configured, ...(saved as DaemonPaths) };
+  const core = spawnCore({ binary: coreBinary, execRoot, socketPath, cgroupParent, log });
+  await orTimeOut(core, replyMsMax);
+  const native = connectNative({ socketPath, log });
+  await orTimeOut(native.ready(), replyMsMax);
+
+  const exited = new Set<string>();
+  native.onEvent(({ event, containerId }) => {
+    if (event === "exit") exited.add(containerId);
+  });
+  const { containers } = await orTimeOut(native.call("list", {}), replyMsMax);
+  const running = containers.filter(({ status }) => status === "running" || status === "paused");
+  const results = await Promise.allSettled(
+    running.map(async (container) => {
+      const { containerId } = container;
+      const own = await stopSettingsOf(dataRoot, containerId);
+      const exitsWithin = (timeoutMs: number) =>
+        pollUntil(monotonic(systemClock), () => exited.has(containerId), timeoutMs);
+      await sendSignal(native, container, own.stopSignal);
+      if (await exitsWithin(shutdownGraceMs(own))) return;
+      await sendSignal(native, container, "SIGKILL");
+      if (!(await exitsWithin(replyMsMax))) throw new Error("it did not exit after SIGKILL");
+    }),
+  );
+  const problems = results.flatMap((result, at) =>
+    result.status === "rejected"
+      ? `container ${running[at]?.containerId} did not stop: ${messageOf(result.reason)}`
+      : [],
+  );
+  if (problems.length > 0) throw failure("internal", problems.join("\n"));
+  log.info({ stopped: running.length }, "no container is running; the host can shut down");
+}
+
+async function stopSettingsOf(
+  dataRoot: string,
+  containerId: string,
+): Promise<Pick<Container, keyof typeof defaultStop>> {
+  const read = readChecked(join(dataRoot, "containers", containerId, "config.json"));
+  const record = await orTimeOut(read, replyMsMax).catch(() => null);
+  return (record as Container | null) ?? defaultStop;
+}
+
+async function sendSignal(
+  native: NativeClient,
+  { containerId, status }: NativeContainer,
+  signal: string,
+): Promise<void> {
+  try {
+    const all = signal === "SIGKILL";
+    await orTimeOut(native.call("kill", { containerId, signal, all }), replyMsMax);
+    // A paused process handles the signal only once it is resumed.
+    if (status === "paused") await orTimeOut(native.call("resume", { containerId }), replyMsMax);
+  } catch (error) {
+    // The container has exited in the meantime, which its own event reports.
+    if (!isNative(error, "not-found") && !isNative(error, "conflict")) throw error;
+  }
+}
+
+function orTimeOut<T>(work: Promise<T>, timeoutMs: number): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const message = `the native core did not respond for ${timeoutMs / 1_000} seconds`;
+    const timer = setTimeout(() => reject(failure("unavailable", message)), timeoutMs);
+    void work.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+}

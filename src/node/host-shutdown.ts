@@ -1,0 +1,125 @@
+/** The steps that a running daemon takes when its host shuts down. See docs/failures.md. */
+import { ownGraceMs } from "../engine/container-stopper.ts";
+import type { Engine } from "../engine/engine.ts";
+import { type Clock, monotonic } from "../lib/clock.ts";
+import { failure, messageOf } from "../lib/errors.ts";
+import type { Log } from "../lib/log.ts";
+import type { Manager } from "../manager/manager.ts";
+import { successorOf } from "../manager/raft-membership.ts";
+import type { Container } from "../model/container.ts";
+import { pollUntil } from "../worker/poll.ts";
+import type { SwarmNode } from "./swarm-node.ts";
+
+/** The longest grace period that a container gets. The units' TimeoutStopSec must exceed it. */
+const graceMsMax = 600_000;
+/** How long stopping may take in addition to the longest grace period. */
+const stopMarginMs = 20_000;
+/** How long the Raft leadership may take to move, and how long starts in progress are awaited. */
+const stepMs = 5_000;
+
+export function shutdownGraceMs(container: Pick<Container, "stopTimeoutSeconds">): number {
+  return Math.min(ownGraceMs(container), graceMsMax);
+}
+
+export interface HostShutdownParts {
+  readonly engine: Pick<Engine, "blockStarts" | "list" | "stop">;
+  readonly swarm: Pick<SwarmNode, "hostShutdown" | "managerOrNull">;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export class NodeShutdown {
+  readonly #parts: HostShutdownParts;
+  readonly #clock: Clock;
+  #run: Promise<void> | null = null;
+
+  constructor(parts: HostShutdownParts) {
+    this.#parts = parts;
+    this.#clock = monotonic(parts.clock);
+  }
+
+  /** Takes the node out of service until the daemon restarts. Rejects if a container is still running. */
+  run(): Promise<void> {
+    this.#run ??= this.#shutDown();
+    return this.#run;
+  }
+
+  /** Returns the warnings for `docker info`. */
+  warnings(): readonly string[] {
+    if (this.#run === null) return [];
+    return [
+      "WARNING: The host is shutting down, so this node starts no containers. To return it to service, restart the daemon.",
+    ];
+  }
+
+  async #shutDown(): Promise<void> {
+    const { engine, swarm, log } = this.#parts;
+    log.info({}, "the host is shutting down; handing over tasks and stopping containers");
+    const startsFinished = this.#within(engine.blockStarts(), stepMs);
+    await this.#transferLeadership(swarm.managerOrNull());
+    await swarm.hostShutdown()?.handOver();
+    await startsFinished;
+
+    const running = await this.#running();
+    const graceMs = running.reduce((most, one) => Math.max(most, shutdownGraceMs(one)), 0);
+    const timeoutMs = graceMs + stopMarginMs;
+    const standalone = running.filter(({ host }) => host !== undefined);
+    await Promise.all([
+      swarm.hostShutdown()?.stopTasks(timeoutMs),
+      this.#within(this.#stop(standalone, shutdownGraceMs), timeoutMs),
+    ]);
+    // These were started late, exceeded the longest grace period, or belong to no known task.
+    const remaining = await this.#running();
+    const lastGraceMs = (one: Container) => Math.min(ownGraceMs(one), stepMs);
+    await this.#within(this.#stop(remaining, lastGraceMs), stopMarginMs);
+    // This manager may have been elected again in the meantime.
+    await this.#transferLeadership(swarm.managerOrNull());
+
+    const names = (await this.#running()).map(({ name }) => name);
+    if (names.length > 0) {
+      throw failure("internal", `these containers did not stop: ${names.join(", ")}`);
+    }
+    log.info({}, "all containers have stopped; the host can shut down");
+  }
+
+  async #running(): Promise<readonly Container[]> {
+    return (await this.#parts.engine.list()).filter(({ state }) => state === "running");
+  }
+
+  async #stop(
+    containers: readonly Container[],
+    graceMs: (one: Container) => number,
+  ): Promise<void> {
+    const { engine, log } = this.#parts;
+    await Promise.all(
+      containers.map((one) =>
+        engine.stop(one.id, graceMs(one)).catch((error: unknown) => {
+          log.error({ id: one.id, error: messageOf(error) }, "stopping a container failed");
+        }),
+      ),
+    );
+  }
+
+  async #transferLeadership(manager: Manager | null): Promise<void> {
+    if (manager === null || !manager.raft.isLeader()) return;
+    const { raft, store } = manager;
+    const to = successorOf(store.view(), raft.status());
+    if (to === null) return;
+    raft.transferLeadership(to);
+    const hasMoved = () => ![null, raft.status().id].includes(raft.status().leader);
+    if (await pollUntil(this.#clock, hasMoved, stepMs)) {
+      this.#parts.log.info({ leader: manager.leaderAddress() }, "transferred the Raft leadership");
+    } else {
+      this.#parts.log.warn({ to }, "the Raft leadership could not be transferred");
+    }
+  }
+
+  /** Waits for work that never rejects, but no longer than the timeout. */
+  async #within(work: Promise<void>, timeoutMs: number): Promise<void> {
+    let isDone = false;
+    void work.then(() => {
+      isDone = true;
+    });
+    await pollUntil(this.#clock, () => isDone, timeoutMs);
+  }
+}

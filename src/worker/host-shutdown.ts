@@ -1,0 +1,80 @@
+/** The agent's part of a host shutdown: the leader moves the tasks, and the agent stops those that remain. */
+import { type Clock, monotonic } from "../lib/clock.ts";
+import type { Log } from "../lib/log.ts";
+import { isTerminal } from "../model/task-state.ts";
+import { pollUntil } from "./poll.ts";
+import type { Session } from "./session.ts";
+import type { Signal } from "./signal.ts";
+import type { StatusReports } from "./status-reports.ts";
+import type { TaskRunner } from "./task-runner.ts";
+
+/** How long the leader may take to store the notice, or the final task statuses. It covers an election. */
+export const leaderReplyMs = 10_000;
+/** How long tasks keep serving while their replacements start. */
+export const handOverMs = 30_000;
+
+export interface HostShutdownParts {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly session: Pick<Session, "send" | "problem">;
+  readonly reports: Pick<StatusReports, "areStored">;
+  readonly runners: ReadonlyMap<string, TaskRunner>;
+  readonly noticeStored: Signal;
+}
+
+export class HostShutdown {
+  readonly #parts: HostShutdownParts;
+  readonly #clock: Clock;
+  #hasBegun = false;
+
+  constructor(parts: HostShutdownParts) {
+    this.#parts = parts;
+    this.#clock = monotonic(parts.clock);
+  }
+
+  get hasBegun(): boolean {
+    return this.#hasBegun;
+  }
+
+  /** Sends the notice on a new session, whose hello may be older than the shutdown. */
+  repeatNotice(): void {
+    if (this.#hasBegun) this.#parts.session.send({ kind: "host-shutdown" });
+  }
+
+  /**
+   * Notifies the leader, and resolves when it has told every task to stop. The leader does that
+   * only after all nodes have removed the task from load balancing.
+   */
+  async handOver(): Promise<void> {
+    const { log, noticeStored } = this.#parts;
+    this.#hasBegun = true;
+    this.repeatNotice();
+    if (!(await this.#untilLeaderHas(() => noticeStored.hasFired, leaderReplyMs))) {
+      log.warn({}, "no leader confirmed the shutdown, so tasks stop without a handover");
+      return;
+    }
+    const areReleased = () => this.#unfinished().every((runner) => runner.isStopping);
+    if (!(await this.#untilLeaderHas(areReleased, handOverMs))) {
+      log.warn({}, "the handover did not finish, so the remaining tasks stop now");
+    }
+  }
+
+  /** Stops all tasks. Resolves when they have ended or `timeoutMs` has passed, and the leader knows. */
+  async stopTasks(timeoutMs: number): Promise<void> {
+    const { runners, reports, noticeStored } = this.#parts;
+    for (const runner of runners.values()) runner.shutDown();
+    await pollUntil(this.#clock, () => this.#unfinished().length === 0, timeoutMs);
+    if (noticeStored.hasFired) await this.#untilLeaderHas(() => reports.areStored, leaderReplyMs);
+  }
+
+  #unfinished(): readonly TaskRunner[] {
+    return [...this.#parts.runners.values()].filter(({ status }) => !isTerminal(status.state));
+  }
+
+  /** Gives up early if no manager can be reached. */
+  async #untilLeaderHas(isDone: () => boolean, timeoutMs: number): Promise<boolean> {
+    const { session } = this.#parts;
+    await pollUntil(this.#clock, () => isDone() || session.problem !== null, timeoutMs);
+    return isDone();
+  }
+}
