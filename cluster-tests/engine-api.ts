@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { createApiServer } from "../src/api/server.ts";
 import { fakeBackend } from "../src/api/testing/fake-backend.ts";
 import { aWorld } from "../src/api/testing/fake-world.ts";
-import { acceptWebSocket } from "../src/io/host/web-socket.ts";
+import { acceptWebSocket } from "../src/io/connections/web-socket.ts";
 import { silentLog } from "../src/lib/log.ts";
 import type { ContainerSpec } from "../src/model/task.ts";
 import { aTaskSpec } from "../src/model/testing/rows.ts";

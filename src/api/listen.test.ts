@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { acceptWebSocket } from "../io/host/web-socket.ts";
+import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
 import { openListener } from "./listen.ts";
 import { type ApiServer, createApiServer } from "./server.ts";

@@ -6,13 +6,13 @@ import { createApiServer } from "../api/server.ts";
 import { normalized } from "../image/platform.ts";
 import { openBuilder } from "../io/build/builder.ts";
 import { answers } from "../io/cluster/client.ts";
+import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
 import { hostInfo } from "../io/host/info.ts";
-import { listenForShutdown } from "../io/init-system/shutdown-socket.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
-import { acceptWebSocket } from "../io/host/web-socket.ts";
+import { listenForShutdown } from "../io/init-system/shutdown-socket.ts";
 import { RegistryClient } from "../io/registry/client.ts";
 import { messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -34,7 +34,7 @@ import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
 import { openRegistry } from "./open-registry.ts";
-import { createWorkerOpener } from "./open-worker.ts";
+import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
 import { copiesAside, swarmFiles } from "./swarm-state.ts";
 
@@ -64,8 +64,7 @@ export async function startDaemon(
     ...{ config, log, clock, random, engineId, host },
     swarm: () => openedSwarm,
   });
-  const { supervisor, native, images, repositories, files, commit } = parts;
-  const { engine, networks, ownNetworks, bridge, publish } = parts;
+  const { supervisor, native, images, repositories, files, commit, engine, networks } = parts;
   const registries = registryClientOf(config, () => openedSwarm, log);
   const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
@@ -127,13 +126,7 @@ export async function startDaemon(
       clock,
       random,
       logs: createSwarmLogs(swarm, clock),
-      localNetworks: createLocalNetworks({
-        ...{ engineId, bridge, startedAtMs, publish },
-        own: ownNetworks,
-        containers: () => engine.list(),
-        usersOf: networks.usersOf,
-        ofTasks: () => worker.networks(),
-      }),
+      localNetworks: localNetworksOf(parts, worker, engineId, startedAtMs),
     }),
   };
   const onAnswered = metrics?.onAnswered ?? null;
@@ -182,6 +175,24 @@ async function openShutdownSocket(
     log.warn({ error: messageOf(error) }, "recording the daemon's paths failed");
   });
   return await listenForShutdown(config.execRoot, () => shutdown.run());
+}
+
+function localNetworksOf(
+  { bridge, publish, ownNetworks, engine, networks }: NodeEngine,
+  worker: WorkerOpener,
+  engineId: string,
+  startedAtMs: number,
+) {
+  return createLocalNetworks({
+    engineId,
+    bridge,
+    startedAtMs,
+    publish,
+    own: ownNetworks,
+    containers: () => engine.list(),
+    usersOf: networks.usersOf,
+    ofTasks: () => worker.networks(),
+  });
 }
 
 /** Returns the parts of the engine that the builder uses. */

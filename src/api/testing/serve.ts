@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { acceptWebSocket } from "../../io/host/web-socket.ts";
+import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Backend } from "../backend.ts";
 import { createApiServer } from "../server.ts";

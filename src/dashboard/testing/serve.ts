@@ -5,9 +5,9 @@ import type { Backend } from "../../api/backend.ts";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aWorld, ids, type World } from "../../api/testing/fake-world.ts";
+import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { readYaml } from "../../io/files/yaml.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
-import { acceptWebSocket } from "../../io/host/web-socket.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import {
