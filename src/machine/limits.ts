@@ -52,6 +52,10 @@ export const slowPingMs = 30_000;
 export const slowJoinRetryMs = 3_000;
 /** How long a guest has to switch itself off. */
 export const guestStopMs = 90_000;
+/** How long a stock guest may take to boot, including cloud-init. */
+export const stockBootMs = 1_200_000;
+/** How long a stock guest may take to stop its containers and services. */
+export const stockStopMs = 300_000;
 /** How long a kernel may take, under an accelerator that works, to start and switch off. */
 export const probeMs = 10_000;
 /** Least disk of a netns machine that has its own. */

@@ -29,11 +29,13 @@ import {
   checkMachineName,
   createSteps,
   type HostAccess,
+  isProvisioned,
   labelsOf,
   type MachineRecord,
   type MachineSize,
   type MachineState,
   recordVersion,
+  type StockGuest,
   type SwarmPlan,
 } from "./record.ts";
 import type { MachineStore } from "./store.ts";
@@ -54,6 +56,7 @@ export interface CreateRequest {
   readonly diskMb?: number | null;
   /** Of a machine that is there already; `address` is its address or name then. */
   readonly host?: HostAccess | null;
+  readonly stock?: StockGuest | null;
 }
 
 export interface CreateOptions {
@@ -176,7 +179,11 @@ export class Machines {
       const driver = this.driver(record.driver);
       if (driver.features.system) {
         await driver.upgrade(record);
-        return await this.#untilReady(record);
+        const managed = record.stock
+          ? { ...record, stock: { ...record.stock, provision: true } }
+          : record;
+        await this.store.save(managed);
+        return await this.#untilReady(managed);
       }
       if (await this.api.ping(driver.url(record), pingMs)) return;
       if ((await driver.daemonPid(record)) === null) await driver.startDaemon(record);
@@ -189,6 +196,7 @@ export class Machines {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
       await this.#refuse(record, "Stopped");
+      requireProvisioned(record);
       await this.driver(record.driver).upgrade(record);
       await this.#untilReady(record);
     });
@@ -206,6 +214,7 @@ export class Machines {
           `machine ${name}: the API of the ${driver.name} driver is a socket of this box and has no certificate`,
         );
       }
+      requireProvisioned(record);
       await driver.renewCertificates(record);
       await this.#untilReady(record);
     });
@@ -256,17 +265,18 @@ export class Machines {
       record.step === null
         ? ""
         : `create stopped at step ${record.step}: ${record.error ?? "interrupted"}`;
+    const hasApi = power === "Running" && isProvisioned(record);
     const known = {
       name: record.name,
       driver: record.driver,
       state: record.error === null ? power : ("Error" as const),
-      url: power === "Running" ? driver.url(record) : "",
+      url: hasApi ? driver.url(record) : "",
       swarm: "",
       version: "",
       labels: labelsOf(record),
       errors: unfinished,
     };
-    if (power !== "Running") return { ...known, responseMs: Date.now() - startedAt };
+    if (!hasApi) return { ...known, responseMs: Date.now() - startedAt };
     try {
       const summary = await inTime(this.api.summary(driver.url(record)), timeoutMs);
       const responseMs = Date.now() - startedAt;
@@ -339,6 +349,7 @@ export class Machines {
         size: request.size ?? null,
         diskMb: request.diskMb ?? null,
         host: request.host ?? null,
+        stock: request.stock ?? null,
       };
       if (network === null) await this.store.saveNetwork({ version: 1, subnet: subnetText });
       await this.store.save(record);
@@ -438,6 +449,7 @@ export class Machines {
   }
 
   async #untilReady(record: MachineRecord): Promise<void> {
+    if (!isProvisioned(record)) return;
     const driver = this.driver(record.driver);
     const { readyMs, startWork, slow: isSlow } = driver.features;
     const startedAt = Date.now();
@@ -494,6 +506,15 @@ export class Machines {
     const word = state.toLowerCase();
     throw new AlreadyInState(`Host "${record.name}" is already ${word}`, record.name);
   }
+}
+
+/** Throws `failed-precondition` if the machine was created with --no-provision and has not been provisioned since. */
+export function requireProvisioned(record: MachineRecord): void {
+  if (isProvisioned(record)) return;
+  throw failure(
+    "failed-precondition",
+    `machine ${record.name} was created with --no-provision; run "shoal machine provision ${record.name}" to install Shoal and manage it`,
+  );
 }
 
 /** The check before create failed: nothing was made (the command exits with 3, as docker-machine's). */

@@ -53,6 +53,24 @@ export interface MachineRecord {
   readonly diskMb?: number | null;
   /** How ssh reaches a machine that was there before; null or absent for all others. */
   readonly host?: HostAccess | null;
+  /** Set for a virtual machine that boots a stock operating system; null or absent for all others. */
+  readonly stock?: StockGuest | null;
+}
+
+export const stockSystems = ["debian-12", "debian-13"] as const;
+export type StockSystem = (typeof stockSystems)[number];
+
+export interface StockGuest {
+  readonly system: StockSystem;
+  /** User data for cloud-init. If it is null, cloud-init is disabled. */
+  readonly userData: string | null;
+  /** Whether `shoal machine` installs and manages Shoal on the guest. */
+  readonly provision: boolean;
+}
+
+/** Returns whether `shoal machine` manages the machine's daemon and can reach its API. */
+export function isProvisioned(machine: MachineRecord): boolean {
+  return machine.stock?.provision ?? true;
 }
 
 export interface HostAccess {
@@ -107,6 +125,13 @@ export function parseSize(memory: string | null, processors: number | null): Mac
     throw failure("invalid", `${processors} processors: say 1 to 64`);
   }
   return { memoryMb, processors: processors ?? 1 };
+}
+
+/** Throws `invalid` unless `text` names a stock operating system. */
+export function parseStockSystem(text: string): StockSystem {
+  const system = stockSystems.find((known) => known === text);
+  if (system !== undefined) return system;
+  throw failure("invalid", `--os ${text} is not supported: use ${stockSystems.join(" or ")}`);
 }
 
 /** Reads the size of a disk, as `2g`. Throws `invalid`. */

@@ -2,6 +2,7 @@
 import { failure } from "../../lib/errors.ts";
 import { envText, shellName, unsetText } from "../../machine/env.ts";
 import type { Machines } from "../../machine/provision.ts";
+import { requireProvisioned } from "../../machine/provision.ts";
 import type { MachineRecord } from "../../machine/record.ts";
 import { shellQuote } from "../../machine/shell-quote.ts";
 import { say } from "../cli.ts";
@@ -54,6 +55,7 @@ const env: CommandSpec = {
         `Error checking TLS connection: Host is not running: start it with "shoal machine start ${name}"`,
       );
     }
+    requireProvisioned(record);
     if (flags.on("swarm")) await requireManager(machines, record);
     const variables = {
       ...tlsVariables(machines, driver.url(record)),
@@ -76,6 +78,7 @@ const config: CommandSpec = {
     const machines = openMachines(cli, flags);
     const [name = ""] = await machineNames(machines, args);
     const record = await runningMachine(machines, name);
+    requireProvisioned(record);
     if (flags.on("swarm")) await requireManager(machines, record);
     const url = machines.driver(record.driver).url(record);
     const folder = machines.store.certificates;

@@ -3,6 +3,7 @@ import { failure } from "../../lib/errors.ts";
 import { PreCreateFailure } from "../../machine/provision.ts";
 import {
   type CreateStep,
+  isProvisioned,
   type MachineSize,
   parseDisk,
   parseSize,
@@ -15,6 +16,7 @@ import type { FlagSpec, Flags } from "../flag.ts";
 import { driverName, openMachines as open } from "../machines.ts";
 import { storageFlag } from "./machine-connect.ts";
 import { hostAccess, hostFlags } from "./machine-host.ts";
+import { stockFlags, stockGuest } from "./machine-stock.ts";
 
 const preCreateExitCode = 3;
 
@@ -108,6 +110,7 @@ export const create: CommandSpec = {
     ...sizeFlags,
     packageFlag,
     ...hostFlags,
+    ...stockFlags,
     { name: "ip", kind: "string", help: "Fixed address of the machine" },
     {
       name: "join",
@@ -145,6 +148,12 @@ export const create: CommandSpec = {
             driver: driverName(cli, flags),
             address: flags.text("generic-ip-address") ?? flags.text("ip"),
             host: hostAccess(cli, flags),
+            stock: stockGuest(cli, flags, [
+              ...engineFlags.map((flag) => flag.name),
+              "package",
+              "join",
+              "swarm-init",
+            ]),
             subnet: flags.text("subnet"),
             swarm: swarmPlan(flags),
             cluster: null,
@@ -157,6 +166,10 @@ export const create: CommandSpec = {
     } catch (error) {
       if (error instanceof PreCreateFailure) throw new Refusal(error.message, preCreateExitCode);
       throw error;
+    }
+    if (!isProvisioned(await machines.store.get(name))) {
+      warn(cli, `The machine is running. To log in, run: shoal machine ssh ${name}`);
+      return 0;
     }
     warn(cli, "Shoal is up and running!");
     warn(cli, `To see how to connect your client to the machine, run: shoal machine env ${name}`);

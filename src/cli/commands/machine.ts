@@ -6,8 +6,8 @@ import { eachAtOnce } from "../../machine/cluster.ts";
 import { copyDelta } from "../../machine/delta.ts";
 import { startsAtOnceMax } from "../../machine/limits.ts";
 import { mountFolder, unmountFolder } from "../../machine/mount.ts";
-import { AlreadyInState, type Machines } from "../../machine/provision.ts";
-import { labelsOf } from "../../machine/record.ts";
+import { AlreadyInState, type Machines, requireProvisioned } from "../../machine/provision.ts";
+import { isProvisioned, labelsOf } from "../../machine/record.ts";
 import { forgetClient } from "../../machine/remote/certificates.ts";
 import { parsePlace, scp } from "../../machine/scp.ts";
 import { ssh } from "../../machine/ssh.ts";
@@ -189,6 +189,7 @@ const version: CommandSpec = {
     }
     const machines = open(cli, flags);
     const record = await running(machines, name);
+    requireProvisioned(record);
     const summary = await machines.api.summary(machines.driver(record.driver).url(record));
     say(cli, summary.version.replace(/^v/, ""));
     return 0;
@@ -298,7 +299,8 @@ const regenerateCerts: CommandSpec = {
     }
     // Another authority counts for none of the old certificates: every machine needs one of its own.
     const all = (await machines.store.list()).filter(
-      ({ driver }) => machines.driver(driver).renewCertificates !== undefined,
+      (record) =>
+        isProvisioned(record) && machines.driver(record.driver).renewCertificates !== undefined,
     );
     await forgetClient(machines.store.certificates);
     return await eachMachine(
@@ -344,6 +346,7 @@ const asks: readonly CommandSpec[] = [
   }),
   ask("url", "Get the URL of a machine", async (machines, name) => {
     const record = await running(machines, name);
+    requireProvisioned(record);
     return machines.driver(record.driver).url(record);
   }),
   ask("status", "Get the status of a machine", (machines, name) => machines.state(name)),

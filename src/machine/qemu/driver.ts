@@ -8,7 +8,15 @@ import { failure } from "../../lib/errors.ts";
 import { parseAddress } from "../address-pool.ts";
 import type { Driver, DriverFeatures, DriverParts, SpawnOptions } from "../driver.ts";
 import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
-import { guestIdleMs, guestStopMs, guestWork, killWaitMs, pollMs, probeMs } from "../limits.ts";
+import {
+  guestIdleMs,
+  guestStopMs,
+  guestWork,
+  killWaitMs,
+  pollMs,
+  probeMs,
+  stockStopMs,
+} from "../limits.ts";
 import { logTail } from "../log-tail.ts";
 import { type InitIdentity, isAlive, parseIdentity, processorSeconds } from "../netns/boot.ts";
 import {
@@ -26,7 +34,7 @@ import {
   unplugPort,
 } from "../netns/network.ts";
 import { must, pause, run } from "../process.ts";
-import type { MachineRecord, MachineState } from "../record.ts";
+import { isProvisioned, type MachineRecord, type MachineState } from "../record.ts";
 import { defaultApiPort, hostFolder, writeHostFiles } from "../remote/host-files.ts";
 import { copyTree, installShoal, onHost, startShoal } from "../remote/install.ts";
 import { ensureKey, knownHostsLine, type SshTarget, sshCommand } from "../remote/ssh-command.ts";
@@ -34,7 +42,9 @@ import { isMissing, type MachineStore } from "../store.ts";
 import { control } from "./control.ts";
 import { type Accelerator, guestCommand, probeCommand } from "./guest-command.ts";
 import { guestStartScript } from "./guest-scripts.ts";
-import { ensureImage, type GuestImage, imageIn } from "./image.ts";
+import { ensureImage, type GuestImage, imageIn, recipeForPackage } from "./image.ts";
+import { firstBootFiles, type GuestKeys, untilBooted, writeArchive } from "./stock-guest.ts";
+import { stockRecipe } from "./stock-image.ts";
 
 const neededTools: Readonly<Record<string, string>> = {
   "qemu-system-x86_64": "qemu-system-x86",
@@ -120,14 +130,8 @@ export class QemuDriver implements Driver {
     await this.#connectBox(machine);
     const disk = this.#file(machine, "disk.qcow2");
     if (existsSync(disk)) return;
-    const packageFile = await this.#parts.packageFile();
-    const image = await ensureImage(join(this.#store.path, "cache"), packageFile, this.#parts.say);
     // The disk comes last: with it everything is there.
-    await must(`unpacking Shoal's package for ${machine.name}`, [
-      // Its units are for systemd; their folder ./lib would replace the guest's link of that name.
-      ...["sh", "-c", 'dpkg-deb --fsys-tarfile "$1" > "$2" && tar --delete -f "$2" ./lib', "sh"],
-      ...[packageFile, this.#file(machine, "shoal.tar")],
-    ]);
+    const image = await this.#prepareImage(machine);
     const accelerator = await this.#chooseAccelerator(image);
     await writeFile(this.#file(machine, "accelerator"), accelerator);
     await must(`making the disk of ${machine.name}`, [
@@ -136,8 +140,42 @@ export class QemuDriver implements Driver {
     await rename(`${disk}.new`, disk);
   }
 
+  /** Builds the machine's image unless it is cached. For the default image, this also unpacks Shoal's package. */
+  async #prepareImage(machine: MachineRecord): Promise<GuestImage> {
+    const cache = join(this.#store.path, "cache");
+    if (machine.stock) {
+      // A missing package is reported before the image is built and booted.
+      if (machine.stock.provision) await this.#parts.packageFile();
+      return await ensureImage(cache, stockRecipe(machine.stock.system), this.#parts.say);
+    }
+    const packageFile = await this.#parts.packageFile();
+    const image = await ensureImage(cache, await recipeForPackage(packageFile), this.#parts.say);
+    await must(`unpacking Shoal's package for ${machine.name}`, [
+      // Its units are for systemd; their folder ./lib would replace the guest's link of that name.
+      ...["sh", "-c", 'dpkg-deb --fsys-tarfile "$1" > "$2" && tar --delete -f "$2" ./lib', "sh"],
+      ...[packageFile, this.#file(machine, "shoal.tar")],
+    ]);
+    return image;
+  }
+
+  /** For a stock guest, this also waits for the end of the boot and installs Shoal the first time. */
   async start(machine: MachineRecord): Promise<void> {
-    if (this.#running(machine) !== null) return;
+    const wasRunning = this.#running(machine) !== null;
+    if (!wasRunning) await this.#launch(machine);
+    if (!machine.stock) return;
+    const failed = await untilBooted(machine.name, this.ssh(machine), {
+      isRunning: () => this.#running(machine) !== null,
+      logTail: () => this.logTail(machine),
+    });
+    if (!wasRunning && failed.length > 0) {
+      this.#parts.say(`(${machine.name}) These systemd units failed: ${failed.join(", ")}`);
+    }
+    if (isProvisioned(machine) && !existsSync(this.#file(machine, "installed"))) {
+      await this.upgrade(machine);
+    }
+  }
+
+  async #launch(machine: MachineRecord): Promise<void> {
     await this.create(machine);
     await this.#writeOwnFiles(machine);
     const port = portName(machine.index);
@@ -157,8 +195,9 @@ export class QemuDriver implements Driver {
       disks: [
         this.#file(machine, "disk.qcow2"),
         this.#file(machine, "own.tar"),
-        this.#file(machine, "shoal.tar"),
+        ...(machine.stock ? [] : [this.#file(machine, "shoal.tar")]),
       ],
+      isStock: Boolean(machine.stock),
       port,
       mac: machineMac(this.#store.hash, machine.index),
       console: this.#file(machine, "machine.log"),
@@ -176,13 +215,16 @@ export class QemuDriver implements Driver {
   async stop(machine: MachineRecord): Promise<void> {
     const guest = this.#running(machine);
     if (guest !== null) {
-      const asked = this.spawn(machine, ["kill", "-TERM", "1"], { stdio: "ignore", tty: false });
+      const powerOff = machine.stock
+        ? ["systemctl", "--no-block", "poweroff"]
+        : ["kill", "-TERM", "1"];
+      const asked = this.spawn(machine, powerOff, { stdio: "ignore", tty: false });
       const ended = new Promise<number>((resolve) => {
         asked.once("error", () => resolve(1));
         asked.once("close", (code) => resolve(code ?? 1));
       });
       // A guest that nobody can ask is switched off at once.
-      if ((await ended) === 0) await untilGone(guest, guestStopMs);
+      if ((await ended) === 0) await untilGone(guest, machine.stock ? stockStopMs : guestStopMs);
     }
     await this.kill(machine);
   }
@@ -207,7 +249,7 @@ export class QemuDriver implements Driver {
 
   async remove(machine: MachineRecord): Promise<void> {
     await this.kill(machine);
-    for (const file of ["disk.qcow2", "shoal.tar", "own.tar"]) {
+    for (const file of ["disk.qcow2", "shoal.tar", "own.tar", "installed"]) {
       await rm(this.#file(machine, file), { force: true });
     }
   }
@@ -240,6 +282,7 @@ export class QemuDriver implements Driver {
     const root = await this.#ownFiles(machine);
     await installShoal(this.ssh(machine), root, await this.#parts.packageFile());
     await rm(root, { recursive: true, force: true });
+    await writeFile(this.#file(machine, "installed"), "");
   }
 
   port(machine: MachineRecord): string {
@@ -277,6 +320,10 @@ export class QemuDriver implements Driver {
 
   /** The files that a guest takes over at each start: a new certificate or setting counts from then on. */
   async #writeOwnFiles(machine: MachineRecord): Promise<void> {
+    if (machine.stock) {
+      const files = firstBootFiles(machine, await this.#keys(machine));
+      return await writeArchive(this.#file(machine, "own.tar"), files);
+    }
     const root = await this.#ownFiles(machine);
     await must(`writing the settings of ${machine.name}`, [
       ...["tar", "-C", root, "--owner=0", "--group=0", "-cf", this.#file(machine, "own.tar"), "."],
@@ -289,15 +336,16 @@ export class QemuDriver implements Driver {
   async #ownFiles(machine: MachineRecord): Promise<string> {
     const root = this.#file(machine, "own");
     await rm(root, { recursive: true, force: true });
-    await mkdir(join(root, "root/.ssh"), { recursive: true, mode: 0o700 });
-    const user = await ensureKey(this.#file(machine, "id_ed25519"), "shoal-machine");
-    const host = await ensureKey(this.#file(machine, "host_key"), machine.name);
-    await writeFile(this.#file(machine, "known_hosts"), knownHostsLine(machine.address, 22, host));
-    await writeFile(join(root, "root/.ssh/authorized_keys"), user, { mode: 0o600 });
+    // The guest's root directory gets the mode of this directory.
+    await mkdir(root, { mode: 0o755 });
     await writeHostFiles(root, this.#store.certificates, machine, {
       names: [machine.name, "localhost"],
       addresses: [machine.address, "127.0.0.1"],
     });
+    if (machine.stock) return root;
+    const { authorizedKey } = await this.#keys(machine);
+    await mkdir(join(root, "root/.ssh"), { recursive: true, mode: 0o700 });
+    await writeFile(join(root, "root/.ssh/authorized_keys"), authorizedKey, { mode: 0o600 });
     const settings = {
       NAME: machine.name,
       ADDRESS: `${machine.address}/${machine.prefixLength}`,
@@ -308,6 +356,16 @@ export class QemuDriver implements Driver {
     await writeFile(join(root, hostFolder, "start"), guestStartScript);
     await copyFile(this.#file(machine, "host_key"), join(root, hostFolder, "host-key.pem"));
     return root;
+  }
+
+  /** Creates the SSH keys of the user and the guest unless they exist. */
+  async #keys(machine: MachineRecord): Promise<GuestKeys> {
+    const authorizedKey = await ensureKey(this.#file(machine, "id_ed25519"), "shoal-machine");
+    const hostPublicKey = await ensureKey(this.#file(machine, "host_key"), machine.name);
+    const knownHost = knownHostsLine(machine.address, 22, hostPublicKey);
+    await writeFile(this.#file(machine, "known_hosts"), knownHost);
+    const hostKey = await readFile(this.#file(machine, "host_key"), "utf8");
+    return { authorizedKey, hostKey, hostPublicKey };
   }
 
   async #connectBox(machine: MachineRecord): Promise<void> {

@@ -9,6 +9,7 @@ const plan: GuestPlan = {
   kernel: "/c/kernel",
   ramdisk: "/c/ramdisk",
   disks: ["/m/a,b/disk.qcow2", "/m/own.tar", "/m/shoal.tar"],
+  isStock: false,
   port: "v3",
   mac: "02:53:00:00:00:03",
   console: "/m/machine.log",
@@ -36,6 +37,13 @@ test.each([
   ]) {
     expect([after(words, "-accel"), after(words, "-cpu")]).toEqual([[accel], [cpu]]);
   }
+});
+
+test.each([
+  [false, true],
+  [true, false],
+])("if isStock is %s, QEMU exits at a reboot: %s", (isStock, exits) => {
+  expect(guestCommand({ ...plan, isStock }).includes("-no-reboot")).toBe(exits);
 });
 
 test("a probe has no disk and no network, and tells the kernel's first program to switch off", () => {

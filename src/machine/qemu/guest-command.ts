@@ -11,7 +11,9 @@ export interface GuestPlan {
   readonly kernel: string;
   readonly ramdisk: string;
   /** Files of its disks, in the order /dev/vda, vdb, vdc; only the first is written to. */
-  readonly disks: readonly [disk: string, own: string, shoal: string];
+  readonly disks: readonly [disk: string, ...archives: string[]];
+  /** Whether the guest boots systemd. Such a guest can reboot; QEMU exits when any other guest does. */
+  readonly isStock: boolean;
   readonly port: string;
   readonly mac: string;
   readonly console: string;
@@ -20,7 +22,9 @@ export interface GuestPlan {
   readonly pidFile: string;
 }
 
-const kernelWords = "console=ttyS0 loglevel=4 panic=-1 mitigations=off net.ifnames=0";
+const kernelWords = "console=ttyS0 loglevel=4 mitigations=off net.ifnames=0";
+/** Makes QEMU exit after a kernel panic, together with -no-reboot. */
+const exitOnPanic = "panic=-1";
 
 /** Argv that starts the guest in the background. */
 export function guestCommand(plan: GuestPlan): readonly string[] {
@@ -31,9 +35,16 @@ export function guestCommand(plan: GuestPlan): readonly string[] {
     ],
     ...["-device", `virtio-blk-pci,drive=disk${index}`],
   ]);
+  const append = [
+    kernelWords,
+    ...(plan.isStock ? [] : [exitOnPanic]),
+    // QEMU reuses translated code only at the same address, so programs start much faster without address randomization.
+    ...(plan.accelerator === "tcg" ? ["norandmaps"] : []),
+  ];
   return [
     ...machineWords(plan.name, plan.accelerator, plan.memoryMb, plan.processors),
-    ...["-kernel", plan.kernel, "-initrd", plan.ramdisk, "-append", kernelWords],
+    ...["-kernel", plan.kernel, "-initrd", plan.ramdisk, "-append", append.join(" ")],
+    ...(plan.isStock ? [] : ["-no-reboot"]),
     ...disks,
     ...["-netdev", `tap,id=net0,ifname=${plan.port},script=no,downscript=no`],
     ...["-device", `virtio-net-pci,netdev=net0,mac=${plan.mac},romfile=`],
@@ -51,7 +62,15 @@ export function probeCommand(
 ): readonly string[] {
   return [
     ...machineWords("probe", accelerator, 128, 1),
-    ...["-kernel", kernel, "-initrd", ramdisk, "-append", `${kernelWords} shoal.probe`],
+    ...[
+      "-kernel",
+      kernel,
+      "-initrd",
+      ramdisk,
+      "-append",
+      `${kernelWords} ${exitOnPanic} shoal.probe`,
+    ],
+    "-no-reboot",
   ];
 }
 
@@ -63,7 +82,7 @@ function machineWords(
 ): readonly string[] {
   return [
     ...["qemu-system-x86_64", "-name", name, "-M", "q35", "-nodefaults", "-no-user-config"],
-    ...["-display", "none", "-no-reboot", "-m", String(memoryMb), "-smp", String(processors)],
+    ...["-display", "none", "-m", String(memoryMb), "-smp", String(processors)],
     ...(accelerator === "kvm"
       ? ["-accel", "kvm", "-cpu", "host"]
       : ["-accel", "tcg,thread=multi", "-cpu", "max"]),

@@ -1,6 +1,16 @@
 /** Commands that make the disk of all guests out of Debian's packages. */
 import { guestInitScript, ramdiskScript } from "./guest-scripts.ts";
 
+/** Describes how an image is built. Two images with the same recipe are interchangeable. */
+export interface ImageRecipe {
+  /** The prefix of the image's directory in the cache. */
+  readonly name: string;
+  /** Files that the setup script finds in /usr/lib/shoal-guest. */
+  readonly files: Readonly<Record<string, string>>;
+  /** Returns the command that installs the system in `root`. `folder` contains the files. */
+  command(root: string, folder: string): readonly string[];
+}
+
 /** Of Debian; the first one whose nodejs package is new enough for shoald. */
 export const debianSuite = "trixie";
 
@@ -12,10 +22,25 @@ const packages = [
 const leftOut = ["doc/*", "man/*", "locale/*", "info/*", "lintian/*"];
 
 /** Files that makeKernelScript finds in the new system, by their names below /usr/lib/shoal-guest. */
-export const guestFiles: Readonly<Record<string, string>> = {
+const guestFiles: Readonly<Record<string, string>> = {
   init: guestInitScript,
   ramdisk: ramdiskScript,
 };
+
+/** Builds /boot/ramdisk for the kernel `$version`, using the current directory as scratch space. */
+export const ramdiskBuildScript = `mkdir -p ram/bin ram/proc ram/dev ram/root
+cp /bin/busybox ram/bin
+cp /usr/lib/shoal-guest/ramdisk ram/init
+for wanted in virtio_pci virtio_blk ext4; do modprobe --show-depends -S "$version" "$wanted"; done |
+while read -r kind file rest; do
+  [ "$kind" = insmod ] || continue
+  name=$(basename "$file" | sed "s/[.]xz$//")
+  [ ! -e "ram/$name" ] || continue
+  case $file in *.xz) busybox unxz -c "$file" > "ram/$name" ;; *) cp "$file" "ram/$name" ;; esac
+  echo "$name" >> ram/modules
+done
+(cd ram && find . | busybox cpio -o -H newc) > /boot/ramdisk
+rm -r ram`;
 
 /**
  * Run in the new system. The kernel's package is unpacked, not installed: it would bring a RAM disk with udev and systemd, which
@@ -30,19 +55,7 @@ dpkg-deb -x linux-image-*.deb /
 rm linux-image-*.deb
 version=$(ls /usr/lib/modules)
 depmod "$version"
-mkdir -p ram/bin ram/proc ram/dev ram/root
-cp /usr/bin/busybox ram/bin
-cp /usr/lib/shoal-guest/ramdisk ram/init
-for wanted in virtio_pci virtio_blk ext4; do modprobe --show-depends -S "$version" "$wanted"; done |
-while read -r kind file rest; do
-  [ "$kind" = insmod ] || continue
-  name=$(basename "$file" | sed "s/[.]xz$//")
-  [ ! -e "ram/$name" ] || continue
-  case $file in *.xz) busybox unxz -c "$file" > "ram/$name" ;; *) cp "$file" "ram/$name" ;; esac
-  echo "$name" >> ram/modules
-done
-(cd ram && find . | busybox cpio -o -H newc) > /boot/ramdisk
-rm -r ram
+${ramdiskBuildScript}
 mv /boot/vmlinuz-* /boot/kernel
 `;
 
@@ -51,21 +64,40 @@ export function needsDebianNode(relations: string): boolean {
   return /\b(nodejs|libnode\d+)\b/.test(relations);
 }
 
-/** Argv of the program that unpacks and sets up Debian in `root`; `files` is a folder with guestFiles. */
-export function bootstrapCommand(
+/** Returns the recipe of the default image, which has no init system and boots quickly. */
+export function minimalRecipe(withNode: boolean): ImageRecipe {
+  const system = {
+    suite: debianSuite,
+    packages: withNode ? ["nodejs", ...packages] : packages,
+    files: guestFiles,
+    setupScript: makeKernelScript,
+  };
+  return {
+    name: "debian",
+    files: guestFiles,
+    command: (root, folder) => mmdebstrapCommand(system, root, folder),
+  };
+}
+
+/** Returns the command that installs Debian in `root` and runs the setup script there. The script must not contain single quotes. */
+export function mmdebstrapCommand(
+  system: {
+    readonly suite: string;
+    readonly packages: readonly string[];
+    readonly files: ImageRecipe["files"];
+    readonly setupScript: string;
+  },
   root: string,
-  files: string,
-  withNode: boolean,
+  folder: string,
 ): readonly string[] {
-  const included = withNode ? ["nodejs", ...packages] : packages;
   return [
-    ...["mmdebstrap", "--variant=apt", `--include=${included.join(",")}`],
+    ...["mmdebstrap", "--variant=apt", `--include=${system.packages.join(",")}`],
     ...leftOut.map((path) => `--dpkgopt=path-exclude=/usr/share/${path}`),
     '--customize-hook=mkdir -p "$1/usr/lib/shoal-guest"',
-    ...Object.keys(guestFiles).map(
-      (name) => `--customize-hook=copy-in ${files}/${name} /usr/lib/shoal-guest`,
+    ...Object.keys(system.files).map(
+      (name) => `--customize-hook=copy-in ${folder}/${name} /usr/lib/shoal-guest`,
     ),
-    `--customize-hook=chroot "$1" sh -c '${makeKernelScript}'`,
-    ...[debianSuite, root],
+    `--customize-hook=chroot "$1" sh -c '${system.setupScript}'`,
+    ...[system.suite, root],
   ];
 }

@@ -8,7 +8,7 @@ import { failure } from "../../lib/errors.ts";
 import { imageLockWaitMs } from "../limits.ts";
 import { withLock } from "../lock.ts";
 import { must, run } from "../process.ts";
-import { bootstrapCommand, guestFiles, needsDebianNode } from "./image-scripts.ts";
+import { type ImageRecipe, minimalRecipe, needsDebianNode } from "./image-scripts.ts";
 
 export interface GuestImage {
   readonly folder: string;
@@ -20,25 +20,28 @@ export interface GuestImage {
 /** Size of a guest's disk; a file of it takes only what is written. */
 const diskSize = "20G";
 
+/** Returns the recipe of the default image, with Debian's Node.js if Shoal's package needs it. */
+export async function recipeForPackage(packageFile: string): Promise<ImageRecipe> {
+  const fields = ["dpkg-deb", "--field", packageFile, "Depends", "Recommends"];
+  const relations = await must("reading the dependencies of Shoal's package", fields);
+  return minimalRecipe(needsDebianNode(relations));
+}
+
 /** The image below `cache`, made when it is not there. An image of other scripts is another one: machines keep theirs. */
 export async function ensureImage(
   cache: string,
-  packageFile: string,
+  recipe: ImageRecipe,
   say: (line: string) => void,
 ): Promise<GuestImage> {
-  const fields = ["dpkg-deb", "--field", packageFile, "Depends", "Recommends"];
-  const withNode = needsDebianNode(
-    await must("reading the dependencies of Shoal's package", fields),
-  );
-  const scripts = JSON.stringify([guestFiles, bootstrapCommand("", "", withNode)]);
-  const name = `debian-${createHash("sha256").update(scripts).digest("hex").slice(0, 12)}`;
+  const scripts = JSON.stringify([recipe.files, recipe.command("", "")]);
+  const name = `${recipe.name}-${createHash("sha256").update(scripts).digest("hex").slice(0, 12)}`;
   const folder = join(cache, name);
   const image = imageIn(folder);
   if (existsSync(folder)) return image;
   await withLock(
     `the image ${folder}`,
     async () => {
-      if (!existsSync(folder)) await make(cache, folder, withNode, say);
+      if (!existsSync(folder)) await make(cache, folder, recipe, say);
     },
     imageLockWaitMs,
   );
@@ -57,7 +60,7 @@ export function imageIn(folder: string): GuestImage {
 async function make(
   cache: string,
   folder: string,
-  withNode: boolean,
+  recipe: ImageRecipe,
   say: (line: string) => void,
 ): Promise<void> {
   const found = await run(["sh", "-c", "command -v mmdebstrap && command -v mke2fs"]);
@@ -70,7 +73,7 @@ async function make(
   const work = `${folder}.new`;
   await rm(work, { recursive: true, force: true });
   await mkdir(join(work, "files"), { recursive: true });
-  for (const [name, text] of Object.entries(guestFiles)) {
+  for (const [name, text] of Object.entries(recipe.files)) {
     await writeFile(join(work, "files", name), text, { mode: 0o755 });
   }
   say("Making the image of virtual machines from Debian's packages, once (some minutes)...");
@@ -78,7 +81,7 @@ async function make(
   await must("making the image: installing Debian", [
     // Its mounts of this box's /dev and /sys end with it, however it ends: else the next call would remove what is in them.
     ...["unshare", "--mount", "--propagation", "private"],
-    ...bootstrapCommand(root, join(work, "files"), withNode),
+    ...recipe.command(root, join(work, "files")),
   ]);
   say("Making its disk...");
   const image = imageIn(work);

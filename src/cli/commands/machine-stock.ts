@@ -1,0 +1,52 @@
+/** The flags of `shoal machine create` for virtual machines that boot a stock operating system. */
+import { readFileSync } from "node:fs";
+import { failure, messageOf } from "../../lib/errors.ts";
+import { parseStockSystem, type StockGuest, stockSystems } from "../../machine/record.ts";
+import type { Cli } from "../cli.ts";
+import type { FlagSpec, Flags } from "../flag.ts";
+import { driverName } from "../machines.ts";
+
+export const stockFlags: readonly FlagSpec[] = [
+  {
+    name: "os",
+    kind: "string",
+    help: `Boot a stock server with systemd (${stockSystems.join(", ")}); qemu driver only`,
+  },
+  {
+    name: "user-data",
+    kind: "string",
+    shown: "FILE",
+    help: "User data for cloud-init; requires --os",
+  },
+  { name: "no-provision", kind: "bool", help: "Do not install Shoal; requires --os" },
+];
+
+/** Returns null without --os. `provisioningFlags` names the flags that --no-provision excludes. Throws `invalid`. */
+export function stockGuest(
+  cli: Cli,
+  flags: Flags,
+  provisioningFlags: readonly string[],
+): StockGuest | null {
+  const os = flags.text("os");
+  if (os === null) {
+    const given = stockFlags.find(({ name }) => flags.has(name));
+    if (given === undefined) return null;
+    throw failure("invalid", `--${given.name} requires --driver qemu and --os`);
+  }
+  const driver = driverName(cli, flags);
+  if (driver !== "qemu") throw failure("invalid", `--os requires the qemu driver, not ${driver}`);
+  const provision = !flags.on("no-provision");
+  const excluded = provisioningFlags.find((name) => flags.has(name));
+  if (!provision && excluded !== undefined) {
+    throw failure("invalid", `--${excluded} has no effect with --no-provision: remove one of them`);
+  }
+  return { system: parseStockSystem(os), userData: userData(flags.text("user-data")), provision };
+}
+
+function userData(file: string | null): string | null {
+  try {
+    return file === null ? null : readFileSync(file, "utf8");
+  } catch (error) {
+    throw failure("invalid", `reading --user-data ${file}: ${messageOf(error)}`, error);
+  }
+}
