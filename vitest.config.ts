@@ -52,6 +52,19 @@ export default defineConfig({
           env: { SHOAL_PROGRAMS: join(import.meta.dirname, "dist/tested/bin") },
         },
       },
+      {
+        extends: true,
+        test: {
+          name: "hosts",
+          include: ["cluster-tests/hosts/*.hosts.ts"],
+          fileParallelism: false,
+          globalSetup: "cluster-tests/lib/bundle-programs.ts",
+          env: { SHOAL_PROGRAMS: join(import.meta.dirname, "dist/tested/bin") },
+          // The first test also builds the guests' disk image.
+          testTimeout: 3_600_000,
+          hookTimeout: 180_000,
+        },
+      },
     ],
   },
 });

@@ -80,9 +80,9 @@ function vitestOnce(name, args) {
   }
 }
 
-function vitest(project) {
+function vitest(project, args = []) {
   const name = `vitest ${project}`;
-  const first = vitestOnce(name, ["--project", project]);
+  const first = vitestOnce(name, ["--project", project, ...args]);
   const { passed, failed, skipped } = first.counts;
   if (passed + failed + skipped === 0) broken.push(`${name} found no test`);
   const mended =
@@ -144,6 +144,10 @@ if (wants("native")) {
 if (wants("cluster")) vitest("cluster");
 // Minutes on a box whose kernel runs guests, and many more where processors are emulated: only when it is asked for.
 if (kind === "vm") vitest("vm");
+if (kind === "hosts") {
+  const parts = process.argv.slice(3);
+  vitest("hosts", parts.length === 0 ? [] : ["--testNamePattern", `^(${parts.join("|")}): `]);
+}
 
 if (sum.passed === 0) broken.push("no test ran");
 if (unsteady.length > unsteadyMax) broken.push(`${unsteady.length} groups of tests are unsteady`);
