@@ -6,6 +6,7 @@ import { readText } from "../host-inspection/read.ts";
 import type { ChangeRecord } from "./change-record.ts";
 import type { Family } from "./forwarding.ts";
 import {
+  bridgedChain,
   type FilterTable,
   forwardChain,
   parseFilterTable,
@@ -99,7 +100,9 @@ export class Iptables {
     if (!isDefault && isUnused(table)) return listing;
     const setsPolicy = enabled && isDefault && this.#needsDrop(table);
     if (setsPolicy) await record.add("policy", family);
-    const ownsPolicy = isDefault && record.list("policy").includes(family);
+    // After a reboot, saved rules can contain Shoal's policy together with its exception for bridges.
+    const ownsPolicy =
+      isDefault && (record.list("policy").includes(family) || table.chains.has(bridgedChain));
     const commands = enabled
       ? planRules(table, { ...state, setsPolicy, ownsPolicy })
       : planRemoval(table);

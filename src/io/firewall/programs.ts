@@ -1,5 +1,5 @@
 /** Runs the host's firewall programs. */
-import { execFile } from "node:child_process";
+import { type ExecFileException, execFile } from "node:child_process";
 
 /** Long enough for firewall-cmd on a slow machine while firewalld reloads. */
 const timeoutMs = 30_000;
@@ -31,16 +31,19 @@ export function runProgram(program: string, args: readonly string[], input = "")
   return new Promise((resolve, reject) => {
     const child = execFile(program, args, options, (error, output, errors) => {
       if (error === null) return resolve(output);
-      const reason =
-        error.code === "ENOENT"
-          ? "the program is not installed"
-          : error.killed
-            ? `it did not finish within ${timeoutMs / 1000} s`
-            : (errors.trim() || error.message).replace(/\s+/g, " ").slice(0, 300);
       const command = [program, ...args].join(" ");
-      reject(new ProgramError(`${command} failed: ${reason}`, error.code ?? null));
+      reject(new ProgramError(`${command} failed: ${reasonOf(error, errors)}`, error.code ?? null));
     });
     // A program that exits without reading its input is reported through its exit code.
     child.stdin?.on("error", () => {}).end(input);
   });
+}
+
+function reasonOf({ code, killed, message }: ExecFileException, errorOutput: string): string {
+  if (code === "ENOENT") return "the program is not installed";
+  if (code === "ERR_CHILD_PROCESS_STDIO_MAXBUFFER") {
+    return `its output exceeds ${outputBytesMax} bytes`;
+  }
+  if (killed) return `it did not finish within ${timeoutMs / 1000} s`;
+  return (errorOutput.trim() || message).replace(/\s+/g, " ").slice(0, 300);
 }
