@@ -149,8 +149,8 @@ test("changed bridge settings wait until the running containers have stopped", a
   expect((await node.call("GET", "/info")).text).toContain("keeps its previous settings");
 
   await node.docker("kill", "web");
-  await until("the default bridge network to be removed", async () =>
-    (await node.inside("ip", "-o", "link")).includes("shoal-local@") ? null : true,
+  await until("the default bridge to lose its last port", async () =>
+    (await node.inside("ip", "-o", "link", "show", "master", "docker0")) === "" ? true : null,
   );
   await restart(changed);
   await node.docker("start", "web");

@@ -258,7 +258,7 @@ test("network inspect shows endpoints and address use", async () => {
 test.each([
   [{ Options: { "com.docker.network.enable_ipv6": "false" } }, 201, '"Warning":""'],
   [{ Options: { "com.docker.network.enable_ipv6": "maybe" } }, 400, "is not a valid bool"],
-  [{ Options: { "com.docker.network.bridge.name": "br7" } }, 201, "not a bridge"],
+  [{ Options: { "com.docker.network.bridge.name": "br7" } }, 201, '"Warning":""'],
   [{ Options: { mtu: "1400" } }, 201, "mtu has no effect"],
   [{ Driver: "overlay", EnableIPv4: false }, 400, "IPv4 cannot be disabled"],
   [{ Name: "a\nb" }, 400, "control character"],

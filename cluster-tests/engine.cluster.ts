@@ -263,7 +263,9 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
       native: node.native,
       clock: systemClock,
       log: silentLog,
-      locals: () => [aLocalNetwork({ subnet: "172.30.0.0/16", gateway: "172.30.0.1" })],
+      locals: () => [
+        aLocalNetwork({ subnet: "172.30.0.0/16", gateway: "172.30.0.1", overlapsHost: true }),
+      ],
       managers: noManagers,
       publish: () => {},
       upstreams: async () => [],

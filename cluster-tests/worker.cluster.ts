@@ -32,7 +32,9 @@ async function openWorker(root: string): Promise<Worker> {
     native: node.native,
     clock: systemClock,
     log: silentLog,
-    locals: () => [aLocalNetwork({ subnet: "172.30.0.0/16", gateway: "172.30.0.1" })],
+    locals: () => [
+      aLocalNetwork({ subnet: "172.30.0.0/16", gateway: "172.30.0.1", overlapsHost: true }),
+    ],
     managers: noManagers,
     publish: () => {},
     upstreams: () => Promise.resolve([]),

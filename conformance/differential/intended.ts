@@ -335,18 +335,6 @@ const ownRuntime: readonly Intended[] = [
 const ownNetworks: readonly Intended[] = [
   {
     difference:
-      "A network's gateway address is not an address of the host, and `host-gateway` is 169.254.127.1, or 127.0.0.1 on the `host` network.",
-    reason: "Known limitation: gateways are in a network namespace of their own.",
-    rules: [
-      {
-        key: "hosts gw.test",
-        shoal: /^(169\.254\.127\.1|127\.0\.0\.1)$/,
-        dockerd: /^(172\.17\.0\.1|<nil>)$/,
-      },
-    ],
-  },
-  {
-    difference:
       "A container on `none` can be connected to another network, a service can have a read-only anonymous volume, `--volumes-from` accepts a container with a tmpfs mount, and `docker update --memory` does not need `--memory-swap` if swap is unset or unlimited.",
     reason: "dockerd refuses these requests, but their meaning is clear.",
     rules: [
@@ -415,34 +403,9 @@ const ownNetworks: readonly Intended[] = [
     ],
   },
   {
-    difference:
-      "There is no `docker_gwbridge`. A task's default route is on its overlay network, or on `bridge` if it has only the ingress network.",
-    reason: "Overlay networks have their own gateway for egress.",
-    rules: [
-      {
-        key: /^network (route default|route 172\.1[78]\.0\.0\/16)$/,
-        history: /service .*(--network|-p |--publish)/,
-      },
-      {
-        key: /^network address /,
-        shoal: absent,
-        dockerd: / brd 172\.18\.255\.255$/,
-        history: inService,
-      },
-      { key: /^network address <task-container-on-bridge>/, dockerd: absent },
-      {
-        key: /^NetworkSettings\.(EndpointID|Gateway|IPAddress|IPPrefixLen|MacAddress)$/,
-        dockerd: /^(""|0)$/,
-        history: /service .*(-p |--publish)/,
-      },
-      { key: /^NetworkSettings\.Networks\.(mesh|ingress)\.Gateway$/, dockerd: '""' },
-      {
-        key: /^NetworkSettings\.Networks\.bridge\./,
-        dockerd: absent,
-        history: /service .*(-p |--publish)/,
-      },
-      { key: /^hosts /, shoal: "<task-container-on-bridge>", dockerd: absent },
-    ],
+    difference: "Inspect shows a `Gateway` for overlay networks, although no route uses it.",
+    reason: "The network's gateway address is reserved, and earlier releases reported it.",
+    rules: [{ key: /^NetworkSettings\.Networks\.(mesh|ingress)\.Gateway$/, dockerd: '""' }],
   },
 ];
 

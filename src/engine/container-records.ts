@@ -62,6 +62,8 @@ export interface HostFacts {
   /** Text of /etc/hosts. */
   hostsFile(): Promise<string>;
   hostname(): string;
+  /** The address at which containers reach the host. Absent: its address on uplinks. */
+  gateway?(): string;
   exists(path: string): Promise<boolean>;
   /** Creates a directory with its parents, unless something of any type is at the path. */
   createBindSource(path: string): Promise<void>;

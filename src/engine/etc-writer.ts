@@ -1,6 +1,6 @@
 /** Writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and updates them while it runs. */
 import type { Container } from "../model/container.ts";
-import { hostGateway } from "../model/defaults.ts";
+import { uplinkHostAddress } from "../model/defaults.ts";
 import { disablesIpv6 } from "../model/endpoint-options.ts";
 import { legacyLinks } from "../model/links.ts";
 import { type ContainerDefaults, withHostGateways } from "./container-defaults.ts";
@@ -78,9 +78,13 @@ async function render(
   const dns = mergeResolvConf(spec.dns, await host.resolvConf());
   // As docker: a container in the node's own namespace has the node's files, where nothing else is asked for.
   const isHosts = hostNetwork && spec.hosts.length === 0;
-  const addresses = networks.flatMap(({ address, ingress, ipv6 }) =>
-    ingress ? [] : [address, ...(ipv6 ? [ipv6.address] : [])],
-  );
+  const own = networks.filter(({ ingress, isGateway }) => !ingress && !isGateway);
+  const named = own.length > 0 ? own : networks.filter(({ isGateway }) => isGateway);
+  const addresses = named.flatMap(({ address, ipv6 }) => [
+    address,
+    ...(ipv6 ? [ipv6.address] : []),
+  ]);
+  const gateway = host.gateway?.() ?? uplinkHostAddress;
   const hasIpv6 = !disablesIpv6(spec.sysctls);
   const isOnlyLocal = networks.every(({ networkName }) => networkName === "bridge");
   const names = hostNames(hostname, container.host?.domainname ?? "");
@@ -88,7 +92,13 @@ async function render(
   return {
     hosts: isHosts
       ? await host.hostsFile()
-      : hostsFile(names, addresses, extra, hostNetwork ? "127.0.0.1" : hostGateway, hasIpv6),
+      : hostsFile(
+          names,
+          addresses,
+          extra,
+          hostNetwork && gateway === uplinkHostAddress ? "127.0.0.1" : gateway,
+          hasIpv6,
+        ),
     hostname: hostnameFile(hostname),
     "resolv.conf": resolvConfFile(
       networks.length > 0 && !(isOnlyLocal && canAskItself(dns.nameservers)),

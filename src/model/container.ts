@@ -93,6 +93,8 @@ export interface Container {
     };
     /** True for the network of published ports, which containers do not use themselves. Absent: false. */
     readonly ingress?: boolean;
+    /** True for its interface on `docker_gwbridge`, which the node adds and inspect does not show. Absent: false. */
+    readonly isGateway?: true;
     /** Name of its interface. Absent: `eth` and its place. */
     readonly interfaceName?: string;
     /** Sysctls of its interface. Absent: none. */

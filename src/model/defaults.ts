@@ -4,8 +4,8 @@ import type { ClusterSpec } from "./cluster.ts";
 import type { UpdateConfig } from "./service.ts";
 import type { RestartPolicy } from "./task.ts";
 
-/** The host's end of every uplink: every container that has a way out reaches its node under it. */
-export const hostGateway = "169.254.127.1";
+/** The host's address on the point-to-point uplink of a sandbox. */
+export const uplinkHostAddress = "169.254.127.1";
 export const nsPerMs = 1_000_000;
 export const nsPerSecond = 1_000_000_000;
 export const defaultStopGraceNs: number = 10 * nsPerSecond;

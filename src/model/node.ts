@@ -31,6 +31,8 @@ export interface NodeDescription {
   readonly underlayMtu: number;
   /** Destinations of its own routes, CIDR: a new subnet must not overlap one. */
   readonly routes: readonly string[];
+  /** The addresses of its name servers, which automatic subnets avoid. Absent: none are known. */
+  readonly nameServers?: readonly string[];
   /** Absent from nodes of earlier releases: they cannot follow a rotation of the root certificate. */
   readonly certificate?: HeldCertificate;
   /** Why it cannot encrypt networks between nodes; null: it can. Absent from nodes of earlier releases, which cannot. */

@@ -94,7 +94,7 @@ export function onlyAddress(interfaces: readonly HostInterface[]): string | null
 function candidatesOf(interfaces: readonly HostInterface[]) {
   const all = interfaces.flatMap(({ name, kind, addresses }) =>
     addresses
-      .filter((address) => !address.startsWith("169.254."))
+      .filter((address) => kind !== "shoal" && !address.startsWith("169.254."))
       .map((address) => ({ name, kind, address })),
   );
   const ofTier = (kinds: readonly string[] | null) =>

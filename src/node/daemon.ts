@@ -82,7 +82,7 @@ export async function startDaemon(
     clock,
     random,
     log,
-    describe: (place) => describeNode(config, host, place, encryption),
+    describe: (place) => describeNode(config, host, place, encryption, ownNetworks),
     openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.answer(...request),
@@ -102,7 +102,7 @@ export async function startDaemon(
   const info = async () => {
     const [copies, ofEngine] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
     const warnings = [...(joiner?.warnings() ?? []), ...shutdown.warnings(), ...ofEngine];
-    return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings });
+    return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings, networks });
   };
   const builds = await openBuilder({
     ...builderParts(parts, host.architecture),
@@ -191,6 +191,7 @@ function localNetworksOf(
     own: ownNetworks,
     containers: () => engine.list(),
     usersOf: networks.usersOf,
+    apply: networks.applyLocal,
     ofTasks: () => worker.networks(),
   });
 }

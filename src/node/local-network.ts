@@ -7,6 +7,7 @@ import { failure, ShoalError } from "../lib/errors.ts";
 import { formatCidr, formatIpv4, overlaps, parseCidr } from "../lib/ipv4.ts";
 import type { Log } from "../lib/log.ts";
 import { defaultGateway, firstFreeSubnet } from "../overlay-net/addresses.ts";
+import { bridgeNameOf, freeBridgeName, overlapsHost } from "../overlay-net/host-bridges.ts";
 import { blockOf, planIpv6, subnetOfNumber } from "../overlay-net/ipv6.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { localUplinkName } from "../overlay-net/plan.ts";
@@ -29,6 +30,8 @@ export interface BridgeOptions {
   readonly dataRoot: string;
   readonly engineId: string;
   readonly machine: MachineNetworks;
+  /** The bridges of this daemon that have containers. */
+  readonly busyBridges?: readonly string[];
   readonly bootId: string;
   /** Subnets of the user-defined networks of this node. */
   readonly otherSubnets: readonly string[];
@@ -68,7 +71,11 @@ export async function openLocalNetwork(options: BridgeOptions): Promise<DefaultB
   if (saved.subnet !== undefined && parseCidr(saved.subnet) === null) {
     throw failure("internal", `reading ${path}: "${saved.subnet}" is no subnet`);
   }
-  const isInUse = machine.interfaces.includes(localUplinkName({ number: 0 }));
+  const id = localNetworkId(engineId, "bridge");
+  const bridgeName = freeBridgeName(["docker0", "shoal0"], bridgeNameOf(id), machine);
+  const isInUse =
+    options.busyBridges?.includes(bridgeName) ||
+    machine.interfaces.includes(localUplinkName({ number: 0 }));
   const current = isInUse ? savedLayout(saved) : null;
   const ipv4 = settings.ipv4 ?? ipv4Of(pooledSubnet(options, saved, isInUse));
   // A network that is running with this subnet is not refused because of a route that was added later.
@@ -87,9 +94,11 @@ export async function openLocalNetwork(options: BridgeOptions): Promise<DefaultB
   const next: SavedBridge = { ...layout, bootId, isConfigured };
   if (!isDeepStrictEqual(next, saved)) await writeChecked(path, next);
   return {
-    id: localNetworkId(engineId, "bridge"),
+    id,
     name: "bridge",
     number: 0,
+    bridgeName,
+    ...(overlapsHost(layout.subnet, machine) && { overlapsHost: true }),
     ...layout,
     reservedAddresses: [],
     isStatic: false,
@@ -133,7 +142,11 @@ function pooledSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: boole
   const known = saved.isConfigured ? null : (saved.subnet ?? null);
   const stays =
     known !== null && (isInUse || (saved.bootId === bootId && !overlapsAny(known, machine.routes)));
-  if (!stays) return chooseSubnet(known, [...machine.routes, ...otherSubnets], pools);
+  // A name server in the previous subnet can be a container, or listen on the gateway.
+  const servers = (machine.nameServers ?? [])
+    .map((address) => `${address}/32`)
+    .filter((server) => known === null || !overlapsAny(known, [server]));
+  if (!stays) return chooseSubnet(known, [...machine.routes, ...otherSubnets, ...servers], pools);
   const bases = pools.map(({ base }) => base);
   if (!overlapsAny(known, bases)) {
     log.warn(

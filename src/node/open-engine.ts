@@ -32,8 +32,9 @@ import type { Random } from "../lib/random.ts";
 import { nsPerSecond } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { NodeDescription } from "../model/node.ts";
+import { readNameServers } from "../io/host-inspection/network.ts";
+import { isUplinkName } from "../overlay-net/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
-import { uplinkPrefix } from "../overlay-net/plan.ts";
 import { createNodeNetworks, type NodeNetworks } from "../worker/node-networks.ts";
 import { apiSocketOf } from "./api-sockets.ts";
 import { type Config, version } from "./config.ts";
@@ -90,6 +91,8 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const apiSocket = (await apiSocketOf(config))?.path ?? null;
   const pools = config.defaultAddressPools;
   const { bridge, ownNetworks } = await openNetworks({
+    native: patient,
+    nameServers: () => readNameServers(config.dns?.nameservers ?? []),
     dataRoot,
     engineId,
     pools,
@@ -115,6 +118,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     clock,
     log,
     locals: () => ownNetworks.all(),
+    createGateway: (avoid) => ownNetworks.createGateway(avoid),
     managers: placeManagers(swarm),
     publish,
     upstreams: async () => (await resolvConf()).nameservers,
@@ -127,7 +131,11 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     volumes: createVolumeStore(dataRoot),
     logs: jsonFileLogs,
-    host: { ...createHostFacts({ apiSocket, dataRoot }), resolvConf },
+    host: {
+      ...createHostFacts({ apiSocket, dataRoot }),
+      resolvConf,
+      gateway: networks.hostGateway,
+    },
     networks: networks.containers,
     readFile: (id, path) => readSmallFile(files, id, path),
     clock,
@@ -170,6 +178,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...firewall.warnings(),
       ...engine.warnings(),
       ...bridge.warnings,
+      ...networks.warnings(),
       ...(await foreignFiles()),
     ],
   };
@@ -207,6 +216,7 @@ export async function describeNode(
   host: HostInfo,
   { dataPathAddress, peers, isAlone }: NodePlace,
   encryptionProblem: () => Promise<string | null>,
+  ownNetworks: Pick<OwnNetworks, "bridgeNames">,
 ): Promise<NodeDescription> {
   const { isExternal, mtu } = await inspectDataPath(dataPathAddress, peers);
   // ESP in transport mode does not survive address translation. A single node sends no ESP.
@@ -214,6 +224,7 @@ export async function describeNode(
     isExternal && !isAlone
       ? `its data path address ${dataPathAddress} is not assigned to any of its interfaces, and encrypted networks do not work through NAT`
       : null;
+  const ownBridges = ownNetworks.bridgeNames();
   return {
     hostname: config.nodeName ?? systemHostname(),
     os: "linux",
@@ -225,7 +236,8 @@ export async function describeNode(
     dataPathAddress,
     ...(isExternal && { externalDataPath: true }),
     underlayMtu: mtu,
-    routes: await ipv4Routes(uplinkPrefix),
+    routes: await ipv4Routes((device) => isUplinkName(device) || ownBridges.includes(device)),
+    nameServers: readNameServers(config.dns?.nameservers ?? []),
     encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
   };

@@ -1,7 +1,8 @@
 /** Opens the networks of this node: the default bridge, and the user-defined ones. */
 import { readFile } from "node:fs/promises";
-import { interfaceNames, ipv4Routes } from "../io/host/info.ts";
-import { uplinkPrefix } from "../overlay-net/plan.ts";
+import type { NativeCore } from "../engine/native-core.ts";
+import { connectedNetworks, interfaceNames, ipv4Routes } from "../io/host/info.ts";
+import { isUplinkName } from "../overlay-net/host-interfaces.ts";
 import {
   type BridgeOptions,
   type DefaultBridge,
@@ -13,18 +14,31 @@ import { OwnNetworks, type OwnNetworksOptions, readOwnNetworks } from "./own-net
 /** With no `pools`, Docker's default pools are used. */
 export async function openNetworks(
   options: Pick<BridgeOptions, "dataRoot" | "engineId" | "log" | "pools" | "settings"> &
-    Pick<OwnNetworksOptions, "clock" | "random" | "defaultOptions">,
+    Pick<OwnNetworksOptions, "clock" | "random" | "defaultOptions"> & {
+      readonly native: Pick<NativeCore, "call">;
+ readonly nameServers: () => readonly string[];
+    },
 ): Promise<{ readonly bridge: DefaultBridge; readonly ownNetworks: OwnNetworks }> {
   const pools = options.pools.length > 0 ? options.pools : defaultPools;
-  const machine = async () => ({
-    routes: await ipv4Routes(uplinkPrefix),
-    interfaces: await interfaceNames(),
-  });
+  const { bridges, sandboxes } = await options.native.call("network-dump", {});
+  const uplinks = sandboxes.flatMap(({ uplink }) => uplink?.device ?? []);
+  const machine = async (ownBridges: readonly string[] = bridges.map(({ device }) => device)) => {
+    const isOwn = (device: string) =>
+      ownBridges.includes(device) || uplinks.includes(device) || isUplinkName(device);
+    return {
+      routes: await ipv4Routes(isOwn),
+      connected: connectedNetworks(isOwn),
+      interfaces: await interfaceNames(),
+      ownBridges,
+      nameServers: options.nameServers(),
+    };
+  };
   const stored = await readOwnNetworks(options.dataRoot);
   const bridge = await openLocalNetwork({
     ...options,
     pools,
     machine: await machine(),
+    busyBridges: bridges.flatMap(({ device, ports }) => (ports.length > 0 ? device : [])),
     bootId: (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim(),
     otherSubnets: stored.flatMap(({ numbers }) => numbers?.subnet ?? []),
     otherIpv6Subnets: new Map(
@@ -35,9 +49,9 @@ export async function openNetworks(
   });
   // New networks avoid the configured subnet even while the bridge still has its previous one.
   const configured = options.settings?.ipv4?.subnet;
-  const withConfigured = async () => {
-    const { interfaces, routes } = await machine();
-    return { interfaces, routes: configured === undefined ? routes : [...routes, configured] };
+  const withConfigured = async (ownBridges?: readonly string[]) => {
+    const found = await machine(ownBridges);
+    return configured === undefined ? found : { ...found, routes: [...found.routes, configured] };
   };
   return {
     bridge,

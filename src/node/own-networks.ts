@@ -5,6 +5,12 @@ import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import type { LocalNetworkSpec } from "../model/network.ts";
+import {
+  asGatewayNetwork,
+  gatewayNetworkName,
+  gatewayNetworkSpec,
+} from "../overlay-net/gateway-network.ts";
+import { bridgeNameOf, freeBridgeName, overlapsHost } from "../overlay-net/host-bridges.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import {
   type LocalNumbers,
@@ -29,7 +35,8 @@ export interface OwnNetworksOptions {
   readonly pools: readonly SubnetPool[];
   /** Default driver options of new bridge networks. */
   readonly defaultOptions?: LocalNetworkSpec["driverOptions"];
-  readonly machine: () => Promise<MachineNetworks>;
+  /** Reads the host's routes and interfaces. `bridges` are the bridges of this daemon, if they are known. */
+  readonly machine: (bridges?: readonly string[]) => Promise<MachineNetworks>;
   readonly clock: Clock;
   readonly random: Random;
 }
@@ -45,6 +52,9 @@ export class OwnNetworks {
   readonly #options: OwnNetworksOptions;
   readonly #path: string;
   #rows: readonly OwnNetwork[];
+  /** The networks as they are on this host, by ID. They are decided when the daemon starts or creates them. */
+  readonly #placed = new Map<string, LocalNetwork>();
+  #creatingGateway: Promise<unknown> | null = null;
   #written: Promise<void> = Promise.resolve();
 
   private constructor(options: OwnNetworksOptions, path: string, rows: readonly OwnNetwork[]) {
@@ -55,7 +65,14 @@ export class OwnNetworks {
 
   static async open(options: OwnNetworksOptions): Promise<OwnNetworks> {
     const { dataRoot } = options;
-    return new OwnNetworks(options, join(dataRoot, fileName), await readOwnNetworks(dataRoot));
+    const networks = new OwnNetworks(
+      options,
+      join(dataRoot, fileName),
+      await readOwnNetworks(dataRoot),
+    );
+    const machine = await options.machine();
+    for (const row of networks.rows) networks.#place(row, machine);
+    return networks;
   }
 
   get defaultOptions(): LocalNetworkSpec["driverOptions"] {
@@ -69,28 +86,50 @@ export class OwnNetworks {
 
   /** All networks of this node alone, `bridge` first. */
   all(): readonly LocalNetwork[] {
-    const own = this.#rows.flatMap(({ id, spec, numbers }) =>
-      numbers === null ? [] : [localNetworkOf(id, spec, numbers)],
-    );
+    const own = this.#rows.flatMap(({ id }) => this.#placed.get(id) ?? []);
     return [this.#options.bridge, ...own];
   }
 
-  /** Its name is free. Throws ShoalError in docker's words; then there is no such network. */
-  async create(asked: LocalNetworkSpec): Promise<OwnNetwork> {
+  /** Returns the names of the bridges that these networks have on the host. */
+  bridgeNames(): readonly string[] {
+    return this.all().flatMap(({ bridgeName, macvlan }) =>
+      macvlan === undefined ? bridgeName : [],
+    );
+  }
+
+  /** Creates `docker_gwbridge` with a subnet outside `avoid`. Calls that overlap share one creation. */
+  async createGateway(avoid: readonly string[]): Promise<void> {
+    const driverOptions = { ...this.defaultOptions, ...gatewayNetworkSpec.driverOptions };
+    this.#creatingGateway ??= this.create({ ...gatewayNetworkSpec, driverOptions }, avoid).finally(
+      () => {
+        this.#creatingGateway = null;
+      },
+    );
+    await this.#creatingGateway;
+  }
+
+  /** An automatic subnet stays outside `avoid`. Throws ShoalError in docker's words; then there is no such network. */
+  async create(asked: LocalNetworkSpec, avoid: readonly string[] = []): Promise<OwnNetwork> {
     const spec = this.#configured(asked);
     const { clock, pools, random } = this.#options;
-    const machine = await this.#options.machine();
-    const planned = planLocalNetwork(spec, this.all(), machine, pools);
+    const machine = await this.#options.machine(this.bridgeNames());
+    if (this.#rows.some((row) => row.spec.name === spec.name)) {
+      throw failure("conflict", `network with name ${spec.name} already exists`);
+    }
+    const routes = [...machine.routes, ...avoid];
+    const planned = planLocalNetwork(spec, this.all(), { ...machine, routes }, pools);
     if (planned instanceof ShoalError) throw planned;
     const numbers = spec.configOnly ? null : planned;
     const id = localNetworkId(random.id(), spec.name);
     const row: OwnNetwork = { id, createdAt: clock.now(), spec, numbers };
     // In force at once, so that the next one who asks sees it.
     this.#rows = [...this.#rows, row];
+    this.#place(row, machine);
     try {
       await this.#save();
     } catch (error) {
       this.#rows = this.#rows.filter((other) => other !== row);
+      this.#placed.delete(id);
       throw error;
     }
     return row;
@@ -110,6 +149,22 @@ export class OwnNetworks {
       this.#rows = [...this.#rows, ...gone];
       throw error;
     }
+    this.#placed.delete(id);
+  }
+
+  #place({ id, numbers, spec }: OwnNetwork, machine: MachineNetworks): void {
+    if (numbers === null) return;
+    const network = localNetworkOf(id, spec, numbers);
+    const isOverlapping = network.macvlan === undefined && overlapsHost(network.subnet, machine);
+    const placed: LocalNetwork = isOverlapping ? { ...network, overlapsHost: true } : network;
+    if (spec.name !== gatewayNetworkName) return void this.#placed.set(id, placed);
+    // A dockerd on this host may have a bridge of the same name.
+    const bridgeName = freeBridgeName(
+      [network.bridgeName, "shoal_gwbridge"],
+      bridgeNameOf(id),
+      machine,
+    );
+    this.#placed.set(id, asGatewayNetwork({ ...placed, bridgeName }));
   }
 
   /** The spec with the settings that it takes from another. */

@@ -2,18 +2,21 @@
 import { portKey } from "../model/port.ts";
 import type {
   NativeEncryption,
+  NativeHostBridge,
   NativePort,
   NativeSandbox,
   NativeTarget,
   NetworkOp,
 } from "../wire/native.ts";
 import { asKnown, encryptionSteps } from "./encryption.ts";
+import type { WantedHostBridge } from "./host-bridges.ts";
 import { type NetworkState, sandboxPrefix, type WantedPort, type WantedSandbox } from "./plan.ts";
 import { publishedPort } from "./published-ports.ts";
 
 /** The kernel's state (the answer to `network-dump`). */
 export interface KernelState {
   readonly sandboxes: readonly NativeSandbox[];
+  readonly bridges: readonly NativeHostBridge[];
   readonly ports: readonly NativePort[];
   /** Absent: nothing is encrypted. */
   readonly encryption?: NativeEncryption | undefined;
@@ -38,6 +41,7 @@ export function diffNetworks(
       first.push({ op: "sandbox-remove", sandbox });
     }
   }
+  first.push(...bridgeSteps(have.bridges, want.bridges, before));
   for (const wanted of want.sandboxes.values()) {
     const known = there.get(wanted.sandbox) ?? null;
     const { sandbox } = wanted;
@@ -87,7 +91,14 @@ export function asDumped(want: NetworkState): KernelState {
       services: [...item.services].map(([address, backends]) => ({ address, backends })),
       ...(item.ipv6 !== undefined && { ipv6: item.ipv6 }),
     })),
-    ports: [...want.published.values()].map(({ sandbox: _, userId: __, ...port }) => port),
+    bridges: [...want.bridges.values()].map(({ device, ports, settings }) => ({
+      device,
+      settings,
+      ports: ports.map(({ port }) => port),
+    })),
+    ports: [...want.published.values()].map(
+      ({ sandbox: _, userId: __, direct: ___, ...port }) => port,
+    ),
     encryption: asKnown(want.encryption),
   };
 }
@@ -121,7 +132,8 @@ function uplinkSteps(
     known?.address === want?.address &&
     known?.subnet === want?.subnet &&
     known?.masquerade === want?.masquerade &&
-    known?.routed === want?.routed
+    known?.routed === want?.routed &&
+    known?.bridge === want?.bridge
   ) {
     return [];
   }
@@ -131,33 +143,71 @@ function uplinkSteps(
   ];
 }
 
+/** Bridges are changed in place, so their containers keep their interfaces. */
+function bridgeSteps(
+  have: readonly NativeHostBridge[],
+  want: NetworkState["bridges"],
+  before: NetworkState | null,
+): readonly NetworkOp[] {
+  const there = new Map(have.map((bridge) => [bridge.device, bridge]));
+  const ops: NetworkOp[] = have
+    .filter(({ device }) => !want.has(device))
+    .map(({ device }) => ({ op: "host-bridge-remove", device }));
+  for (const wanted of want.values()) {
+    const { device, localRoute, settings } = wanted;
+    const known = there.get(device);
+    if (!hasSettings(known, wanted)) {
+      ops.push({ op: "host-bridge-add", device, ...settings, ...(localRoute && { localRoute }) });
+    }
+    const previous = before === null ? null : (before.bridges.get(device)?.ports ?? []);
+    const { added, removed } = portChanges(wanted.ports, known?.ports, previous, false);
+    for (const port of removed) ops.push({ op: "host-endpoint-remove", bridge: device, port });
+    for (const port of added) ops.push({ op: "host-endpoint-add", bridge: device, ...port });
+  }
+  return ops;
+}
+
+function hasSettings(have: NativeHostBridge | undefined, { settings }: WantedHostBridge): boolean {
+  const keys = ["address", "ipv6", "mtu", "mode", "isolated"] as const;
+  return keys.every((key) => have?.settings?.[key] === settings[key]);
+}
+
 function endpointSteps(
-  want: WantedSandbox,
+  { ports, sandbox, uplink }: WantedSandbox,
   have: NativeSandbox | null,
   before: readonly WantedPort[] | null,
 ): readonly NetworkOp[] {
-  const { sandbox } = want;
-  const wayOf = ({ gateway, ipv6 }: WantedPort) => `${gateway} ${ipv6?.gateway}`;
-  const ways = new Map(before?.map((port) => [port.port, wayOf(port)]));
-  // A container that has lost the network by which it got out gets out by another. By the ingress network it does once its service keeps clients'
-  // addresses, which may have been decided while nobody was here.
+  // A task's default route moves to the ingress network when its service keeps client addresses, which may have changed while the daemon was stopped.
+  const { added, removed } = portChanges(ports, have?.ports, before, uplink?.masquerade === true);
+  return [
+    ...removed.map((port) => ({ op: "endpoint-remove", sandbox, port }) as const),
+    ...added.map((port) => ({ op: "endpoint-add", sandbox, ...port }) as const),
+  ];
+}
+
+/**
+ * Returns the ports to remove and those to add. An existing port is added again if a default route has moved to it since `before`.
+ * Without `before`, `assumeMoved` decides.
+ */
+function portChanges(
+  want: readonly WantedPort[],
+  have: readonly string[] | undefined,
+  before: readonly WantedPort[] | null,
+  assumeMoved: boolean,
+): { readonly added: readonly WantedPort[]; readonly removed: readonly string[] } {
+  const routesOf = ({ gateway, ipv6 }: WantedPort) => `${gateway} ${ipv6?.gateway}`;
+  const routes = new Map(before?.map((port) => [port.port, routesOf(port)]));
   const isRerouted = (port: WantedPort) =>
     (port.gateway !== null || (port.ipv6?.gateway ?? null) !== null) &&
     (before === null
-      ? want.uplink?.masquerade === true
-      : ways.has(port.port) && ways.get(port.port) !== wayOf(port));
-  const known = new Set(have?.ports ?? []);
-  const wanted = new Set(want.ports.map((port) => port.port));
-  return [
-    ...[...known].flatMap((port) =>
-      wanted.has(port) ? [] : [{ op: "endpoint-remove", sandbox, port } as const],
-    ),
-    ...want.ports.flatMap((port) =>
-      known.has(port.port) && !isRerouted(port)
-        ? []
-        : [{ op: "endpoint-add", sandbox, ...port } as const],
-    ),
-  ];
+      ? assumeMoved
+      : routes.has(port.port) && routes.get(port.port) !== routesOf(port));
+  const known = new Set(have);
+  const wanted = new Set(want.map(({ port }) => port));
+  return {
+    added: want.filter((port) => !known.has(port.port) || isRerouted(port)),
+    removed: [...known].filter((port) => !wanted.has(port)),
+  };
 }
 
 /** Where remote endpoints are. */

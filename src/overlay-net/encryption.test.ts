@@ -62,14 +62,14 @@ test("devices of encrypted networks have a port of their own, and their keys fir
   const user = { id: "t1", containerId: null, attachments, hostPorts: [] };
   const input = { ...own, peers, secrets, networks: [plain, encrypted], endpoints: [], locals: [] };
   const want = planNetworks({ ...input, users: [user] });
-  const ops = diffNetworks({ sandboxes: [], ports: [] }, want);
+  const ops = diffNetworks({ sandboxes: [], bridges: [], ports: [] }, want);
   expect(ops[0]?.op).toBe("encryption-put");
   expect(ops.filter(({ op }) => op === "vxlan-add")).toMatchObject([
     { vni: 4097, port: 4789 },
     { vni: 4098, port: 4790, encrypted: true },
   ]);
   const gone = diffNetworks(
-    { sandboxes: [], ports: [], encryption: asKnown(want.encryption) },
+    { sandboxes: [], bridges: [], ports: [], encryption: asKnown(want.encryption) },
     planNetworks({ ...input, users: [] }),
   );
   expect(gone.at(-1)).toEqual({ op: "encryption-remove" });

@@ -2,6 +2,22 @@
 import type { NetworkState } from "./plan.ts";
 
 /** Returns the sorted names of the host interfaces through which the packets of containers are forwarded. */
-export function hostInterfacesOf(state: NetworkState): readonly string[] {
-  return [...state.sandboxes.values()].flatMap(({ uplink }) => uplink?.device ?? []).sort();
+export function hostInterfacesOf({ bridges, sandboxes }: NetworkState): readonly string[] {
+  const uplinks = [...sandboxes.values()].flatMap(({ uplink }) =>
+    uplink === null || uplink.bridge !== undefined ? [] : [uplink.device],
+  );
+  return [...bridges.keys(), ...uplinks].sort();
+}
+
+/** Returns true if the host must forward IPv6 packets. */
+export function forwardsIpv6({ bridges, sandboxes }: NetworkState): boolean {
+  return (
+    [...bridges.values()].some(({ settings }) => settings.ipv6 && settings.mode !== "internal") ||
+    [...sandboxes.values()].some(({ ipv6, uplink }) => ipv6 && uplink)
+  );
+}
+
+/** Returns true for the default name of a sandbox's uplink. */
+export function isUplinkName(device: string): boolean {
+  return /^shoal(?:-local\d*|[\da-f]{6})$/.test(device);
 }

@@ -1,4 +1,5 @@
 /** Networks that a node has for itself: docker's `bridge`, and those that users make. */
+import { assert } from "../lib/assert.ts";
 import type { Attachment } from "../model/task.ts";
 import type { NativeMacvlan } from "../wire/native.ts";
 import { type Ipv6Subnet, ipv6On } from "./ipv6.ts";
@@ -26,12 +27,26 @@ export interface LocalNetwork {
   readonly ipv6?: Ipv6Subnet;
   /** Present: its containers stand beside an interface of the machine, which has neither ports nor an address for them. */
   readonly macvlan?: NativeMacvlan;
-  /** Name of the node's interface that leads to it. Absent: one by its number. */
+  /** The name of its bridge on the host. */
+  readonly bridgeName: string;
+  /** True: its subnet overlaps a network of the host, so its bridge is in a sandbox. */
+  readonly overlapsHost?: true;
+  /** True for a usable `docker_gwbridge`. */
+  readonly isGateway?: true;
+  /** True: the bridge has its IPv6 address only while a container has one. */
+  readonly ipv6OnDemand?: true;
+  /** The value of the option `com.docker.network.bridge.name`. */
   readonly deviceName?: string;
   /** True: containers leave the node with their own addresses. Absent: with the node's. */
   readonly routed?: true;
   /** Address of the node that ports are open on which name none; null: every one. */
   readonly portAddress: string | null;
+}
+
+/** Returns `bridge`, which is the first of a node's networks. */
+export function defaultBridgeOf([bridge]: readonly LocalNetwork[]): LocalNetwork {
+  assert(bridge !== undefined, "a node has a default bridge network");
+  return bridge;
 }
 
 /** An address on a node's own network as its user has it. `ipv6Address`: the one that the user asked for. */

@@ -12,6 +12,8 @@ export interface UserAttachment extends Attachment, Partial<InterfaceSettings> {
   readonly links?: readonly string[];
   /** Further addresses of its interface, from 169.254.0.0/16. Absent: none. */
   readonly linkLocal?: readonly string[];
+  /** True for the attachment to `docker_gwbridge` that the node added. It has the default route. */
+  readonly isGateway?: true;
 }
 /** A task of this node, or a container that somebody made, and that needs its networks. */
 export interface NetworkUser {
@@ -109,12 +111,13 @@ export function ipv6WayOut(
   return wayOut({ attachments: attachments.filter(({ ipv6Disabled }) => !ipv6Disabled) }, gateways);
 }
 
-/** By the first network that leads out; null when none does. */
+/** Returns `docker_gwbridge` if the node added it, or else the first network with a gateway, or null. */
 export function wayOut(
   user: Pick<NetworkUser, "attachments">,
   gateways: ReadonlyMap<string, string>,
 ): WayOut | null {
-  for (const attachment of user.attachments) {
+  const preferred = user.attachments.filter(({ isGateway }) => isGateway);
+  for (const attachment of [...preferred, ...user.attachments]) {
     const gateway = gateways.get(attachment.networkId);
     if (gateway !== undefined) return { attachment, gateway };
   }

@@ -137,6 +137,7 @@ test("a network is made as its options say", () => {
   expect(localNetworkOf("id", spec, numbers)).toEqual({
     ...{ id: "id", name: "net", ...numbers, addressRange: null, isStatic: false },
     ...{ reservedAddresses: ["10.1.0.5"], internal: true },
+    bridgeName: "br-web",
     ...{ mtu: 1400, isolated: true, portAddress: "127.0.0.1" },
     ...{ deviceName: "br-web", routed: true },
   });

@@ -9,6 +9,7 @@ import {
   parseBoolean,
 } from "../model/network-options.ts";
 import { firstFreeSubnet } from "./addresses.ts";
+import { bridgeNameOf } from "./host-bridges.ts";
 import { planIpv6, subnetOfNumber } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import { parentProblem, readMacvlan } from "./plan-macvlan.ts";
@@ -57,13 +58,19 @@ export interface MachineNetworks {
   readonly routes: readonly string[];
   /** Names of its interfaces. */
   readonly interfaces: readonly string[];
+  /** The addresses of the host's own interfaces with their prefix lengths. */
+  readonly connected?: readonly string[];
+  /** Automatic subnets avoid these addresses. */
+  readonly nameServers?: readonly string[];
+  /** Those of `interfaces` that are bridges of this daemon. */
+  readonly ownBridges?: readonly string[];
 }
 
 /** Numbers for a network that somebody asks for beside `others`, or why it cannot be. */
 export function planLocalNetwork(
   spec: LocalNetworkSpec,
   others: readonly LocalNetwork[],
-  { interfaces, routes }: MachineNetworks,
+  { interfaces, nameServers = [], routes }: MachineNetworks,
   pools: readonly SubnetPool[],
 ): LocalNumbers | ShoalError {
   const options = readOptions(spec);
@@ -71,7 +78,9 @@ export function planLocalNetwork(
   const { deviceName, macvlan } = options;
   const problem = macvlan === undefined ? null : parentProblem(macvlan, others, interfaces);
   if (problem !== null) return problem;
-  const namesake = others.find((other) => other.deviceName === deviceName);
+  const namesake = others.find((other) =>
+    [other.deviceName, other.bridgeName].includes(deviceName),
+  );
   if (deviceName !== undefined && namesake !== undefined) {
     return failure(
       "forbidden",
@@ -90,7 +99,7 @@ export function planLocalNetwork(
   });
   const subnet =
     spec.subnet === null
-      ? freeSubnet(taken, routes, pools)
+      ? freeSubnet(taken, [...routes, ...nameServers.map((address) => `${address}/32`)], pools)
       : checkSubnet(spec.name, spec.subnet, taken, prefixLengthMax);
   if (subnet instanceof ShoalError) return subnet;
   const gateway = planGateway(spec, subnet);
@@ -124,6 +133,7 @@ export function localNetworkOf(
   return {
     id,
     name: spec.name,
+    bridgeName: options.deviceName ?? bridgeNameOf(id),
     ...numbers,
     addressRange: spec.addressRange,
     reservedAddresses: Object.values(spec.reservedAddresses),
@@ -134,19 +144,13 @@ export function localNetworkOf(
   };
 }
 
-/** Returns a warning for each driver option that is accepted but does less than on dockerd, or nothing. */
+/** Returns a warning for each driver option that is accepted but has no effect. */
 export function optionWarnings(spec: LocalNetworkSpec): readonly string[] {
   // The driver of a network that is created from this configuration may be another one.
   if (spec.configOnly) return [];
-  return Object.entries(spec.driverOptions).flatMap(([name, value]) => {
-    if (!known[spec.driver].includes(name)) {
-      return `the driver option ${name} has no effect on a ${spec.driver} network`;
-    }
-    if (name !== nameOption) return [];
-    return spec.internal
-      ? `${name}=${value} has no effect: an internal network has no interface on the host`
-      : `${name}=${value} names the host's link to the network, not a bridge: it exists only while containers are connected, and it does not have the gateway address`;
-  });
+  return Object.keys(spec.driverOptions)
+    .filter((name) => !known[spec.driver].includes(name))
+    .map((name) => `the driver option ${name} has no effect on a ${spec.driver} network`);
 }
 
 /** Returns why a bridge network cannot have these driver options, or null. */

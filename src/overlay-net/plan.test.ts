@@ -160,14 +160,17 @@ describe("plan", () => {
       peers: [ownIngress],
       users: [task({ attachments })],
     });
-    const ports = [...state.sandboxes.values()].flatMap((item) => item.ports);
+    const ports = [...state.sandboxes.values(), ...state.bridges.values()].flatMap(
+      (item) => item.ports,
+    );
     const byName = ports.toSorted((a, b) => (a.name < b.name ? -1 : 1));
     expect(byName.map((port) => port.gateway)).toEqual(gateways);
   });
 
   test("an internal network has no way to its machine, the local one no VXLAN", () => {
     const attachments = [on("in", "10.0.2.2"), bridge];
-    const { sandboxes } = plan({ users: [task({ attachments })] });
+    const locals = [{ ...local, overlapsHost: true as const }];
+    const { sandboxes } = plan({ locals, users: [task({ attachments })] });
     expect(sandboxes.get("ov-001002")?.uplink).toBeNull();
     expect(sandboxes.get("ov-local")).toMatchObject({
       vxlan: null,
@@ -259,7 +262,13 @@ describe("plan", () => {
 });
 
 test("a port names its sandbox where a network of the node has the addresses of another", () => {
-  const own = aLocalNetwork({ id: "own", number: 1, subnet: "10.0.0.0/16", gateway: "10.0.0.1" });
+  const own = aLocalNetwork({
+    id: "own",
+    number: 1,
+    subnet: "10.0.0.0/16",
+    gateway: "10.0.0.1",
+    overlapsHost: true,
+  });
   const to = (id: string, networkId: string, number: number) =>
     task({
       ...{ id, containerId: id, attachments: [on(networkId, "10.0.1.2")] },
@@ -278,7 +287,27 @@ function apply(have: KernelState, ops: readonly NetworkOp[]): KernelState {
     have.sandboxes.map((item) => [item.sandbox, { ...item }] as const),
   );
   const ports = new Map(have.ports.map((item) => [`${item.protocol}/${item.port}`, item]));
+  const bridges = new Map(have.bridges.map((item) => [item.device, item]));
   for (const op of ops) {
+    if (op.op === "host-bridge-add") {
+      const { op: _, device, localRoute: __, ...settings } = op;
+      bridges.set(device, { device, settings, ports: bridges.get(device)?.ports ?? [] });
+      continue;
+    }
+    if (op.op === "host-bridge-remove") {
+      bridges.delete(op.device);
+      continue;
+    }
+    if (op.op === "host-endpoint-add" || op.op === "host-endpoint-remove") {
+      const bridge = bridges.get(op.bridge);
+      if (bridge === undefined) throw new Error(`${op.op} on a missing bridge`);
+      const others = bridge.ports.filter((port) => port !== op.port);
+      bridges.set(op.bridge, {
+        ...bridge,
+        ports: op.op === "host-endpoint-add" ? [...others, op.port] : others,
+      });
+      continue;
+    }
     if (op.op === "port-put" || op.op === "port-remove") {
       const { protocol, port } = op;
       if (op.op === "port-remove") ports.delete(`${protocol}/${port}`);
@@ -345,7 +374,11 @@ function apply(have: KernelState, ops: readonly NetworkOp[]): KernelState {
         break;
     }
   }
-  return { sandboxes: [...boxes.values()], ports: [...ports.values()] };
+  return {
+    sandboxes: [...boxes.values()],
+    bridges: [...bridges.values()],
+    ports: [...ports.values()],
+  };
 }
 function bare(sandbox: string): NativeSandbox {
   const lists = { ports: [], fdb: [], neighbours: [], services: [] };
@@ -376,14 +409,15 @@ describe("diff", () => {
     plan({ ...everything, peers: [{ ...ownIngress, address: "10.0.0.8" }] }),
     plan({ networks: [{ ...network, spec: internal.spec }] }),
     plan({ users: [task({ hostPorts: [{ ...published, mode: "host" }] })] }),
-    ...[{ macvlan: { parent: null, mode: "bridge" } as const }, { routed: true as const }].map(
-      (kind) =>
-        plan({
-          locals: [{ ...local, ...kind }],
-          users: [
-            task({ attachments: [localAttachment(local, "172.17.0.2", "02:42:ac:11:00:02")] }),
-          ],
-        }),
+    ...[
+      { macvlan: { parent: null, mode: "bridge" } as const },
+      { routed: true as const },
+      { overlapsHost: true as const },
+    ].map((kind) =>
+      plan({
+        locals: [{ ...local, ...kind }],
+        users: [task({ attachments: [localAttachment(local, "172.17.0.2", "02:42:ac:11:00:02")] })],
+      }),
     ),
   ];
   test("from any state to any state, and then nothing is left to do", () => {
@@ -418,8 +452,8 @@ describe("diff", () => {
   });
 
   test("another owner's sandboxes are left alone, half-made ones finished", () => {
-    expect(diffNetworks({ sandboxes: [bare("mine")], ports: [] }, empty)).toEqual([]);
-    const ops = diffNetworks({ sandboxes: [bare("ov-001001")], ports: [] }, plan());
+    expect(diffNetworks({ ...asDumped(empty), sandboxes: [bare("mine")] }, empty)).toEqual([]);
+    const ops = diffNetworks({ ...asDumped(empty), sandboxes: [bare("ov-001001")] }, plan());
     expect(ops.map((op) => op.op)).toEqual([
       "sandbox-add",
       "bridge-add",

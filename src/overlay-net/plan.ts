@@ -4,11 +4,13 @@ import { formatIpv4, overlaps, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import { isEncrypted, type NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
 import type { PublishedPort } from "../model/port.ts";
-import type { NativeMacvlan } from "../wire/native.ts";
+import type { NativeHostBridge, NativeMacvlan, NativeSandbox } from "../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
 import { backendsByService } from "./backends.ts";
 import { encryptedPort, planEncryption, type WantedEncryption } from "./encryption.ts";
+import { ingressAddressOn, isDisjoint } from "./gateway-network.ts";
 import { groupBy } from "./group-by.ts";
+import { hostBridgeOf, prefixOf, type WantedHostBridge } from "./host-bridges.ts";
 import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import {
@@ -36,6 +38,12 @@ export interface PlanInput {
   readonly users: readonly NetworkUser[];
   /** For encrypted networks. Absent: not known yet. */
   readonly secrets?: NetworkSecrets;
+  /** The kernel's current links. Running containers, and their connections, keep those that they use. Absent: none. */
+  readonly existing?: ExistingLinks;
+}
+export interface ExistingLinks {
+  readonly sandboxes: readonly Pick<NativeSandbox, "sandbox" | "ports" | "uplink">[];
+  readonly bridges: readonly Pick<NativeHostBridge, "device" | "ports">[];
 }
 export interface WantedPort {
   /** Name of the veth in the sandbox. */
@@ -77,13 +85,14 @@ export interface WantedSandbox {
     /** Absent: packets are sent as they are. */
     readonly encrypted?: true;
   } | null;
-  /** Null for an internal network. */
+  /** Null for an internal network, and for an overlay network whose containers use `docker_gwbridge`. */
   readonly uplink: {
     readonly device: string;
     readonly address: string;
     readonly subnet: string;
     readonly masquerade: boolean;
     readonly routed?: true;
+    readonly bridge?: string;
   } | null;
   readonly ports: readonly WantedPort[];
   /** MAC -> VTEP of its node; remote endpoints only. */
@@ -98,6 +107,8 @@ export interface WantedSandbox {
 export interface NetworkState {
   /** By name. */
   readonly sandboxes: ReadonlyMap<string, WantedSandbox>;
+  /** By the name of the device. */
+  readonly bridges: ReadonlyMap<string, WantedHostBridge>;
   /** Null: no network is encrypted. */
   readonly encryption: WantedEncryption | null;
   /** By port key. */
@@ -108,7 +119,7 @@ export interface NetworkState {
 
 /** Prefix of all our sandboxes: what has it and is not wanted is removed. */
 export const sandboxPrefix = "ov-";
-/** Prefix of all our devices in the host's own namespace. */
+/** Prefix of the default names of uplinks. */
 export const uplinkPrefix = "shoal";
 /** Interface names have at most 15 characters: one letter and these digits of the container's id. */
 const portDigits = 12;
@@ -126,7 +137,7 @@ export function localSandboxName({ number }: Pick<LocalNetwork, "number">): stri
   return `${sandboxPrefix}${localName(number)}`;
 }
 
-/** Returns the default name of the host's link to a network of this node. The link exists while containers are connected. */
+/** Returns the default name of the uplink of a bridge network that is in a sandbox. */
 export function localUplinkName({ number }: Pick<LocalNetwork, "number">): string {
   return `${uplinkPrefix}-${localName(number)}`;
 }
@@ -136,7 +147,7 @@ export function portName(containerId: string): string {
   return `v${containerId.slice(0, portDigits)}`;
 }
 
-/** The networks that `users` need, and the ingress network everywhere. One that a user names and that is not known yet is left out: its user waits. */
+/** Every bridge network, the overlay networks that `users` need, and the ingress network. One that a user names and that is not known yet is left out: its user waits. */
 export function planNetworks(input: PlanInput): NetworkState {
   const sandboxes = new Map<string, WantedSandbox>();
   const peersOf = groupBy(input.peers, (peer) => peer.networkId);
@@ -156,24 +167,21 @@ export function planNetworks(input: PlanInput): NetworkState {
   const portsOn = (id: string, mtu: number) =>
     [...ways].flatMap(([user, way]) => portOf(user, id, mtu, way, ways6.get(user) ?? null));
 
-  for (const network of input.locals) {
-    const address = links.take(network.number);
-    if (!isUsed(network.id)) continue;
-    const sandbox = localSandboxName(network);
-    const { isolated, macvlan } = network;
-    const ports = portsOn(network.id, network.mtu).map((port) => ({
-      ...port,
-      ...(isolated && { isolated: true as const }),
-      ...(macvlan !== undefined && { macvlan }),
-    }));
-    sandboxes.set(sandbox, localSandbox(network, address, ports));
-  }
+  const { bridges, gateway } = planLocals(input, { sandboxes, links, portsOn, isUsed });
+  const needingUplinks = new Set(
+    [...ways, ...ways6].flatMap(([{ containerId, hostPorts }, way]) =>
+      way === null || (containerId === null && hostPorts.length === 0)
+        ? []
+        : [way.attachment.networkId],
+    ),
+  );
   for (const network of input.networks.toSorted((a, b) => a.vni - b.vni)) {
-    const { id, mtu, vni, spec, subnet } = network;
+    const { id, mtu, vni, spec } = network;
     const peers = peersOf.get(id) ?? [];
     const bridge = bridgeOf(network, peers, input.nodeId);
     if (bridge === null) continue;
     if (!spec.ingress && !isUsed(id)) continue;
+    const linkAddress = spec.internal ? null : links.take(vni);
     const remote = peers.filter((peer) => peer.nodeId !== input.nodeId);
     sandboxes.set(sandboxName(vni), {
       sandbox: sandboxName(vni),
@@ -185,14 +193,10 @@ export function planNetworks(input: PlanInput): NetworkState {
           ? { port: encryptedPort(input.dataPathPort), encrypted: true }
           : { port: input.dataPathPort }),
       },
-      uplink: spec.internal
-        ? null
-        : {
-            device: `${uplinkPrefix}${hexVni(vni)}`,
-            address: links.take(vni),
-            subnet,
-            masquerade: spec.ingress,
-          },
+      uplink:
+        linkAddress !== null && (spec.ingress || needingUplinks.has(id))
+          ? overlayUplink(network, linkAddress, gateway, input.existing)
+          : null,
       ports: portsOn(id, mtu),
       fdb: new Map(remote.map((peer) => [peer.mac, peer.nodeAddress])),
       neighbours: new Map(
@@ -216,9 +220,71 @@ export function planNetworks(input: PlanInput): NetworkState {
     const peers = peersOf.get(ingress.id) ?? [];
     publishIngress(published, input.nodeId, peers, input.endpoints, sandbox);
   }
-  const refused = publishHost(published, reachable(ways), reachable(ways6), shared);
+  const onHost = new Set([...bridges.values()].map(({ networkId }) => networkId));
+  const refused = publishHost(published, reachable(ways), reachable(ways6), shared, onHost);
   const here = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
-  return { sandboxes, encryption: planEncryption(input, here), published, refused };
+  return { sandboxes, bridges, encryption: planEncryption(input, here), published, refused };
+}
+
+interface LocalsContext {
+  /** Receives the networks that are in sandboxes. */
+  readonly sandboxes: Map<string, WantedSandbox>;
+  readonly links: LinkAddresses;
+  readonly portsOn: (networkId: string, mtu: number) => readonly WantedPort[];
+  readonly isUsed: (networkId: string) => boolean;
+}
+
+/** Plans the networks of this node. Returns the bridges on the host, and `docker_gwbridge` if it is among them. */
+function planLocals(
+  { existing, locals }: PlanInput,
+  { isUsed, links, portsOn, sandboxes }: LocalsContext,
+): { readonly bridges: NetworkState["bridges"]; readonly gateway: LocalNetwork | null } {
+  const bridges = new Map<string, WantedHostBridge>();
+  let gateway: LocalNetwork | null = null;
+  const hasAny = (there: readonly string[] = [], ports: readonly WantedPort[]) => {
+    const names = new Set(there);
+    return ports.some(({ port }) => names.has(port));
+  };
+  for (const network of locals) {
+    const { isolated, macvlan } = network;
+    const address = links.take(network.number);
+    const sandbox = localSandboxName(network);
+    const ports = portsOn(network.id, network.mtu).map((port) => ({
+      ...port,
+      ...(isolated && { isolated: true as const }),
+      ...(macvlan !== undefined && { macvlan }),
+    }));
+    const bridge = hostBridgeOf(network, ports);
+    const inSandbox = existing?.sandboxes.find((one) => one.sandbox === sandbox)?.ports;
+    const onHost = existing?.bridges.find(({ device }) => device === bridge.device)?.ports;
+    const needsSandbox =
+      macvlan !== undefined ||
+      hasAny(inSandbox, ports) ||
+      (network.overlapsHost && !hasAny(onHost, bridge.ports));
+    if (!needsSandbox) {
+      bridges.set(bridge.device, bridge);
+      if (network.isGateway) gateway = network;
+    } else if (isUsed(network.id)) {
+      sandboxes.set(sandbox, localSandbox(network, address, ports));
+    }
+  }
+  return { bridges, gateway };
+}
+
+/** The ingress sandbox is a port of `docker_gwbridge`. An existing point-to-point link stays, because replacing it would reset connections. */
+function overlayUplink(
+  network: Network,
+  linkAddress: string,
+  gateway: LocalNetwork | null,
+  existing: ExistingLinks | undefined,
+): WantedSandbox["uplink"] {
+  const { spec, subnet, vni } = network;
+  const link = { device: `${uplinkPrefix}${hexVni(vni)}`, subnet, masquerade: spec.ingress };
+  const current = existing?.sandboxes.find(({ sandbox }) => sandbox === sandboxName(vni))?.uplink;
+  const isPointToPoint = current != null && current.bridge === undefined;
+  return spec.ingress && gateway !== null && !isPointToPoint && isDisjoint(gateway, network)
+    ? { ...link, address: ingressAddressOn(gateway), bridge: gateway.bridgeName }
+    : { ...link, address: linkAddress };
 }
 
 function isOn(way: WayOut | null, networkIds: ReadonlySet<string>): boolean {
@@ -392,8 +458,4 @@ function localName(number: number): string {
 
 function hexVni(vni: number): string {
   return vni.toString(16).padStart(6, "0");
-}
-
-function prefixOf(subnet: string): string {
-  return subnet.slice(subnet.indexOf("/") + 1);
 }

@@ -10,6 +10,8 @@ export interface WantedPublication extends NativePort {
   readonly userId: string | null;
   /** The sandbox of its targets, where their addresses alone do not tell it. */
   readonly sandbox?: string;
+  /** True: its target is a container on a host bridge. */
+  readonly direct?: true;
 }
 
 /** Ports that are open on every node lead to every task that serves, or to those of this node alone. */
@@ -38,7 +40,7 @@ export function publishIngress(
 }
 
 /**
- * Answers the ports that somebody else has already. `sandboxes`, by network: those to name.
+ * Answers the ports that somebody else has already. `sandboxes`, by network: those to name. `onHost`: the networks whose bridge is on the host.
  * `ipv6Ways`: of those who have IPv6, too. What is open on every address is then open on every IPv6 address as well.
  */
 export function publishHost(
@@ -46,6 +48,7 @@ export function publishHost(
   ways: ReadonlyMap<NetworkUser, WayOut | null>,
   ipv6Ways: ReadonlyMap<NetworkUser, WayOut | null>,
   sandboxes: ReadonlyMap<string, string>,
+  onHost: ReadonlySet<string>,
 ): ReadonlyMap<string, PublishedPort> {
   const refused = new Map<string, PublishedPort>();
   const open = new OpenPorts([...published.values()].map(publishedPort));
@@ -62,7 +65,8 @@ export function publishHost(
         const target = { address: way.attachment.address, port: port.target };
         const sandbox = sandboxes.get(way.attachment.networkId);
         const how = { userId: id, sandbox, keepsClient: way.isIngress === true };
-        published.set(portKey(port), publication(port, [target], how));
+        const direct = onHost.has(way.attachment.networkId) && { direct: true as const };
+        published.set(portKey(port), { ...publication(port, [target], how), ...direct });
       }
       // Behind that of IPv4, whose socket reserves the port for both.
       if (ipv6 !== undefined && (isOfIpv6 || port.hostAddress === undefined)) {

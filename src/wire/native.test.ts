@@ -108,6 +108,27 @@ const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }
   "sandbox-add": { op: "sandbox-add", sandbox: "n1" },
   "sandbox-remove": { op: "sandbox-remove", sandbox: "n1" },
   "bridge-add": { op: "bridge-add", sandbox: "n1", address: "10.0.1.1/24", mac, mtu: 1450 },
+  "host-bridge-add": {
+    op: "host-bridge-add",
+    device: "docker0",
+    address: "172.17.0.1/16",
+    mtu: 1500,
+    mode: "nat",
+    isolated: false,
+  },
+  "host-bridge-remove": { op: "host-bridge-remove", device: "docker0" },
+  "host-endpoint-add": {
+    op: "host-endpoint-add",
+    bridge: "docker0",
+    port: "veth1",
+    containerId: "c1",
+    name: "eth0",
+    address: "172.17.0.2/16",
+    mac: "02:42:ac:11:00:02",
+    mtu: 1500,
+    gateway: "172.17.0.1",
+  },
+  "host-endpoint-remove": { op: "host-endpoint-remove", bridge: "docker0", port: "veth1" },
   "uplink-add": {
     op: "uplink-add",
     sandbox: "n1",
@@ -342,6 +363,13 @@ const results: NativeResults = {
         neighbours: [],
         uplink: null,
         services: [],
+      },
+    ],
+    bridges: [
+      {
+        device: "docker0",
+        settings: { address: "172.17.0.1/16", mtu: 1500, mode: "nat", isolated: false },
+        ports: ["veth1"],
       },
     ],
     ports: [

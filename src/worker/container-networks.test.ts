@@ -60,10 +60,10 @@ test("outside of a swarm a container gets an address and its interface, and both
     },
   ]);
   await containers.attach("a");
-  expect(ops().at(-1)).toMatchObject({ op: "endpoint-add", containerId: "a", name: "eth0" });
+  expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-add", containerId: "a", name: "eth0" });
   await containers.release("a");
   await clock.pass(0);
-  expect(ops().at(-1)).toEqual({ op: "sandbox-remove", sandbox: "ov-local" });
+  expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-remove", bridge: "docker0" });
   expect(events).toEqual(["connect bridge", "disconnect bridge"]);
   // It rests before somebody else has it.
   expect((await containers.connect(container("b"))).networks[0]?.address).toBe("172.17.0.3");
@@ -137,17 +137,11 @@ test("a container that ran before this process keeps what it has, and leaving a 
   networks.assign({ ...assignment, revision: 3, networks: [], endpoints: [] });
   start();
   await clock.pass(0);
-  expect(ops().map((op) => op.op)).toEqual([
-    "sandbox-add",
-    "bridge-add",
-    "uplink-add",
-    "endpoint-add",
-    "port-put",
-  ]);
+  expect(ops().map((op) => op.op)).toEqual(["host-endpoint-add", "port-put"]);
   networks.assign({ ...assignment, revision: 0, networks: [], endpoints: [] });
   networks.stop();
   await clock.pass(0);
-  expect(ops()).toHaveLength(5);
+  expect(ops()).toHaveLength(2);
   expect(await node.containers.connect(made)).toEqual(connection);
   node.stop();
 });
@@ -197,11 +191,11 @@ test("a running container goes on another network, and gets out by it when it le
   expect(await change([onBridge])).toEqual(["eth0 bridge"]);
   const preferred = { ...onBridge, gatewayPriority: 1 };
   expect(await change([preferred, onBack])).toEqual(["eth0 bridge", "eth1 back"]);
-  expect(ops().at(-1)).toMatchObject({ op: "endpoint-add", name: "eth1", gateway: null });
+  expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-add", name: "eth1", gateway: null });
   expect(await change([onBack])).toEqual(["eth1 back"]);
   expect(ops().slice(-2)).toMatchObject([
-    { op: "sandbox-remove", sandbox: "ov-local" },
-    { op: "endpoint-add", name: "eth1", gateway: "10.1.0.1" },
+    { op: "host-endpoint-remove", bridge: "docker0" },
+    { op: "host-endpoint-add", name: "eth1", gateway: "10.1.0.1" },
   ]);
   expect(events).toEqual(["connect bridge", "connect back", "disconnect bridge"]);
   node.stop();
@@ -255,7 +249,9 @@ test("a network with IPv6 gives each container both addresses, names and ports",
   // 10.1.0.3 goes with the address that the first one has by choice.
   expect(await run("b", {})).toEqual(["10.1.0.4", "fd00::4", "fd00::1"]);
   expect(opened(ops())).toEqual(["*:8080", ":::8080", "fc01::1:8081"]);
-  expect(ops()).toContainEqual({ op: "ipv6-add", sandbox: "ov-local1", address: "fd00::1/64" });
+  expect(ops()).toContainEqual(
+    expect.objectContaining({ op: "host-bridge-add", device: "br-1", ipv6: "fd00::1/64" }),
+  );
   expect(ops().at(-1)).toMatchObject({ ipv6: { address: "fd00::4/64", gateway: "fd00::1" } });
   const records = zones().findLast(({ networkId }) => networkId === "b1")?.records;
   expect(records?.find(({ name }) => name === "b")?.addresses).toEqual(["10.1.0.4", "fd00::4"]);

@@ -10,6 +10,7 @@ import type { EngineEvent } from "../model/event.ts";
 import { type EndpointConfig, type HostConfig, inGatewayOrder } from "../model/host-config.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { Attachment } from "../model/task.ts";
+import { gatewayAttachment, gatewayNeedOf } from "../overlay-net/gateway-network.ts";
 import { type Ipv6Subnet, ipv6On, ipv6Problem } from "../overlay-net/ipv6.ts";
 import { type LocalNetwork, localAttachment } from "../overlay-net/local-network.ts";
 import {
@@ -113,7 +114,8 @@ export class UserContainerNetworks implements ContainerNetworks {
       const { address, gateway, networkId, networkName: name } = attachment;
       const network = this.#options.locals().find((local) => local.id === networkId);
       const driver = network === undefined ? "overlay" : driverOf(network);
-      found.push({ id: networkId, name, gateway, driver, subnet: network?.subnet ?? "" });
+      const subnet = network?.subnet ?? "";
+      if (!attachment.isGateway) found.push({ id: networkId, name, gateway, driver, subnet });
       if (network === undefined) this.#places.adopt(container, attachment);
       else this.#options.users.addressesOf(network).hold(id, address, attachment.ipv6?.address);
       const endpoint = host.endpoints.find((one) => one.networkId === networkId);
@@ -132,12 +134,10 @@ export class UserContainerNetworks implements ContainerNetworks {
     const ids = (all: readonly { readonly networkId: string }[]) => all.map((one) => one.networkId);
     try {
       const given = await this.#join(container, host.endpoints);
-      const attachments = this.#attachments(
-        container,
-        host.endpoints,
-        before?.attachments ?? [],
-        given,
-      );
+      if (given.size > 0) await this.#options.reconciler.ensureGateway();
+      const had = before?.attachments ?? [];
+      const own = this.#attachments(container, host.endpoints, had, given);
+      const attachments = [...own, ...this.#gatewayFor(container, own, had)];
       this.#put(container, attachments, { containerId, hostPorts });
       await this.#openPorts(container, host);
       const connection = this.#connectionOf(id);
@@ -163,7 +163,9 @@ export class UserContainerNetworks implements ContainerNetworks {
     await reconciler.applyFor(containerId);
     this.#tell(
       containerId,
-      user.attachments.map(({ networkId }) => this.#known(networkId)),
+      user.attachments.flatMap(({ isGateway, networkId }) =>
+        isGateway ? [] : this.#known(networkId),
+      ),
     );
   }
 
@@ -250,7 +252,7 @@ export class UserContainerNetworks implements ContainerNetworks {
       interfaceName: attachment.interfaceName ?? `eth${at}`,
     }));
     const knownOf = (endpoint: EndpointConfig) =>
-      had.find(({ networkId }) => networkId === endpoint.networkId);
+      had.find(({ isGateway, networkId }) => networkId === endpoint.networkId && !isGateway);
     const added = endpoints.filter((endpoint) => knownOf(endpoint) === undefined);
     const interfaces = planInterfaces(
       added.map(({ driverOptions }) => driverOptions),
@@ -274,6 +276,28 @@ export class UserContainerNetworks implements ContainerNetworks {
         interfaces[added.indexOf(endpoint)],
       );
     });
+  }
+
+  /** Returns the attachment to `docker_gwbridge`, if the container needs one. `before` are the attachments that it has now. */
+  #gatewayFor(
+    { id, spec }: Container,
+    own: readonly UserAttachment[],
+    before: readonly UserAttachment[],
+  ): readonly UserAttachment[] {
+    const { locals, reconciler, users } = this.#options;
+    const needOf = (all: readonly UserAttachment[]) =>
+      gatewayNeedOf(all, reconciler.assignment.networks, locals());
+    const need = needOf(own);
+    // A container that uses an overlay network's uplink keeps it, because another route would reset its connections.
+    if (need === null || needOf(before) !== null) return [];
+    const current = before.filter(({ isGateway }) => isGateway);
+    if (current.length > 0) return current;
+    const names = [...before, ...own].map(({ interfaceName }, at) => interfaceName ?? `eth${at}`);
+    const [settings] = planInterfaces([{}], spec.sysctls, names);
+    const address = users.addressesOf(need.network).take(id);
+    return [
+      withInterface(gatewayAttachment(need, address, generatedMac(id, need.network.id)), settings),
+    ];
   }
 
   #takeLocal(id: string, { address, ipv6Address, networkId }: EndpointConfig): Attachment {

@@ -7,6 +7,8 @@ import type { NativeFailure, NetworkOp } from "../wire/native.ts";
 export interface NetworkFailures {
   /** By sandbox: everybody on that network waits. */
   readonly sandboxes: ReadonlyMap<string, string>;
+  /** By device: only the containers on that host bridge wait, and the swarm does not. */
+  readonly bridges: ReadonlyMap<string, string>;
   /** At most one: everybody on an encrypted network waits. */
   readonly encryption: ReadonlyMap<string, string>;
   /** By container. */
@@ -28,6 +30,7 @@ export interface NetworkFailures {
 }
 export const noFailures: NetworkFailures = {
   sandboxes: new Map(),
+  bridges: new Map(),
   encryption: new Map(),
   endpoints: new Map(),
   macvlans: new Map(),
@@ -44,6 +47,7 @@ export function failuresOf(
   refusals: readonly { readonly op: NetworkOp; readonly failure: NativeFailure }[],
 ): Omit<NetworkFailures, "names" | "refused"> {
   const sandboxes = new Map<string, string>();
+  const bridges = new Map<string, string>();
   const encryption = new Map<string, string>();
   const endpoints = new Map<string, string>();
   const macvlans = new Map<string, string>();
@@ -54,7 +58,15 @@ export function failuresOf(
   for (const { op, failure } of refusals) {
     const why = `${failure.doing}: ${failure.message}`;
     switch (op.op) {
+      case "host-bridge-add":
+      case "host-bridge-remove":
+        bridges.set(op.device, why);
+        break;
+      case "host-endpoint-remove":
+        endpoints.set(op.port, why);
+        break;
       case "endpoint-add":
+      case "host-endpoint-add":
         if (failure.code === "invalid")
           rejected.set(op.containerId, `configuring interface ${op.name}: ${failure.message}`);
         else (op.macvlan === undefined ? endpoints : macvlans).set(op.containerId, why);
@@ -75,7 +87,7 @@ export function failuresOf(
         sandboxes.set(op.sandbox, why);
     }
   }
-  return { sandboxes, encryption, endpoints, macvlans, rejected, taken, ports, services };
+  return { sandboxes, bridges, encryption, endpoints, macvlans, rejected, taken, ports, services };
 }
 
 /** All that keeps a revision from being in force. A port that a process of this machine has is not ours to open: nobody waits for it. */

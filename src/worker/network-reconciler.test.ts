@@ -55,7 +55,6 @@ test("a task's network is up before it is prepared, its names answer before it s
     "sandbox-add",
     "bridge-add",
     "vxlan-add",
-    "uplink-add",
     "fdb-put",
     "neighbour-put",
   ]);
@@ -181,7 +180,7 @@ test("a task without networks reaches the world by the node's own, with an addre
   ]);
   expect((await networks.connect(second)).networks[0]?.address).toBe("172.17.0.3");
   await networks.attach(first, containerIdOf("a"));
-  expect(ops().at(-1)).toMatchObject({ op: "endpoint-add", gateway: "172.17.0.1" });
+  expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-add", gateway: "172.17.0.1" });
   node.stop();
 });
 

@@ -4,7 +4,8 @@ import { after, type Clock, sleep } from "../lib/clock.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { asDumped, diffNetworks, type KernelState } from "../overlay-net/diff.ts";
-import { hostInterfacesOf } from "../overlay-net/host-interfaces.ts";
+import { forwardsIpv6, hostInterfacesOf } from "../overlay-net/host-interfaces.ts";
+import { gatewayNetworkName } from "../overlay-net/gateway-network.ts";
 import type { LocalNetwork } from "../overlay-net/local-network.ts";
 import { type NetworkState, planNetworks, sandboxPrefix } from "../overlay-net/plan.ts";
 import type { NetworkOp } from "../wire/native.ts";
@@ -31,6 +32,8 @@ export interface NetworkReconcilerOptions {
   readonly firewall?: HostFirewall;
   /** Networks that this node has for itself. */
   readonly locals: () => readonly LocalNetwork[];
+  /** Adds `docker_gwbridge` to them, outside these subnets. Absent: overlay networks use their own uplinks. */
+  readonly createGateway?: (avoid: readonly string[]) => Promise<void>;
   /** Where a container's resolver asks for names that are not ours. */
   readonly upstreams: () => Promise<readonly string[]>;
 }
@@ -67,6 +70,7 @@ export class NetworkReconciler {
   #have: KernelState | null = null;
   /** The state that was in force last. */
   #before: NetworkState | null = null;
+  #planned: NetworkState | null = null;
   #waiters: Waiter[] = [];
   #applied = -1;
   #started = false;
@@ -78,6 +82,7 @@ export class NetworkReconciler {
   #rereads = false;
   /** The failures that were logged last, so that each is logged once. */
   #told = "";
+  #gatewayProblem: string | null = null;
   #cancelRetry: () => void = () => {};
   #cancelReconcile: () => void = () => {};
   #forget: () => void = () => {};
@@ -90,6 +95,47 @@ export class NetworkReconciler {
   /** The last one of the managers. */
   get assignment(): NetworkAssignment {
     return this.#assignment;
+  }
+
+  /** The state that was planned last; null before the first pass. */
+  get current(): NetworkState | null {
+    return this.#planned;
+  }
+
+  /** True if a manager has sent an assignment, or the stored one has overlay networks. */
+  get isInSwarm(): boolean {
+    return this.#assignment.places !== undefined || this.#assignment.networks.length > 0;
+  }
+
+  /** Why `docker_gwbridge` could not be created, or null. */
+  get gatewayProblem(): string | null {
+    return this.#gatewayProblem;
+  }
+
+  /** Creates `docker_gwbridge` if the node is in a swarm and lacks it. Never rejects: overlay networks then use their own uplinks. */
+  async ensureGateway(): Promise<void> {
+    const { createGateway, locals, log } = this.#options;
+    const { networks } = this.#assignment;
+    if (!this.isInSwarm || locals().some(({ name }) => name === gatewayNetworkName)) return;
+    try {
+      await createGateway?.(networks.map(({ subnet }) => subnet));
+      this.#gatewayProblem = null;
+    } catch (error) {
+      const problem = messageOf(error);
+      if (problem !== this.#gatewayProblem)
+        log.warn({ error: problem }, "creating docker_gwbridge failed");
+      this.#gatewayProblem = problem;
+    }
+  }
+
+  /** Applies a change of the node's own networks. Returns why the bridge of this network could not be created, or null. */
+  async applyLocal(networkId: string): Promise<string | null> {
+    if (!this.#started) return null;
+    const outcome = await this.#nextPass();
+    // A core that does not answer creates the bridge when it is back.
+    if (outcome.all !== null) return null;
+    const bridge = [...outcome.want.bridges.values()].find((one) => one.networkId === networkId);
+    return outcome.failures.bridges.get(bridge?.device ?? "") ?? null;
   }
 
   /** From now on the kernel is made to be as wanted: all that runs must be known. */
@@ -230,19 +276,24 @@ export class NetworkReconciler {
       return this.#answer(pass, { all: "the native core does not answer" });
     }
     this.#cancelRetry();
-    const users = this.#options.users.all();
-    const locals = this.#options.locals();
-    const want = planNetworks({ ...assignment, locals, users });
     try {
+      await this.ensureGateway();
+      if (this.#rereads) this.#have = null;
+      this.#rereads = false;
+      const have = this.#have ?? (await this.#options.native.call("network-dump", {}));
+      const users = this.#options.users.all();
+      const locals = this.#options.locals();
+      const want = planNetworks({ ...assignment, locals, users, existing: have });
+      this.#planned = want;
       const { firewall } = this.#options;
-      const routesIpv6 = [...want.sandboxes.values()].some(({ ipv6, uplink }) => ipv6 && uplink);
-      if (routesIpv6) await firewall?.requireIpv6();
-      const kernel = await this.#applyNetworks(want);
+      if (forwardsIpv6(want)) await firewall?.requireIpv6();
+      const kernel = await this.#applyNetworks(have, want);
       await firewall?.allow(hostInterfacesOf(want));
+      const used = [...want.bridges.values()].filter(({ ports }) => ports.length > 0);
       const names = await this.#resolver.apply({
         assignment,
         locals,
-        networkIds: new Set([...want.sandboxes.values()].map((item) => item.networkId)),
+        networkIds: new Set([...want.sandboxes.values(), ...used].map((item) => item.networkId)),
         users,
         nameservers: await this.#options.upstreams(),
       });
@@ -252,7 +303,9 @@ export class NetworkReconciler {
       if (missing.length === 0) this.#tellApplied(assignment.revision);
       if (missing.length > 0) return this.#retryLater(missing);
       this.#retryMs = retryMsMin;
-      const others = [...failures.taken.values(), ...failures.macvlans.values()];
+      const others = [failures.taken, failures.macvlans, failures.bridges].flatMap((one) => [
+        ...one.values(),
+      ]);
       if (others.length > 0) this.#retryLater(others, takenPortMs);
       else this.#told = "";
     } catch (error) {
@@ -262,11 +315,11 @@ export class NetworkReconciler {
     }
   }
 
-  async #applyNetworks(want: NetworkState): Promise<ReturnType<typeof failuresOf>> {
+  async #applyNetworks(
+    have: KernelState,
+    want: NetworkState,
+  ): Promise<ReturnType<typeof failuresOf>> {
     const { native } = this.#options;
-    if (this.#rereads) this.#have = null;
-    this.#rereads = false;
-    const have = this.#have ?? (await native.call("network-dump", {}));
     const ops = diffNetworks(have, want, this.#before);
     this.#have = null;
     const failed: Parameters<typeof failuresOf>[0][number][] = [];
@@ -282,9 +335,10 @@ export class NetworkReconciler {
       this.#before = want;
       // Sandboxes of somebody else stay in what we have; ours are told by what is wanted.
       const foreign = have.sandboxes.filter((item) => !item.sandbox.startsWith(sandboxPrefix));
-      const { sandboxes, ports, encryption } = asDumped(want);
+      const { sandboxes, bridges, ports, encryption } = asDumped(want);
       this.#have = {
         sandboxes: [...foreign, ...sandboxes],
+        bridges,
         ports,
         // Without secrets the kernel's stayed as they were.
         encryption: want.encryption === null ? undefined : (encryption ?? have.encryption),
@@ -319,6 +373,11 @@ export class NetworkReconciler {
       this.#assignment.networks.find((network) => network.id === id)?.spec.name ??
       this.#options.locals().find((network) => network.id === id)?.name;
     if (name === undefined) return `network ${id} is not known here yet`;
+    const bridge = [...want.bridges.values()].find(({ networkId }) => networkId === id);
+    if (bridge !== undefined) {
+      const failed = failures.bridges.get(bridge.device) ?? failures.names.get(id);
+      return failed === undefined ? null : `network ${name}: ${failed}`;
+    }
     const wanted = [...want.sandboxes.values()].find(({ networkId }) => networkId === id);
     if (wanted === undefined) return `network ${name}: this node has no address on it yet`;
     const failed =

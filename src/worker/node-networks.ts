@@ -1,7 +1,6 @@
 /** All networks of one node, for as long as its daemon lives: those of its tasks, and those of the containers that users make. */
 import type { ContainerNetworks } from "../engine/container-networks.ts";
 import type { NativeCore } from "../engine/native-core.ts";
-import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { EngineEvent } from "../model/event.ts";
@@ -11,6 +10,7 @@ import { UserContainerNetworks } from "./container-networks.ts";
 import type { PlaceManagers } from "./container-places.ts";
 import type { HostFirewall } from "./host-firewall.ts";
 import { checkNetworks } from "./network-check.ts";
+import { hostGatewayOf, ingressUserId, layoutWarnings } from "./network-layout.ts";
 import { NetworkReconciler } from "./network-reconciler.ts";
 import { NetworkUsers } from "./network-users.ts";
 import type { Networks } from "./networks.ts";
@@ -20,6 +20,12 @@ export interface NodeNetworks {
   readonly containers: ContainerNetworks;
   /** Ids of the tasks and containers that are attached to a network. */
   usersOf(networkId: string): readonly string[];
+  /** Applies the creation or removal of a local network. Returns why its bridge could not be created, or null. */
+  applyLocal(networkId: string): Promise<string | null>;
+  /** Returns the address at which containers reach the host. */
+  hostGateway(): string;
+  /** Returns warnings for `docker info`. */
+  warnings(): readonly string[];
   /** Tries the ways to other nodes; `connects` tells whether a cluster port is open. */
   check(
     request: NetworkCheckRequest,
@@ -43,6 +49,8 @@ export interface NodeNetworksOptions {
   readonly firewall?: HostFirewall;
   /** Networks that this node has for itself; the first one is for all that name none. */
   readonly locals: () => readonly LocalNetwork[];
+  /** Adds `docker_gwbridge` to them, outside these subnets. */
+  readonly createGateway?: (avoid: readonly string[]) => Promise<void>;
   /** For places of users' containers on networks of the cluster. */
   readonly managers: PlaceManagers;
   readonly publish: (event: Omit<EngineEvent, "timeNs">) => void;
@@ -53,8 +61,6 @@ export interface NodeNetworksOptions {
 export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
   const users = new NetworkUsers();
   const reconciler = new NetworkReconciler({ ...options, users });
-  const [bridge] = options.locals();
-  assert(bridge !== undefined, "a node has a network for itself");
   let tasks: TaskNetworks | null = null;
   const containers = new UserContainerNetworks({ ...options, reconciler, users });
   return {
@@ -62,10 +68,17 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
     leaveCluster: () => containers.leaveCluster(),
     check: (request, connects) =>
       checkNetworks({ native: options.native, reconciler, connects }, request),
-    usersOf: (networkId) => users.on(networkId).map(({ id }) => id),
+    usersOf(networkId) {
+      const isGateway = options.locals().some((one) => one.id === networkId && one.isGateway);
+      const hasIngress = isGateway && reconciler.isInSwarm;
+      return [...users.on(networkId).map(({ id }) => id), ...(hasIngress ? [ingressUserId] : [])];
+    },
+    applyLocal: (networkId) => reconciler.applyLocal(networkId),
+    hostGateway: () => hostGatewayOf(options.locals(), reconciler.current),
+    warnings: () => layoutWarnings(options.locals(), reconciler),
     ofTasks() {
       tasks?.releaseAll();
-      tasks = new TaskNetworks(reconciler, users, bridge);
+      tasks = new TaskNetworks(reconciler, users, options.locals);
       return tasks;
     },
     start: () => reconciler.start(),

@@ -130,9 +130,9 @@ function zonesOf({
   ];
 }
 
-/** As docker has it, containers on `bridge` do not find each other by name. */
-function hasNames({ number }: LocalNetwork): boolean {
-  return number !== 0;
+/** As docker has it, containers on `bridge` and `docker_gwbridge` do not find each other by name. */
+function hasNames({ isGateway, number }: LocalNetwork): boolean {
+  return number !== 0 && !isGateway;
 }
 
 function hasLinks({ attachments }: KnownUser): boolean {

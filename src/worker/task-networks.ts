@@ -1,10 +1,20 @@
 /** Networks of a node's tasks: the attachments that the managers gave, and those that the node adds. */
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import { planInterfaces } from "../model/endpoint-options.ts";
-import { type Attachment, taskName } from "../model/task.ts";
+import { taskName } from "../model/task.ts";
+import { gatewayAttachment, gatewayNeedOf } from "../overlay-net/gateway-network.ts";
 import { ipv6On } from "../overlay-net/ipv6.ts";
-import { type LocalNetwork, localAttachment } from "../overlay-net/local-network.ts";
-import { gatewaysOf, wayOut, withInterface } from "../overlay-net/network-user.ts";
+import {
+  defaultBridgeOf,
+  type LocalNetwork,
+  localAttachment,
+} from "../overlay-net/local-network.ts";
+import {
+  gatewaysOf,
+  type UserAttachment,
+  wayOut,
+  withInterface,
+} from "../overlay-net/network-user.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import { containerIdOf } from "./container-id.ts";
 import { generatedMac } from "./generated-mac.ts";
@@ -18,25 +28,37 @@ export class TaskNetworks implements Networks {
   readonly #users: NetworkUsers;
   /** The network of tasks that have no other way out. */
   readonly #bridge: LocalNetwork;
+  readonly #locals: () => readonly LocalNetwork[];
+  /** The tasks whose interfaces are final. */
+  readonly #connected = new Set<string>();
   readonly #taskIds = new Set<string>();
   /** Null before the first one. */
   #assignment: NetworkAssignment | null = null;
   #listeners: ((revision: number) => void)[] = [];
   #started = false;
 
-  constructor(reconciler: NetworkReconciler, users: NetworkUsers, bridge: LocalNetwork) {
+  constructor(
+    reconciler: NetworkReconciler,
+    users: NetworkUsers,
+    locals: () => readonly LocalNetwork[],
+  ) {
     this.#reconciler = reconciler;
     this.#users = users;
-    this.#bridge = bridge;
+    this.#locals = locals;
+    this.#bridge = defaultBridgeOf(locals());
   }
 
   adopt(task: AssignedTask, container: Networking & { readonly running: boolean }): void {
-    const own = container.networks.find((item) => item.networkId === this.#bridge.id);
-    if (own !== undefined) this.#users.addressesOf(this.#bridge).hold(task.id, own.address);
-    this.#put(task, [
-      ...(container.host ? [] : task.attachments),
-      ...(own === undefined ? [] : [localAttachment(this.#bridge, own.address, own.mac)]),
-    ]);
+    const local = container.networks.flatMap(({ address, ipv6, isGateway, mac, networkId }) => {
+      const network = this.#locals().find(({ id }) => id === networkId);
+      if (network === undefined) return [];
+      this.#users.addressesOf(network).hold(task.id, address);
+      return isGateway
+        ? gatewayAttachment({ network, hasIpv6: ipv6 !== undefined }, address, mac)
+        : localAttachment(network, address, mac);
+    });
+    this.#put(task, [...(container.host ? [] : task.attachments), ...local]);
+    this.#connected.add(task.id);
     this.#users.change(task.id, {
       containerId: container.running ? containerIdOf(task.id) : null,
       hostPorts: container.ports,
@@ -68,7 +90,10 @@ export class TaskNetworks implements Networks {
   }
 
   async connect(task: AssignedTask): Promise<Networking> {
+    await this.#reconciler.ensureGateway();
     this.#use(task);
+    if (!this.#connected.has(task.id)) this.#put(task, this.#withEgress(task));
+    this.#connected.add(task.id);
     const asked = usesHost(task) ? [] : this.#hostPortsOf(task);
     for (;;) {
       this.#users.takePorts(task.id, asked);
@@ -92,6 +117,7 @@ export class TaskNetworks implements Networks {
 
   release(taskId: string): void {
     this.#taskIds.delete(taskId);
+    this.#connected.delete(taskId);
     if (this.#users.remove(taskId)) this.#reconciler.kick();
   }
 
@@ -109,7 +135,7 @@ export class TaskNetworks implements Networks {
     const { id, portAddress } = this.#bridge;
     if (portAddress === null) return task.hostPorts;
     const attachments = this.#users.get(task.id)?.attachments ?? [];
-    const gateways = gatewaysOf(this.#reconciler.assignment.networks, [this.#bridge]);
+    const gateways = gatewaysOf(this.#reconciler.assignment.networks, this.#locals());
     if (wayOut({ attachments }, gateways)?.attachment.networkId !== id) return task.hostPorts;
     return task.hostPorts.map((port) => ({ hostAddress: portAddress, ...port }));
   }
@@ -129,7 +155,7 @@ export class TaskNetworks implements Networks {
     if (this.#users.get(task.id) === null) this.#put(task, this.#attachments(task));
   }
 
-  #put(task: AssignedTask, given: readonly Attachment[]): void {
+  #put(task: AssignedTask, given: readonly UserAttachment[]): void {
     const { dns, sysctls } = task.spec.container;
     const options = given.map(({ networkId }) => {
       const name = networkId === this.#bridge.id ? this.#bridge.name : networkId;
@@ -141,17 +167,30 @@ export class TaskNetworks implements Networks {
     this.#users.put({ id: task.id, containerId: null, attachments, hostPorts: [], dns, names: [] });
   }
 
-  /** A task without a network of its own gets the node's, to reach the world. */
-  #attachments(task: AssignedTask): readonly Attachment[] {
+  /** Returns the task's overlay networks, and `bridge` if it asks for that or has no other network. */
+  #attachments(task: AssignedTask): readonly UserAttachment[] {
     if (usesHost(task)) return [];
-    const { networks } = task.spec;
-    const asksForLocal = networks.some(({ target }) => target === this.#bridge.name);
-    if (networks.length > 0 && !asksForLocal) return task.attachments;
-    const address = this.#users.addressesOf(this.#bridge).take(task.id);
-    return [
-      ...task.attachments,
-      localAttachment(this.#bridge, address, generatedMac(task.id, this.#bridge.id)),
-    ];
+    const asksForLocal = task.spec.networks.some(({ target }) => target === this.#bridge.name);
+    const hasNone = task.attachments.length === 0 && task.spec.networks.length === 0;
+    return asksForLocal || hasNone ? [...task.attachments, this.#onBridge(task)] : task.attachments;
+  }
+
+  /** Adds the interface for the default route, which depends on networks that are known only after `prepare`. */
+  #withEgress(task: AssignedTask): readonly UserAttachment[] {
+    const given = this.#attachments(task);
+    const current = this.#users.get(task.id)?.attachments ?? given;
+    const need = gatewayNeedOf(current, this.#reconciler.assignment.networks, this.#locals());
+    if (need !== null) {
+      const address = this.#users.addressesOf(need.network).take(task.id);
+      return [...given, gatewayAttachment(need, address, generatedMac(task.id, need.network.id))];
+    }
+    const hasOnlyIngress = task.spec.networks.length === 0 && task.attachments.length > 0;
+    return hasOnlyIngress ? [...given, this.#onBridge(task)] : given;
+  }
+
+  #onBridge({ id }: AssignedTask): UserAttachment {
+    const address = this.#users.addressesOf(this.#bridge).take(id);
+    return localAttachment(this.#bridge, address, generatedMac(id, this.#bridge.id));
   }
 
   /** Throws when ports are published that nobody could reach. */
@@ -160,7 +199,7 @@ export class TaskNetworks implements Networks {
     const { attachments = [], hostPorts: ports = [] } = this.#users.get(task.id) ?? {};
     if (
       ports.length > 0 &&
-      wayOut({ attachments }, gatewaysOf(networks, [this.#bridge])) === null
+      wayOut({ attachments }, gatewaysOf(networks, this.#locals())) === null
     ) {
       throw failure(
         "invalid",
@@ -172,22 +211,23 @@ export class TaskNetworks implements Networks {
       host: usesHost(task),
       ports,
       networks: attachments.map(({ networkId, ...attachment }) => {
-        const isLocal = networkId === this.#bridge.id;
+        const local = this.#locals().find(({ id }) => id === networkId);
         const row = rows.get(networkId);
-        const network = isLocal ? this.#bridge : row;
+        const network = local ?? row;
         const { interfaceName, ipv6Disabled } = attachment;
         const ipv6 = ipv6Disabled ? undefined : network && ipv6On(network, attachment.address);
         return {
           networkId,
-          networkName: isLocal ? this.#bridge.name : (row?.spec.name ?? networkId),
+          networkName: local?.name ?? row?.spec.name ?? networkId,
           address: attachment.address,
           prefixLength: attachment.prefixLength,
-          gateway: isLocal ? this.#bridge.gateway : (row?.gateway ?? ""),
+          gateway: network?.gateway ?? "",
           mac: attachment.mac,
           aliases: attachment.aliases,
           ...(interfaceName !== undefined && { interfaceName }),
           ...(ipv6 && { ipv6: { ...ipv6, gateway: network?.ipv6?.gateway ?? "" } }),
           ...(row?.spec.ingress && { ingress: true }),
+          ...(attachment.isGateway && { isGateway: true as const }),
         };
       }),
     };

@@ -1,6 +1,6 @@
 /** The services that docker's build commands call: BuildKit's control, and the bridge by which they drive a build from outside. */
 
-import { hostGateway, nsPerMs } from "../../model/defaults.ts";
+import { nsPerMs, uplinkHostAddress } from "../../model/defaults.ts";
 import type { CachedStep } from "../build-backend.ts";
 import { prunableSteps, stepFilter } from "../build-cache-filters.ts";
 import type { ApiContext } from "../context.ts";
@@ -52,7 +52,7 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     const labels = {
       "org.mobyproject.buildkit.worker.hostname": hostname,
       "org.mobyproject.buildkit.worker.moby.host-gateway-ip":
-        hostGatewayIps.join(",") || hostGateway,
+        hostGatewayIps.join(",") || uplinkHostAddress,
       // Without it clients refuse outputs of type docker and oci themselves.
       "org.mobyproject.buildkit.worker.snapshotter": "overlayfs",
     };

@@ -124,7 +124,8 @@ export function writeNetworkSettings(container: Container, ids: NodeNetworkIds):
 }
 
 /** The networks of a container, with those that it joins when it starts; one that does not run has no addresses. */
-export function connected({ networks, state, host }: Container): Container["networks"] {
+export function connected({ networks: all, state, host }: Container): Container["networks"] {
+  const networks = all.filter(({ isGateway }) => !isGateway);
   const unset = { address: "", prefixLength: 0, gateway: "", mac: "" };
   // A stopped container no longer has the networks of its last run that it was disconnected from.
   const isConfigured = ({ networkId }: { readonly networkId: string }) =>

@@ -296,6 +296,9 @@ async function networksInUse(backend: Backend): Promise<ReadonlySet<string>> {
   for (const container of await backend.containers.list()) {
     for (const network of container.networks) used.add(network.networkId);
   }
+  // The ingress sandbox of a swarm node is connected to this network.
+  const gateway = (await backend.networks.local()).find(({ name }) => name === "docker_gwbridge");
+  if (gateway !== undefined && backend.system.swarm().nodeId) used.add(gateway.id);
   if (!backend.system.swarm().controlAvailable) return used;
   for (const service of await backend.services.list()) {
     for (const network of service.spec.task.networks) used.add(network.target);

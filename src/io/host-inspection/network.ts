@@ -16,6 +16,12 @@ interface Link {
   readonly master?: string;
 }
 
+/** Returns the host's name servers and the configured ones. */
+export function readNameServers(configured: readonly string[]): readonly string[] {
+  const servers = resolverFiles.flatMap((path) => parseResolvConf(readText(path) ?? "").nameservers);
+  return [...new Set([...servers, ...configured])];
+}
+
 export async function readNetwork(configuredServers: readonly string[]): Promise<NetworkFacts> {
   const links = JSON.parse((await toolOutput("ip", "-j", "link", "show")) || "[]") as Link[];
   const routes = readTable("/proc/net/route").map(
@@ -34,12 +40,9 @@ export async function readNetwork(configuredServers: readonly string[]): Promise
       device !== "*" && !device.startsWith(uplinkPrefix) && !namedDevices.includes(device),
   );
   const main = foreign.find(({ destination }) => destination === "0.0.0.0/0") ?? foreign[0];
-  const servers = resolverFiles.flatMap(
-    (path) => parseResolvConf(readText(path) ?? "").nameservers,
-  );
   return {
     routes,
-    nameServers: [...new Set([...servers, ...configuredServers])],
+    nameServers: readNameServers(configuredServers),
     uplink: main?.device ?? null,
     uplinkMtu: links.find(({ ifname }) => ifname === main?.device)?.mtu ?? null,
     namedDevices,

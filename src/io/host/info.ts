@@ -16,6 +16,9 @@ const linksFreshMs = 60_000;
 /** A connected UDP socket has a port, though nothing is sent to it. */
 const anyPort = 9;
 
+/** The device group of the interfaces that the core creates, as `ip` prints it. */
+const deviceGroup = String(0x73686f61);
+
 export interface HostInfo {
   readonly kernelVersion: string;
   /** As `uname -m`. */
@@ -81,7 +84,9 @@ async function fileSystemOf(path: string): Promise<string> {
 }
 
 /** Destinations of this namespace's IPv4 routes as CIDR (proc(5), /proc/net/route), without the default route and those through our own devices. */
-export async function ipv4Routes(ownDevicePrefix: string): Promise<readonly string[]> {
+export async function ipv4Routes(
+  isOwnDevice: (device: string) => boolean,
+): Promise<readonly string[]> {
   const table = await readFile("/proc/net/route", "utf8");
   const routes = table
     .split("\n")
@@ -89,12 +94,21 @@ export async function ipv4Routes(ownDevicePrefix: string): Promise<readonly stri
     .flatMap((line) => {
       const fields = line.trim().split(/\s+/);
       const [device, destination, , , , , , mask] = fields;
-      if (device?.startsWith(ownDevicePrefix)) return [];
+      if (isOwnDevice(device ?? "")) return [];
       if (destination === undefined || mask === undefined || mask === "00000000") return [];
       const bits = Number.parseInt(mask, 16).toString(2).replaceAll("0", "").length;
       return [`${littleEndianAddress(destination)}/${bits}`];
     });
   return [...new Set(routes)];
+}
+
+/** Returns the IPv4 addresses of the other interfaces with their prefix lengths. */
+export function connectedNetworks(isOwnDevice: (device: string) => boolean): readonly string[] {
+  return Object.entries(networkInterfaces()).flatMap(([name, entries = []]) =>
+    isOwnDevice(name)
+      ? []
+      : entries.flatMap(({ cidr, family }) => (family === "IPv4" ? (cidr ?? []) : [])),
+  );
 }
 
 /** Names of this machine's interfaces, also of those without an address. */
@@ -131,18 +145,19 @@ async function readLinks(): Links {
   });
   const links = (out === "" ? [] : JSON.parse(out)) as readonly {
     readonly ifname?: string;
+    readonly group?: string;
     readonly linkinfo?: { readonly info_kind?: string };
   }[];
   return new Map(
-    links.flatMap(({ ifname, linkinfo }) =>
-      ifname === undefined ? [] : [[ifname, { kind: linkinfo?.info_kind ?? "device" }]],
+    links.flatMap(({ group, ifname, linkinfo }) =>
+      ifname === undefined ? [] : [[ifname, { kind: group === deviceGroup ? "shoal" : (linkinfo?.info_kind ?? "device") }]],
     ),
   );
 }
 
 export interface HostInterface {
   readonly name: string;
-  /** As the kernel says: "device" for a network card, else bridge, veth, vxlan, … */
+  /** As the kernel says: "device" for a network card, else bridge, veth, vxlan, … For a bridge of Shoal it is "shoal". */
   readonly kind: string;
   /** IPv4, dotted. */
   readonly addresses: readonly string[];

@@ -114,13 +114,19 @@ function chooseSubnet(view: View, spec: NetworkSpec): Cidr | ShoalError {
   const free = firstFreeSubnet(
     pools.flatMap((pool) => parseCidr(pool)?.block ?? []),
     prefixLength,
-    taken.map(({ block }) => block),
+    [...taken.map(({ block }) => block), ...nameServerBlocks(view)],
   );
   if (free !== null) return free;
   return failure(
     "unavailable",
     `network ${spec.name}: no free /${prefixLength} subnet is left in the address pools ${pools.join(", ")}; remove a network, or ask for a subnet elsewhere with --subnet`,
   );
+}
+
+/** Containers on a network that contains a name server's address could not reach that server. */
+function nameServerBlocks(view: View): readonly Cidr[] {
+  const servers = [...view.table("nodes").all()].flatMap((node) => node.description?.nameServers ?? []);
+  return [...new Set(servers)].flatMap((address) => parseCidr(`${address}/32`)?.block ?? []);
 }
 
 /** Subnets of networks, and what the nodes reach by their own routes: a subnet over one of those would cut it off. */

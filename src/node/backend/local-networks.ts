@@ -32,6 +32,8 @@ export interface LocalNetworksOptions {
   readonly containers: () => Promise<readonly Container[]>;
   /** Ids of containers that are connected to a network. */
   readonly usersOf: (networkId: string) => readonly string[];
+  /** Creates or removes the bridge of a network. Returns why it could not be created, or null. */
+  readonly apply: (networkId: string) => Promise<string | null>;
   /** Asked of the worker's agent. */
   readonly ofTasks: () => Promise<readonly Network[]>;
   readonly publish: (event: Omit<EngineEvent, "timeNs">) => void;
@@ -65,6 +67,12 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
     defaultOptions: own.defaultOptions,
     async create(spec) {
       const { id } = await own.create(spec);
+      const problem = await options.apply(id);
+      if (problem !== null) {
+        await own.remove(id);
+        await options.apply(id);
+        throw failure("forbidden", `cannot create network ${spec.name}: ${problem}`);
+      }
       publish("create", id, spec);
       return id;
     },
@@ -75,7 +83,7 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
       const containers = await options.containers();
       const users = options.usersOf(id).map((user) => {
         const container = containers.find((one) => one.id === user);
-        return `name:"${container?.name ?? ""}" id:"${user.slice(0, shortIdDigits)}"`;
+        return `name:"${container?.name ?? user}" id:"${user.slice(0, shortIdDigits)}"`;
       });
       if (users.length > 0) {
         throw failure(
@@ -84,6 +92,7 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
         );
       }
       await own.remove(id);
+      await options.apply(id);
       publish("destroy", id, asked);
     },
     ofTasks: options.ofTasks,
@@ -110,13 +119,19 @@ export function refuseLocalNetworks(
 }
 
 /** Tools read the MTU here, and make their own networks with it. */
-function bridgeOptions({ isolated, mtu, portAddress }: LocalSubnet): Record<string, string> {
+function bridgeOptions({
+  bridgeName,
+  isolated,
+  mtu,
+  portAddress,
+}: LocalSubnet): Record<string, string> {
   const driver = "com.docker.network.bridge";
   return {
     [`${driver}.default_bridge`]: "true",
     [`${driver}.enable_icc`]: String(!isolated),
     [`${driver}.enable_ip_masquerade`]: "true",
     [`${driver}.host_binding_ipv4`]: portAddress ?? "0.0.0.0",
+    [`${driver}.name`]: bridgeName,
     "com.docker.network.driver.mtu": String(mtu),
   };
 }

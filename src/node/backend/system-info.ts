@@ -8,6 +8,7 @@ import { type Config, version } from "../config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
 export interface SystemInfoParts {
+  readonly networks: { hostGateway(): string };
   readonly engineId: string;
   readonly config: Config;
   readonly host: HostInfo;
@@ -28,6 +29,7 @@ export function systemInfo({
   startedAtMs,
   copies,
   warnings,
+  networks,
 }: SystemInfoParts): SystemInfo {
   return {
     id: engineId,
@@ -56,7 +58,9 @@ export function systemInfo({
     registryMirrors: config.registryMirrors,
     insecureRegistries: config.insecureRegistries,
     proxies: config.proxies,
-    hostGatewayIps: config.containerDefaults.hostGatewayIps ?? [],
+    hostGatewayIps: config.containerDefaults.hostGatewayIps?.length
+      ? config.containerDefaults.hostGatewayIps
+      : [networks.hostGateway()],
     debug: config.logLevel === "debug",
     startedAtMs,
     // It says "shoal-core 0.1.0".

@@ -6,6 +6,7 @@ export function aLocalNetwork(over: Partial<LocalNetwork> = {}): LocalNetwork {
     id: "bridge",
     name: "bridge",
     number: 0,
+    bridgeName: over.number ? `br-${over.number}` : "docker0",
     subnet: "172.17.0.0/16",
     gateway: "172.17.0.1",
     ...{ addressRange: null, reservedAddresses: [], isStatic: false, portAddress: null },

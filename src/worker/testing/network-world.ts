@@ -2,6 +2,7 @@
 import { type NativeCore, NativeError } from "../../engine/native-core.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
+import { hostBridgeOf } from "../../overlay-net/host-bridges.ts";
 import type { LocalNetwork } from "../../overlay-net/local-network.ts";
 import { aLocalNetwork } from "../../overlay-net/testing/local-networks.ts";
 import type {
@@ -18,6 +19,13 @@ import { FakeClock } from "./fake-clock.ts";
 import { noManagers } from "./fakes.ts";
 
 const bridge = aLocalNetwork({ id: "local" });
+
+/** The kernel already has the default bridge. */
+const bridges = [hostBridgeOf(bridge, [])].map(({ device, settings }) => ({
+  device,
+  settings,
+  ports: [],
+}));
 
 export interface NetworkWorld {
   readonly clock: FakeClock;
@@ -56,7 +64,7 @@ export function networkWorld(
     call(call: string, fields: Record<string, unknown>) {
       calls.push({ call, fields });
       if (away) return Promise.reject(failure("unavailable", "the core is away"));
-      if (call === "network-dump") return Promise.resolve({ sandboxes: dump, ports: [] });
+      if (call === "network-dump") return Promise.resolve({ sandboxes: dump, bridges, ports: [] });
       if (call === "network") {
         return Promise.resolve({ failures: (fields["ops"] as NetworkOp[]).map(refuse) });
       }

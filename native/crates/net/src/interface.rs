@@ -6,8 +6,8 @@ use crate::namespace;
 use crate::netlink::constants as nl;
 use crate::netlink::socket::NetlinkSocket;
 use crate::route;
-use crate::sandbox::Endpoint;
 use crate::settings;
+use crate::veth::Endpoint;
 use std::os::fd::OwnedFd;
 use std::str::FromStr;
 

@@ -3,11 +3,10 @@
 //! A published port leads straight to its container, as each has an address of its own that this machine has a route to.
 
 use crate::error::SandboxError;
+use crate::host_filter::{self, UPLINK_PREFIX};
 use crate::link::{self, BRIDGE, GATEWAY, VXLAN, require, set_address};
 use crate::named_netns::NamedNetns;
 use crate::namespace;
-use crate::netfilter::expressions::{IPV6_DESTINATION, IPV6_SOURCE};
-use crate::netfilter::transaction::{AFTER_ROUTING, Transaction};
 use crate::netlink::constants::AF_INET6;
 use crate::route;
 use crate::services;
@@ -15,9 +14,6 @@ use crate::settings;
 use crate::types::Cidr;
 use crate::uplink::{self, HOST_ADDRESS, Host};
 use std::net::{Ipv4Addr, Ipv6Addr};
-
-/// Network of the links between sandboxes and this machine: a unique local one, with `shoal` as the part that everybody chooses.
-const LINK_PREFIX: [u8; 12] = [0xfd, 0x73, 0x68, 0x6f, 0x61, 0x6c, 0, 0, 0, 0, 0, 0];
 
 /// Gives a sandbox's bridge an IPv6 address, and its containers a way out where the sandbox has an uplink.
 pub fn add(
@@ -40,7 +36,7 @@ pub fn add(
         return Ok(());
     };
     sandbox.filter.commit(AF_INET6, services::structure_ipv6)?;
-    host.filter.commit(AF_INET6, on_host)?;
+    host.filter.commit(AF_INET6, host_filter::structure_ipv6)?;
     namespace::inside(&sandbox.namespace, || settings::of_ipv6(&[GATEWAY]))?;
     namespace::inside(&host.namespace, || {
         settings::route_ipv6()?;
@@ -73,26 +69,14 @@ pub fn read(
     };
     let outer = require(&mut host.socket, device)?.index;
     let of_uplink = link::addresses::<Ipv6Addr>(&mut host.socket, outer);
-    Ok(found.filter(|_| of_uplink.is_ok_and(|there| !there.is_empty())))
-}
-
-/// Our table for IPv6 in the host's namespace, without published ports.
-pub fn on_host(transaction: &mut Transaction) {
-    transaction.table();
-    uplink::published::<Ipv6Addr>(transaction, IPV6_DESTINATION);
-    uplink::forwarded(transaction);
-    transaction.hooked_chain("leaving", AFTER_ROUTING);
-    transaction.rule("leaving", |rule| {
-        rule.load(0, IPV6_SOURCE)
-            .equals(0, &LINK_PREFIX)
-            .masquerade()
-    });
+    let has_rules = host_filter::is_present::<Ipv6Addr>(&mut host.filter)?;
+    Ok(found.filter(|_| has_rules && of_uplink.is_ok_and(|there| !there.is_empty())))
 }
 
 /// The IPv6 address on a link between a sandbox and this machine that goes with its IPv4 one.
 fn link_address(address: Ipv4Addr) -> Ipv6Addr {
     let mut octets = [0; 16];
-    octets[..12].copy_from_slice(&LINK_PREFIX);
+    octets[..12].copy_from_slice(&UPLINK_PREFIX);
     octets[12..].copy_from_slice(&address.octets());
     Ipv6Addr::from(octets)
 }

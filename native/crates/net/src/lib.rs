@@ -1,8 +1,10 @@
-//! The node's networks: sandboxes of bridge, VXLAN and veth by rtnetlink, and the resolver that containers ask at 127.0.0.11.
+//! The node's networks: bridges on the host, sandboxes of bridge, VXLAN and veth, and the resolver that containers ask at 127.0.0.11.
 
 pub mod encryption;
 mod error;
 mod host_firewall;
+pub mod host_bridge;
+pub mod host_filter;
 pub mod interface;
 pub mod ipv6;
 pub mod link;
@@ -32,6 +34,7 @@ pub mod snapshot;
 pub mod stale;
 pub mod types;
 pub mod uplink;
+pub mod veth;
 pub mod vni;
 
 use error::SandboxError;
@@ -102,11 +105,12 @@ impl NetHandler {
         Ok(json!({ "failures": failures }))
     }
 
-    /// Reads all sandboxes back from the kernel: `{sandboxes}`.
+    /// Reads all networks back from the kernel: `{sandboxes, bridges, ports}`.
     pub fn network_dump(&self) -> Result<Value, Failure> {
         let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
         let (sandboxes, ports) = networks.dump(&|id| (self.container_netns)(id))?;
-        let mut answer = json!({ "sandboxes": sandboxes, "ports": ports });
+        let mut answer =
+            json!({ "sandboxes": sandboxes, "bridges": networks.dump_bridges()?, "ports": ports });
         if let Some(encryption) = networks.dump_encryption()? {
             answer["encryption"] = json!(encryption);
         }

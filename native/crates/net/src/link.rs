@@ -94,6 +94,25 @@ pub fn change(index: u32) -> Message {
     )
 }
 
+/// A request that changes the settings of a link's kind.
+pub fn change_kind(index: u32, kind: &str, data: impl Fn(Message) -> Message) -> Message {
+    message(nl::RTM_NEWLINK, index).nest(nl::IFLA_LINKINFO, |info| {
+        info.string(nl::IFLA_INFO_KIND, kind)
+            .nest(nl::IFLA_INFO_DATA, data)
+    })
+}
+
+/// Returns the addresses of a family, each with the index of its link.
+pub fn addresses_by_link<A: Address>(
+    socket: &mut NetlinkSocket,
+) -> Result<Vec<(u32, Cidr<A>)>, NetlinkError> {
+    let all = all_addresses::<A>(socket)?;
+    Ok(all
+        .into_iter()
+        .map(|(index, own, _)| (index, own))
+        .collect())
+}
+
 /// The addresses of a family, each with the index of its link and the address at the other end, which is itself unless that was told.
 fn all_addresses<A: Address>(
     socket: &mut NetlinkSocket,

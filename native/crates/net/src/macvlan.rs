@@ -12,9 +12,9 @@ use crate::netlink::constants as nl;
 use crate::netlink::message::Message;
 use crate::netlink::socket::NetlinkSocket;
 use crate::operations::{Macvlan, MacvlanMode};
-use crate::sandbox::{self, Endpoint};
 use crate::services::{self, CONTAINERS};
 use crate::uplink::Host;
+use crate::veth::{self, Endpoint};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 
@@ -44,7 +44,7 @@ pub fn add_endpoint(
     let existing = link::find(&mut inner, endpoint.name)?;
     match &existing {
         Some(there) if there.kind == KIND => {}
-        Some(_) => return Err(sandbox::name_taken(endpoint.name)),
+        Some(_) => return Err(veth::name_taken(endpoint.name)),
         None => {
             let from = match wanted.parent {
                 Some(_) => &mut host.socket,

@@ -2,6 +2,7 @@
 
 use crate::encryption::{Encryption, EncryptionSnapshot, Wanted};
 use crate::error::SandboxError;
+use crate::host_bridge::{self, HostBridgeSnapshot};
 use crate::ipv6;
 use crate::link::{self, BRIDGE, Vxlan};
 use crate::macvlan;
@@ -12,13 +13,14 @@ use crate::peer_run;
 use crate::port_run::{self, PortRun};
 use crate::ports::{PortSnapshot, Ports};
 use crate::ports_ipv6::PortsOfIpv6;
-use crate::sandbox::{self, Endpoint};
+use crate::sandbox;
 use crate::sandboxes::Sandboxes;
 use crate::services;
 use crate::snapshot::{self, Snapshot};
 use crate::stale::Stale;
-use crate::types::{self, Address, Cidr};
+use crate::types::{self, Address, Cidr, checked_mtu};
 use crate::uplink::{self, Host};
+use crate::veth::Endpoint;
 use crate::vni;
 use serde::Deserialize;
 use serde_json::Value;
@@ -31,8 +33,6 @@ use std::path::Path;
 /// Most operations in one call.
 pub const OPERATIONS_MAX: usize = 100_000;
 const VNI_MAX: u32 = (1 << 24) - 1;
-/// Least MTU that IPv4 allows, and the most a link takes.
-const MTU_RANGE: std::ops::RangeInclusive<u32> = 68..=65535;
 
 /// All networks of the node.
 pub struct Networks {
@@ -47,11 +47,16 @@ impl Networks {
     /// Adopts the sandboxes that are pinned in the directory, and the published ports. The calling thread's namespace is where tunnels end.
     pub fn new(directory: &Path) -> Result<Self, Failure> {
         let doing = || format!("preparing the sandbox directory {}", directory.display());
-        let sandboxes = Sandboxes::new(directory).map_err(|error| Failure::io(doing(), &error))?;
-        let mut host = Host::open()
+        let mut sandboxes =
+            Sandboxes::new(directory).map_err(|error| Failure::io(doing(), &error))?;
+        let mut host = Host::open(directory)
             .map_err(|error| Failure::io("opening the host's network namespace", &error))?;
         let ports = Ports::adopt(&mut host);
         let ports_of_ipv6 = PortsOfIpv6::adopt(&mut host);
+        if let Err(error) = remove_overlay_routes(&mut host, &mut sandboxes) {
+            let failure = error.failure("removing the host's routes to overlay networks");
+            eprintln!("shoal-core: {}: {}", failure.doing, failure.message);
+        }
         Ok(Self {
             sandboxes,
             host,
@@ -137,6 +142,12 @@ impl Networks {
         Ok((snapshots, ports))
     }
 
+    /// Reads the bridges on the host back from the kernel.
+    pub fn dump_bridges(&mut self) -> Result<Vec<HostBridgeSnapshot>, Failure> {
+        host_bridge::all(&mut self.host)
+            .map_err(|error| SandboxError::from(error).failure("reading the host's bridges"))
+    }
+
     /// Reads the encryption between nodes back from the kernel.
     pub fn dump_encryption(&mut self) -> Result<Option<EncryptionSnapshot>, Failure> {
         self.encryption
@@ -168,6 +179,13 @@ impl Networks {
         match operation {
             Operation::EncryptionPut(put) => self.encryption.put(host, Wanted::read(put)?),
             Operation::EncryptionRemove {} => self.encryption.remove(host),
+            Operation::HostBridgeAdd(add) => host_bridge::add(host, add),
+            Operation::HostBridgeRemove { device } => host_bridge::remove(host, device),
+            Operation::HostEndpointAdd(add) => {
+                let (endpoint, namespace) = read_endpoint(add, container)?;
+                host_bridge::add_endpoint(host, &add.sandbox, &namespace, &endpoint)
+            }
+            Operation::HostEndpointRemove { port, .. } => host_bridge::remove_endpoint(host, port),
             _ => self.in_sandbox(operation, container, stale),
         }
     }
@@ -264,6 +282,15 @@ impl Networks {
     }
 }
 
+fn remove_overlay_routes(host: &mut Host, sandboxes: &mut Sandboxes) -> Result<(), SandboxError> {
+    for way in uplink::all(host)? {
+        if let Some(sandbox) = sandboxes.get(&way.sandbox)? {
+            uplink::remove_overlay_route(host, &way, sandbox)?;
+        }
+    }
+    Ok(())
+}
+
 /// Adds the device that leads to the other nodes.
 fn add_vxlan(
     host: &mut Host,
@@ -296,6 +323,21 @@ fn add_endpoint(
     add: &EndpointAdd,
     container: ContainerNamespace<'_>,
 ) -> Result<Vec<Ipv4Addr>, SandboxError> {
+    let (endpoint, namespace) = read_endpoint(add, container)?;
+    match &add.macvlan {
+        Some(macvlan) => {
+            let container = (add.container_id.as_str(), &namespace);
+            macvlan::add_endpoint(host, sandbox, container, &endpoint, macvlan)
+        }
+        None => sandbox::add_endpoint(sandbox.1, &namespace, &endpoint),
+    }
+}
+
+/// Validates an endpoint, and opens the network namespace of its container.
+fn read_endpoint<'a>(
+    add: &'a EndpointAdd,
+    container: ContainerNamespace<'_>,
+) -> Result<(Endpoint<'a>, OwnedFd), SandboxError> {
     let container_id = &add.container_id;
     let ipv6 = match &add.ipv6 {
         Some(EndpointIpv6 { address, gateway }) => Some((
@@ -331,13 +373,7 @@ fn add_endpoint(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(missing()),
         other => other?,
     };
-    match &add.macvlan {
-        Some(macvlan) => {
-            let container = (container_id.as_str(), &namespace);
-            macvlan::add_endpoint(host, sandbox, container, &endpoint, macvlan)
-        }
-        None => sandbox::add_endpoint(sandbox.1, &namespace, &endpoint),
-    }
+    Ok((endpoint, namespace))
 }
 
 fn parse(value: &Value) -> Result<Operation, Failure> {
@@ -351,16 +387,4 @@ fn parse(value: &Value) -> Result<Operation, Failure> {
             error.to_string(),
         )
     })
-}
-
-fn checked_mtu(mtu: u32) -> Result<u32, String> {
-    if MTU_RANGE.contains(&mtu) {
-        Ok(mtu)
-    } else {
-        Err(format!(
-            "MTU {mtu} is out of range ({} to {})",
-            MTU_RANGE.start(),
-            MTU_RANGE.end()
-        ))
-    }
 }

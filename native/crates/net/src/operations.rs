@@ -31,6 +31,16 @@ pub enum Operation {
         sandbox: String,
         address: String,
     },
+    HostBridgeAdd(HostBridgeAdd),
+    HostBridgeRemove {
+        device: String,
+    },
+    /// The endpoint names a bridge on the host in place of a sandbox.
+    HostEndpointAdd(EndpointAdd),
+    HostEndpointRemove {
+        bridge: String,
+        port: String,
+    },
     UplinkAdd(UplinkAdd),
     UplinkRemove {
         sandbox: String,
@@ -81,6 +91,50 @@ pub struct UplinkAdd {
     /// Containers leave this machine with their own addresses.
     #[serde(default)]
     pub routed: bool,
+    /// The host bridge of which the uplink is a port. None: a point-to-point link.
+    pub bridge: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct HostBridgeAdd {
+    pub device: String,
+    pub address: String,
+    pub ipv6: Option<String>,
+    pub mtu: u32,
+    pub mode: BridgeMode,
+    /// Containers on the bridge cannot reach each other.
+    pub isolated: bool,
+    /// A further address at which containers reach the host.
+    pub local_route: Option<String>,
+}
+
+/// How the containers of a host bridge reach other networks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum BridgeMode {
+    /// With the host's address.
+    Nat,
+    /// With their own addresses.
+    Routed,
+    /// Not at all.
+    Internal,
+}
+
+impl BridgeMode {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Nat => "nat",
+            Self::Routed => "routed",
+            Self::Internal => "internal",
+        }
+    }
+
+    pub fn of_name(name: &str) -> Option<Self> {
+        [Self::Nat, Self::Routed, Self::Internal]
+            .into_iter()
+            .find(|mode| mode.name() == name)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -96,6 +150,9 @@ pub struct PortPut {
     /// The targets see the client's address also where it is masqueraded otherwise.
     #[serde(default)]
     pub keeps_client: bool,
+    /// The one target is a container on a host bridge.
+    #[serde(default)]
+    pub direct: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -132,6 +189,7 @@ pub struct EncryptionPut {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct EndpointAdd {
+    #[serde(alias = "bridge")]
     pub sandbox: String,
     pub port: String,
     pub container_id: String,
@@ -260,6 +318,10 @@ impl Operation {
     pub fn sandbox(&self) -> &str {
         match self {
             Self::PortPut { .. }
+            | Self::HostBridgeAdd(_)
+            | Self::HostBridgeRemove { .. }
+            | Self::HostEndpointAdd(_)
+            | Self::HostEndpointRemove { .. }
             | Self::PortRemove { .. }
             | Self::EncryptionPut { .. }
             | Self::EncryptionRemove {} => "",
@@ -307,6 +369,17 @@ impl Operation {
             Self::BridgeAdd {
                 sandbox, address, ..
             } => format!("adding the bridge with {address} to sandbox {sandbox:?}"),
+            Self::HostBridgeAdd(add) => {
+                format!("creating the bridge {:?} with {}", add.device, add.address)
+            }
+            Self::HostBridgeRemove { device } => format!("removing the bridge {device:?}"),
+            Self::HostEndpointAdd(add) => format!(
+                "connecting container {} as {} with {} to the bridge {:?}",
+                add.container_id, add.name, add.address, add.sandbox
+            ),
+            Self::HostEndpointRemove { bridge, port } => {
+                format!("removing port {port:?} of the bridge {bridge:?}")
+            }
             Self::UplinkAdd(add) => format!(
                 "connecting sandbox {sandbox:?} ({}) with this machine by {:?}",
                 add.subnet, add.device
@@ -407,7 +480,7 @@ mod tests {
             .find(|frame| frame["call"] == "network")
             .expect("frame");
         let operations = frame["ops"].as_array().expect("ops");
-        assert_eq!(operations.len(), 19, "one of each kind");
+        assert_eq!(operations.len(), 23, "one of each kind");
         for operation in operations {
             let read = Operation::deserialize(operation);
             assert!(read.is_ok(), "{operation}: {read:?}");

@@ -34,9 +34,9 @@ impl<A: Address> Port<A> {
         one_address && (self.protocol, self.number) == (other.protocol, other.number)
     }
 
-    /// Protocol, port and address as the packet filter compares them: each fills whole registers.
+    /// Protocol, port and address, if it has one, as the packet filter compares them: each fills whole registers.
     pub fn key(&self) -> Vec<u8> {
-        let address = octets(self.address.unwrap_or(A::ANY));
+        let address = self.address.map(octets).unwrap_or_default();
         [inner_key(self.protocol, self.number), address].concat()
     }
 

@@ -1,10 +1,11 @@
-//! Published ports. This machine sends a port's connections to the sandbox that has its containers, and that sandbox to the containers in turn.
+//! Published ports. The host sends a port's connections to a container on one of its bridges, or to the sandbox that balances them over its containers.
 
 use crate::error::SandboxError;
+use crate::host_filter::{self, PUBLISHED, PUBLISHED_ON_ALL};
 use crate::named_netns::NamedNetns;
 use crate::namespace;
 use crate::netfilter::expressions::Expressions;
-use crate::netfilter::transaction::{Data, Element, Transaction};
+use crate::netfilter::transaction::{Data, Element};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::NetlinkError;
 use crate::operations::{PortPut, PortRemove, Protocol, Target};
@@ -15,7 +16,7 @@ use crate::sandboxes::Sandboxes;
 use crate::services::{self, KEPT, PORTS};
 use crate::stale::Stale;
 use crate::types::{Address, octets};
-use crate::uplink::{self, Host, PUBLISHED, Way};
+use crate::uplink::{self, Host, Way};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -91,6 +92,17 @@ impl Ports {
             }
             let targets = wanted.targets.iter().map(Target::read::<Ipv4Addr>);
             let targets = targets.collect::<Result<Vec<_>, _>>()?;
+            if wanted.direct {
+                let [target] = targets[..] else {
+                    return Err(SandboxError::Invalid(format!(
+                        "port {port} has {} targets, but a port of a container has one",
+                        targets.len()
+                    )));
+                };
+                self.reserve(host, port)?;
+                changes.push(Change::new(&before, port, Some(target)));
+                return Ok(());
+            }
             let way = way_to(&ways, wanted.sandbox.as_deref(), &targets)?;
             self.reserve(host, port)?;
             let after = way.map(|way| {
@@ -186,10 +198,12 @@ impl Ports {
         let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
             return Ok(());
         };
-        let mut lost = host.filter.elements(AF_INET, PUBLISHED)?;
-        lost.retain(|element| element.value().starts_with(&way.address.octets()));
-        let remove = |transaction: &mut Transaction| transaction.remove(PUBLISHED, &lost);
-        Ok(host.filter.commit(AF_INET, remove)?)
+        let before = published::<Ipv4Addr>(host)?;
+        let lost = before.iter().filter(|(_, to)| *to.ip() == way.address);
+        let changes: Vec<_> = lost
+            .map(|(port, _)| Change::new(&before, *port, None))
+            .collect();
+        Ok(publish(host, &changes)?)
     }
 
     /// All published ports, sorted, as the kernel has them.
@@ -236,6 +250,8 @@ impl Ports {
                     let target = SocketAddr::from(([a, b, c, d], u16::from_be_bytes([high, low])));
                     targets.push(target.into());
                 }
+            } else if way.is_none() {
+                targets.push(SocketAddr::from(inner).into());
             }
             found.insert(port, (targets, keeps_client));
         }
@@ -254,10 +270,7 @@ impl Ports {
 
 /// Ports that an earlier core published.
 fn adopted(host: &mut Host) -> Result<Published<Ipv4Addr>, NetlinkError> {
-    if !host.filter.has_table()? {
-        return Ok(Published::new());
-    }
-    host.filter.prepare(uplink::structure)?;
+    host_filter::adopt::<Ipv4Addr>(&mut host.filter)?;
     published(host)
 }
 
@@ -307,7 +320,8 @@ pub fn removals<A: Address>(
 
 /// The published ports that lead somewhere.
 pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkError> {
-    let elements = host.filter.elements(A::FAMILY, PUBLISHED)?;
+    let mut elements = host.filter.elements(A::FAMILY, PUBLISHED)?;
+    elements.extend(host.filter.elements(A::FAMILY, PUBLISHED_ON_ALL)?);
     let read = |one: &Element| Some((Port::of_key(&one.key)?, target_of::<A>(one)?));
     Ok(elements.iter().filter_map(read).collect())
 }
@@ -462,18 +476,21 @@ fn remove_targets(sandbox: &mut NamedNetns, keys: &HashSet<Vec<u8>>) -> Result<(
 
 /// Applies the changes to the host's map of published ports in one transaction.
 pub fn publish<A: Address>(host: &mut Host, changes: &[Change<A>]) -> Result<(), NetlinkError> {
-    let (mut old, mut new) = (Vec::new(), Vec::new());
-    for change in changes
-        .iter()
-        .filter(|change| change.before != change.after)
-    {
-        let element = |target| Element::new(change.port.key(), Data::Bytes(target_bytes(target)));
-        old.extend(change.before.map(element));
-        new.extend(change.after.map(element));
-    }
     host.filter.commit(A::FAMILY, |transaction| {
-        transaction.remove(PUBLISHED, &old);
-        transaction.put(PUBLISHED, &new);
+        for (map, has_address) in [(PUBLISHED, true), (PUBLISHED_ON_ALL, false)] {
+            let (mut old, mut new) = (Vec::new(), Vec::new());
+            for change in changes {
+                if change.before == change.after || change.port.address.is_some() != has_address {
+                    continue;
+                }
+                let element =
+                    |target| Element::new(change.port.key(), Data::Bytes(target_bytes(target)));
+                old.extend(change.before.map(element));
+                new.extend(change.after.map(element));
+            }
+            transaction.remove(map, &old);
+            transaction.put(map, &new);
+        }
     })
 }
 

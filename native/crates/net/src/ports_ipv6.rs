@@ -1,7 +1,7 @@
 //! Ports that are published on IPv6 addresses of this machine, each for one container.
 
 use crate::error::SandboxError;
-use crate::ipv6;
+use crate::host_filter;
 use crate::namespace;
 use crate::netlink::constants::AF_INET6;
 use crate::operations::{PortPut, PortRemove};
@@ -25,11 +25,9 @@ pub struct PortsOfIpv6 {
 impl PortsOfIpv6 {
     /// Reserves again what an earlier core published.
     pub fn adopt(host: &mut Host) -> Self {
+        // An error comes again when the next port is published, and is reported then.
+        let _ = host_filter::adopt::<Ipv6Addr>(&mut host.filter);
         let found = published(host).unwrap_or_default();
-        if !found.is_empty() {
-            // An error comes again when the next port is published, and is reported then.
-            let _ = host.filter.commit(AF_INET6, ipv6::on_host);
-        }
         let reserved = found
             .into_keys()
             .map(|port| (port, reserve(host, port).ok()))
@@ -69,7 +67,7 @@ impl PortsOfIpv6 {
         };
         let results = wanted.iter().map(plan).collect();
         if !changes.is_empty() {
-            host.filter.commit(AF_INET6, ipv6::on_host)?;
+            host.filter.commit(AF_INET6, host_filter::structure_ipv6)?;
             publish(host, &changes)?;
         }
         Ok(results)

@@ -30,6 +30,39 @@ pub fn add_unless_present<A: Address>(
     ignore(libc::EEXIST, socket.request(&add))
 }
 
+/// Removes the route to a network through a gateway. A route that is gone is not an error.
+pub fn remove(
+    socket: &mut NetlinkSocket,
+    to: Cidr,
+    gateway: Ipv4Addr,
+    device: u32,
+) -> Result<(), NetlinkError> {
+    let request = Message::new(
+        libc::RTM_DELROUTE,
+        0,
+        &route_fixed(nl::AF_INET, to.prefix_length),
+    )
+    .attribute(nl::RTA_DST, &to.address.octets())
+    .attribute(nl::RTA_GATEWAY, &gateway.octets())
+    .u32(nl::RTA_OIF, device);
+    ignore(libc::ESRCH, socket.request(&request))
+}
+
+/// Makes the host accept packets for an address for as long as the device exists, without listing the address on an interface.
+pub fn add_local(
+    socket: &mut NetlinkSocket,
+    address: Ipv4Addr,
+    device: u32,
+) -> Result<(), NetlinkError> {
+    let mut fixed = route_fixed(nl::AF_INET, Ipv4Addr::BITS as u8);
+    // The fields are rtm_table, rtm_scope and rtm_type.
+    (fixed[4], fixed[6], fixed[7]) = (libc::RT_TABLE_LOCAL, libc::RT_SCOPE_HOST, libc::RTN_LOCAL);
+    let request = Message::new(nl::RTM_NEWROUTE, nl::NLM_F_CREATE, &fixed)
+        .attribute(nl::RTA_DST, &address.octets())
+        .u32(nl::RTA_OIF, device);
+    ignore(libc::EEXIST, socket.request(&request))
+}
+
 /// A request that adds or replaces the route to a directly connected network.
 pub fn direct<A: Address>(to: Cidr<A>, device: u32) -> Message {
     message(nl::NLM_F_REPLACE, to, device)

@@ -9,7 +9,7 @@ use crate::netfilter::Filter;
 use crate::netfilter::constants::NF_ACCEPT;
 use crate::netfilter::expressions::{
     Connection, Direction, Expressions, FRAME_DESTINATION, FRAME_SOURCE, IP_DESTINATION, IP_SOURCE,
-    IPV6_DESTINATION, IPV6_SOURCE, Meta,
+    IPV6_DESTINATION, IPV6_SOURCE, Meta, interface_key,
 };
 use crate::netfilter::transaction::{
     ADDRESS, AFTER_ROUTING, ARRIVED_ON_CONNECTION, BEFORE_ROUTING, CHAIN, Data, Element, Kind,
@@ -36,6 +36,9 @@ pub const MASQUERADED: &str = "masqueraded";
 pub const ROUTED: &str = "routed";
 /// Addresses of this machine, for those rules.
 const MACHINE: &str = "machine";
+
+/// The host's address on the uplink's bridge. Clients with this address are always masqueraded, because every node has it.
+pub const HOST_GATEWAY: &str = "host-gateway";
 
 const EVERY_ADDRESS: [u8; 4] = [0; 4];
 
@@ -66,6 +69,10 @@ pub fn structure(transaction: &mut Transaction) {
     });
     transaction.rule("leaving", |rule| {
         by_name(rule, Meta::OutputName, GATEWAY).masquerade()
+    });
+    transaction.set(HOST_GATEWAY, ADDRESS, None);
+    transaction.rule("leaving", |rule| {
+        rule.load(0, IP_SOURCE).is_in(HOST_GATEWAY, 0).masquerade()
     });
     // Every machine has the same link-local address, so that one never goes to another machine.
     transaction.rule("leaving", |rule| {
@@ -124,7 +131,7 @@ fn answers(transaction: &mut Transaction) {
         by_name(rule, Meta::InputName, BRIDGE)
             .direction(Direction::FromClient)
             .way_back()
-            .equals(0, &whole_name(GATEWAY))
+            .equals(0, &interface_key(GATEWAY))
             .load(0, FRAME_SOURCE)
             .set_mark(0)
     });
@@ -138,14 +145,7 @@ fn answers(transaction: &mut Transaction) {
 }
 
 fn by_name(rule: Expressions, key: Meta, name: &str) -> Expressions {
-    rule.meta(0, key).equals(0, &whole_name(name))
-}
-
-/// The name of a device as the packet filter compares it.
-fn whole_name(name: &str) -> Vec<u8> {
-    let mut whole = name.as_bytes().to_vec();
-    whole.resize(16, 0);
-    whole
+    rule.meta(0, key).equals(0, &interface_key(name))
 }
 
 /// Makes the sandbox ready to route and to change addresses, once for each time that it is opened.

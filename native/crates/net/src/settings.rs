@@ -102,9 +102,14 @@ fn of_connections() -> io::Result<()> {
 
 /// Has the packet filter see bridged packets, loading the kernel's module for it when need be. False when there is none.
 pub fn filter_bridged() -> io::Result<bool> {
-    let set_both = || Ok::<_, io::Error>(set(BRIDGED, "1")? && set(BRIDGED_IPV6, "1")?);
-    if set_both()? {
-        return Ok(true);
+    Ok(load_bridge_filter() && set(BRIDGED, "1")? && set(BRIDGED_IPV6, "1")?)
+}
+
+/// Loads br_netfilter unless it is loaded. Returns false if the kernel does not have it.
+pub fn load_bridge_filter() -> bool {
+    let is_loaded = || Path::new(DIRECTORY).join(BRIDGED).exists();
+    if is_loaded() {
+        return true;
     }
     let loaded = Command::new("modprobe")
         .arg("br_netfilter")
@@ -112,5 +117,5 @@ pub fn filter_bridged() -> io::Result<bool> {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    Ok(loaded.is_ok_and(|status| status.success()) && set_both()?)
+    loaded.is_ok_and(|status| status.success()) && is_loaded()
 }

@@ -162,6 +162,7 @@ mod tests {
                 subnet: "10.0.1.0/24".into(),
                 masquerade: true,
                 routed: false,
+                bridge: None,
             }),
             services: vec![ServiceSnapshot {
                 address: "10.0.1.9".into(),

@@ -8,6 +8,21 @@ use std::str::FromStr;
 /// Longest name of an interface (IFNAMSIZ without its NUL).
 const INTERFACE_NAME_BYTES_MAX: usize = 15;
 
+/// The least MTU that IPv4 allows, and the largest that a link accepts.
+const MTU_RANGE: std::ops::RangeInclusive<u32> = 68..=65535;
+
+/// Returns the MTU if a link accepts it.
+pub fn checked_mtu(mtu: u32) -> Result<u32, String> {
+    if MTU_RANGE.contains(&mtu) {
+        return Ok(mtu);
+    }
+    Err(format!(
+        "MTU {mtu} is out of range ({} to {})",
+        MTU_RANGE.start(),
+        MTU_RANGE.end()
+    ))
+}
+
 /// An Ethernet address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mac(pub [u8; 6]);

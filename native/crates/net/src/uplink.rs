@@ -1,51 +1,44 @@
-//! The way between a sandbox and this machine: a veth pair with link-local addresses, so that no address of the user's is taken.
+//! The uplink of a sandbox: a veth pair to the host, through which the sandbox routes.
 //!
-//! Packets that leave a sandbox have the sandbox's own address on that link, and those that leave the machine the machine's. This machine needs no route to
-//! the containers' network for it, so a network of the same addresses beside the machine stays reachable.
+//! The uplink of the ingress sandbox is a port of `docker_gwbridge`. Any other uplink is a point-to-point link with link-local
+//! addresses. It serves containers that earlier releases started, and subnets that overlap a network of the host.
 
 use crate::error::SandboxError;
-use crate::link::{self, GATEWAY, Link, require};
+use crate::host_bridge;
+use crate::host_filter::{self, DEVICE_PREFIX, GROUP};
+use crate::link::{self, GATEWAY, Link, VXLAN, require};
 use crate::named_netns::{NamedNetns, SANDBOX_PREFIX};
 use crate::namespace;
 use crate::netfilter::Filter;
-use crate::netfilter::constants::{NF_ACCEPT, NF_DROP};
-use crate::netfilter::expressions::{
-    Connection, Expressions, Field, IP_DESTINATION, IP_SOURCE, Meta, STATE_KNOWN,
-    STATUS_REDIRECTED, TCP_FLAGS,
-};
-use crate::netfilter::transaction::{
-    AFTER_ROUTING, ARRIVED, BEFORE_ROUTING, Data, Element, FORWARDED, FROM_THIS_MACHINE, Kind,
-    PORT, PROTOCOL_PORT, Transaction,
-};
+use crate::netfilter::transaction::{Data, Element};
 use crate::netlink::constants as nl;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
-use crate::operations::{Protocol, UplinkAdd};
+use crate::operations::UplinkAdd;
 use crate::route;
-use crate::services::{self, MASQUERADED, ROUTED};
+use crate::services::{self, HOST_GATEWAY, MASQUERADED, ROUTED};
 use crate::settings;
-use crate::types::{self, Address, Cidr, octets};
+use crate::types::{self, Address, Cidr};
+use crate::veth;
 use serde::Serialize;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-/// Names of our devices in the host's namespace begin so, unless a user chose them.
-pub const DEVICE_PREFIX: &str = "shoal";
-/// Group of our devices, whatever their names: `shoa` as a number.
-const GROUP: u32 = u32::from_be_bytes(*b"shoa");
-/// This machine's address on every such link.
+/// The host's address on every point-to-point uplink.
 pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 127, 1);
-/// No packet is too long for the link itself; the networks at both ends have their own limits.
+/// A point-to-point uplink limits no packet; the networks at both ends have their own MTU.
 const MTU: u32 = 65_535;
-/// Maps protocol, port and address (0.0.0.0: every one) to an address and port of the sandbox whose containers have it.
-pub const PUBLISHED: &str = "published-ports";
+/// The kernel's limit for the alias of a link.
+const ALIAS_BYTES_MAX: usize = 255;
 
 /// The host's network namespace.
 pub struct Host {
     pub namespace: OwnedFd,
     pub socket: NetlinkSocket,
     pub filter: Filter,
+    /// The alias of this core's bridges, which tells them from those of another daemon on the host.
+    pub owner: String,
 }
 
 /// An uplink as the kernel has it.
@@ -57,108 +50,23 @@ pub struct UplinkSnapshot {
     pub masquerade: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub routed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bridge: Option<String>,
 }
 
 impl Host {
-    /// The calling thread's namespace.
-    pub fn open() -> io::Result<Self> {
+    /// The calling thread's namespace, for the core that keeps its sandboxes in `directory`.
+    pub fn open(directory: &Path) -> io::Result<Self> {
+        let mut owner = format!("shoal {}", directory.display());
+        while owner.len() > ALIAS_BYTES_MAX {
+            owner.pop();
+        }
         Ok(Self {
+            owner,
             namespace: namespace::open(Path::new("/proc/thread-self/ns/net"))?,
             socket: NetlinkSocket::open()?,
             filter: Filter::open(),
         })
-    }
-}
-
-/// Our table in the host's namespace, without published ports.
-pub fn structure(transaction: &mut Transaction) {
-    let link_local = |rule: Expressions| {
-        rule.load(0, IP_SOURCE)
-            .mask(0, &[255, 255, 0, 0])
-            .equals(0, &[169, 254, 0, 0])
-    };
-    transaction.table();
-    // Answers may go to 127.0.0.1. Nobody outside this machine may: a port that is published there is for its own processes.
-    transaction.hooked_chain("arrived", ARRIVED);
-    transaction.rule("arrived", |rule| {
-        rule.meta(0, Meta::InputName)
-            .differs(0, b"lo\0")
-            .load(0, IP_DESTINATION)
-            .equals(0, &[127])
-            .verdict(NF_DROP)
-    });
-    published::<Ipv4Addr>(transaction, IP_DESTINATION);
-    forwarded(transaction);
-    transaction.hooked_chain("leaving", AFTER_ROUTING);
-    transaction.rule("leaving", |rule| link_local(rule).masquerade());
-    for device in [Meta::OutputName, Meta::OutputGroup] {
-        transaction.rule("leaving", |rule| {
-            ours(rule, device)
-                .load(0, IP_SOURCE)
-                .equals(0, &[127])
-                .masquerade()
-        });
-    }
-}
-
-/// The map of published ports, and the rules that look into it: for the address that was asked, then for every one.
-pub fn published<A: Address>(transaction: &mut Transaction, destination: Field) {
-    let address = Kind::address::<A>();
-    let (key, target) = (PROTOCOL_PORT.and(address), address.and(PORT));
-    transaction.set(PUBLISHED, key, Some(target));
-    let port = |rule: Expressions| rule.to_this_machine().protocol_and_port();
-    let publish = |rule: Expressions| rule.map(PUBLISHED, None, 0).redirect::<A>(true);
-    for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", FROM_THIS_MACHINE)] {
-        transaction.hooked_chain(chain, hook);
-        transaction.rule(chain, |rule| publish(port(rule).load(2, destination)));
-        transaction.rule(chain, |rule| publish(port(rule).put(2, &octets(A::ANY))));
-    }
-}
-
-/// Packets between this machine's other networks and the sandboxes.
-pub fn forwarded(transaction: &mut Transaction) {
-    transaction.hooked_chain("forwarded", FORWARDED);
-    for device in [
-        Meta::InputName,
-        Meta::InputGroup,
-        Meta::OutputName,
-        Meta::OutputGroup,
-    ] {
-        transaction.rule("forwarded", |rule| {
-            const SYN: u8 = 2;
-            const SYN_AND_RESET: u8 = 6;
-            ours(rule, device)
-                .protocol(Protocol::Tcp)
-                .load(0, TCP_FLAGS)
-                .mask(0, &[SYN_AND_RESET])
-                .equals(0, &[SYN])
-                .clamp_segments()
-        });
-    }
-    // Into a sandbox comes what a published port sent there, and answers.
-    for device in [Meta::OutputName, Meta::OutputGroup] {
-        for (key, bits) in [
-            (Connection::State, STATE_KNOWN),
-            (Connection::Status, STATUS_REDIRECTED),
-        ] {
-            transaction.rule("forwarded", |rule| {
-                ours(rule, device)
-                    .connection(0, key)
-                    .mask(0, &bits.to_ne_bytes())
-                    .differs(0, &[0; 4])
-                    .verdict(NF_ACCEPT)
-            });
-        }
-        transaction.rule("forwarded", |rule| ours(rule, device).verdict(NF_DROP));
-    }
-}
-
-/// Matches our devices by group or by prefix: earlier releases set no group, and names that users chose have no prefix.
-fn ours(rule: Expressions, key: Meta) -> Expressions {
-    let rule = rule.meta(0, key);
-    match key {
-        Meta::InputGroup | Meta::OutputGroup => rule.equals(0, &GROUP.to_ne_bytes()),
-        _ => rule.equals(0, DEVICE_PREFIX.as_bytes()),
     }
 }
 
@@ -184,13 +92,20 @@ pub fn add(
     let device = types::interface_name(&wanted.device)?;
     let address = Ipv4Addr::read(&wanted.address)?;
     let subnet: Cidr = wanted.subnet.parse()?;
+    let bridge = wanted
+        .bridge
+        .as_deref()
+        .map(|name| host_bridge::require_own(host, name))
+        .transpose()?;
     services::prepare(sandbox)?;
-    host.filter.prepare(structure)?;
+    host.filter.prepare(host_filter::structure)?;
     let there = link::find(&mut host.socket, device)?;
     let inner = link::find(&mut sandbox.socket, GATEWAY)?;
     let same = match (&there, &inner) {
         (Some(there), Some(inner)) => {
-            there.peer == Some(inner.index) && inner.peer == Some(there.index)
+            there.peer == Some(inner.index)
+                && inner.peer == Some(there.index)
+                && there.master == bridge.as_ref().map(|bridge| bridge.index)
         }
         _ => false,
     };
@@ -206,37 +121,103 @@ pub fn add(
         host.socket.request(&pair)?;
     }
     namespace::inside(&sandbox.namespace, settings::of_sandbox)?;
-    namespace::inside(&host.namespace, || settings::of_host(device))?;
-    let outer = require(&mut host.socket, device)?.index;
+    let outer = require(&mut host.socket, device)?;
     let inner = require(&mut sandbox.socket, GATEWAY)?.index;
-    connect(&mut sandbox.socket, inner, address, HOST_ADDRESS)?;
-    connect(&mut host.socket, outer, HOST_ADDRESS, address)?;
-    sandbox
-        .socket
-        .request(&route::default(HOST_ADDRESS, inner))?;
-    let before = sandbox.filter.elements(nl::AF_INET, MASQUERADED)?;
-    sandbox.filter.commit(nl::AF_INET, |transaction| {
-        transaction.remove(MASQUERADED, &before);
-        if wanted.masquerade {
-            transaction.put(MASQUERADED, &[Element::new(address.octets(), Data::None)]);
+    let gateway = match &bridge {
+        Some(bridge) => join_bridge(host, (&outer, bridge), sandbox, (inner, address))?,
+        None => {
+            namespace::inside(&host.namespace, || settings::of_host(device))?;
+            connect(&mut sandbox.socket, inner, address, HOST_ADDRESS)?;
+            connect(&mut host.socket, outer.index, HOST_ADDRESS, address)?;
+            HOST_ADDRESS
         }
-    })?;
+    };
+    let outer = outer.index;
+    sandbox.socket.request(&route::default(gateway, inner))?;
+    for (set, wanted) in [
+        (MASQUERADED, wanted.masquerade.then_some(address)),
+        (HOST_GATEWAY, bridge.as_ref().map(|_| gateway)),
+    ] {
+        let before = sandbox.filter.elements(nl::AF_INET, set)?;
+        let after = wanted.map(|address| Element::new(address.octets(), Data::None));
+        sandbox.filter.commit(nl::AF_INET, |transaction| {
+            transaction.remove(set, &before);
+            transaction.put(set, after.as_slice());
+        })?;
+    }
     let mut machine = link::own_addresses(&mut host.socket)?;
     machine.sort_unstable();
     machine.dedup();
     services::set_routed(sandbox, wanted.routed.then_some(machine.as_slice()))?;
-    // This machine reaches containers by their own addresses too, where that takes no other network's place.
+    // The host gets a route to a network of this node, unless that would hide another network. It never gets one to an overlay network.
     let taken = route::all(&mut host.socket)?.into_iter().any(|route| {
         route.to.prefix_length != 0 && route.device != outer && route.to.overlaps(subnet)
     });
-    if !taken {
+    if !taken && bridge.is_none() && !is_overlay(sandbox)? {
         route::add_unless_present(&mut host.socket, subnet, address, outer)?;
     }
     // Last, as it tells that all is there.
-    let alias = format!("{} {}", wanted.sandbox, subnet);
+    let mut alias = format!("{} {}", wanted.sandbox, subnet);
+    if bridge.is_some() {
+        alias = format!("{alias} {address}");
+    }
     Ok(host
         .socket
         .request(&link::change(outer).string(nl::IFLA_IFALIAS, &alias))?)
+}
+
+/// Makes the host's end a port of the bridge, and gives the sandbox an address in the bridge's subnet. Returns the gateway.
+fn join_bridge(
+    host: &mut Host,
+    (outer, bridge): (&Link, &Link),
+    sandbox: &mut NamedNetns,
+    (inner, address): (u32, Ipv4Addr),
+) -> Result<Ipv4Addr, SandboxError> {
+    let gateway = link::addresses::<Ipv4Addr>(&mut host.socket, bridge.index)?
+        .into_iter()
+        .find(|gateway| gateway.contains(address))
+        .ok_or_else(|| {
+            format!(
+                "{address} is not in the subnet of the bridge {}",
+                bridge.name
+            )
+        })?;
+    namespace::inside(&host.namespace, || namespace::disable_ipv6(&outer.name))?;
+    veth::enslave(&mut host.socket, outer, bridge, bridge.mtu)?;
+    let flags = host_bridge::port_flags(host, true)?;
+    veth::set_flags(&mut host.socket, outer.index, flags)?;
+    // A fixed MAC address keeps the host's ARP entry valid when the sandbox is created again.
+    let end = link::change(inner).attribute(nl::IFLA_ADDRESS, &types::mac_of(address).0);
+    sandbox.socket.request(&end.u32(nl::IFLA_MTU, bridge.mtu))?;
+    link::set_address(
+        &mut sandbox.socket,
+        inner,
+        Cidr::new(address, gateway.prefix_length),
+    )?;
+    veth::wait_for_carrier(&mut host.socket, &outer.name)?;
+    Ok(gateway.address)
+}
+
+fn is_overlay(sandbox: &mut NamedNetns) -> Result<bool, NetlinkError> {
+    Ok(link::find(&mut sandbox.socket, VXLAN)?.is_some())
+}
+
+/// Removes the route to an overlay network that an earlier release gave the host, where it hid other hosts with such addresses.
+pub fn remove_overlay_route(
+    host: &mut Host,
+    way: &Way,
+    sandbox: &mut NamedNetns,
+) -> Result<(), SandboxError> {
+    if way.bridge.is_some() || !is_overlay(sandbox)? {
+        return Ok(());
+    }
+    let device = require(&mut host.socket, &way.device)?.index;
+    Ok(route::remove(
+        &mut host.socket,
+        way.subnet,
+        way.address,
+        device,
+    )?)
 }
 
 /// Removes the link; nothing to do when it is gone.
@@ -244,10 +225,7 @@ pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     match link::find(&mut host.socket, device)? {
         None => Ok(()),
         Some(link) if is_ours(&link) => Ok(link::remove(&mut host.socket, link.index)?),
-        Some(link) => Err(SandboxError::Conflict(format!(
-            "this machine has another interface named {}; remove that, or choose another name",
-            link.name
-        ))),
+        Some(link) => Err(host_bridge::name_in_use(&link.name)),
     }
 }
 
@@ -259,30 +237,40 @@ pub struct Way {
     /// The sandbox's address on the link.
     pub address: Ipv4Addr,
     pub subnet: Cidr,
+    /// The bridge of which it is a port. None for a point-to-point link.
+    pub bridge: Option<String>,
 }
 
 /// All uplinks that are whole at this machine's end.
 pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
     // Somebody may have flushed the packet filter: then nothing is whole.
-    if !host.filter.has_table()? {
+    if !host_filter::is_present::<Ipv4Addr>(&mut host.filter)? {
         return Ok(Vec::new());
     }
     let links = link::all(&mut host.socket)?;
     let peers = link::peers(&mut host.socket)?;
-    Ok(links
-        .into_iter()
-        .filter(|link| link.up && is_ours(link))
-        .filter_map(|link| {
-            let alias = link.alias?;
-            let (sandbox, subnet) = alias.split_once(' ')?;
-            Some(Way {
-                device: link.name,
-                sandbox: sandbox.to_owned(),
-                address: *peers.get(&link.index)?,
-                subnet: subnet.parse().ok()?,
-            })
+    let read = |link: &Link| {
+        let mut words = link.alias.as_deref()?.split(' ');
+        let (sandbox, subnet) = (words.next()?, words.next()?);
+        let (address, bridge) = match words.next() {
+            Some(address) => {
+                let bridge = links
+                    .iter()
+                    .find(|other| Some(other.index) == link.master)?;
+                (address.parse().ok()?, Some(bridge.name.clone()))
+            }
+            None => (*peers.get(&link.index)?, None),
+        };
+        Some(Way {
+            device: link.name.clone(),
+            sandbox: sandbox.to_owned(),
+            address,
+            subnet: subnet.parse().ok()?,
+            bridge,
         })
-        .collect())
+    };
+    let uplinks = links.iter().filter(|link| link.up && is_ours(link));
+    Ok(uplinks.filter_map(read).collect())
 }
 
 /// Reads an uplink back. None unless it is whole.
@@ -310,6 +298,7 @@ pub fn read(
         subnet: way.subnet.to_string(),
         masquerade: !filter.elements(nl::AF_INET, MASQUERADED)?.is_empty(),
         routed: !filter.elements(nl::AF_INET, ROUTED)?.is_empty(),
+        bridge: way.bridge.clone(),
     }))
 }
 

@@ -9,6 +9,7 @@ mod tests;
 mod xfrm;
 
 use crate::error::SandboxError;
+use crate::host_filter;
 use crate::namespace;
 use crate::netfilter::constants::NF_DROP;
 use crate::netfilter::expressions::{DESTINATION_PORT, Expressions, Meta};
@@ -17,7 +18,7 @@ use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
 use crate::operations::{EncryptionPut, Protocol};
 use crate::types::Address;
-use crate::uplink::{self, Host};
+use crate::uplink::Host;
 use keys::Secret;
 use serde::Serialize;
 use std::collections::HashMap;
@@ -129,7 +130,7 @@ impl Encryption {
             }
         }
         host.filter
-            .change(uplink::structure, |change| drop_plain(change, port))?;
+            .change(host_filter::structure, |change| drop_plain(change, port))?;
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use super::constants::{
 };
 use crate::netlink::message::Message;
 use crate::operations::Protocol;
-use crate::types::Address;
+use crate::types::{Address, Cidr, octets};
 
 /// The kernel's number of our register 0.
 const REGISTER_BASE: u32 = 8;
@@ -68,6 +68,13 @@ pub const STATE_KNOWN: u32 = 2 | 4;
 pub const STATUS_REDIRECTED: u32 = 1 << 5;
 /// Type of an address that the machine has itself (RTN_LOCAL).
 const ADDRESS_LOCAL: u32 = 2;
+
+/// Returns the name of an interface as the packet filter compares it.
+pub fn interface_key(name: &str) -> Vec<u8> {
+    let mut key = name.as_bytes().to_vec();
+    key.resize(libc::IFNAMSIZ, 0);
+    key
+}
 
 /// A rule under construction.
 pub struct Expressions(Message);
@@ -171,6 +178,15 @@ impl Expressions {
                     value.attribute(NFTA_DATA_VALUE, &vec![0; mask.len()])
                 })
         })
+    }
+
+    /// Continues only if the address in the registers is in the subnet.
+    pub fn in_subnet<A: Address>(self, register: u32, subnet: Cidr<A>) -> Self {
+        let bits = u128::MAX.checked_shl(128 - u32::from(subnet.prefix_length));
+        let mask = &bits.unwrap_or(0).to_be_bytes()[..usize::from(A::BITS / 8)];
+        let address = octets(subnet.address);
+        let network: Vec<u8> = address.iter().zip(mask).map(|(a, m)| a & m).collect();
+        self.mask(register, mask).equals(register, &network)
     }
 
     /// Goes on only when the packet is for an address of this machine.

@@ -21,7 +21,12 @@ impl Filter {
 
     /// Whether a chain of that table has rules.
     pub fn has_rules(&mut self, chain: &str) -> Result<bool, NetlinkError> {
-        let request = get(AF_INET, nf::NFT_MSG_GETRULE)
+        self.has_rules_in(AF_INET, chain)
+    }
+
+    /// Whether a chain of the table of this address family has rules.
+    pub fn has_rules_in(&mut self, family: u8, chain: &str) -> Result<bool, NetlinkError> {
+        let request = get(family, nf::NFT_MSG_GETRULE)
             .string(nf::NFTA_RULE_TABLE, TABLE)
             .string(nf::NFTA_RULE_CHAIN, chain);
         let rules = self.socket()?.dump(&request, |_| Some(()));

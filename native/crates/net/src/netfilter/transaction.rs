@@ -37,6 +37,7 @@ impl Kind {
 
 pub const COUNT: Kind = Kind::new(4, 4);
 pub const ADDRESS: Kind = Kind::address::<Ipv4Addr>();
+pub const INTERFACE: Kind = Kind::new(41, 16);
 pub const PORT: Kind = Kind::new(13, 4);
 pub const PROTOCOL_PORT: Kind = Kind::new(12, 4).and(PORT);
 pub const CHAIN: Kind = Kind::new(nf::NFT_DATA_VERDICT, 0);
@@ -295,8 +296,8 @@ impl Transaction {
                     .be32(nf::NFTA_SET_DATA_LEN, data.bytes),
                 None => message,
             };
-            // Counts are in the machine's byte order; nft's `list` reads that here.
-            if key.number == COUNT.number {
+            // Counts and interface names are in the machine's byte order; nft's `list` reads that here.
+            if [COUNT.number, INTERFACE.number].contains(&key.number) {
                 message.attribute(nf::NFTA_SET_USERDATA, &[0, 4, 1, 0, 0, 0])
             } else {
                 message
@@ -365,7 +366,7 @@ fn add_element(list: Message, element: &Element) -> Message {
 
 /// nft's way to write a comment: its type, its length with the NUL, its text.
 fn comment_bytes(comment: &str) -> Vec<u8> {
-    let length = u8::try_from(comment.len() + 1).expect("comments are names of interfaces");
+    let length = u8::try_from(comment.len() + 1).expect("comments are short");
     let mut bytes = vec![0, length];
     bytes.extend_from_slice(comment.as_bytes());
     bytes.push(0);

@@ -35,6 +35,8 @@ pub const VETH_INFO_PEER: u16 = 1;
 pub const IFLA_MACVLAN_MODE: u16 = 1;
 pub const IFLA_VLAN_ID: u16 = 1;
 
+pub const IFLA_BR_NF_CALL_IPTABLES: u16 = 36;
+pub const IFLA_BR_NF_CALL_IP6TABLES: u16 = 37;
 pub const IFLA_BR_STP_STATE: u16 = 5;
 pub const IFLA_BR_MCAST_SNOOPING: u16 = 23;
 

@@ -1,0 +1,256 @@
+//! Bridge networks in the host's network namespace. The bridge has the gateway address, and each container has a veth pair to it.
+//!
+//! A bridge belongs to this core if it is in Shoal's device group and its alias names this core. No other interface is changed or removed.
+
+use crate::error::SandboxError;
+use crate::host_filter::{self, BridgeRules, GROUP};
+use crate::link::{self, Link, require};
+use crate::namespace;
+use crate::netfilter::expressions::interface_key;
+use crate::netlink::constants as nl;
+use crate::netlink::socket::NetlinkError;
+use crate::operations::{BridgeMode, HostBridgeAdd};
+use crate::route;
+use crate::settings;
+use crate::types::{self, Address, Cidr};
+use crate::uplink::Host;
+use crate::veth::{self, Endpoint, PortFlags};
+use serde::Serialize;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::os::fd::OwnedFd;
+
+/// A bridge as the kernel has it (NativeHostBridge of src/wire/native.ts).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HostBridgeSnapshot {
+    pub device: String,
+    /// None if the bridge is down, or lacks its address or its filter rules.
+    pub settings: Option<HostBridgeSettings>,
+    pub ports: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct HostBridgeSettings {
+    pub address: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<String>,
+    pub mtu: u32,
+    pub mode: BridgeMode,
+    pub isolated: bool,
+}
+
+/// Creates a bridge, or changes it in place.
+pub fn add(host: &mut Host, wanted: &HostBridgeAdd) -> Result<(), SandboxError> {
+    let device = types::interface_name(&wanted.device)?;
+    let gateway: Cidr = wanted.address.parse()?;
+    let ipv6: Option<Cidr<Ipv6Addr>> = wanted.ipv6.as_deref().map(str::parse).transpose()?;
+    let local_route = wanted.local_route.as_deref().map(Ipv4Addr::read);
+    let mtu = types::checked_mtu(wanted.mtu)?;
+    let (mode, isolated) = (wanted.mode, wanted.isolated);
+    if find(host, device)?.is_none() {
+        let bridge = link::create(device, "bridge", 0, |data| {
+            data.u32(nl::IFLA_BR_STP_STATE, 0)
+                .u8(nl::IFLA_BR_MCAST_SNOOPING, 0)
+        });
+        let mac = types::mac_of(gateway.address);
+        let bridge = bridge.attribute(nl::IFLA_ADDRESS, &mac.0);
+        host.socket.request(&bridge.u32(nl::IFLA_GROUP, GROUP))?;
+    }
+    let index = require(&mut host.socket, device)?.index;
+    let owned = link::message(nl::RTM_SETLINK, index).string(nl::IFLA_IFALIAS, &host.owner);
+    host.socket.request(&owned)?;
+    // The rules come before the addresses, so that the network is never reachable without its isolation.
+    let rules = BridgeRules {
+        gateway,
+        mode,
+        isolated,
+    };
+    host_filter::put_bridge(&mut host.filter, device, rules)?;
+    let is_routed = mode != BridgeMode::Internal;
+    namespace::inside(&host.namespace, || {
+        if is_routed {
+            settings::of_host(device)?;
+        }
+        if ipv6.is_none() {
+            return namespace::disable_ipv6(device);
+        }
+        settings::of_ipv6(&[device])?;
+        if is_routed {
+            settings::route_ipv6()?;
+        }
+        Ok(())
+    })?;
+    if isolated && has_bridge_filter(host)? {
+        let filtered = link::change_kind(index, "bridge", |data| {
+            data.u8(nl::IFLA_BR_NF_CALL_IPTABLES, 1)
+                .u8(nl::IFLA_BR_NF_CALL_IP6TABLES, 1)
+        });
+        host.socket.request(&filtered)?;
+    }
+    // An MTU that is set after the creation stays when the last port is removed.
+    host.socket
+        .request(&link::change(index).u32(nl::IFLA_MTU, mtu))?;
+    link::set_address(&mut host.socket, index, gateway)?;
+    if let Some(address) = local_route.transpose()? {
+        route::add_local(&mut host.socket, address, index)?;
+    }
+    let Some(gateway) = ipv6 else {
+        return Ok(host_filter::remove_bridge::<Ipv6Addr>(
+            &mut host.filter,
+            device,
+        )?);
+    };
+    let rules = BridgeRules {
+        gateway,
+        mode,
+        isolated,
+    };
+    host_filter::put_bridge(&mut host.filter, device, rules)?;
+    Ok(link::set_address(&mut host.socket, index, gateway)?)
+}
+
+/// Removes a bridge and the ports of its containers. A bridge that is gone is not an error.
+pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
+    let device = types::interface_name(device)?;
+    if let Some(bridge) = find(host, device)? {
+        for port in link::all(&mut host.socket)? {
+            if is_container_port(&port, &bridge) {
+                link::remove(&mut host.socket, port.index)?;
+            }
+        }
+        link::remove(&mut host.socket, bridge.index)?;
+    }
+    host_filter::remove_bridge::<Ipv4Addr>(&mut host.filter, device)?;
+    Ok(host_filter::remove_bridge::<Ipv6Addr>(
+        &mut host.filter,
+        device,
+    )?)
+}
+
+/// Connects a container to a bridge.
+pub fn add_endpoint(
+    host: &mut Host,
+    device: &str,
+    container: &OwnedFd,
+    endpoint: &Endpoint<'_>,
+) -> Result<(), SandboxError> {
+    let bridge = require_own(host, device)?;
+    refuse_foreign_port(host, endpoint.port)?;
+    let flags = port_flags(host, endpoint.isolated)?;
+    let Host {
+        namespace, socket, ..
+    } = host;
+    let mark = |port: &str| namespace::inside(namespace, || namespace::disable_ipv6(port));
+    veth::connect(socket, &bridge, container, endpoint, (flags, GROUP), mark)
+}
+
+/// Removes a container's veth pair. A pair that is gone is not an error.
+pub fn remove_endpoint(host: &mut Host, port: &str) -> Result<(), SandboxError> {
+    let port = types::interface_name(port)?;
+    match refuse_foreign_port(host, port)? {
+        Some(found) => Ok(link::remove(&mut host.socket, found.index)?),
+        None => Ok(()),
+    }
+}
+
+/// Returns the flags of a port. The packet filter isolates containers where it sees bridged frames, so that they still reach
+/// each other's published ports. Without br_netfilter the bridge isolates them.
+pub fn port_flags(host: &Host, isolated: bool) -> Result<PortFlags, SandboxError> {
+    Ok(PortFlags {
+        learning: true,
+        unknown_unicast: true,
+        hairpin: true,
+        isolated: isolated && !has_bridge_filter(host)?,
+    })
+}
+
+/// Returns all bridges of this core, sorted by name.
+pub fn all(host: &mut Host) -> Result<Vec<HostBridgeSnapshot>, NetlinkError> {
+    let links = link::all(&mut host.socket)?;
+    let mut bridges: Vec<&Link> = links.iter().filter(|link| is_own(host, link)).collect();
+    if bridges.is_empty() {
+        return Ok(Vec::new());
+    }
+    bridges.sort_by_key(|bridge| &bridge.name);
+    let rules = host_filter::bridges::<Ipv4Addr>(&mut host.filter)?;
+    let rules_ipv6 = host_filter::bridges::<Ipv6Addr>(&mut host.filter)?;
+    let addresses = link::addresses_by_link::<Ipv4Addr>(&mut host.socket)?;
+    let addresses_ipv6 = link::addresses_by_link::<Ipv6Addr>(&mut host.socket)?;
+    let read = |bridge: &Link| {
+        let key = interface_key(&bridge.name);
+        let rules = rules
+            .get(&key)
+            .filter(|rules| bridge.up && addresses.contains(&(bridge.index, rules.gateway)));
+        let ipv6 = rules_ipv6
+            .get(&key)
+            .filter(|rules| addresses_ipv6.contains(&(bridge.index, rules.gateway)));
+        let ports = links
+            .iter()
+            .filter(|port| port.up && is_container_port(port, bridge));
+        let mut ports: Vec<String> = ports.map(|port| port.name.clone()).collect();
+        ports.sort();
+        HostBridgeSnapshot {
+            device: bridge.name.clone(),
+            settings: rules.map(|rules| HostBridgeSettings {
+                address: rules.gateway.to_string(),
+                ipv6: ipv6.map(|rules| rules.gateway.to_string()),
+                mtu: bridge.mtu,
+                mode: rules.mode,
+                isolated: rules.isolated,
+            }),
+            ports,
+        }
+    };
+    Ok(bridges.into_iter().map(read).collect())
+}
+
+/// Returns a bridge of this core, which an earlier operation must have created.
+pub fn require_own(host: &mut Host, device: &str) -> Result<Link, SandboxError> {
+    find(host, types::interface_name(device)?)?.ok_or_else(|| {
+        SandboxError::Missing(format!("the host has no bridge {device}; add it first"))
+    })
+}
+
+/// Returns the bridge of this name, or a conflict if another interface has the name.
+fn find(host: &mut Host, device: &str) -> Result<Option<Link>, SandboxError> {
+    match link::find(&mut host.socket, device)? {
+        Some(link) if !is_own(host, &link) => Err(name_in_use(device)),
+        found => Ok(found),
+    }
+}
+
+/// The kernel ignores an alias in the request that creates a link, so a bridge without one was left by a crash right after that request.
+fn is_own(host: &Host, link: &Link) -> bool {
+    link.kind == "bridge"
+        && link.group == GROUP
+        && link.alias.as_ref().is_none_or(|alias| *alias == host.owner)
+}
+
+/// An uplink on a bridge has an alias. Ports that the operator added are in another group.
+fn is_container_port(port: &Link, bridge: &Link) -> bool {
+    port.master == Some(bridge.index) && is_container_veth(port)
+}
+
+fn is_container_veth(link: &Link) -> bool {
+    link.kind == "veth" && link.group == GROUP && link.alias.is_none()
+}
+
+fn refuse_foreign_port(host: &mut Host, port: &str) -> Result<Option<Link>, SandboxError> {
+    match link::find(&mut host.socket, port)? {
+        Some(link) if !is_container_veth(&link) => Err(name_in_use(port)),
+        found => Ok(found),
+    }
+}
+
+fn has_bridge_filter(host: &Host) -> Result<bool, SandboxError> {
+    Ok(namespace::inside(&host.namespace, || {
+        Ok(settings::load_bridge_filter())
+    })?)
+}
+
+/// The error for an interface name that another program uses.
+pub fn name_in_use(name: &str) -> SandboxError {
+    SandboxError::Conflict(format!(
+        "the host has another interface named {name}; remove it, or choose another name"
+    ))
+}

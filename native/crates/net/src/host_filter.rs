@@ -1,0 +1,330 @@
+//! Shoal's nftables table in the host's network namespace: published ports, masquerading, and the isolation of networks.
+
+use crate::netfilter::Filter;
+use crate::netfilter::constants::{NF_ACCEPT, NF_DROP};
+use crate::netfilter::expressions::{
+    Connection, Expressions, Field, IP_DESTINATION, IP_SOURCE, IPV6_DESTINATION, IPV6_SOURCE, Meta,
+    STATE_KNOWN, STATUS_REDIRECTED, TCP_FLAGS, interface_key,
+};
+use crate::netfilter::transaction::{
+    AFTER_ROUTING, ARRIVED, BEFORE_ROUTING, CHAIN, Data, Element, FORWARDED, FROM_THIS_MACHINE,
+    INTERFACE, Kind, PORT, PROTOCOL_PORT, Transaction,
+};
+use crate::netlink::socket::NetlinkError;
+use crate::operations::{BridgeMode, Protocol};
+use crate::port::Port;
+use crate::types::{Address, Cidr};
+use std::collections::HashMap;
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+/// The prefix of uplink names. Releases before the device group marked their uplinks with it alone.
+pub const DEVICE_PREFIX: &str = "shoal";
+/// The device group of all interfaces that Shoal creates on the host: `shoa` as a number.
+pub const GROUP: u32 = u32::from_be_bytes(*b"shoa");
+/// The IPv6 prefix of uplinks: a unique local one whose global ID spells `shoal`.
+pub const UPLINK_PREFIX: [u8; 12] = [0xfd, 0x73, 0x68, 0x6f, 0x61, 0x6c, 0, 0, 0, 0, 0, 0];
+/// Maps protocol, port and host address to an address and port of a container or sandbox.
+pub const PUBLISHED: &str = "published-ports";
+/// The same without the host address, for ports that are published on all addresses. One map with a constant in its key would do,
+/// but `nft` cannot load its own listing of such a rule.
+pub const PUBLISHED_ON_ALL: &str = "published-on-all-addresses";
+/// Maps the name of a bridge to the chain that masquerades its containers. The comment holds the bridge's settings.
+const BRIDGES: &str = "bridges";
+/// Holds `BRIDGE . BRIDGE` for each bridge whose containers may reach each other.
+const CONNECTED: &str = "connected-bridges";
+/// Holds the bridges of internal networks.
+const INTERNAL: &str = "internal-bridges";
+const FORWARD_CHAIN: &str = "forwarded";
+const NAT_CHAIN: &str = "leaving";
+
+/// The filter settings of one bridge in one address family.
+#[derive(Debug, Clone, Copy)]
+pub struct BridgeRules<A> {
+    pub gateway: Cidr<A>,
+    pub mode: BridgeMode,
+    pub isolated: bool,
+}
+
+impl<A: Address> BridgeRules<A> {
+    fn comment(&self) -> String {
+        let isolated = if self.isolated { " isolated" } else { "" };
+        format!("{} {}{isolated}", self.gateway, self.mode.name())
+    }
+
+    fn parse(comment: &str) -> Option<Self> {
+        let mut words = comment.split(' ');
+        Some(Self {
+            gateway: words.next()?.parse().ok()?,
+            mode: BridgeMode::of_name(words.next()?)?,
+            isolated: words.next().is_some(),
+        })
+    }
+}
+
+/// Creates the IPv4 table, or restores its fixed rules. The elements of its sets are kept.
+pub fn structure(transaction: &mut Transaction) {
+    transaction.table();
+    // Bridges route loopback addresses so that replies reach local clients. Packets that arrive with such an address are forged.
+    transaction.hooked_chain("arrived", ARRIVED);
+    transaction.rule("arrived", |rule| {
+        rule.meta(0, Meta::InputName)
+            .differs(0, &interface_key("lo"))
+            .load(0, IP_DESTINATION)
+            .equals(0, &[127])
+            .verdict(NF_DROP)
+    });
+    transaction.rule("arrived", |rule| {
+        ours(rule, Meta::InputGroup)
+            .load(0, IP_SOURCE)
+            .equals(0, &[127])
+            .verdict(NF_DROP)
+    });
+    published::<Ipv4Addr>(transaction, IP_DESTINATION);
+    forwarded(transaction);
+    transaction.hooked_chain(NAT_CHAIN, AFTER_ROUTING);
+    // Packets from a sandbox have the link-local address of its uplink.
+    for device in [Meta::InputName, Meta::InputGroup] {
+        transaction.rule(NAT_CHAIN, |rule| {
+            ours(rule, device)
+                .load(0, IP_SOURCE)
+                .equals(0, &[169, 254])
+                .masquerade()
+        });
+    }
+    for device in [Meta::OutputName, Meta::OutputGroup] {
+        transaction.rule(NAT_CHAIN, |rule| {
+            ours(rule, device)
+                .load(0, IP_SOURCE)
+                .equals(0, &[127])
+                .masquerade()
+        });
+    }
+    follow_bridges(transaction);
+}
+
+/// Creates the IPv6 table, or restores its fixed rules.
+pub fn structure_ipv6(transaction: &mut Transaction) {
+    transaction.table();
+    published::<Ipv6Addr>(transaction, IPV6_DESTINATION);
+    forwarded(transaction);
+    transaction.hooked_chain(NAT_CHAIN, AFTER_ROUTING);
+    transaction.rule(NAT_CHAIN, |rule| {
+        rule.load(0, IPV6_SOURCE)
+            .equals(0, &UPLINK_PREFIX)
+            .masquerade()
+    });
+    follow_bridges(transaction);
+}
+
+/// Brings the table that an earlier core left into the current form, in one step so that no connection misses its port.
+pub fn adopt<A: Address>(filter: &mut Filter) -> Result<(), NetlinkError> {
+    if !is_present::<A>(filter)? {
+        return Ok(());
+    }
+    let mut old = filter.elements(A::FAMILY, PUBLISHED)?;
+    old.retain(|one| Port::<A>::of_key(&one.key).is_some_and(|port| port.address.is_none()));
+    let moved = |one: &Element| {
+        Some(Element::new(
+            Port::<A>::of_key(&one.key)?.key(),
+            one.data.clone(),
+        ))
+    };
+    let new: Vec<Element> = old.iter().filter_map(moved).collect();
+    filter.commit(A::FAMILY, |transaction| {
+        structure_of::<A>(transaction);
+        transaction.remove(PUBLISHED, &old);
+        transaction.put(PUBLISHED_ON_ALL, &new);
+    })
+}
+
+fn structure_of<A: Address>(transaction: &mut Transaction) {
+    if A::IS_IPV6 {
+        structure_ipv6(transaction)
+    } else {
+        structure(transaction)
+    }
+}
+
+/// Returns whether the table exists and has its fixed rules. Other programs flush the ruleset.
+pub fn is_present<A: Address>(filter: &mut Filter) -> Result<bool, NetlinkError> {
+    filter.has_rules_in(A::FAMILY, FORWARD_CHAIN)
+}
+
+/// Adds or replaces the rules of a bridge.
+pub fn put_bridge<A: Address>(
+    filter: &mut Filter,
+    device: &str,
+    rules: BridgeRules<A>,
+) -> Result<(), NetlinkError> {
+    let before = elements_of::<A>(filter, device)?;
+    let is_present = is_present::<A>(filter)?;
+    let (name, chain) = (interface_key(device), chain_of(device));
+    let source = if A::IS_IPV6 { IPV6_SOURCE } else { IP_SOURCE };
+    let from_subnet = |rule: Expressions| rule.load(0, source).in_subnet(0, rules.gateway);
+    filter.commit(A::FAMILY, |transaction| {
+        if !is_present {
+            structure_of::<A>(transaction);
+        }
+        for (set, elements) in &before {
+            transaction.remove(set, elements);
+        }
+        transaction.chain(&chain);
+        if rules.mode == BridgeMode::Internal {
+            transaction.put(INTERNAL, &[Element::new(name.clone(), Data::None)]);
+        } else {
+            // The reply of a published port must return through the host, also when the client is on the same bridge.
+            transaction.rule(&chain, |rule| {
+                let rule = ours(from_subnet(rule), Meta::OutputGroup);
+                has_bits(rule, Connection::Status, STATUS_REDIRECTED).masquerade()
+            });
+        }
+        if rules.mode == BridgeMode::Nat {
+            transaction.rule(&chain, |rule| {
+                from_subnet(rule)
+                    .meta(0, Meta::OutputName)
+                    .differs(0, &name)
+                    .masquerade()
+            });
+        }
+        if !rules.isolated {
+            transaction.put(CONNECTED, &[Element::new(name.repeat(2), Data::None)]);
+        }
+        let mut entry = Element::new(name.clone(), Data::Chain(chain.clone()));
+        entry.comment = Some(rules.comment());
+        transaction.put(BRIDGES, &[entry]);
+    })
+}
+
+/// Removes the rules of a bridge, if it has any.
+pub fn remove_bridge<A: Address>(filter: &mut Filter, device: &str) -> Result<(), NetlinkError> {
+    let found = elements_of::<A>(filter, device)?;
+    filter.commit(A::FAMILY, |transaction| {
+        for (set, elements) in &found {
+            transaction.remove(set, elements);
+            if *set == BRIDGES && !elements.is_empty() {
+                transaction.remove_chain(&chain_of(device));
+            }
+        }
+    })
+}
+
+/// Returns the rules that are in force, by the key of the bridge's name.
+pub fn bridges<A: Address>(
+    filter: &mut Filter,
+) -> Result<HashMap<Vec<u8>, BridgeRules<A>>, NetlinkError> {
+    if !is_present::<A>(filter)? {
+        return Ok(HashMap::new());
+    }
+    let read = |one: Element| Some((one.key, BridgeRules::parse(&one.comment?)?));
+    let elements = filter.elements(A::FAMILY, BRIDGES)?;
+    Ok(elements.into_iter().filter_map(read).collect())
+}
+
+/// Returns the elements that name a bridge, with their sets.
+fn elements_of<A: Address>(
+    filter: &mut Filter,
+    device: &str,
+) -> Result<[(&'static str, Vec<Element>); 3], NetlinkError> {
+    let name = interface_key(device);
+    Ok([
+        (BRIDGES, filter.find(A::FAMILY, BRIDGES, &name)?),
+        (INTERNAL, filter.find(A::FAMILY, INTERNAL, &name)?),
+        (
+            CONNECTED,
+            filter.find(A::FAMILY, CONNECTED, &name.repeat(2))?,
+        ),
+    ])
+}
+
+fn chain_of(device: &str) -> String {
+    format!("bridge-{device}")
+}
+
+/// A routed packet has an input interface. A bridged one has only the output interface, which is then the same bridge.
+fn follow_bridges(transaction: &mut Transaction) {
+    transaction.set(BRIDGES, INTERFACE, Some(CHAIN));
+    for device in [Meta::InputName, Meta::OutputName] {
+        transaction.rule(NAT_CHAIN, |rule| rule.meta(0, device).follow(BRIDGES, 0));
+    }
+}
+
+/// Adds the map of published ports and its lookups: first for the destination address, then for all addresses.
+fn published<A: Address>(transaction: &mut Transaction, destination: Field) {
+    let address = Kind::address::<A>();
+    let (key, target) = (PROTOCOL_PORT.and(address), address.and(PORT));
+    transaction.set(PUBLISHED, key, Some(target));
+    transaction.set(PUBLISHED_ON_ALL, PROTOCOL_PORT, Some(target));
+    let port = |rule: Expressions| rule.to_this_machine().protocol_and_port();
+    let publish = |rule: Expressions, map| rule.map(map, None, 0).redirect::<A>(true);
+    for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", FROM_THIS_MACHINE)] {
+        transaction.hooked_chain(chain, hook);
+        transaction.rule(chain, |rule| {
+            publish(port(rule).load(2, destination), PUBLISHED)
+        });
+        transaction.rule(chain, |rule| publish(port(rule), PUBLISHED_ON_ALL));
+    }
+}
+
+/// Filters the packets that the host forwards to and from containers.
+fn forwarded(transaction: &mut Transaction) {
+    transaction.set(CONNECTED, INTERFACE.and(INTERFACE), None);
+    transaction.set(INTERNAL, INTERFACE, None);
+    transaction.hooked_chain(FORWARD_CHAIN, FORWARDED);
+    // With br_netfilter, frames between two ports of a bridge pass this hook too.
+    transaction.rule(FORWARD_CHAIN, |rule| {
+        rule.meta(0, Meta::InputName)
+            .meta(4, Meta::OutputName)
+            .is_in(CONNECTED, 0)
+            .verdict(NF_ACCEPT)
+    });
+    for device in [Meta::InputName, Meta::OutputName] {
+        transaction.rule(FORWARD_CHAIN, |rule| {
+            rule.meta(0, device).is_in(INTERNAL, 0).verdict(NF_DROP)
+        });
+    }
+    for device in [
+        Meta::InputName,
+        Meta::InputGroup,
+        Meta::OutputName,
+        Meta::OutputGroup,
+    ] {
+        transaction.rule(FORWARD_CHAIN, |rule| {
+            const SYN: u8 = 2;
+            const SYN_AND_RESET: u8 = 6;
+            ours(rule, device)
+                .protocol(Protocol::Tcp)
+                .load(0, TCP_FLAGS)
+                .mask(0, &[SYN_AND_RESET])
+                .equals(0, &[SYN])
+                .clamp_segments()
+        });
+    }
+    // Only replies and connections to published ports enter a network.
+    for device in [Meta::OutputGroup, Meta::OutputName] {
+        for (key, bits) in [
+            (Connection::State, STATE_KNOWN),
+            (Connection::Status, STATUS_REDIRECTED),
+        ] {
+            transaction.rule(FORWARD_CHAIN, |rule| {
+                has_bits(ours(rule, device), key, bits).verdict(NF_ACCEPT)
+            });
+        }
+        transaction.rule(FORWARD_CHAIN, |rule| ours(rule, device).verdict(NF_DROP));
+    }
+}
+
+/// Matches connections that have one of these bits.
+fn has_bits(rule: Expressions, key: Connection, bits: u32) -> Expressions {
+    rule.connection(0, key)
+        .mask(0, &bits.to_ne_bytes())
+        .differs(0, &[0; 4])
+}
+
+/// Matches Shoal's interfaces by their group, or by their prefix.
+fn ours(rule: Expressions, key: Meta) -> Expressions {
+    let rule = rule.meta(0, key);
+    match key {
+        Meta::InputGroup | Meta::OutputGroup => rule.equals(0, &GROUP.to_ne_bytes()),
+        _ => rule.equals(0, DEVICE_PREFIX.as_bytes()),
+    }
+}
