@@ -45,7 +45,7 @@ afterAll(async () => {
 describe("endpoint options", () => {
   test.each([
     [`--network name=lan,${ifname}=lan0`, "ls /sys/class/net", /^lan0\s+lo$/],
-    [`--network name=over,${ifname}=wan0`, "ls /sys/class/net", /^lo\s+wan0$/],
+    [`--network name=over,${ifname}=wan0`, "ls /sys/class/net", /^eth0\s+lo\s+wan0$/],
     [
       `--network name=vlan,${ifname}=m0,${sysctls}=net.ipv4.conf.IFNAME.log_martians=1`,
       martians("m0"),

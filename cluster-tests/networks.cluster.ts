@@ -177,7 +177,9 @@ test("a network has the bridge that its user names", async () => {
   const named = ["--opt", "com.docker.network.bridge.name=br-web"];
   await node.docker("network", "create", ...named, "named");
   await serve("behind", "--network", "named", "-p", "8088:80");
-  expect(await node.inside("ip", "route", "show", "dev", "br-web")).toContain("scope link src 172.");
+  expect(await node.inside("ip", "route", "show", "dev", "br-web")).toContain(
+    "scope link src 172.",
+  );
   expect(await askFromNode("127.0.0.1:8088")).toBe("behind");
   await node.docker("rm", "-f", "behind");
   await node.docker("network", "rm", "named");

@@ -15,7 +15,7 @@ interface Blocks {
   readonly own: readonly Cidr[];
   /** The other routes, without the default route. */
   readonly routes: readonly Cidr[];
-  /** The name servers that only the default route leads to. The allocators do not avoid them. */
+  /** The name servers that only the default route leads to. */
   readonly servers: readonly Cidr[];
 }
 
@@ -43,10 +43,10 @@ export function addressFindings(
     (server) => within([server], routes).length === 0,
   );
   const blocks = { own: destinations(true), routes, servers };
-  const hasOverlay = within(blocks.own, blocksOf([defaultAddressPool])).length > 0;
   return [
     nameServerFinding(blocks),
-    swarmPoolFinding(blocks, facts.inSwarm ?? hasOverlay),
+    // The pool is chosen when the swarm is created.
+    ...(facts.inSwarm ? [] : [swarmPoolFinding(blocks)]),
     bridgePoolFinding(blocks, facts.settings.bridgePools),
   ];
 }
@@ -67,35 +67,20 @@ function nameServerFinding(blocks: Blocks): Finding {
     check,
     status: "failed",
     message: `The host routes ${listOf(hidden)} into Shoal's network ${listOf(within(blocks.own, hidden))}.`,
-    advice: `Recreate that network with another --subnet, or set "bip" if it is the default bridge network. For a new swarm, use --default-addr-pool ${sparePool(blocks)}.`,
+    advice: `Recreate that network with another --subnet, or set "bip" if it is the default bridge network.`,
   };
 }
 
-function swarmPoolFinding(blocks: Blocks, inSwarm: boolean): Finding {
+function swarmPoolFinding(blocks: Blocks): Finding {
   const check = "swarm address pool";
-  const pool = blocksOf([defaultAddressPool]);
-  // Only managers know the pool of an existing swarm, so a member is judged by the subnets that it has.
-  const sites = within(blocks.own, pool).flatMap((block) =>
-    blocksOf([formatCidr({ base: block.base, prefixLength: sitePrefixLength })]),
-  );
-  const clashes = within([...blocks.routes, ...blocks.servers], inSwarm ? sites : pool);
+  const clashes = within([...blocks.routes, ...blocks.servers], blocksOf([defaultAddressPool]));
   if (clashes.length === 0) {
-    const message = inSwarm
-      ? "The host's routes and name servers are clear of the overlay subnets on this node."
-      : `The host's routes and name servers are outside ${defaultAddressPool}.`;
+    const message = `The host's routes and name servers are outside ${defaultAddressPool}.`;
     return { check, status: "ok", message };
   }
   const risk =
-    "Shoal avoids the nodes' routes, but an overlay subnet hides the hosts behind the default route that have its addresses.";
+    "Shoal avoids the nodes' routes, but containers on an overlay network cannot reach other hosts that have addresses in its subnet.";
   const spare = sparePool(blocks);
-  if (inSwarm) {
-    return {
-      check,
-      status: "warning",
-      message: `The host uses ${listOf(clashes)}, in the same /16 as Shoal's ${listOf(within(blocks.own, within(sites, clashes)))}.`,
-      advice: `${risk} If your network uses these subnets, recreate the networks with another --subnet, or recreate the swarm with --default-addr-pool ${spare}.`,
-    };
-  }
   return {
     check,
     status: "warning",
@@ -109,16 +94,12 @@ function bridgePoolFinding(blocks: Blocks, pools: HostFacts["settings"]["bridgeP
   const check = "bridge address pools";
   const advice = `Set a range that your network does not use in daemon.json, for example "default-address-pools": [{"base": "${sparePool(blocks)}", "size": 24}], and restart the daemon.`;
   const hasRoom = pools.some(
-    ({ base, size }) => firstFreeSubnet(blocksOf([base]), size, blocks.routes) !== null,
+    ({ base, size }) =>
+      firstFreeSubnet(blocksOf([base]), size, [...blocks.routes, ...blocks.servers]) !== null,
   );
   if (!hasRoom) {
     const message = "The host's routes overlap every subnet of the pools.";
     return { check, status: "failed", message, advice };
   }
-  const exposed = within(blocks.servers, blocksOf(pools.map(({ base }) => base)));
-  if (exposed.length === 0) {
-    return { check, status: "ok", message: "The pools have subnets that the host does not use." };
-  }
-  const message = `A bridge network can get a subnet that hides the name server ${listOf(exposed)}.`;
-  return { check, status: "warning", message, advice };
+  return { check, status: "ok", message: "The pools have subnets that the host does not use." };
 }

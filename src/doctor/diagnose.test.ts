@@ -181,14 +181,7 @@ test.each<[string, string, string, Partial<HostFacts>]>([
     "--default-addr-pool 172.16.0.0/16",
     routed(["tun0 10.0.0.0/8"]),
   ],
-  [
-    "swarm address pool",
-    "warning",
-    "--subnet",
-    { inSwarm: null, ...routed(["eth0 10.0.5.0/24", "shoal001000 10.0.0.0/24"]) },
-  ],
   ["bridge address pools", "failed", "default-address-pools", routed(["tun0 172.16.0.0/12"])],
-  ["bridge address pools", "warning", "172.31.0.2", routed(["eth0 172.31.16.0/20"], "172.31.0.2")],
 ])("reports %s as %s and mentions %s", (check, status, text, change) => {
   const problems = problemsOf(change);
   expect(problems).toMatchObject([{ check, status }]);

@@ -16,7 +16,7 @@ export async function openNetworks(
   options: Pick<BridgeOptions, "dataRoot" | "engineId" | "log" | "pools" | "settings"> &
     Pick<OwnNetworksOptions, "clock" | "random" | "defaultOptions"> & {
       readonly native: Pick<NativeCore, "call">;
- readonly nameServers: () => readonly string[];
+      readonly nameServers: () => readonly string[];
     },
 ): Promise<{ readonly bridge: DefaultBridge; readonly ownNetworks: OwnNetworks }> {
   const pools = options.pools.length > 0 ? options.pools : defaultPools;

@@ -18,7 +18,9 @@ interface Link {
 
 /** Returns the host's name servers and the configured ones. */
 export function readNameServers(configured: readonly string[]): readonly string[] {
-  const servers = resolverFiles.flatMap((path) => parseResolvConf(readText(path) ?? "").nameservers);
+  const servers = resolverFiles.flatMap(
+    (path) => parseResolvConf(readText(path) ?? "").nameservers,
+  );
   return [...new Set([...servers, ...configured])];
 }
 

@@ -150,7 +150,9 @@ async function readLinks(): Links {
   }[];
   return new Map(
     links.flatMap(({ group, ifname, linkinfo }) =>
-      ifname === undefined ? [] : [[ifname, { kind: group === deviceGroup ? "shoal" : (linkinfo?.info_kind ?? "device") }]],
+      ifname === undefined
+        ? []
+        : [[ifname, { kind: group === deviceGroup ? "shoal" : (linkinfo?.info_kind ?? "device") }]],
     ),
   );
 }

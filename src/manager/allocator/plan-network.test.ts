@@ -51,6 +51,16 @@ const busy = viewOf(
   ["10.0.0.0/16"],
 );
 
+test("an automatic subnet avoids a node's name server, and a requested one may contain it", () => {
+  const view = viewOf(
+    [],
+    [aNode("n1", { description: aDescription({ nameServers: ["10.0.0.2", "fd00::53"] }) })],
+    ["10.0.0.0/16"],
+  );
+  expect(planned(view, {})).toContain(" 10.0.1.0/24 ");
+  expect(planned(view, { subnet: "10.0.0.0/24" })).toContain(" 10.0.0.0/24 ");
+});
+
 test.each<[string, Partial<NetworkSpec>, string]>([
   ["the lowest of all that is free", {}, "4097 10.0.4.0/24 10.0.4.1"],
   ["a wished subnet", { subnet: "192.168.7.0/28" }, "4097 192.168.7.0/28 192.168.7.1"],

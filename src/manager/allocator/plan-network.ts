@@ -125,7 +125,9 @@ function chooseSubnet(view: View, spec: NetworkSpec): Cidr | ShoalError {
 
 /** Containers on a network that contains a name server's address could not reach that server. */
 function nameServerBlocks(view: View): readonly Cidr[] {
-  const servers = [...view.table("nodes").all()].flatMap((node) => node.description?.nameServers ?? []);
+  const servers = [...view.table("nodes").all()].flatMap(
+    (node) => node.description?.nameServers ?? [],
+  );
   return [...new Set(servers)].flatMap((address) => parseCidr(`${address}/32`)?.block ?? []);
 }
 

@@ -84,8 +84,9 @@ export function isDescription(value: unknown): value is NodeDescription {
     isNumber(value["resources"]["memoryBytes"]) &&
     isNumber(value["underlayMtu"]) &&
     (value["externalDataPath"] ?? true) === true &&
-    Array.isArray(value["routes"]) &&
-    value["routes"].every((route) => typeof route === "string") &&
+    [value["routes"], value["nameServers"] ?? []].every(
+      (list) => Array.isArray(list) && list.every((one) => typeof one === "string"),
+    ) &&
     Object.values(value["engineLabels"]).every((label) => typeof label === "string") &&
     (value["certificate"] === undefined || isHeldCertificate(value["certificate"])) &&
     ["undefined", "string"].includes(typeof (value["encryptionProblem"] ?? "")) &&

@@ -2,9 +2,9 @@
 
 pub mod encryption;
 mod error;
-mod host_firewall;
 pub mod host_bridge;
 pub mod host_filter;
+mod host_firewall;
 pub mod interface;
 pub mod ipv6;
 pub mod link;

@@ -237,7 +237,7 @@ fn two_hundred_rounds_leave_nothing() {
     }
     assert_eq!(
         one.network_dump().unwrap(),
-        json!({"sandboxes": [], "ports": []})
+        json!({"sandboxes": [], "bridges": [], "ports": []})
     );
 }
 

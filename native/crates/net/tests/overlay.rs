@@ -73,7 +73,7 @@ fn containers_reach_each_other_over_vxlan() {
         "vxlan": {"vni": VNI, "local": "10.77.0.1", "port": 4789, "mtu": 1450},
         "ports": ["v2", "v3"], "fdb": [{"mac": mac(4), "remote": "10.77.0.2"}], "neighbours": [{"address": "10.0.9.4", "mac": mac(4)}],
         "uplink": null, "services": [],
-    }], "ports": []});
+    }], "bridges": [], "ports": []});
     assert_eq!(one.network_dump().unwrap(), wanted);
     apply_all(&one, of_one.clone());
     assert_eq!(
@@ -144,7 +144,7 @@ fn containers_reach_each_other_over_vxlan() {
     }
     assert_eq!(
         one.network_dump().unwrap(),
-        json!({"sandboxes": [], "ports": []})
+        json!({"sandboxes": [], "bridges": [], "ports": []})
     );
     assert_eq!(
         fs::read_dir(world.directory("h1-netns")).unwrap().count(),
@@ -399,7 +399,7 @@ fn files_that_pin_nothing_are_cleared() {
     fs::write(directory.join("ov-1"), "").unwrap();
     assert_eq!(
         one.network_dump().unwrap(),
-        json!({"sandboxes": [], "ports": []})
+        json!({"sandboxes": [], "bridges": [], "ports": []})
     );
     apply_all(&one, network("10.77.0.1", &[], "10.77.0.2", &[]));
     // The directory is made a mount once, however often a core starts.
@@ -411,7 +411,7 @@ fn files_that_pin_nothing_are_cleared() {
     run("umount", &["-l", directory.join("ov-1").to_str().unwrap()]);
     assert_eq!(
         one.network_dump().unwrap(),
-        json!({"sandboxes": [], "ports": []})
+        json!({"sandboxes": [], "bridges": [], "ports": []})
     );
     drop(one);
 }

@@ -84,10 +84,28 @@ fn containers_get_out_and_nobody_gets_in() {
     assert_eq!(ask(c2, "10.77.0.2:8000").unwrap(), "outside 10.77.0.1");
     assert!(pings(c2, "10.77.0.2", "1422"));
     assert_eq!(
-        ask(h1, "10.0.9.2:80").unwrap(),
-        "c2 169.254.127.1",
-        "the machine itself reaches its containers"
+        ask(h1, "10.0.9.2:80").unwrap_err().kind(),
+        io::ErrorKind::NetworkUnreachable,
+        "the host has no route to an overlay network"
     );
+    // An earlier release added such a route. The next core removes it.
+    let first = network.world.full_name("h1");
+    let route = [
+        "-n",
+        &first,
+        "route",
+        "add",
+        "10.0.9.0/24",
+        "via",
+        "169.254.100.1",
+        "proto",
+        "static",
+    ];
+    run("ip", &route);
+    assert_eq!(ask(h1, "10.0.9.2:80").unwrap(), "c2 169.254.127.1");
+    drop(network.world.handler(h1, "h1"));
+    assert!(ask(h1, "10.0.9.2:80").is_err());
+    run("ip", &route);
     // A neighbour of the machine that routes to it gets nowhere, by neither address.
     let host = network.world.full_name("h2");
     for address in ["10.0.9.2", "169.254.100.1"] {

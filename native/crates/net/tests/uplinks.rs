@@ -20,6 +20,9 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
     let [h1, h2] = &network.hosts;
     let [one, two] = &network.handlers;
     apply_all(two, json!([{"op": "sandbox-remove", "sandbox": "ov-1"}]));
+    // Without its VXLAN device the sandbox is a network of this node, to which the host has a route.
+    let tunnel = common::busybox(&network.sandbox("h1"), &["ip", "link", "del", "vxlan0"]);
+    assert!(tunnel.status.success());
     apply_all(
         one,
         json!([{"op": "uplink-remove", "sandbox": "ov-1", "device": "shoal001001"}, uplink("br.web", true), uplink("br.web", true)]),
