@@ -82,7 +82,7 @@ export async function startDaemon(
     clock,
     random,
     log,
-    describe: (place) => describeNode(config, host, place, encryption, ownNetworks),
+    describe: (place) => describeNode(config, host, place, encryption, parts.ownNetworks),
     openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.answer(...request),
