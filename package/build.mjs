@@ -144,8 +144,8 @@ await writeCompletion(share, runShoal, daemon);
 rmSync(dirname(helper), { recursive: true });
 cpSync(join(import.meta.dirname, "prometheus"), join(share, "prometheus"), { recursive: true });
 mkdirSync(join(share, "systemd"));
-for (const unit of ["shoal.service", "shoal.socket"]) {
+for (const unit of ["shoal.service", "shoal.socket", "shoal-containers.service"]) {
   // The location of the programs depends on npm's prefix, so this copy of the unit searches PATH.
   const text = readFileSync(join(import.meta.dirname, unit), "utf8");
-  writeFileSync(join(share, "systemd", unit), text.replace("=/usr/bin/shoald", "=/usr/bin/env shoald"));
+  writeFileSync(join(share, "systemd", unit), text.replaceAll("/usr/bin/shoald", "/usr/bin/env shoald"));
 }
