@@ -2,16 +2,22 @@
 import type { StockSystem } from "../record.ts";
 import { type ImageRecipe, mmdebstrapCommand, ramdiskBuildScript } from "./image-scripts.ts";
 
-const suites: Readonly<Record<StockSystem, string>> = {
-  "debian-12": "bookworm",
-  "debian-13": "trixie",
+interface Release {
+  readonly suite: string;
+  readonly extraPackages: readonly string[];
+}
+
+/** In Debian 13, firewalld conflicts with cloud-init. Debian 12 has the docker command only in a package with dockerd. */
+const releases: Readonly<Record<StockSystem, Release>> = {
+  "debian-12": { suite: "bookworm", extraPackages: ["firewalld"] },
+  "debian-13": { suite: "trixie", extraPackages: ["docker-cli"] },
 };
 
 const packages = [
   ...["systemd-sysv", "udev", "dbus", "apparmor", "linux-image-cloud-amd64", "busybox-static"],
   ...["openssh-server", "cloud-init", "ca-certificates", "curl", "iproute2", "kmod", "procps"],
   // Guests cannot download packages, so the image includes the firewalls. All of them are off.
-  ...["nftables", "ufw", "firewalld"],
+  ...["nftables", "ufw"],
 ];
 
 /**
@@ -47,7 +53,7 @@ locale: false
 `;
 
 /** Runs in the new system. It also removes the name servers, package sources and identity that mmdebstrap took from the host. */
-const setupScript = `set -e
+const setupScript = ({ extraPackages }: Release): string => `set -e
 cd /tmp
 version=$(ls /usr/lib/modules)
 ${ramdiskBuildScript}
@@ -57,7 +63,7 @@ chmod 644 /etc/cloud/cloud.cfg.d/99-shoal-machine.cfg
 mkdir -p /var/lib/shoal-machine
 echo "/dev/vda / ext4 noatime,noinit_itable 0 0" > /etc/fstab
 systemctl enable systemd-networkd.service
-systemctl disable firewalld.service
+${extraPackages.includes("firewalld") ? "systemctl disable firewalld.service" : ""}
 systemctl mask apt-daily.timer apt-daily-upgrade.timer serial-getty@ttyS0.service
 rm -rf /etc/ssh/ssh_host_* /etc/resolv.conf /var/lib/dbus/machine-id /usr/lib/shoal-guest
 : > /etc/machine-id
@@ -67,13 +73,20 @@ rm -f /etc/apt/sources.list.d/*
 
 export function stockRecipe(system: StockSystem): ImageRecipe {
   const files = { ramdisk: ramdiskScript, "cloud-init": cloudInitSettings };
+  const release = releases[system];
+  const contents = {
+    suite: release.suite,
+    packages: [...packages, ...release.extraPackages],
+    files,
+    setupScript: setupScript(release),
+  };
   return {
     name: system,
     files,
     command: (root, folder) => [
       // The kernel's package would build an initramfs that the guests do not use.
       ...["env", "INITRD=No"],
-      ...mmdebstrapCommand({ suite: suites[system], packages, files, setupScript }, root, folder),
+      ...mmdebstrapCommand(contents, root, folder),
     ],
   };
 }
