@@ -23,6 +23,7 @@ import type { Controller } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
 import { membershipLookMs } from "./limits.ts";
+import { networkMtuController } from "./network-mtu.ts";
 import { networkSecretsController } from "./network-secrets.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
@@ -93,6 +94,7 @@ class ClusterManager implements Manager {
       createRolesController(() => raftMembers(this.raft)),
       rootRotationController,
       networkSecretsController,
+      networkMtuController,
     ];
   }
 

@@ -12,11 +12,13 @@ export const featureLevels = {
   secrets: 2,
   /** Silent nodes are given up in stages, and tasks stay with their volumes. */
   stagedFailover: 3,
+  /** The MTU of an overlay network can change while containers are connected to it. */
+  liveMtu: 4,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.stagedFailover;
+export const currentLevel: FeatureLevel = featureLevels.liveMtu;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {

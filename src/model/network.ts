@@ -1,4 +1,5 @@
 /** A cluster network and its numbers: everything in the log, nothing guessed by a node. */
+import type { InstantMs } from "../lib/clock.ts";
 import type { Labels, Stored } from "./stored.ts";
 
 export interface NetworkSpec {
@@ -40,6 +41,8 @@ export interface Network extends Stored {
   readonly subnet: string;
   readonly gateway: string;
   readonly mtu: number;
+  /** When the leader raises `mtu`, if the nodes still allow a larger one then. */
+  readonly mtuRaiseAt?: InstantMs | null;
   /** Absent: it has IPv4 alone. */
   readonly ipv6?: { readonly subnet: string; readonly gateway: string; readonly range?: string };
   /** Last address given out; the next search starts behind it, so that a freed address rests. */

@@ -54,6 +54,13 @@ export function isHere(address: string, interfaces: readonly HostInterface[]): b
   return address.startsWith("127.") || interfaces.some((one) => one.addresses.includes(address));
 }
 
+/** Returns the `host:port` to connect to. A node reaches itself on its listener, because its advertised address may work only from outside. */
+export function dialAddress(state: SwarmState | null, address: string): string {
+  if (address !== state?.clusterAddress) return address;
+  const host = state.listenHost === "0.0.0.0" ? "127.0.0.1" : state.listenHost;
+  return `${host}:${state.listenPort}`;
+}
+
 /** The addresses as they are now. An address that is still here stays, so that a node with several does not change about. */
 export async function ownAddresses(
   state: SwarmState,

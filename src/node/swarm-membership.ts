@@ -30,7 +30,7 @@ import { clonedText, expiredText, removedText } from "./docker-messages.ts";
 import { keepManagerLock } from "./manager-lock.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { type OpenedManager, openManager } from "./open-manager.ts";
-import { type NodePlace, ownAddresses } from "./own-addresses.ts";
+import { dialAddress, type NodePlace, ownAddresses } from "./own-addresses.ts";
 import { SwarmAccess } from "./swarm-access.ts";
 import type { SwarmFiles, SwarmState } from "./swarm-state.ts";
 import { untilReady } from "./until-ready.ts";
@@ -91,7 +91,7 @@ export class SwarmMembership {
         // This node's own manager comes last: it may have nobody to ask while this node has no good certificate.
         const others = managers.filter((address) => address !== clusterAddress);
         const own = managers.filter((address) => address === clusterAddress);
-        return [...others, ...own].map((address) => nearest(this.#state, address));
+        return [...others, ...own].map((address) => dialAddress(this.#state, address));
       },
       request: requestRenewal,
       certifyHere: async (csrPem) =>
@@ -203,7 +203,7 @@ export class SwarmMembership {
     let problem: unknown = failure("unavailable", "no manager is known");
     for (const address of new Set([...known, ...managers])) {
       try {
-        const answer = await ask(nearest(this.#state, address), this.identity);
+        const answer = await ask(dialAddress(this.#state, address), this.identity);
         this.#reached = address;
         return answer;
       } catch (error) {
@@ -358,7 +358,7 @@ export class SwarmMembership {
   async #connect(address: string, timeoutFactor: number): Promise<Channel<ToManager, ToAgent>> {
     try {
       const session = await openSession(
-        nearest(this.#state, address),
+        dialAddress(this.#state, address),
         this.identity,
         timeoutFactor,
       );
@@ -457,11 +457,4 @@ export class SwarmMembership {
       this.#state = state;
     });
   }
-}
-
-/** Where to reach `address` from here: this node itself at its own socket, for its advertised address may be known only outside. */
-function nearest(state: SwarmState, address: string): string {
-  if (address !== state.clusterAddress) return address;
-  const host = state.listenHost === "0.0.0.0" ? "127.0.0.1" : state.listenHost;
-  return `${host}:${state.listenPort}`;
 }

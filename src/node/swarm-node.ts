@@ -19,6 +19,7 @@ import { theCluster } from "../manager/control/swarm.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
+import { mtuWarnings } from "../manager/network-mtu.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { addressesAlone } from "./addresses-alone.ts";
 import type { BackupContent } from "./backup-content.ts";
@@ -314,6 +315,7 @@ class NodeInSwarm implements SwarmNode {
           ...rotationNotes(rows, clock.now()),
           ...swarmLabelWarnings(rows),
           ...encryptionWarnings(rows),
+          ...mtuWarnings(rows),
         ];
       },
     };

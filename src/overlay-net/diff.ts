@@ -8,6 +8,7 @@ import type {
   NativeTarget,
   NetworkOp,
 } from "../wire/native.ts";
+import { deviceSteps } from "./device-steps.ts";
 import { asKnown, encryptionSteps } from "./encryption.ts";
 import type { WantedHostBridge } from "./host-bridges.ts";
 import { type NetworkState, sandboxPrefix, type WantedPort, type WantedSandbox } from "./plan.ts";
@@ -45,20 +46,12 @@ export function diffNetworks(
   for (const wanted of want.sandboxes.values()) {
     const known = there.get(wanted.sandbox) ?? null;
     const { sandbox } = wanted;
-    let kept = known;
-    if (known === null || !sameDevices(known, wanted)) {
-      // A VXLAN device cannot change its number or its local address: made anew.
-      if (known !== null && known.bridge !== null) {
-        first.push({ op: "sandbox-remove", sandbox });
-        kept = null;
-      }
-      first.push({ op: "sandbox-add", sandbox });
-      if (wanted.bridge !== null) first.push({ op: "bridge-add", sandbox, ...wanted.bridge });
-      if (wanted.vxlan !== null) first.push({ op: "vxlan-add", sandbox, ...wanted.vxlan });
-    }
+    const { ops, kept, isNewVxlan } = deviceSteps(wanted, known);
+    first.push(...ops);
     const uplink = uplinkSteps(wanted, kept);
     first.push(...uplink);
-    if (wanted.ipv6 !== undefined && (uplink.length > 0 || kept?.ipv6 !== wanted.ipv6)) {
+    const hasNewDevice = isNewVxlan || uplink.length > 0;
+    if (wanted.ipv6 !== undefined && (hasNewDevice || kept?.ipv6 !== wanted.ipv6)) {
       first.push({ op: "ipv6-add", sandbox, address: wanted.ipv6 });
     }
     const paths = pathSteps(wanted, kept);
@@ -108,18 +101,6 @@ function deviceOf({
   ...device
 }: NonNullable<WantedSandbox["vxlan"]>): NativeSandbox["vxlan"] {
   return device;
-}
-
-function sameDevices(have: NativeSandbox, want: WantedSandbox): boolean {
-  const { bridge, vxlan } = have;
-  return (
-    bridge?.address === want.bridge?.address &&
-    bridge?.mtu === want.bridge?.mtu &&
-    vxlan?.vni === want.vxlan?.vni &&
-    vxlan?.local === want.vxlan?.local &&
-    vxlan?.port === want.vxlan?.port &&
-    vxlan?.mtu === want.vxlan?.mtu
-  );
 }
 
 function uplinkSteps(

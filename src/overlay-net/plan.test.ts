@@ -333,7 +333,12 @@ function apply(have: KernelState, ops: readonly NetworkOp[]): KernelState {
         box.bridge = { address: op.address, mtu: op.mtu };
         break;
       case "vxlan-add":
+        if (box.vxlan !== null) Object.assign(box, { fdb: [], neighbours: [] });
         box.vxlan = rest as unknown as Mutable["vxlan"];
+        break;
+      case "mtu-set":
+        box.bridge &&= { ...box.bridge, mtu: op.mtu };
+        box.vxlan &&= { ...box.vxlan, mtu: op.mtu };
         break;
       case "uplink-add":
         if (box.uplink !== null) throw new Error("a second uplink");
@@ -401,6 +406,8 @@ describe("diff", () => {
       users: [task({ containerId: null })],
     }),
     plan({ localAddress: "192.0.2.99" }),
+    plan({ peers: [peer(3, "n2")], isExternal: true }),
+    plan({ networks: [{ ...network, mtu: 1350 }] }),
     plan(everything),
     plan({
       ...everything,
@@ -431,6 +438,19 @@ describe("diff", () => {
         );
       }
     }
+  });
+
+  test.each([
+    ["a smaller MTU", { networks: [{ ...network, mtu: 1350 }] }, [{ op: "mtu-set", mtu: 1350 }]],
+    [
+      "an address behind NAT",
+      { isExternal: true },
+      [{ op: "vxlan-add", local: "0.0.0.0" }, { op: "fdb-put" }, { op: "neighbour-put" }],
+    ],
+  ])("%s is applied without disconnecting containers", (_, change, expected) => {
+    const peers = [peer(3, "n2")];
+    const ops = diffNetworks(asDumped(plan({ peers })), plan({ peers, ...change }));
+    expect(ops).toMatchObject(expected);
   });
 
   test("a moved endpoint: the old path goes before the new one comes", () => {

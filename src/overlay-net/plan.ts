@@ -29,6 +29,8 @@ export interface PlanInput {
   readonly nodeId: string;
   /** VTEP of this node: IPv4. */
   readonly localAddress: string;
+  /** No interface has `localAddress`, as behind 1:1 NAT. The kernel then chooses the source address of VXLAN packets. */
+  readonly isExternal?: boolean;
   readonly dataPathPort: number;
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];
@@ -188,7 +190,7 @@ export function planNetworks(input: PlanInput): NetworkState {
       networkId: id,
       bridge,
       vxlan: {
-        ...{ vni, local: input.localAddress, mtu },
+        ...{ vni, local: input.isExternal ? "0.0.0.0" : input.localAddress, mtu },
         ...(isEncrypted(network)
           ? { port: encryptedPort(input.dataPathPort), encrypted: true }
           : { port: input.dataPathPort }),

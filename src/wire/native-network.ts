@@ -45,6 +45,13 @@ export type NetworkOp =
   | { readonly op: "uplink-remove"; readonly sandbox: string; readonly device: string }
   /** The bridge has this IPv6 address, too, `fd00::1/64`, and what uses the uplink may use it by IPv6. After both. */
   | { readonly op: "ipv6-add"; readonly sandbox: string; readonly address: string }
+  /** Changes the MTU of the bridge, the VXLAN device and both ends of each of `ports` in place. */
+  | {
+      readonly op: "mtu-set";
+      readonly sandbox: string;
+      readonly mtu: number;
+      readonly ports: readonly { readonly port: string; readonly containerId: string }[];
+    }
   /** New connections to `address` go to the backends in turn; those that there are stay where they are. */
   | {
       readonly op: "service-put";

@@ -139,6 +139,12 @@ const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }
   },
   "uplink-remove": { op: "uplink-remove", sandbox: "n1", device: "shoal001001" },
   "ipv6-add": { op: "ipv6-add", sandbox: "n1", address: "fd00::1/64" },
+  "mtu-set": {
+    op: "mtu-set",
+    sandbox: "n1",
+    mtu: 1350,
+    ports: [{ port: "v1", containerId: "c1" }],
+  },
   "service-put": {
     op: "service-put",
     sandbox: "n1",

@@ -471,6 +471,7 @@ class WorkerAgent implements Agent {
       revision: state.revision,
       nodeId: this.#options.nodeId,
       localAddress: this.#described().dataPathAddress,
+      ...(this.#described().externalDataPath && { isExternal: true }),
       dataPathPort: this.#dataPathPort,
       networks: [...state.networks.values()],
       peers: markSuspects([...state.peers.values()], this.#suspects),

@@ -10,6 +10,8 @@ export interface NetworkAssignment {
   readonly nodeId: string;
   /** VTEP of this node. */
   readonly localAddress: string;
+  /** No interface has `localAddress`, as behind 1:1 NAT. */
+  readonly isExternal?: boolean;
   readonly dataPathPort: number;
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];

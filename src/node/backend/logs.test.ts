@@ -30,7 +30,8 @@ function cluster() {
     versions.set(id, index);
   };
   const identity = () => ({ caPem: "", certificatePem: "", keyPem: "" });
-  const logs = createSwarmLogs({ identity }, clock, async function* (_address, _identity, search) {
+  const swarm = { identity, state: () => null };
+  const logs = createSwarmLogs(swarm, clock, async function* (_address, _identity, search) {
     const since = BigInt(search.get("since") ?? 0);
     for (const [second, text] of containers.get(search.get("task") ?? "") ?? []) {
       const time = `2026-12-19T00:00:0${second}Z`;

@@ -7,6 +7,7 @@ import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
+import { dialAddress } from "../own-addresses.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 
 /** Lines that may wait for a reader that is slower than the nodes. */
@@ -24,7 +25,7 @@ export interface SwarmLogs {
 
 /** Logs over the cluster's own connections, as this node. */
 export function createSwarmLogs(
-  swarm: Pick<SwarmNode, "identity">,
+  swarm: Pick<SwarmNode, "identity" | "state">,
   clock: Clock,
   read: typeof readLogs = readLogs,
 ): SwarmLogs {
@@ -44,7 +45,7 @@ export function createSwarmLogs(
 }
 
 interface LogParts {
-  readonly swarm: Pick<SwarmNode, "identity">;
+  readonly swarm: Pick<SwarmNode, "identity" | "state">;
   readonly clock: Clock;
   readonly read: typeof readLogs;
 }
@@ -175,7 +176,8 @@ class MergedLogs {
     // Several lines may have the time of the last one: those that were heard are said again.
     let again = heard.lines;
     const { signal } = this.#stop;
-    for await (const text of read(node.clusterAddress, swarm.identity(), search, signal)) {
+    const address = dialAddress(swarm.state(), node.clusterAddress);
+    for await (const text of read(address, swarm.identity(), search, signal)) {
       const record = JSON.parse(text) as LogRecord;
       if (record.error !== undefined) throw failure("unavailable", record.error);
       if (record.time !== heard.time) [heard.time, heard.lines, again] = [record.time, 0, 0];

@@ -9,6 +9,7 @@ import type { Node } from "../../model/node.ts";
 import { type CheckedNode, diagnose } from "../../overlay-net/doctor.ts";
 import type { View } from "../../store/types.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
+import { dialAddress } from "../own-addresses.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 
 /** Nodes that are asked at once. */
@@ -19,7 +20,7 @@ const peersMax = 200;
 
 /** `networkId`: the one whose entries and addresses are looked at; null: all. */
 export async function examineNetworks(
-  swarm: Pick<SwarmNode, "identity">,
+  swarm: Pick<SwarmNode, "identity" | "state">,
   view: View,
   networkId: string | null,
 ): Promise<readonly NetworkFinding[]> {
@@ -40,9 +41,10 @@ export async function examineNetworks(
       const known = { id, name, clusterAddress, dataPathAddress: dataPathOf(node), routes };
       if (!up.includes(node)) return { ...known, reply: `it is ${node.state}` };
       const peers = up.filter((other) => other !== node).map(peerOf);
+      const address = dialAddress(swarm.state(), clusterAddress);
       const ask = async (from: number): Promise<NetworkCheckReply> => {
         const part = { peers: peers.slice(from, from + peersMax), networkId };
-        const reply = await requestNetworkCheck(clusterAddress, swarm.identity(), part);
+        const reply = await requestNetworkCheck(address, swarm.identity(), part);
         if (from + peersMax >= peers.length) return reply;
         return { ...reply, peers: [...reply.peers, ...(await ask(from + peersMax)).peers] };
       };

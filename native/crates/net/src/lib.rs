@@ -9,6 +9,7 @@ pub mod interface;
 pub mod ipv6;
 pub mod link;
 pub mod macvlan;
+mod mtu;
 pub mod named_netns;
 pub mod namespace;
 mod neighbour_table;

@@ -6,6 +6,7 @@ use crate::host_bridge::{self, HostBridgeSnapshot};
 use crate::ipv6;
 use crate::link::{self, BRIDGE, Vxlan};
 use crate::macvlan;
+use crate::mtu;
 use crate::named_netns::{self, NamedNetns};
 use crate::namespace::{self, ContainerNamespace};
 use crate::operations::{EndpointAdd, EndpointIpv6, Operation, VxlanAdd};
@@ -232,6 +233,9 @@ impl Networks {
                 sandbox::add_bridge(sandbox, gateway, mac, checked_mtu(*mtu)?)
             }
             Operation::Ipv6Add { address, .. } => ipv6::add(host, name, sandbox, address.parse()?),
+            Operation::MtuSet { mtu, ports, .. } => {
+                mtu::set(sandbox, checked_mtu(*mtu)?, ports, container)
+            }
             Operation::VxlanAdd(add) => {
                 // First, so that no packet is ever sent as it is.
                 if add.encrypted {

@@ -31,6 +31,12 @@ pub enum Operation {
         sandbox: String,
         address: String,
     },
+    /// Changes the MTU of an overlay network's devices in place.
+    MtuSet {
+        sandbox: String,
+        mtu: u32,
+        ports: Vec<ConnectedPort>,
+    },
     HostBridgeAdd(HostBridgeAdd),
     HostBridgeRemove {
         device: String,
@@ -222,6 +228,14 @@ pub struct FdbChange {
     pub remote: String,
 }
 
+/// A port of a sandbox's bridge, and the container at its other end.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ConnectedPort {
+    pub port: String,
+    pub container_id: String,
+}
+
 /// Protocol of a published port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -329,6 +343,7 @@ impl Operation {
             | Self::SandboxRemove { sandbox }
             | Self::BridgeAdd { sandbox, .. }
             | Self::Ipv6Add { sandbox, .. }
+            | Self::MtuSet { sandbox, .. }
             | Self::UplinkAdd(UplinkAdd { sandbox, .. })
             | Self::UplinkRemove { sandbox, .. }
             | Self::ServicePut { sandbox, .. }
@@ -363,6 +378,7 @@ impl Operation {
         match self {
             Self::SandboxAdd { sandbox } => format!("adding sandbox {sandbox:?}"),
             Self::SandboxRemove { sandbox } => format!("removing sandbox {sandbox:?}"),
+            Self::MtuSet { mtu, .. } => format!("setting the MTU of sandbox {sandbox:?} to {mtu}"),
             Self::Ipv6Add { sandbox, address } => {
                 format!("giving the bridge of sandbox {sandbox:?} the address {address}")
             }
@@ -480,7 +496,7 @@ mod tests {
             .find(|frame| frame["call"] == "network")
             .expect("frame");
         let operations = frame["ops"].as_array().expect("ops");
-        assert_eq!(operations.len(), 23, "one of each kind");
+        assert_eq!(operations.len(), 24, "one of each kind");
         for operation in operations {
             let read = Operation::deserialize(operation);
             assert!(read.is_ok(), "{operation}: {read:?}");

@@ -1,0 +1,58 @@
+//! Changes the MTU of an overlay network's devices while containers stay connected.
+
+use crate::error::SandboxError;
+use crate::link::{self, BRIDGE, Link, VXLAN, require};
+use crate::named_netns::NamedNetns;
+use crate::namespace::{self, ContainerNamespace};
+use crate::netlink::constants as nl;
+use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
+use crate::operations::ConnectedPort;
+use std::io;
+use std::path::Path;
+
+/// Sets the MTU of both ends of each veth pair, of the bridge and of the VXLAN device. The VXLAN device comes last, so after
+/// an interruption its old MTU makes the daemon repeat the operation.
+pub fn set(
+    sandbox: &mut NamedNetns,
+    mtu: u32,
+    ports: &[ConnectedPort],
+    container: ContainerNamespace<'_>,
+) -> Result<(), SandboxError> {
+    let socket = &mut sandbox.socket;
+    for ConnectedPort { port, container_id } in ports {
+        let Some(port) = link::find(socket, port)? else {
+            continue;
+        };
+        if let Some(path) = container(container_id) {
+            set_in_container(&path, &port, mtu)?;
+        }
+        set_link(socket, port.index, mtu)?;
+    }
+    for name in [BRIDGE, VXLAN] {
+        let index = require(socket, name)?.index;
+        set_link(socket, index, mtu)?;
+    }
+    Ok(())
+}
+
+/// Finds the container's end by its index, because the container may have renamed it.
+fn set_in_container(path: &Path, port: &Link, mtu: u32) -> Result<(), SandboxError> {
+    let namespace = match namespace::open(path) {
+        // The container has exited.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        other => other?,
+    };
+    let mut inner = namespace::inside(&namespace, NetlinkSocket::open)?;
+    for end in link::all(&mut inner)? {
+        if port.peer == Some(end.index) && end.peer == Some(port.index) {
+            set_link(&mut inner, end.index, mtu)?;
+        }
+    }
+    Ok(())
+}
+
+/// A link that has just disappeared with its container is not an error.
+fn set_link(socket: &mut NetlinkSocket, index: u32, mtu: u32) -> Result<(), NetlinkError> {
+    let request = link::message(nl::RTM_SETLINK, index).u32(nl::IFLA_MTU, mtu);
+    ignore(libc::ENODEV, socket.request(&request))
+}

@@ -1,0 +1,102 @@
+/** Keeps the MTU of overlay networks within the smallest MTU of the nodes. */
+import { after, type InstantMs } from "../lib/clock.ts";
+import { featureLevels, isBelowLevel } from "../model/feature-level.ts";
+import type { Network } from "../model/network.ts";
+import { mtuOption } from "../model/network-options.ts";
+import type { Node } from "../model/node.ts";
+import { automaticMtu, mtuWithin, smallestUnderlay } from "../model/overlay-mtu.ts";
+import { updateRow } from "../store/actions.ts";
+import type { ActionGroup, View } from "../store/types.ts";
+import { type Controller, noChange } from "./controller.ts";
+
+/** An MTU is lowered at once. It is raised only after all nodes have been ready and have allowed it for this long. */
+export const mtuRaiseDelayMs: number = 10 * 60 * 1000;
+/** A warning names at most this many networks. */
+const namedNetworksMax = 10;
+
+export const networkMtuController: Controller = {
+  name: "network-mtu",
+  *keysForChange(change) {
+    if (change.table === "networks" && change.before?.mtu !== change.after?.mtu) yield "mtu";
+    if (change.table === "nodes" && inputsOf(change.before) !== inputsOf(change.after)) yield "mtu";
+  },
+  *keysAtStart() {
+    yield "mtu";
+  },
+  reconcile(_key, view, now) {
+    const nodes = [...view.table("nodes").all()];
+    const underlay = smallestUnderlay(nodes);
+    if (underlay.hostname === null || nodes.some(recreatesNetworks)) return noChange;
+    // A node that is not connected would keep the smaller MTU and drop the larger packets.
+    const mayRaise = nodes.every(({ state }) => state === "ready");
+    const groups: ActionGroup[] = [];
+    let requeueAt: InstantMs | null = null;
+    for (const network of view.table("networks").all()) {
+      if (network.removed || hasMtuOption(network)) continue;
+      const next = nextMtu(network, automaticMtu(underlay.mtu, network.spec), mayRaise, now);
+      const { mtu, mtuRaiseAt } = next;
+      if (mtu !== network.mtu || mtuRaiseAt !== (network.mtuRaiseAt ?? null)) {
+        groups.push([updateRow("networks", network, next)]);
+      }
+      if (mtuRaiseAt !== null && mtuRaiseAt < (requeueAt ?? Infinity)) requeueAt = mtuRaiseAt;
+    }
+    return { groups, requeueAt };
+  },
+};
+
+/** Returns the warnings of `docker info` about networks whose packets are too large for a node. */
+export function mtuWarnings(view: View): readonly string[] {
+  const nodes = [...view.table("nodes").all()];
+  const { mtu, hostname } = smallestUnderlay(nodes);
+  if (hostname === null) return [];
+  const old = nodes.find(recreatesNetworks)?.description?.hostname;
+  const remedyFor = (network: Network): string => {
+    if (hasMtuOption(network)) {
+      return `Create them again without the option ${mtuOption}, or set it to ${mtu} or less.`;
+    }
+    if (old !== undefined && automaticMtu(mtu, network.spec) < network.mtu) {
+      return `Their MTU is lowered when all nodes run this release: upgrade node ${old}.`;
+    }
+    return "Their MTU cannot be lowered that far: raise the MTU of the node.";
+  };
+  const byRemedy = new Map<string, string[]>();
+  for (const network of view.table("networks").all()) {
+    if (network.removed || network.mtu <= mtuWithin(mtu, network.spec)) continue;
+    const remedy = remedyFor(network);
+    const names = byRemedy.get(remedy) ?? [];
+    if (names.length <= namedNetworksMax) {
+      names.push(names.length < namedNetworksMax ? network.spec.name : "and others");
+    }
+    byRemedy.set(remedy, names);
+  }
+  return [...byRemedy].map(
+    ([remedy, names]) =>
+      `WARNING: Node ${hostname} has an MTU of ${mtu}, so large packets of these overlay networks are lost: ${names.join(", ")}. ${remedy}`,
+  );
+}
+
+function nextMtu(
+  { mtu, mtuRaiseAt }: Network,
+  wanted: number,
+  mayRaise: boolean,
+  now: InstantMs,
+): { readonly mtu: number; readonly mtuRaiseAt: InstantMs | null } {
+  if (wanted <= mtu || !mayRaise) return { mtu: Math.min(mtu, wanted), mtuRaiseAt: null };
+  const due = mtuRaiseAt ?? after(now, mtuRaiseDelayMs);
+  return due <= now ? { mtu: wanted, mtuRaiseAt: null } : { mtu, mtuRaiseAt: due };
+}
+
+function hasMtuOption({ spec }: Network): boolean {
+  return spec.driverOptions[mtuOption] !== undefined;
+}
+
+/** Earlier releases apply a new MTU by recreating the network, which disconnects its containers. */
+function recreatesNetworks(node: Node): boolean {
+  return isBelowLevel(node, featureLevels.liveMtu);
+}
+
+/** Returns the fields of a node that the controller reads, as a value that can be compared. */
+function inputsOf(node: Node | null): string {
+  if (node === null) return "";
+  return `${node.description?.underlayMtu} ${node.state === "ready"} ${recreatesNetworks(node)}`;
+}
