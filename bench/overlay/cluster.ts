@@ -18,6 +18,17 @@ export interface Load {
   readonly perSecond: number;
 }
 
+/** Writes an archive of busybox and the load program into `storage`, and returns its path. */
+export async function trafficImage(storage: string): Promise<string> {
+  const tar = await busyboxTar(storage);
+  const folder = join(storage, "traffic");
+  await mkdir(join(folder, "bin"), { recursive: true });
+  await copyFile(traffic, join(folder, "bin/traffic"));
+  await must("tar", ["-C", folder, "-rf", tar, "./bin/traffic"]);
+  await rm(folder, { recursive: true });
+  return tar;
+}
+
 export class LoadedSwarm {
   readonly swarm: Swarm;
   readonly manager: string;
@@ -41,12 +52,7 @@ export class LoadedSwarm {
   /** The image `traffic` on every machine: busybox and the load program. */
   async #load(): Promise<void> {
     const { swarm } = this;
-    const tar = await busyboxTar(swarm.storage);
-    const folder = join(swarm.storage, "traffic");
-    await mkdir(join(folder, "bin"), { recursive: true });
-    await copyFile(traffic, join(folder, "bin/traffic"));
-    await must("tar", ["-C", folder, "-rf", tar, "./bin/traffic"]);
-    await rm(folder, { recursive: true });
+    const tar = await trafficImage(swarm.storage);
     for (const machine of swarm.machines) await swarm.docker(machine, "import", tar, "traffic:1");
   }
 

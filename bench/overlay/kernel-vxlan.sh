@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # The kernel's VXLAN alone: two hosts with a container's namespace each, and no program or packet filter of ours. So it shows what an overlay can reach on this machine.
-# kernel-vxlan.sh TRAFFIC ROUNDS SECONDS prints a line each round: Gbit/s between the hosts and between the containers.
+# kernel-vxlan.sh TRAFFIC SECONDS prints the Gbit/s between the containers.
 set -eu
-if [ "${4:-}" != inside ]; then
-  exec unshare --mount --net --pid --fork --kill-child --mount-proc --propagation private "$0" "$1" "$2" "$3" inside
+if [ "${3:-}" != inside ]; then
+  exec unshare --mount --net --pid --fork --kill-child --mount-proc --propagation private "$0" "$1" "$2" inside
 fi
-traffic=$1 rounds=$2 seconds=$3 port=9000
+traffic=$1 seconds=$2 port=9000
 mount -t tmpfs none /run
 ip link add wire type bridge
 ip link set wire up
@@ -26,16 +26,10 @@ for n in 1 2; do
   ip -n "container$n" address add "10.2.0.$n/24" dev eth0
   ip -n "container$n" link set eth0 mtu 1450 up
 done
-for place in host container; do
-  ip netns exec "${place}2" "$traffic" serve "$port" &
+ip netns exec container2 "$traffic" serve "$port" &
+# The server listens once it answers.
+for _ in $(seq 50); do
+  ip netns exec container1 "$traffic" stream "10.2.0.2:$port" 0 >/dev/null 2>&1 && break
+  sleep 0.1
 done
-# The servers listen once they answer.
-for try in host1:10.1.0.2 container1:10.2.0.2; do
-  for _ in $(seq 50); do
-    ip netns exec "${try%:*}" "$traffic" stream "${try#*:}:$port" 0 >/dev/null 2>&1 && break
-    sleep 0.1
-  done
-done
-for _ in $(seq "$rounds"); do
-  echo "$(ip netns exec host1 "$traffic" stream "10.1.0.2:$port" "$seconds") $(ip netns exec container1 "$traffic" stream "10.2.0.2:$port" "$seconds")"
-done
+ip netns exec container1 "$traffic" stream "10.2.0.2:$port" "$seconds"

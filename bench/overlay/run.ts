@@ -6,12 +6,13 @@ import { loadavg } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { checkout, must, until } from "../../cluster-tests/lib/command.ts";
+import { bridge } from "./bridge.ts";
 import { type Load, LoadedSwarm, outside, port, traffic } from "./cluster.ts";
 
 const { values } = parseArgs({
   options: {
     rounds: { type: "string", default: "5" },
-    only: { type: "string", default: "kernel,speed,changes" },
+    only: { type: "string", default: "bridge,speed,changes" },
   },
 });
 const rounds = Number(values.rounds);
@@ -29,15 +30,10 @@ function median(numbers: readonly number[]): number {
   return [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] ?? Number.NaN;
 }
 
-/** The bar that the kernel itself sets: its VXLAN without anything of ours. */
-async function kernel(): Promise<void> {
+/** Returns the Gbit/s between two namespaces through the kernel's VXLAN, without anything of Shoal. */
+async function kernelVxlan(): Promise<number> {
   const script = join(checkout, "bench/overlay/kernel-vxlan.sh");
-  const timeoutMs = 60_000 + rounds * 4_000 * Number(seconds);
-  const printed = await must(script, [traffic, String(rounds), seconds], { timeoutMs });
-  const pairs = printed.split("\n").map((line) => line.split(" ").map(Number));
-  const ratios = pairs.map(([hosts = Number.NaN, containers = Number.NaN]) => containers / hosts);
-  const name = "the kernel's VXLAN alone, of host to host";
-  say(`${name.padEnd(44)} ${median(ratios).toFixed(2).padStart(10)}\n`);
+  return Number(await must(script, [traffic, seconds]));
 }
 
 async function speed(): Promise<void> {
@@ -110,6 +106,7 @@ async function speed(): Promise<void> {
       ["connections/s through a virtual address", () => connections(one)],
       ["connections/s, 2 backends", () => connections(two)],
       ["connections/s, 200 backends", () => connections(many)],
+      ["Gbit/s through the kernel's VXLAN alone", kernelVxlan],
     ];
     const results = measures.map(() => [] as number[]);
     for (let round = 0; round < rounds; round++) {
@@ -130,7 +127,7 @@ async function speed(): Promise<void> {
       );
     };
     say("");
-    ratio("container to container, of host to host", 1, 0, 0.85);
+    ratio("container to container, of the kernel's VXLAN", 1, 7, 0.95);
     ratio("virtual address, of direct throughput", 2, 1, 0.95);
     ratio("virtual address, of direct new connections", 4, 3, 0.7);
     ratio("200 backends, of 2", 6, 5, 0.93);
@@ -242,6 +239,6 @@ async function changes(): Promise<void> {
 }
 
 say(`load ${loadavg()[0]?.toFixed(2)}`);
-if (only.includes("kernel")) await kernel();
+if (only.includes("bridge")) await bridge({ rounds, seconds, threads });
 if (only.includes("speed")) await speed();
 if (only.includes("changes")) await changes();

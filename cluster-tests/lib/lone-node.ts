@@ -65,8 +65,9 @@ export class LoneNode {
       [
         ...["--mount", "--net", "--pid", "--uts", "--fork", "--kill-child", "--mount-proc"],
         ...["--propagation", "private", "sh", "-c"],
+        // A private /run keeps the daemon away from this machine's docker.sock.
         // With SIGCHLD ignored the kernel reaps orphans, as a machine's init would.
-        `hostname ${name}; ip link set lo up; echo up; exec env --ignore-signal=CHLD cat`,
+        `hostname ${name}; mount -t tmpfs run /run; ip link set lo up; echo up; exec env --ignore-signal=CHLD cat`,
       ],
       { stdio: ["pipe", "pipe", "inherit"] },
     );

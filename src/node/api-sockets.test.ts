@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { silentLog } from "../lib/log.ts";
-import { groupId, linkDockerSocket, passedSockets } from "./api-sockets.ts";
+import { groupId, hasDockerdSocket, linkDockerSocket, passedSockets } from "./api-sockets.ts";
 
 let folder = "";
 const servers: Server[] = [];
@@ -26,6 +26,18 @@ async function listen(name: string): Promise<string> {
 }
 const link = () => join(folder, "docker.sock");
 const isThere = () => lstatSync(link(), { throwIfNoEntry: false }) !== undefined;
+
+test("only a socket of another daemon at Docker's path counts as dockerd's", async () => {
+  const [own, other] = [await listen("own.sock"), await listen("other.sock")];
+  symlinkSync(own, link());
+  const paths = [own, other, link(), join(folder, "missing.sock")];
+  expect(await Promise.all(paths.map((path) => hasDockerdSocket(own, path)))).toEqual([
+    false,
+    true,
+    false,
+    false,
+  ]);
+});
 
 test("a free path becomes a link, which goes at the end", async () => {
   const ours = await listen("shoal.sock");

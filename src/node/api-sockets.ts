@@ -1,5 +1,5 @@
 /** Where the Engine API is served: its sockets with their group, and docker's usual path as a link to ours. */
-import { chown, lstat, mkdir, readFile, readlink, symlink, unlink } from "node:fs/promises";
+import { chown, lstat, mkdir, readFile, readlink, stat, symlink, unlink } from "node:fs/promises";
 import type { Server } from "node:http";
 import { connect } from "node:net";
 import { basename, dirname, resolve } from "node:path";
@@ -50,6 +50,17 @@ export async function openApiSockets(
   const removeLink = await linkDockerSocket(socket.path, dockerSocket, log);
   // A socket of systemd stays while the daemon is stopped, and a connection to it starts the daemon.
   return socket.isPassed ? async () => {} : removeLink;
+}
+
+/** Returns true if Docker's usual path is a socket, and not that of this daemon. Shoal itself only creates a link there. */
+export async function hasDockerdSocket(
+  ownSocket: string | null,
+  path: string = dockerSocket,
+): Promise<boolean> {
+  const [found, own] = await Promise.all(
+    [lstat(path), stat(ownSocket ?? "")].map((one) => one.catch(() => null)),
+  );
+  return found?.isSocket() === true && (found.ino !== own?.ino || found.dev !== own.dev);
 }
 
 /** Returns the API's first Unix socket, or null if it has none with a path. */

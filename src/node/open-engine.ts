@@ -92,6 +92,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const pools = config.defaultAddressPools;
   const { bridge, ownNetworks } = await openNetworks({
     native: patient,
+    apiSocket,
     nameServers: () => readNameServers(config.dns?.nameservers ?? []),
     dataRoot,
     engineId,

@@ -2,7 +2,9 @@
 import { readFile } from "node:fs/promises";
 import type { NativeCore } from "../engine/native-core.ts";
 import { connectedNetworks, interfaceNames, ipv4Routes } from "../io/host/info.ts";
+import { gatewayNetworkName } from "../overlay-net/gateway-network.ts";
 import { isUplinkName } from "../overlay-net/host-interfaces.ts";
+import { hasDockerdSocket } from "./api-sockets.ts";
 import {
   type BridgeOptions,
   type DefaultBridge,
@@ -16,19 +18,25 @@ export async function openNetworks(
   options: Pick<BridgeOptions, "dataRoot" | "engineId" | "log" | "pools" | "settings"> &
     Pick<OwnNetworksOptions, "clock" | "random" | "defaultOptions"> & {
       readonly native: Pick<NativeCore, "call">;
+      /** The path of this daemon's API socket, or null. */
+      readonly apiSocket: string | null;
       readonly nameServers: () => readonly string[];
     },
 ): Promise<{ readonly bridge: DefaultBridge; readonly ownNetworks: OwnNetworks }> {
   const pools = options.pools.length > 0 ? options.pools : defaultPools;
   const { bridges, sandboxes } = await options.native.call("network-dump", {});
   const uplinks = sandboxes.flatMap(({ uplink }) => uplink?.device ?? []);
+  // A dockerd that starts later, for example by socket activation, would take over bridges with its names.
+  const reserved = (await hasDockerdSocket(options.apiSocket))
+    ? ["docker0", gatewayNetworkName]
+    : [];
   const machine = async (ownBridges: readonly string[] = bridges.map(({ device }) => device)) => {
     const isOwn = (device: string) =>
       ownBridges.includes(device) || uplinks.includes(device) || isUplinkName(device);
     return {
       routes: await ipv4Routes(isOwn),
       connected: connectedNetworks(isOwn),
-      interfaces: await interfaceNames(),
+      interfaces: [...(await interfaceNames()), ...reserved],
       ownBridges,
       nameServers: options.nameServers(),
     };
