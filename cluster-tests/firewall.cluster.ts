@@ -109,11 +109,14 @@ test("the first packet of a new IPv4 and IPv6 network passes", async () => {
   await node.docker("run", "--rm", "--network", "dual", "busybox", "sh", "-c", pingBoth);
   await node.docker("run", "-d", "--network", "dual", "-p", "8082:80", ...web);
   expect(await sh("ip6tables -S FORWARD")).toContain("-P FORWARD DROP");
+  // The host must go on accepting router advertisements.
+  expect(await sh("cat /proc/sys/net/ipv6/conf/lone0/accept_ra")).toBe("2");
   await eventually("the port to answer over IPv6", () => answers(8082, "[fd99::1]"));
 });
 
 test.each([
   ["nft flush ruleset", "changed Shoal's nftables table"],
+  ["nft flush table ip shoal", "changed Shoal's nftables table"],
   ["iptables -F", "restored Shoal's iptables rules"],
   ["echo 0 >/proc/sys/net/ipv4/ip_forward", "enabled IPv4 forwarding again"],
   ["iptables-legacy -P FORWARD DROP", ""],
@@ -124,6 +127,19 @@ test.each([
   await eventually("containers to be reachable", works);
   expect(node.output.slice(logged)).toContain(message);
   expect(await sh("iptables -S FORWARD")).toContain("-P FORWARD DROP");
+});
+
+test("loading a saved ruleset keeps current ports and does not revive removed ones", async () => {
+  const file = join(node.folder, "saved.nft");
+  await node.docker("run", "-d", "--name", "old", "-p", "8084:80", ...web);
+  await sh(`{ echo flush ruleset; nft list ruleset; } >${file}`);
+  await node.docker("rm", "-f", "old");
+  // The new container takes over the address of the removed one.
+  await node.docker("run", "-d", "-p", "8085:80", ...web);
+  await node.inside("nft", "-f", file);
+  await eventually("the current port to answer", () => answers(8085));
+  expect([await answers(8084), await works()]).toEqual([false, true]);
+  expect(await warnings()).not.toMatch(/firewall/);
 });
 
 test("warns of a native nftables chain, and the remedy works", async () => {

@@ -74,11 +74,7 @@ pub fn add(host: &mut Host, wanted: &HostBridgeAdd) -> Result<(), SandboxError> 
         if ipv6.is_none() {
             return namespace::disable_ipv6(device);
         }
-        settings::of_ipv6(&[device])?;
-        if is_routed {
-            settings::route_ipv6()?;
-        }
-        Ok(())
+        settings::of_ipv6(&[device])
     })?;
     if isolated && has_bridge_filter(host)? {
         let filtered = link::change_kind(index, "bridge", |data| {

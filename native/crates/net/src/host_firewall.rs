@@ -1,5 +1,6 @@
 //! Observes the firewall of the host's network namespace, so that the daemon runs `iptables` only after a change.
 
+use crate::host_filter::{DEVICE_PREFIX, GROUP};
 use crate::link::{self, Link};
 use crate::netfilter::constants as nf;
 use crate::netfilter::transaction::TABLE;
@@ -13,10 +14,6 @@ use std::collections::BTreeSet;
 use std::os::fd::AsRawFd;
 use std::{fs, io};
 
-/// The device group of Shoal's host interfaces.
-const DEVICE_GROUP: u32 = u32::from_be_bytes(*b"shoa");
-/// Releases that set no device group gave their veth links this prefix.
-const LEGACY_PREFIX: &str = "shoal";
 const NFNLGRP_NFTABLES: u32 = 7;
 const NFT_MSG_GETCHAIN: u16 = 4;
 const NFT_MSG_NEWGEN: u16 = 15;
@@ -140,8 +137,8 @@ impl HostFirewall {
 }
 
 fn is_own(link: &Link) -> bool {
-    link.group == DEVICE_GROUP
-        || (link.kind == "veth" && link.name.starts_with(LEGACY_PREFIX) && link.alias.is_some())
+    link.group == GROUP
+        || (link.kind == "veth" && link.name.starts_with(DEVICE_PREFIX) && link.alias.is_some())
 }
 
 /// Returns the table of a chain if it belongs to another program and the chain is at the input or forward hook.

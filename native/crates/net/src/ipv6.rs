@@ -38,10 +38,7 @@ pub fn add(
     sandbox.filter.commit(AF_INET6, services::structure_ipv6)?;
     host.filter.commit(AF_INET6, host_filter::structure_ipv6)?;
     namespace::inside(&sandbox.namespace, || settings::of_ipv6(&[GATEWAY]))?;
-    namespace::inside(&host.namespace, || {
-        settings::route_ipv6()?;
-        settings::of_ipv6(&[&way.device])
-    })?;
+    namespace::inside(&host.namespace, || settings::of_ipv6(&[&way.device]))?;
     let outer = require(&mut host.socket, &way.device)?.index;
     let inner = require(&mut sandbox.socket, GATEWAY)?.index;
     let (here, there) = (link_address(HOST_ADDRESS), link_address(way.address));

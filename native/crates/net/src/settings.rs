@@ -43,9 +43,8 @@ pub fn of_sandbox() -> io::Result<()> {
     of_connections()
 }
 
-/// This machine routes between its networks and the sandbox behind `device`, whose containers' answers may be for 127.0.0.1.
+/// Prepares a host interface, through which replies to 127.0.0.1 can arrive. The daemon, not the core, enables forwarding on the host.
 pub fn of_host(device: &str) -> io::Result<()> {
-    set("ipv4/ip_forward", "1")?;
     set(&format!("ipv4/conf/{device}/route_localnet"), "1")?;
     set(&format!("ipv4/conf/{device}/send_redirects"), "0")?;
     of_connections()
@@ -72,20 +71,9 @@ pub fn of_ipv6(interfaces: &[&str]) -> io::Result<()> {
     Ok(())
 }
 
-/// The calling thread's namespace passes IPv6 packets on. Interfaces that learn their routes from a router go on doing so, which the kernel would end.
+/// Enables IPv6 forwarding in a sandbox.
 pub fn route_ipv6() -> io::Result<()> {
-    const FORWARDING: &str = "ipv6/conf/all/forwarding";
-    if fs::read_to_string(Path::new(DIRECTORY).join(FORWARDING)).is_ok_and(|on| on.trim() == "1") {
-        return Ok(());
-    }
-    for interface in fs::read_dir(Path::new(DIRECTORY).join("ipv6/conf"))? {
-        let path = interface?.path().join("accept_ra");
-        if fs::read_to_string(&path).is_ok_and(|now| now.trim() == "1") {
-            fs::write(&path, "2")?;
-        }
-    }
-    set(FORWARDING, "1")?;
-    Ok(())
+    set("ipv6/conf/all/forwarding", "1").map(drop)
 }
 
 /// Keeps half-closed connections for an hour, unless the operator has changed the kernel's default.

@@ -6,7 +6,7 @@ pub mod network;
 pub mod servers;
 
 use serde_json::{Value, json};
-use shoal_net::{NetConfig, NetHandler, namespace};
+use shoal_net::{NetConfig, NetHandler, namespace, settings};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -96,7 +96,12 @@ impl World {
                     .filter(|path| path.exists())
             }),
         };
-        inside(host, || NetHandler::new(config).map_err(io::Error::other))
+        inside(host, || {
+            // On a node, the daemon enables forwarding.
+            settings::set("ipv4/ip_forward", "1")?;
+            settings::set("ipv6/conf/all/forwarding", "1")?;
+            NetHandler::new(config).map_err(io::Error::other)
+        })
     }
 }
 
