@@ -36,11 +36,16 @@ afterAll(async () => {
   await removeGuests();
 });
 
-const installed = once(async () => {
-  const [guest, file] = await Promise.all([Guest.boot("hosts-manager"), currentPackage()]);
+const bare = once(async () => {
+  const [guest] = await Promise.all([Guest.boot("hosts-manager"), currentPackage()]);
   await guest.sh(ufwCommands.join("; "));
+  return guest;
+});
+
+const installed = once(async () => {
+  const guest = await bare();
   await installDockerCommand(guest);
-  await installPackage(guest, file);
+  await installPackage(guest, await currentPackage());
   return guest;
 });
 
@@ -89,6 +94,14 @@ const stack = once(async () => {
   await loadAppImage(guests[1]);
   await deployStack(...guests);
   return guests;
+});
+
+test("doctor: it runs from the unpacked package and accepts a bare server", async () => {
+  const guest = await bare();
+  await guest.pipe(await currentPackage(), "dpkg-deb --extract /dev/stdin /tmp/unpacked");
+  const checks = await doctor(guest, "/tmp/unpacked/usr/bin/shoal");
+  expect(checks.filter(({ Status }) => /failed|skipped/.test(Status))).toEqual([]);
+  await guest.sh("rm -r /tmp/unpacked");
 });
 
 test("install: the package starts the service on a stock server, and docker ps works", async () => {
@@ -236,10 +249,11 @@ test("remove: removing the package stops the service and keeps containers and da
   const pid = await guest.sh("docker inspect -f '{{.State.Pid}}' kept");
   const daemon = await guest.sh("systemctl show --value -p MainPID shoal");
 
-  await guest.sh("DEBIAN_FRONTEND=noninteractive apt-get purge --yes shoal");
+  await guest.sh("DEBIAN_FRONTEND=noninteractive apt-get remove --yes shoal");
   expect((await guest.attempt("systemctl is-active shoal.service shoal.socket")).out).toBe(
     "inactive\ninactive\n",
   );
+  await guest.sh("DEBIAN_FRONTEND=noninteractive apt-get purge --yes shoal");
   expect((await guest.attempt(`ls -d /proc/${daemon} /proc/${pid}`)).out).toBe(`/proc/${pid}\n`);
   expect(await guest.sh("cat /var/lib/shoal/volumes/kept/_data/file")).toBe("data");
   expect(await guest.sh("find /etc/systemd /usr/lib -maxdepth 3 -name 'shoal*'")).toBe("");
@@ -257,8 +271,8 @@ interface Check {
   readonly Commands: readonly string[];
 }
 
-async function doctor(guest: Guest): Promise<readonly Check[]> {
-  const { code, out } = await guest.attempt("shoal doctor --format json");
+async function doctor(guest: Guest, shoal = "shoal"): Promise<readonly Check[]> {
+  const { code, out } = await guest.attempt(`${shoal} doctor --format json`);
   const checks = JSON.parse(out) as readonly Check[];
   expect(code).toBe(checks.some(({ Status }) => Status === "failed") ? 1 : 0);
   return checks;
