@@ -13,7 +13,8 @@ const installScript = [
   'file="$(mktemp -d)/shoal.deb"',
   'curl --fail --silent --show-error --location --retry 10 --output "$file" "$1"',
   'echo "$2  $file" | sha256sum --check',
-  'DEBIAN_FRONTEND=noninteractive apt-get install --yes "$file"',
+  // Automatic updates often hold the lock of dpkg during the first boot.
+  'DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=600 install --yes "$file"',
   'rm -r "$(dirname "$file")"',
   "systemctl enable --now shoal",
 ].join("; ");
