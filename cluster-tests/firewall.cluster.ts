@@ -190,6 +190,18 @@ describe("settings", () => {
     expect(await routes()).toBe(true);
   });
 
+  test("--ip-forward=false leaves forwarding off, and docker info reports it", async () => {
+    await node.stop();
+    await sh("echo 0 >/proc/sys/net/ipv4/ip_forward");
+    await node.start("--ip-forward=false");
+    await node.docker("network", "create", "unrouted");
+    await node.docker("run", "--rm", "--network", "unrouted", "busybox", "true");
+    expect((await info()).IPv4Forwarding).toBe(false);
+    expect(await warnings()).toContain("WARNING: IPv4 forwarding is disabled");
+    await sh("echo 1 >/proc/sys/net/ipv4/ip_forward");
+    expect((await info()).IPv4Forwarding).toBe(true);
+  });
+
   test("a host without iptables runs containers, and is warned that it routes", async () => {
     await node.stop();
     await sh(`echo 0 >/proc/sys/net/ipv4/ip_forward; rm ${node.execRoot}/firewall.json -f

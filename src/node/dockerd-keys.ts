@@ -133,7 +133,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Shoal uses its built-in init.",
     "Remove the setting, or make your init the image's entrypoint.",
   ),
-  row("ip-forward", "switch", [true], "Shoal always enables IP forwarding."),
   row(
     "ip-masq",
     "switch",

@@ -93,6 +93,7 @@ const settings: readonly Setting[] = [
   list("join", "join", "Join the swarm of the manager at HOST[:PORT]; needs --join-token-file"),
   text("join-token-file", "File with the join token; it is removed after the join"),
   text("ip", "Host address for ports published from the default bridge network (default 0.0.0.0)"),
+  toggle("ip-forward", "Enable IP forwarding on the host (default true)"),
   toggle("ip-forward-no-drop", "Do not set the FORWARD policy to DROP when enabling IP forwarding"),
   toggle("ip6tables", "Add rules for containers to the host's ip6tables (default true)"),
   toggle(

@@ -28,6 +28,8 @@ export interface FirewallSettings {
   readonly ipForwardNoDrop: boolean;
 }
 
+const mayDrop = ({ ipForward, ipForwardNoDrop }: FirewallSettings) => ipForward && !ipForwardNoDrop;
+
 export interface FirewallOptions {
   readonly settings: FirewallSettings;
   readonly execRoot: string;
@@ -69,9 +71,8 @@ export class ManagedFirewall implements HostFirewall {
 
   private constructor(options: FirewallOptions, record: ChangeRecord) {
     const { execRoot, log, native, settings } = options;
-    const mayDrop = !settings.ipForwardNoDrop;
     const iptables = (family: Family, enabled: boolean) =>
-      new Iptables({ family, enabled, mayDrop, record, log });
+      new Iptables({ family, enabled, mayDrop: mayDrop(settings), record, log });
     this.#options = options;
     this.#record = record;
     this.#iptables = {
@@ -113,9 +114,10 @@ export class ManagedFirewall implements HostFirewall {
     this.#requested = interfaces.join();
     if (interfaces.some((name) => !this.#allowed.has(name))) return await this.#update();
     if (!changed) return;
-    // A removed interface can return before the update that removes its rules has finished.
+    // The removal does not wait for firewalld, so the interface can return before that has finished.
     this.#allowed = new Set(interfaces);
     void this.#update();
+    await this.#rulesJob.idle();
   }
 
   /** Returns the warnings for `docker info`. */
@@ -189,7 +191,7 @@ export class ManagedFirewall implements HostFirewall {
       ...result,
       family,
       managed: family === "IPv4" ? settings.iptables : settings.ip6tables,
-      mustDrop: !settings.ipForwardNoDrop && this.#record.list("forwarding").includes(family),
+      mustDrop: mayDrop(settings) && this.#record.list("forwarding").includes(family),
     };
   }
 

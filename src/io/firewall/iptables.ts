@@ -25,7 +25,7 @@ export interface IptablesOptions {
   readonly family: Family;
   /** False: Shoal only removes the chains that it added earlier. */
   readonly enabled: boolean;
-  /** False with `ip-forward-no-drop`. */
+  /** False if `ip-forward-no-drop` is set or `ip-forward` is false. */
   readonly mayDrop: boolean;
   readonly record: ChangeRecord;
   readonly log: Log;
