@@ -35,6 +35,7 @@ const pools = [{ base: "10.150.0.0/16", size: 24 }];
 const routes = ["172.17.5.0/24"];
 const ipv4 = { subnet: "10.9.0.0/24", gateway: "10.9.0.254", addressRange: null };
 const settings = { ...defaultBridgeSettings, ipv4 };
+const withServer = (address: string) => ({ routes: [], interfaces: [], nameServers: [address] });
 const inUse = { routes: [], interfaces: ["shoal-local"] };
 test.each([
   ["stays with other pools until a reboot", { pools }, "172.17.0.0/16"],
@@ -52,6 +53,21 @@ test.each([
   ],
   ["moves to the subnet of bip", { settings }, "10.9.0.0/24"],
   ["does not move to it under containers", { settings, machine: inUse }, "172.17.0.0/16"],
+  [
+    "does not move while its bridge has containers",
+    { settings, busyBridges: ["docker0"] },
+    "172.17.0.0/16",
+  ],
+  [
+    "keeps a subnet that has a name server",
+    { bootId: "second", machine: withServer("172.17.0.1") },
+    "172.17.0.0/16",
+  ],
+  [
+    "avoids a name server when it moves",
+    { pools, bootId: "second", machine: withServer("10.150.0.2") },
+    "10.150.1.0/24",
+  ],
   [
     "uses it inside a wider route",
     { settings, machine: { routes: ["10.0.0.0/8"], interfaces: [] } },

@@ -93,7 +93,8 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const { bridge, ownNetworks } = await openNetworks({
     native: patient,
     apiSocket,
-    nameServers: () => readNameServers(config.dns?.nameservers ?? []),
+    // A server of the "dns" setting is not avoided: it often listens on the gateway of a bridge.
+    nameServers: () => readNameServers([]),
     dataRoot,
     engineId,
     pools,
@@ -238,7 +239,7 @@ export async function describeNode(
     ...(isExternal && { externalDataPath: true }),
     underlayMtu: mtu,
     routes: await ipv4Routes((device) => isUplinkName(device) || ownBridges.includes(device)),
-    nameServers: readNameServers(config.dns?.nameservers ?? []),
+    nameServers: readNameServers([]),
     encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
   };

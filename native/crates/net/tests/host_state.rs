@@ -43,6 +43,48 @@ fn a_foreign_veth_with_our_prefix_is_kept() {
 }
 
 #[test]
+fn only_the_bridges_and_ports_of_this_core_are_changed() {
+    if !can_run("only_the_bridges_and_ports_of_this_core_are_changed") {
+        return;
+    }
+    let mut world = World::new();
+    let (h1, _) = world.two_hosts();
+    let (one, other) = (world.handler(&h1, "h1"), world.handler(&h1, "other"));
+    let add = |device: &str| json!({"op": "host-bridge-add", "device": device, "address": "172.17.0.1/16", "mtu": 1400, "mode": "nat", "isolated": false});
+    let remove = |device: &str| json!({"op": "host-bridge-remove", "device": device});
+    ip(&world, "link add docker0 type bridge");
+    apply_all(&other, json!([add("shoal0")]));
+    apply_all(&one, json!([add("br-own")]));
+    ip(
+        &world,
+        "link add vethtap master br-own up type veth peer name guest",
+    );
+    let before = ip(&world, "-o -4 address");
+    let foreign_port = json!({"op": "host-endpoint-remove", "bridge": "br-own", "port": "vethtap"});
+    let operations = json!([
+        add("docker0"),
+        remove("docker0"),
+        add("shoal0"),
+        remove("shoal0"),
+        foreign_port
+    ]);
+    for failure in apply(&one, operations) {
+        assert_eq!(failure["code"], "conflict", "{failure}");
+    }
+    assert_eq!(ip(&world, "-o -4 address"), before);
+    let settings =
+        json!({"address": "172.17.0.1/16", "mtu": 1400, "mode": "nat", "isolated": false});
+    assert_eq!(
+        one.network_dump().unwrap()["bridges"],
+        json!([{"device": "br-own", "settings": settings, "ports": []}])
+    );
+    apply_all(&one, json!([remove("br-own"), remove("br-own")]));
+    let left = ip(&world, "-o link");
+    let kept = ["docker0", "shoal0", "vethtap", "br-own"].map(|name| left.contains(name));
+    assert_eq!(kept, [true, true, true, false]);
+}
+
+#[test]
 fn routes_and_timeouts_of_the_operator_are_kept() {
     if !can_run("routes_and_timeouts_of_the_operator_are_kept") {
         return;
