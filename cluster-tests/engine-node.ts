@@ -92,7 +92,7 @@ export async function open(root: string): Promise<EngineNode> {
     records,
     volumes: createVolumeStore(dataRoot),
     logs: jsonFileLogs,
-    host: hostFacts,
+    host: { ...hostFacts, appArmorProfile: async () => "" },
     networks: noNetworks,
     readFile: (id, path) => readSmallFile(files, id, path),
     clock: systemClock,

@@ -277,8 +277,8 @@ const ownRuntime: readonly Intended[] = [
   },
   {
     difference:
-      "`SecurityOpt` does not gain `label=disable` with `--privileged` or `--pid host`, and `AppArmorProfile` is empty.",
-    reason: "Shoal sets no SELinux labels and no AppArmor profiles.",
+      "`SecurityOpt` does not gain `label=disable` with `--privileged` or `--pid host`, and `AppArmorProfile` is empty on a host without AppArmor.",
+    reason: "Shoal sets no SELinux labels, and reports only a profile that it applied.",
     rules: [
       { key: "AppArmorProfile", shoal: '""', dockerd: '"unconfined"' },
       {

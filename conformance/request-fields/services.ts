@@ -71,7 +71,7 @@ const containerSpec: readonly Group[] = [
       under("SELinuxContext.", { User: "a", Role: "a", Type: "a", Level: "a" }),
     ),
     withoutEffect({ "SELinuxContext.Disable": true }, {}, "SELinuxContext.Disable"),
-    withoutEffect({ "AppArmor.Mode": "disabled" }, {}, "AppArmor.Mode"),
+    carriedOut({ "AppArmor.Mode": "disabled" }),
   ]),
   ...nested("Mounts[].", mount),
   ...nested("HealthCheck.", [health]),

@@ -105,6 +105,8 @@ export interface SystemInfo {
   readonly cgroupVersion: "1" | "2";
   readonly cgroups: CgroupSupport;
   readonly ipv4Forwarding: boolean;
+  /** Containers get the default AppArmor profile. */
+  readonly appArmor: boolean;
   /** Whether the data root's file system reports the types of directory entries; null if this could not be checked. */
   readonly supportsDType: boolean | null;
   readonly storageDriver: string;

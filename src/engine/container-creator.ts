@@ -4,6 +4,7 @@ import { randomBytes, randomInt } from "node:crypto";
 import type { CreateRequest } from "../api/container-backend.ts";
 import { platformProblem } from "../image/config.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
+import { namedAppArmorProfile, unconfinedProfile } from "../model/apparmor.ts";
 import type { Container } from "../model/container.ts";
 import type { HostConfig } from "../model/host-config.ts";
 import type { Image } from "../model/image.ts";
@@ -73,6 +74,7 @@ export class ContainerCreator {
     refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
     await checkWorkingDirectory(context.images, image, spec);
+    const unconfined = await this.#checkAppArmor(host);
     // In the same turn as the last look at image and names: from here on both are held.
     if (context.images.find(image.id) === null) {
       throw failure("not-found", `No such image: ${request.spec.image}`);
@@ -99,7 +101,18 @@ export class ContainerCreator {
       inherited,
     );
     await this.#options.turns.take(id, () => this.#write({ ...made, host }, image));
-    return { id, warnings: [...warnings, ...supported.warnings, ...possible.warnings] };
+    return {
+      id,
+      warnings: [...warnings, ...supported.warnings, ...possible.warnings, ...unconfined],
+    };
+  }
+
+  /** Refuses a custom profile that the host lacks. Returns a warning if the default profile was named but cannot be applied. */
+  async #checkAppArmor({ securityOptions }: HostConfig): Promise<readonly string[]> {
+    const named = namedAppArmorProfile(securityOptions);
+    if (named === "" || named === unconfinedProfile) return [];
+    if ((await this.#options.context.host.appArmorProfile(named)) !== "") return [];
+    return [`AppArmor is not available on this host, so the profile ${named} is not applied.`];
   }
 
   async #findImage({

@@ -75,6 +75,8 @@ export interface HostFacts {
   /** The most open files that a process may have here. */
   openFilesMax(): Promise<number>;
   cgroupSupport(): CgroupSupport;
+  /** Returns the AppArmor profile to apply, or "" for none. Throws "invalid" for a custom profile that is not loaded. */
+  appArmorProfile(requested: string): Promise<string>;
   /** Where the kernel tells how often each processor was too hot. */
   heatPaths(): Promise<readonly string[]>;
   /** The device at a path, or all below a directory but terminals and the like; links are followed at the path itself. Rejects with the system's own error when nothing is there. */

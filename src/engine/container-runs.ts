@@ -2,6 +2,7 @@
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import { requestedAppArmorProfile } from "../model/apparmor.ts";
 import type { Container } from "../model/container.ts";
 import { joinsOf } from "./container-joins.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
@@ -39,12 +40,14 @@ export class ContainerRuns {
     const { id } = entry.container;
     const joins = joinsOf(entry.container, table.containers());
     const { image, user } = await this.#imageOf(entry.container);
+    const requested = requestedAppArmorProfile(entry.container);
+    const appArmorProfile = await context.host.appArmorProfile(requested);
     await this.#resolveNetworks(entry).catch(notNetworked);
     const connection = await this.#despiteDeaths(() => networks.connect(entry.container)).catch(
       notNetworked,
     );
     // The error of an earlier start goes: a daemon that finds the container running takes it over.
-    table.change(entry, { ...connection, error: "" });
+    table.change(entry, { ...connection, appArmorProfile, error: "" });
     // It has to know the networks, too.
     await context.records.save(entry.container, false);
     const linked = withLinks(entry.container, table.containers());

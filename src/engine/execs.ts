@@ -171,7 +171,11 @@ export class Execs implements ExecBackend {
     const user = await userOf(container, request.user);
     const { hostname, spec, host: options } = container;
     const linked = linkVariables(container, this.#options.table.containers());
+    // An exec runs under its container's profile, even with --privileged. The profile may have been unloaded.
+    const { appArmorProfile } = container;
+    if (appArmorProfile) await host.appArmorProfile(appArmorProfile);
     return ociProcess({
+      appArmorProfile,
       spec: container.spec,
       user,
       args: request.command,

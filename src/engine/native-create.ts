@@ -77,6 +77,7 @@ export async function prepareCreate(
       hostname,
       initPath: context.initPath,
       openFilesMax: await host.openFilesMax(),
+      appArmorProfile: container.appArmorProfile,
       heatPaths: await host.heatPaths(),
       hostNetwork,
       cgroupParent: context.cgroupParent,

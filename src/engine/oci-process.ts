@@ -17,6 +17,8 @@ export interface ProgramInput {
   readonly capabilities: readonly string[];
   /** The most open files that this machine gives a process. */
   readonly openFilesMax: number;
+  /** Absent or empty: none. */
+  readonly appArmorProfile?: string | undefined;
 }
 
 export function ociProcess(input: ProgramInput): OciProcess {
@@ -47,6 +49,7 @@ export function ociProcess(input: ProgramInput): OciProcess {
     rlimits: own.some(({ type }) => type === openFiles.type) ? own : [openFiles, ...own],
     noNewPrivileges: spec.noNewPrivileges,
     oomScoreAdj: spec.oomScoreAdj,
+    ...(input.appArmorProfile ? { apparmorProfile: input.appArmorProfile } : {}),
   };
 }
 

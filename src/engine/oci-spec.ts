@@ -26,6 +26,8 @@ export interface OciInput {
   readonly hostname: string;
   /** The most open files that this machine gives a process. */
   readonly openFilesMax: number;
+  /** Absent or empty: none. */
+  readonly appArmorProfile?: string | undefined;
   /** Hidden, because programs could tell by them what others on this machine compute (GHSA-6fw5-f8r9-fgfm). */
   readonly heatPaths: readonly string[];
   /** A program of this machine that is process 1 where one is wanted: it takes care of orphans. */
@@ -107,6 +109,7 @@ export function ociSpec(input: OciInput): OciSpec {
       terminal: spec.tty,
       capabilities: containerCapabilities(spec, host),
       openFilesMax: input.openFilesMax,
+      appArmorProfile: input.appArmorProfile,
     }),
     root: { path: "rootfs", readonly: spec.readOnly },
     // The host's name is not the container's to set.

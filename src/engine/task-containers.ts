@@ -2,6 +2,7 @@
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import { requestedAppArmorProfile } from "../model/apparmor.ts";
 import type { Container } from "../model/container.ts";
 import { withDefaultLog } from "../model/log-options.ts";
 import type { TaskSpec } from "../model/task.ts";
@@ -69,7 +70,8 @@ export class TaskContainers {
     const known = table.find(request.id);
     if (known?.made) return known.container;
     const { image, user } = await prepareContainer(requests, request);
-    const container = containerOf(requests, request, image);
+    const appArmorProfile = await context.host.appArmorProfile(requestedAppArmorProfile(request));
+    const container = { ...containerOf(requests, request, image), appArmorProfile };
     // In the same turn as the last look at the image: from here on it is held.
     if (context.images.find(image.id) === null) {
       throw failure("not-found", `No such image: ${request.spec.image}`);

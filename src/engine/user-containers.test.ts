@@ -39,6 +39,19 @@ test("docker run: create, attach, wait, start; what was written before the start
   expect(world.networkCalls).toEqual(["connect web", "attach", "release"]);
 });
 
+test.each<[Partial<HostConfig>, string]>([
+  [{}, "docker-default"],
+  [{ privileged: true }, "unconfined"],
+  [{ securityOptions: ["apparmor:unconfined"] }, "unconfined"],
+  [{ securityOptions: ["apparmor=mine"], privileged: true }, "mine"],
+])("with %j, it runs under the AppArmor profile %s", async (host, profile) => {
+  const world = await EngineWorld.open();
+  const id = await world.create(host);
+  await world.engine.control.start(id);
+  expect(world.core.containers.get(id)?.request.spec.process.apparmorProfile).toBe(profile);
+  expect((await world.container(id))?.appArmorProfile).toBe(profile);
+});
+
 test("it starts again, and is removed with its anonymous volume", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;

@@ -49,6 +49,8 @@ export interface Container {
   readonly hostname: string;
   readonly stopSignal: string;
   readonly stopTimeoutSeconds: number;
+  /** The AppArmor profile of the current or last run. Absent or empty: none. */
+  readonly appArmorProfile?: string;
   /** As the service and its image have it; null: neither says anything. */
   readonly healthcheck: HealthConfig | null;
   /** Null where nothing is checked, and before it has started. */

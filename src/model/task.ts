@@ -107,6 +107,8 @@ export interface ContainerSpec {
   readonly noNewPrivileges: boolean;
   /** The user asked for no SELinux label, which no container has here. */
   readonly selinuxDisabled?: true;
+  /** The service's tasks run without an AppArmor profile. */
+  readonly appArmorDisabled?: true;
   readonly oomScoreAdj: number;
   /** True: a small init is process 1 and takes care of orphans. */
   readonly init: boolean | null;

@@ -102,7 +102,8 @@ export async function startDaemon(
   const info = async () => {
     const [copies, ofEngine] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
     const warnings = [...(joiner?.warnings() ?? []), ...shutdown.warnings(), ...ofEngine];
-    return systemInfo({ engineId, config, host, native, startedAtMs, copies, warnings, networks });
+    const now = { appArmor: parts.appArmor.isActive, copies, warnings };
+    return systemInfo({ engineId, config, host, native, startedAtMs, networks, ...now });
   };
   const builds = await openBuilder({
     ...builderParts(parts, host.architecture),

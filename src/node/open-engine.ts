@@ -10,6 +10,7 @@ import type { EventLog } from "../engine/event-log.ts";
 import type { NativeCore } from "../engine/native-core.ts";
 import { patientCore } from "../engine/patient-core.ts";
 import type { ImageStore } from "../image/image-store.ts";
+import { AppArmor } from "../io/apparmor/apparmor.ts";
 import { createCommit } from "../io/containers/commit.ts";
 import { createContainerFiles } from "../io/containers/files.ts";
 import { jsonFileLogs } from "../io/containers/logs/json-file-log.ts";
@@ -30,6 +31,7 @@ import type { Clock } from "../lib/clock.ts";
 import { ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import { defaultAppArmorProfile } from "../model/apparmor.ts";
 import { nsPerSecond } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { NodeDescription } from "../model/node.ts";
@@ -69,6 +71,7 @@ export interface NodeEngine {
   readonly networks: NodeNetworks;
   readonly records: ContainerRecords;
   readonly engine: Engine;
+  readonly appArmor: AppArmor;
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
   readonly publish: EventLog["publish"];
@@ -126,6 +129,9 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     upstreams: async () => (await resolvConf()).nameservers,
   });
   const records = createContainerRecords(dataRoot, execRoot);
+  const appArmor = new AppArmor(log);
+  const appArmorProfile = (requested: string) => appArmor.resolve(requested);
+  await appArmorProfile(defaultAppArmorProfile);
   const engine: Engine = createEngine({
     initPath: binary,
     native,
@@ -137,6 +143,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...createHostFacts({ apiSocket, dataRoot }),
       resolvConf,
       gateway: networks.hostGateway,
+      appArmorProfile,
     },
     networks: networks.containers,
     readFile: (id, path) => readSmallFile(files, id, path),
@@ -173,12 +180,14 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     networks,
     records,
     engine,
+    appArmor,
     files,
     commit,
     publish,
     warnings: async () => [
       ...firewall.warnings(),
       ...engine.warnings(),
+      ...appArmor.warnings(),
       ...bridge.warnings,
       ...networks.warnings(),
       ...(await foreignFiles()),

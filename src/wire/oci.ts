@@ -1,6 +1,7 @@
 /** Configurations of the OCI runtime-spec, the part that we set; the core reads them like every config.json. */
 /** A process of the OCI runtime-spec (config.md, "Process"), the fields that we set. */
 export interface OciProcess {
+  readonly apparmorProfile?: string;
   readonly terminal: boolean;
   readonly user: {
     readonly uid: number;

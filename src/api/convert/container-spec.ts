@@ -186,7 +186,7 @@ function writeDns(dns: ContainerSpec["dns"], defaults: boolean): object | null {
 
 function readPrivileges(
   fields: GoJsonReader,
-): Pick<ContainerSpec, "noNewPrivileges" | "seccomp" | "selinuxDisabled"> {
+): Pick<ContainerSpec, "noNewPrivileges" | "seccomp" | "selinuxDisabled" | "appArmorDisabled"> {
   const privileges = fields.object("Privileges");
   if (privileges === null) return { noNewPrivileges: false, seccomp: null };
   privileges.refuse("CredentialSpec", "credential specs");
@@ -194,7 +194,6 @@ function readPrivileges(
   for (const part of ["User", "Role", "Type", "Level"]) selinux?.refuse(part, "SELinux contexts");
   const appArmor = privileges.object("AppArmor");
   const appArmorMode = appArmor?.text("Mode") ?? "";
-  // No profile is loaded for containers: what asks for none has it.
   if (!["", "default", "disabled"].includes(appArmorMode)) {
     throw privileges.unsupported(`AppArmor mode ${appArmorMode} is not supported`);
   }
@@ -204,6 +203,7 @@ function readPrivileges(
     noNewPrivileges: privileges.flag("NoNewPrivileges"),
     seccomp: seccomp === null ? null : readSeccomp(seccomp),
     ...(selinux?.flag("Disable") && { selinuxDisabled: true as const }),
+    ...(appArmorMode === "disabled" && { appArmorDisabled: true as const }),
   };
   selinux?.done();
   privileges.done();
@@ -235,11 +235,13 @@ function writePrivileges({
   noNewPrivileges,
   seccomp,
   selinuxDisabled,
+  appArmorDisabled,
 }: ContainerSpec): object | null {
-  if (!noNewPrivileges && seccomp === null && !selinuxDisabled) return null;
+  if (!noNewPrivileges && seccomp === null && !selinuxDisabled && !appArmorDisabled) return null;
   return omitEmpty({
     NoNewPrivileges: noNewPrivileges,
     SELinuxContext: selinuxDisabled ? { Disable: true } : null,
+    AppArmor: appArmorDisabled ? { Mode: "disabled" } : null,
     Seccomp:
       seccomp === null
         ? null

@@ -77,7 +77,7 @@ export function writeContainer(
     Platform: "linux",
     MountLabel: "",
     ProcessLabel: "",
-    AppArmorProfile: "",
+    AppArmorProfile: container.appArmorProfile ?? "",
     ExecIDs: execIds.length === 0 ? null : execIds,
     HostConfig: writeHostConfig(container),
     GraphDriver: {

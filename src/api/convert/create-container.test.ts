@@ -180,7 +180,6 @@ describe("readCreateRequest", () => {
     ["unknown or invalid runtime name: nonsense", { Runtime: "nonsense" }],
     ['invalid --security-opt 2: "nonsense=1"', { SecurityOpt: ["nonsense=1"] }],
     ['invalid --security-opt 1: "nonsense"', { SecurityOpt: ["nonsense"] }],
-    ["AppArmor profiles are not supported", { SecurityOpt: ["apparmor=mine"] }],
     ['invalid CapAdd: unknown capability: "CAP_NONSENSE"', { CapAdd: ["nonsense"] }],
     ["invalid IPC mode: x", { IpcMode: "x" }],
     ['invalid port specification: "http"', { PortBindings: { http: [] } }],

@@ -38,9 +38,8 @@ function readOption(option: string, host: GoJsonReader): Partial<Security> {
       if (value === "disable") return {};
       throw host.unsupported(`SELinux labels are not supported (--security-opt ${option})`);
     case "apparmor":
-      // No profile is loaded for containers: what asks for none has it.
-      if (["", "unconfined", "docker-default"].includes(value)) return {};
-      throw host.unsupported(`AppArmor profiles are not supported (--security-opt ${option})`);
+      // The engine reads the profile from the options as written.
+      return {};
     case "writable-cgroups":
       if (value === "true" || value === "false") return {};
       throw failure("invalid", `invalid --security-opt 2: ${JSON.stringify(option)}`);

@@ -143,7 +143,11 @@ export function writeInfo(
     ContainerdCommit: { ID: "" },
     RuncCommit: { ID: "" },
     InitCommit: { ID: "" },
-    SecurityOptions: ["name=seccomp,profile=builtin", "name=cgroupns"],
+    SecurityOptions: [
+      ...(info.appArmor ? ["name=apparmor"] : []),
+      "name=seccomp,profile=builtin",
+      "name=cgroupns",
+    ],
     FirewallBackend: { Driver: "nftables" },
     CDISpecDirs: cdiSpecDirectories,
     Warnings: warnings,

@@ -175,8 +175,13 @@ function ownMounts(container: Container): ContainerSpec["mounts"] {
   );
 }
 
-function securityOptions({ seccomp, noNewPrivileges }: ContainerSpec): readonly string[] {
+function securityOptions({
+  seccomp,
+  noNewPrivileges,
+  appArmorDisabled,
+}: ContainerSpec): readonly string[] {
   return [
+    ...(appArmorDisabled ? ["apparmor=unconfined"] : []),
     ...(noNewPrivileges ? ["no-new-privileges"] : []),
     ...(seccomp === null
       ? []

@@ -50,6 +50,7 @@ export function fakeBackend(world: World): Backend {
         cgroupVersion: "2",
         cgroups: fullCgroupSupport,
         ipv4Forwarding: true,
+        appArmor: false,
         supportsDType: true,
         storageDriver: "overlay2",
         labels: [],

@@ -167,6 +167,7 @@ function hostFacts(): HostFacts {
     openFilesMax: async () => 1_024,
     cgroupSupport: () => fullCgroupSupport,
     heatPaths: async () => [],
+    appArmorProfile: async (requested) => requested,
     devices: async () => [],
     deviceFiles: async () => [],
     realPath: async (path) => path,

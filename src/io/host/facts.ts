@@ -26,7 +26,9 @@ const processorsDirectory = "/sys/devices/system/cpu";
 
 const run = promisify(execFile);
 
-export function createHostFacts(engine: EnginePaths): HostFacts {
+type StaticFacts = Omit<HostFacts, "appArmorProfile">;
+
+export function createHostFacts(engine: EnginePaths): StaticFacts {
   return { ...hostFacts, bindSource: (path) => resolveBindSource(engine, path) };
 }
 
@@ -34,7 +36,7 @@ export function createHostFacts(engine: EnginePaths): HostFacts {
 let heatPaths: Promise<readonly string[]> | null = null;
 
 /** Small files that each container's start needs are read at once: four trips to the thread pool cost more than the read. */
-export const hostFacts: HostFacts = {
+export const hostFacts: StaticFacts = {
   async resolvConf() {
     try {
       return parseResolvConf(readFileSync("/etc/resolv.conf", "utf8"));

@@ -14,6 +14,7 @@ export interface SystemInfoParts {
   readonly host: HostInfo;
   readonly native: Pick<NativeClient, "identity">;
   readonly startedAtMs: number;
+  readonly appArmor: boolean;
   /** Folders with the state of swarms that a new cluster was made from. */
   readonly copies: readonly string[];
   /** Warnings of the engine. */
@@ -27,6 +28,7 @@ export function systemInfo({
   host,
   native,
   startedAtMs,
+  appArmor,
   copies,
   warnings,
   networks,
@@ -50,6 +52,7 @@ export function systemInfo({
     cgroupVersion: native.identity?.cgroup === "v2" ? "2" : "1",
     cgroups: host.cgroups,
     ipv4Forwarding: forwardsIpv4(),
+    appArmor,
     supportsDType: host.storage.supportsDType,
     storageDriver: "overlay2",
     labels: config.labels,
