@@ -406,11 +406,7 @@ fn memory_that_runs_out_is_told_and_counted() {
     assert_eq!(group.driver.oom_kills(&group.path), 0);
     let mut shell = group.shell();
     shell.tell("x=a; while true; do x=$x$x; done");
-    let mut fds = [libc::pollfd {
-        fd: watch.event.as_raw_fd(),
-        events: libc::POLLIN,
-        revents: 0,
-    }];
+    let mut fds = [watch.poll_entry()];
     // SAFETY: pointer and length are of the same array.
     let ready = unsafe { libc::poll(fds.as_mut_ptr(), 1, 30_000) };
     assert_eq!(ready, 1, "told within 30 s");

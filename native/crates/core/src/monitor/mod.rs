@@ -125,10 +125,10 @@ impl Monitor {
     fn turn(&mut self) -> io::Result<()> {
         let mut fds: Vec<_> = std::iter::once(&self.children)
             .chain(&self.channel)
-            .chain(self.oom.iter().map(|oom| &oom.event))
             .chain((self.connections.len() < CONNECTIONS_MAX).then_some(&self.listener))
             .chain(self.connections.iter().map(|one| &one.socket))
             .map(|fd| process::watch(fd, libc::POLLIN))
+            .chain(self.oom.iter().map(OomWatch::poll_entry))
             .collect();
         self.streams.watch(&mut fds);
         self.execs.watch(&mut fds);
@@ -159,7 +159,7 @@ impl Monitor {
             self.hear_init();
         }
         if let Some(oom) = &self.oom
-            && ready.of(oom.event.as_raw_fd()) != 0
+            && ready.of(oom.poll_entry().fd) != 0
         {
             self.out_of_memory();
         }
@@ -231,9 +231,12 @@ impl Monitor {
 
     fn out_of_memory(&mut self) {
         let Some(oom) = &self.oom else { return };
-        let read = rustix::io::read(&oom.event, &mut [0u8; 1024]);
+        if !oom.consume() {
+            self.oom = None;
+            return;
+        }
         // v1 also fires when the group is removed, v2 on every change of the counters.
-        if read.is_ok() && self.driver.oom_kills(&self.container.cgroup) > 0 {
+        if self.driver.oom_kills(&self.container.cgroup) > 0 {
             self.broadcast(&Message::Oom);
             self.oom = None;
         }

@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::error::CliError;
 use serde::Serialize;
 use shoal_protocol::Doing;
-use shoal_runtime::cgroup::Driver;
+use shoal_runtime::cgroup::{Driver, OomWatch};
 use shoal_runtime::sys::process;
 use std::time::{Duration, Instant};
 
@@ -43,18 +43,17 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         return statistics(driver, path, &container);
     }
     let pinned = process::pidfd(init.pid).doing(format_args!("watching container {id:?}"))?;
-    let memory = driver.oom_watch(path);
+    let mut memory = driver.oom_watch(path);
     let mut seen = driver.oom_kills(path);
     let mut next = Instant::now() + interval;
     loop {
         // Without a group's events the program's end is watched for twice.
-        let events = memory.as_ref().map_or(&pinned, |watch| &watch.event);
-        let mut fds = [&pinned, events].map(|fd| process::watch(fd, libc::POLLIN));
+        let exit = process::watch(&pinned, libc::POLLIN);
+        let mut fds = [exit, memory.as_ref().map_or(exit, OomWatch::poll_entry)];
         let left = next.saturating_duration_since(Instant::now());
         process::poll_for(&mut fds, left).doing(format_args!("watching container {id:?}"))?;
         if memory.is_some() && fds[1].revents != 0 {
-            // Takes the events that are there, so that the descriptor is quiet until the next one.
-            rustix::io::read(events, &mut [0u8; 4096]).ok();
+            memory = memory.filter(OomWatch::consume);
             let now = driver.oom_kills(path);
             // v1 also tells that the group is gone.
             if now > seen || container.record.living_init().is_some() {

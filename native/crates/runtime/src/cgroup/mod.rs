@@ -148,7 +148,7 @@ pub trait Driver: Send + Sync {
     fn directories(&self, path: &str) -> Vec<PathBuf>;
     /// How often the kernel has killed a process of the group for memory.
     fn oom_kills(&self, path: &str) -> u64;
-    /// A descriptor that becomes readable when memory ran out; None where the kernel cannot tell.
+    /// A watch that fires when memory runs out; None where the kernel cannot tell.
     fn oom_watch(&self, _path: &str) -> Option<OomWatch> {
         None
     }
@@ -173,10 +173,32 @@ pub trait Driver: Send + Sync {
     }
 }
 
-/// Descriptors that `oom_watch` needs to keep open.
-pub struct OomWatch {
-    pub event: OwnedFd,
-    pub(crate) _held: Option<OwnedFd>,
+/// The descriptors on which the kernel reports that a cgroup may have run out of memory.
+pub enum OomWatch {
+    /// cgroup v1: an eventfd that is registered for memory.oom_control.
+    EventFd { event: OwnedFd, control: OwnedFd },
+    /// cgroup v2: memory.events itself. inotify is not used, because a user has only 128 instances by default.
+    EventsFile(OwnedFd),
+}
+
+impl OomWatch {
+    /// The entry to pass to `poll`.
+    pub fn poll_entry(&self) -> libc::pollfd {
+        match self {
+            Self::EventFd { event, .. } => crate::sys::process::watch(event, libc::POLLIN),
+            Self::EventsFile(file) => crate::sys::process::watch(file, libc::POLLPRI),
+        }
+    }
+
+    /// Consumes the pending event. Returns false if the cgroup is gone and the watch must be dropped.
+    pub fn consume(&self) -> bool {
+        let mut buffer = [0u8; 1024];
+        let read = match self {
+            Self::EventFd { event, .. } => rustix::io::read(event, &mut buffer),
+            Self::EventsFile(file) => rustix::io::pread(file, &mut buffer, 0),
+        };
+        read != Err(rustix::io::Errno::NODEV)
+    }
 }
 
 /// The driver for this machine.

@@ -429,10 +429,7 @@ impl Driver for V1 {
         self.files
             .write(&dir.join("cgroup.event_control"), &line)
             .ok()?;
-        Some(OomWatch {
-            event,
-            _held: Some(control),
-        })
+        Some(OomWatch::EventFd { event, control })
     }
 
     fn cgroup_mounts(&self, resources: &Resources) -> Option<Vec<(String, String)>> {

@@ -9,7 +9,6 @@ use super::{
     freeze, is_privileged, keyed, open_dir, stats_v2,
 };
 use crate::sys::{file, is};
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use shoal_protocol::{Doing, Failure, describe, oci::Resources};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -395,10 +394,10 @@ impl Driver for V2 {
     }
 
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {
-        let event = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok()?;
-        let events = self.dir(path).join("memory.events");
-        inotify::add_watch(&event, events, WatchFlags::MODIFY).ok()?;
-        Some(OomWatch { event, _held: None })
+        let events = std::fs::File::open(self.dir(path).join("memory.events")).ok()?;
+        let watch = OomWatch::EventsFile(events.into());
+        // A file that has never been read counts as changed.
+        watch.consume().then_some(watch)
     }
 
     fn limits_devices(&self) -> bool {
