@@ -15,12 +15,13 @@ import {
 } from "../files/checked-json.ts";
 import { entriesOf, ownEntries } from "../files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
+import { linkMountIds, mountIdFile, writeMountId } from "../layers/mount-ids.ts";
 import { makeBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
 import { SharedMemory } from "./shared-memory.ts";
 
 /** A creation that a crash interrupted leaves only these files. A directory with any other file may hold data, and stays. */
-const generatedFile = /^(?:config\.json\.tmp-\d+|hosts|hostname|resolv\.conf)$/;
+const generatedFile = /^(?:config\.json\.tmp-\d+|hosts|hostname|mount-id|resolv\.conf)$/;
 
 /** Records in `dataRoot`; what may be on no disk is kept below `execRoot`. */
 export function createContainerRecords(dataRoot: string, execRoot: string): ContainerRecords {
@@ -49,12 +50,14 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     async load() {
       await mkdir(root, { recursive: true, mode: 0o700 });
       await makeBaseLayer(baseLayer);
+      await linkMountIds(dataRoot);
       const found: Container[] = [];
       for (const name of await ownEntries(root, "containers")) {
         const entries = await entriesOf(directoryOf(name));
         const isRemoved = name.endsWith(".removing");
         if (!isRemoved && entries.includes("config.json")) {
           found.push(checkContainer(await readChecked(configOf(name)), configOf(name)));
+          if (!entries.includes(mountIdFile)) await writeMountId(directoryOf(name), name);
         } else if (isRemoved || entries.every((entry) => generatedFile.test(entry))) {
           // A leftover that cannot be removed is reported by `docker info`; it must not stop the daemon.
           await removeLeftover(directoryOf(name)).catch(() => {});
@@ -79,6 +82,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
         });
         paths[name] = path;
       }
+      await writeMountId(directory, containerId);
       return paths as typeof files;
     },
     async editFile(containerId, name, edit) {
