@@ -1,6 +1,6 @@
 /** Goal: dockerd's network and container settings take effect on a real kernel, and changing them does not disturb running containers. */
 import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
@@ -24,6 +24,7 @@ const settings = {
     bridge: { "com.docker.network.driver.mtu": "1300", "com.docker.network.enable_ipv6": "true" },
   },
   experimental: true,
+  "exec-opts": ["native.cgroupdriver=systemd"],
 };
 
 async function restart(content: object): Promise<void> {
@@ -46,6 +47,7 @@ const download = (address: string) =>
 
 beforeAll(async () => {
   node = await LoneNode.create("settings");
+  await node.inside("mount", "-t", "tmpfs", "none", "/run");
   await restart(settings);
   await node.loadBusybox();
   await node.docker("run", "-d", "--name", "web", "-p", "8080:80", ...server);
@@ -94,6 +96,36 @@ test.each([
 
 test("the log names a setting that has no effect", () => {
   expect(node.output).toContain('The setting \\"experimental\\" has no effect');
+});
+
+test("docker info warns about a setting under which dockerd would behave differently", async () => {
+  expect(await node.docker("info", "-f", "{{.Warnings}}")).toContain("cgroupdriver=systemd has no");
+});
+
+test("cAdvisor finds the mount ID of a container", async () => {
+  const id = await node.docker("inspect", "-f", "{{.Id}}", "web");
+  const path = join(node.dataRoot, "image/overlay2/layerdb/mounts", id, "mount-id");
+  expect(await node.inside("cat", path)).toBe(id);
+});
+
+test.each(["blocking", "non-blocking"])("journald gets each line in %s mode", async (mode) => {
+  const socket = "/run/systemd/journal/socket";
+  const options = ["--log-driver", "journald", "--log-opt", `mode=${mode}`, "--log-opt", "tag=t"];
+  await node.inside("rm", "-f", socket);
+  await expect(run(options, "true")).rejects.toThrow("journald is not enabled on this host");
+  await node.inside("mkdir", "-p", dirname(socket));
+  // Node.js has no Unix datagram sockets. This prints one entry as NAME=VALUE lines.
+  const journal = String.raw`use Socket; alarm 20; socket(S, AF_UNIX, SOCK_DGRAM, 0); bind(S, pack_sockaddr_un(shift));
+    recv(S, $entry, 65536, 0); $entry =~ s/\n.\0{7}/=/gs; print $entry`;
+  const entry = node.inside("perl", "-e", journal, socket);
+  await until(
+    "the socket",
+    async () => (await node.tryInside("test", "-S", socket)).code === 0 || null,
+  );
+  await run(options, "echo hello >&2");
+  expect((await entry).split("\n")).toEqual(
+    expect.arrayContaining(["MESSAGE=hello", "PRIORITY=3", "SYSLOG_IDENTIFIER=t"]),
+  );
 });
 
 test("network inspect shows the configured addresses", async () => {

@@ -156,7 +156,8 @@ test("an options refusal leaves nothing done", async () => {
   });
   expect(answer.status).toBe(501);
   expect(answer.json()).toEqual({
-    message: "service create: log driver syslog is not supported (json-file, local and none are)",
+    message:
+      "service create: log driver syslog is not supported (journald, json-file, local and none are)",
   });
   expect(served.world.calls).toEqual([]);
 });

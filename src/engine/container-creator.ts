@@ -27,6 +27,7 @@ import { withPossibleLimits } from "./kernel-limits.ts";
 import type { KeyedQueue } from "./keyed-queue.ts";
 import { resolveLinks } from "./links.ts";
 import { refusePrivateDataRoot } from "./mount-propagation.ts";
+import { checkRuntime } from "./nvidia-runtime.ts";
 import { checkNanoCpus, supportedLimits } from "./unsupported-limits.ts";
 import type { Volumes } from "./volumes.ts";
 
@@ -56,6 +57,7 @@ export class ContainerCreator {
   ): Promise<{ readonly id: string; readonly warnings: readonly string[] }> {
     const { context, table, logDriver } = this.#options;
     const request = withDefaultLog(asked, logDriver);
+    checkRuntime(request.host.runtime, context.defaults);
     const wanted = request.name.replace(/^\//, "");
     if (wanted !== "") {
       checkName(wanted);

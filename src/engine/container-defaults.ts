@@ -12,6 +12,8 @@ export interface ContainerDefaults {
   /** The size of /dev/shm. Absent or 0: 64 MiB. */
   readonly shmBytes?: number;
   readonly noNewPrivileges?: boolean;
+  /** Whether containers can select the nvidia runtime, or get it by default. Absent: neither. */
+  readonly nvidiaRuntime?: "available" | "default";
   /** The addresses of `host-gateway` in extra hosts. Absent or empty: the node's own. */
   readonly hostGatewayIps?: readonly string[];
 }

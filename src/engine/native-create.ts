@@ -5,17 +5,19 @@ import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container, MountPoint } from "../model/container.ts";
 import { withoutInterfaceSysctls } from "../model/endpoint-options.ts";
-import { plainHostConfig } from "../model/host-config.ts";
+import { type HostConfig, plainHostConfig } from "../model/host-config.ts";
 import type { Image } from "../model/image.ts";
-import { logOptionsOf } from "../model/log-options.ts";
+import { journalFieldsOf, logOptionsOf } from "../model/log-options.ts";
 import type { Mount } from "../model/task.ts";
 import { logDetails } from "../patterns/log-patterns.ts";
 import type { NativeCreate, NativeLog } from "../wire/native.ts";
+import type { ContainerDefaults } from "./container-defaults.ts";
 import { joinedId } from "./container-joins.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./container-records.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { findHostParts } from "./host-parts.ts";
+import { nvidiaDeviceRequest } from "./nvidia-runtime.ts";
 import { shmBytes } from "./oci-mounts.ts";
 import type { Joins } from "./oci-namespaces.ts";
 import { type OciInput, ociSpec } from "./oci-spec.ts";
@@ -25,6 +27,7 @@ import type { Volumes } from "./volumes.ts";
 
 /** The longest `attrs` of a log record, as JSON. */
 const logAttributesLengthMax: number = 16 * 1024;
+const journalSocket = "/run/systemd/journal/socket";
 
 /** The engine's options that this needs, and its volumes. */
 export interface CreateContext {
@@ -35,6 +38,7 @@ export interface CreateContext {
   readonly initPath: string;
   readonly cgroupParent: string;
   readonly log: Log;
+  readonly defaults?: ContainerDefaults;
 }
 /** Parts of a container that its record does not hold. */
 export interface CreateParts {
@@ -55,13 +59,14 @@ export async function prepareCreate(
   const { images, records, host } = context;
   const { id, spec, hostname, hostNetwork = false, devices } = container;
   const { limits, host: options } = enforceableLimits(context, container);
-  const asked = options ?? (devices && { ...plainHostConfig, ...devices });
+  const own = options ?? (devices && { ...plainHostConfig, ...devices });
+  const asked = withRuntimeDevices(own, container.env, context.defaults);
+  const log = await nativeLogOf(container, host);
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
   const layers = images.layerDirectories(image);
   const mounts = await openMounts(context, container, layers);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
-  const log = logOptionsOf(container.logDriver);
   return {
     containerId: id,
     spec: ociSpec({
@@ -95,10 +100,7 @@ export async function prepareCreate(
       directory: `${records.directoryOf(id)}/rootfs`,
       ...(options !== undefined && { keep: true }),
     },
-    log:
-      log === null
-        ? null
-        : { path: container.logPath, ...log, ...(await logAttributesOf(container)) },
+    log,
     stdin: !spec.openStdin ? "closed" : options?.stdinOnce === true ? "once" : "open",
     consoleSize: (spec.tty && options?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
@@ -119,6 +121,32 @@ function enforceableLimits(
   );
   for (const warning of warnings) context.log.warn({ id, name }, warning);
   return { limits, host: host && resources ? { ...host, resources } : host };
+}
+
+/** Adds the GPUs of the nvidia runtime, unless the container requests devices itself. */
+function withRuntimeDevices(
+  host: HostConfig | undefined,
+  env: readonly string[],
+  defaults: ContainerDefaults | undefined,
+): HostConfig | undefined {
+  const request = nvidiaDeviceRequest(host?.runtime ?? "", env, defaults);
+  if (request === null || (host?.deviceRequests.length ?? 0) > 0) return host;
+  return { ...(host ?? plainHostConfig), deviceRequests: [request] };
+}
+
+async function nativeLogOf(container: Container, host: HostFacts): Promise<NativeLog | null> {
+  const options = logOptionsOf(container.logDriver);
+  if (options === null) return null;
+  const log = { path: container.logPath, ...options, ...(await logAttributesOf(container)) };
+  if (container.logDriver.name !== "journald") return log;
+  if (!(await host.exists(journalSocket))) {
+    throw failure(
+      "invalid",
+      "failed to initialize logging driver: journald is not enabled on this host",
+    );
+  }
+  const fields = journalFieldsOf(container, log.attributes ?? {});
+  return { ...log, journal: { socket: journalSocket, fields } };
 }
 
 /** Log shippers read the tag, labels and variables from each line of the file. */

@@ -1,4 +1,4 @@
-/** Log drivers and their options, in docker's words (moby daemon/logger): json-file, local and none. */
+/** Log drivers and their options, in docker's words (moby daemon/logger): json-file, local, journald and none. */
 import { failure } from "../lib/errors.ts";
 import { readTemplate } from "../lib/go-template.ts";
 import { Mistake, templateBudget } from "../lib/go-template-limits.ts";
@@ -13,6 +13,9 @@ export interface LogOptions {
   readonly maxBufferBytes: number;
   readonly compress: boolean;
 }
+
+/** The log drivers that keep a container's output. */
+export const logDrivers: readonly string[] = ["journald", "json-file", "local"];
 
 /** Docker's max-buffer-size. */
 const bufferBytesDefault: number = 1024 * 1024;
@@ -42,18 +45,23 @@ export function logOptionsOf(driver: TaskSpec["logDriver"]): LogOptions | null {
   const given = driver?.options ?? {};
   if (name === "none") return null;
   const delivery = deliveryOf(given);
-  if (name !== "json-file" && name !== "local") {
+  if (!logDrivers.includes(name)) {
     // Docker's words, which libraries compare whole.
     throw failure("invalid", `error looking up logging plugin ${name}: plugin "${name}" not found`);
   }
-  const known = new Set([...common, ...sizes, ...(name === "json-file" ? details : [])]);
+  const known = new Set([
+    ...common,
+    ...(name === "journald" ? [] : sizes),
+    ...(name === "local" ? [] : details),
+  ]);
   const unknown = Object.keys(given).find((key) => !known.has(key));
   if (unknown !== undefined) {
-    const whose = name === "local" ? "log driver local" : "json-file log driver";
+    const whose = name === "local" ? "log driver local" : `${name} log driver`;
     throw failure("invalid", `unknown log opt '${unknown}' for ${whose}`);
   }
   tagOf(given["tag"] ?? "", { id: "", name: "", imageId: "", imageRef: "" });
-  const usual = name === "local" ? localDefaults : jsonFileDefaults;
+  // With journald, `docker logs` reads a local copy.
+  const usual = name === "json-file" ? jsonFileDefaults : localDefaults;
   const maxSizeBytes =
     given["max-size"] === undefined ? usual.maxSizeBytes : sizeOf(given["max-size"]);
   const maxFiles = given["max-file"] === undefined ? usual.maxFiles : countOf(given["max-file"]);
@@ -105,6 +113,30 @@ export function logDetailsOf(
     }),
   );
   return Object.fromEntries([...found].sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+/** Returns the fields of a container's journal entries. `details` is the result of `logDetailsOf`. */
+export function journalFieldsOf(
+  { id, name, imageRef }: Tagged,
+  details: Readonly<Record<string, string>>,
+): Readonly<Record<string, string>> {
+  const { tag = id.slice(0, 12), ...selected } = details;
+  // The journal accepts only upper-case letters, digits and underscores, and no leading underscore.
+  const fieldName = (text: string) =>
+    text
+      .replace(/[^a-z0-9]/gi, "_")
+      .replace(/^_+/, "")
+      .toUpperCase();
+  const extra = Object.entries(selected).map(([key, value]) => [fieldName(key), value] as const);
+  return {
+    CONTAINER_ID: id.slice(0, 12),
+    CONTAINER_ID_FULL: id,
+    CONTAINER_NAME: name,
+    CONTAINER_TAG: tag,
+    IMAGE_NAME: imageRef,
+    SYSLOG_IDENTIFIER: tag,
+    ...Object.fromEntries(extra.filter(([key]) => !["", "MESSAGE", "PRIORITY"].includes(key))),
+  };
 }
 
 interface Tagged {

@@ -130,8 +130,7 @@ test.each([
     '{"bipp": "10.0.0.1/24", "debug": true, "mirrors": []}',
     "the following directives don't match any configuration option: bipp, mirrors",
   ],
-  ['{"live-restore": false}', '"live-restore": false is not supported, only true'],
-  ['{"storage-driver": "btrfs"}', '"storage-driver": btrfs is not supported, only overlay2'],
+  ['{"storage-driver": "other"}', '"storage-driver": other is not supported, only overlay2'],
 ])("the file %j is refused", (content, message) => {
   expect(() => withFile(content)).toThrow(message);
   expect(() => withFile(content)).toThrow(
@@ -166,7 +165,7 @@ test.each([
   [["--tls=false", ...certificates], "tls: false contradicts"],
   [["--tlsverify=false", ...certificates], "tlsverify: false is not supported"],
   [["--slowdown", "31"], "give a factor from 1 to 30"],
-  [["--log-driver", "syslog"], "error looking up logging plugin syslog"],
+  [["--log-driver", "syslog"], 'invalid log-driver "syslog"'],
   [["--log-opt", "colour=red"], "unknown log opt 'colour' for json-file log driver"],
   [["--registry-mirror", "mirror:5000"], 'no scheme specified for "mirror:5000"'],
   [["--registry-mirror", "ftp://m"], 'unsupported scheme "ftp"'],

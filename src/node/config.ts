@@ -9,13 +9,13 @@ import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import { parseCidr } from "../lib/ipv4.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { parseGenericResources } from "../model/generic-resources.ts";
-import { logOptionsOf } from "../model/log-options.ts";
+import { logDrivers, logOptionsOf } from "../model/log-options.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { ulimitNames } from "../model/validate.ts";
 import type { AutoJoinSettings } from "./auto-join.ts";
-import { noticesOf } from "./dockerd-keys.ts";
+import { noticesOf, nvidiaRuntimeOf, warningsOf } from "./dockerd-keys.ts";
 import {
   type BridgeSettings,
   bridgeOptionsOf,
@@ -73,6 +73,8 @@ export interface Config {
   readonly proxies: Proxies;
   /** Layers of one image that are pulled at once. */
   readonly maxConcurrentDownloads: number;
+  /** Layers of one image that are pushed at once. 0: the default. */
+  readonly maxConcurrentUploads: number;
   /** Where this node's own networks get their subnets from; empty: the defaults. */
   readonly defaultAddressPools: readonly AddressPool[];
   readonly bridge: BridgeSettings;
@@ -83,6 +85,8 @@ export interface Config {
   readonly dns: ResolvConf;
   /** Log messages about accepted settings that have no effect. */
   readonly notices: readonly string[];
+  /** Warnings for `docker info` about accepted settings under which dockerd would behave differently. */
+  readonly warnings: readonly string[];
   /** Where the dashboard is served; null: nowhere. */
   readonly dashboard: ServedAddress | null;
   /** Where Prometheus finds this node's figures; null: nowhere. */
@@ -200,17 +204,20 @@ function configOf(settings: Settings): Config {
       shmBytes: shmBytesOf(settings.text("default-shm-size") ?? "0"),
       noNewPrivileges: settings.switch("no-new-privileges") ?? false,
       hostGatewayIps: hostGatewayIpsOf(settings),
+      ...nvidiaRuntimeOf(settings),
     },
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
     proxies: proxiesOf((key) => settings.text(key), process.env),
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
+    maxConcurrentUploads: settings.count("max-concurrent-uploads") ?? 0,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     bridge: bridgeSettingsOf(settings),
     firewall: firewallSettingsOf(settings),
     defaultBridgeOptions: bridgeOptionsOf(settings),
     dns: dnsSettingsOf(settings),
-    notices: [...noticesOf((key) => settings.has(key)), ...networkNoticesOf(settings)],
+    notices: [...noticesOf(settings), ...networkNoticesOf(settings)],
+    warnings: warningsOf(settings),
     dashboard: addressOf("dashboard", settings.text("dashboard")),
     metrics: addressOf("metrics-addr", settings.text("metrics-addr")),
     registry: registryOf(settings),
@@ -301,6 +308,13 @@ function logDriverOf(settings: Settings): Config["logDriver"] {
     options[option.slice(0, at)] = option.slice(at + 1);
   }
   const driver = { name: settings.text("log-driver") ?? "json-file", options };
+  if (!["none", ...logDrivers].includes(driver.name)) {
+    throw invalid(
+      "log-driver",
+      driver.name,
+      `use ${logDrivers.join(", ")} or none, and forward the logs with a log shipper`,
+    );
+  }
   logOptionsOf(driver);
   return driver;
 }

@@ -24,17 +24,49 @@ test.each([
   ["builder", { gc: { enabled: true, policy: [{ all: true }] } }],
   ["default-runtime", "runc"],
   ["userland-proxy", false],
-  ["storage-opts", []],
+  ["storage-opts", ["overlay2.override_kernel_check=true"]],
   ["fixed-cidr-v6", "fd00::/64"],
 ])("%s: %j is accepted with a log message", (key, value) => {
-  expect(parse({ [key]: value }).notices).toEqual([
-    expect.stringContaining(`"${key}" has no effect`),
+  expect(parse({ [key]: value })).toMatchObject({
+    notices: [expect.stringContaining(`"${key}" has no effect`)],
+    warnings: [],
+  });
+});
+
+test.each([
+  ["exec-opts", ["native.cgroupdriver=systemd"], "native.cgroupdriver=systemd"],
+  ["runtimes", { runsc: { path: "/usr/bin/runsc", runtimeArgs: [] } }, "runsc"],
+  ["default-runtime", "crun", "crun"],
+  ["storage-driver", "btrfs", "btrfs"],
+  ["live-restore", false, "false"],
+  ["userland-proxy", true, "true"],
+  ["log-format", "text", "text"],
+  ["max-download-attempts", 10, "10"],
+])("%s: %j is accepted with a warning in docker info", (key, value, shown) => {
+  expect(parse({ [key]: value }).warnings).toEqual([
+    expect.stringContaining(`"${key}": ${shown} has no effect`),
   ]);
+});
+
+test("the nvidia runtime and the upload limit take effect", () => {
+  const runtimes = { nvidia: { path: "nvidia-container-runtime" } };
+  expect(parse({ runtimes, "max-concurrent-uploads": 2 })).toMatchObject({
+    containerDefaults: { nvidiaRuntime: "available" },
+    maxConcurrentUploads: 2,
+    notices: [],
+    warnings: [expect.stringContaining("nvidia-ctk cdi generate")],
+  });
+  const { containerDefaults } = parse({ runtimes, "default-runtime": "nvidia" });
+  expect(containerDefaults.nvidiaRuntime).toBe("default");
 });
 
 test.each([
   [{ "ip-masq": false }, '"ip-masq": false is not supported, only true. Shoal always'],
-  [{ runtimes: { nvidia: { path: "runtime" } } }, "For GPUs, use --gpus"],
+  [{ "default-runtime": "runsc" }, "without that runtime's isolation"],
+  [{ "storage-opts": ["overlay2.size=10G"] }, "To limit disk usage"],
+  [{ "exec-opts": ["native.cgroupdriver=other"] }, "is not supported"],
+  [{ "log-driver": "awslogs" }, "with a log shipper"],
+  [{ "log-driver": "journald", "log-opts": { "max-size": "1m" } }, "for journald log driver"],
   [{ features: { cdi: false } }, '"features": cdi=false is not supported'],
   [{ builder: { entitlements: { "network-host": false } } }, "Remove the entitlement"],
   [{ "userns-remap": "default", "selinux-enabled": true }, /"selinux-enabled".*\n"userns-remap"/],

@@ -1,4 +1,6 @@
 /** The settings of dockerd 28 that Shoal does not implement: the values it accepts, and what to do about the others. */
+
+import type { ContainerDefaults } from "../engine/container-defaults.ts";
 import { failure } from "../lib/errors.ts";
 import { cdiSpecDirectories } from "../model/defaults.ts";
 
@@ -9,6 +11,8 @@ export interface DockerdKey {
   readonly kind: "text" | "list" | "switch" | "count" | "tree";
   /** The values that describe what Shoal does anyway, or a test for them. Each item of a list is checked. */
   readonly accepts: readonly (string | number | boolean)[] | ((item: string) => boolean);
+  /** Further values that are accepted with a warning in `docker info`, because dockerd would behave differently. */
+  readonly tolerates?: RegExp;
   /** Shoal's behavior. It is logged for an accepted value, and it is the reason for a refusal. */
   readonly behavior: string;
   /** The advice for a refused value. */
@@ -27,6 +31,10 @@ function row(
 ): DockerdKey {
   const [key, flag, short] = typeof names === "string" ? [names, names] : names;
   return { key, flag, kind, accepts, behavior, remedy, ...(short !== undefined && { short }) };
+}
+
+function tolerating(tolerates: RegExp, key: DockerdKey): DockerdKey {
+  return { ...key, tolerates };
 }
 
 const noContainerd = "Shoal does not use containerd.";
@@ -104,19 +112,26 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   row("default-gateway", "text", [""], ownGateway, useMacvlan),
   row("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
-  row(
-    "default-runtime",
-    "text",
-    ["runc", "io.containerd.runc.v2", ""],
-    "Shoal runs all containers with its built-in runtime, which takes the place of runc.",
-    "Remove the setting. For GPUs, use --gpus or CDI devices.",
+  // Sandboxes such as gVisor and Kata Containers protect the host, so they are refused.
+  tolerating(
+    /^(crun|youki)$/,
+    row(
+      "default-runtime",
+      "text",
+      ["runc", "io.containerd.runc.v2", "nvidia", ""],
+      "Shoal runs all containers with its built-in runtime, which takes the place of runc.",
+      "Remove the setting if your containers may run without that runtime's isolation.",
+    ),
   ),
   row("deprecated-key-path", "text", anyValue, "dockerd 28 ignores this setting too."),
-  row(
-    ["exec-opts", "exec-opt"],
-    "list",
-    ["native.cgroupdriver=cgroupfs"],
-    "Shoal manages cgroups directly, also on hosts with systemd.",
+  tolerating(
+    /^native\.cgroupdriver=systemd$/,
+    row(
+      ["exec-opts", "exec-opt"],
+      "list",
+      ["native.cgroupdriver=cgroupfs"],
+      "Shoal manages cgroups directly, also on hosts with systemd.",
+    ),
   ),
   row("experimental", "switch", anyValue, "Shoal has no experimental features."),
   row(
@@ -140,10 +155,28 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Shoal always masquerades traffic from the default bridge network.",
     "Create a network with --opt com.docker.network.bridge.enable_ip_masquerade=false instead.",
   ),
-  row("live-restore", "switch", [true], "Containers always keep running when the daemon stops."),
-  row("log-format", "text", ["json"], "The daemon always logs JSON lines."),
-  row("max-concurrent-uploads", "count", [5], "A push uploads five layers at a time."),
-  row("max-download-attempts", "count", [5], "Shoal retries failed downloads on its own schedule."),
+  tolerating(
+    /^false$/,
+    row(
+      "live-restore",
+      "switch",
+      [true],
+      "Containers keep running when the daemon stops, unless the host is shutting down.",
+    ),
+  ),
+  tolerating(
+    /^text$/,
+    row("log-format", "text", ["json", ""], "The daemon always logs JSON lines."),
+  ),
+  tolerating(
+    /^\d+$/,
+    row(
+      "max-download-attempts",
+      "count",
+      [5],
+      "Shoal gives up a download after five attempts without progress.",
+    ),
+  ),
   row(
     "network-control-plane-mtu",
     "count",
@@ -166,12 +199,14 @@ export const dockerdKeys: readonly DockerdKey[] = [
     'Use "dns", "dns-search" and "dns-opts" instead.',
   ),
   row("rootless", "switch", [false], "The daemon runs as root.", rootOnly),
-  row(
-    ["runtimes", "add-runtime"],
-    "tree",
-    [],
-    "Shoal cannot run other OCI runtimes.",
-    "Remove the setting. For GPUs, use --gpus or CDI devices.",
+  tolerating(
+    /^/,
+    row(
+      ["runtimes", "add-runtime"],
+      "tree",
+      (item) => item.startsWith("nvidia="),
+      "Shoal cannot run other OCI runtimes, and refuses containers that select one.",
+    ),
   ),
   row(
     "seccomp-profile",
@@ -181,17 +216,22 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Give containers their profile with --security-opt seccomp=FILE.",
   ),
   row("selinux-enabled", "switch", [false], "Shoal does not apply SELinux labels."),
-  row(
-    ["storage-driver", "storage-driver", "s"],
-    "text",
-    ["overlay2", ""],
-    "Shoal always stores layers with overlayfs.",
-    "Remove the setting, and put the data root on a file system that supports overlayfs.",
+  tolerating(
+    /^(aufs|btrfs|devicemapper|fuse-overlayfs|overlay|overlayfs|vfs|zfs)$/,
+    row(
+      ["storage-driver", "storage-driver", "s"],
+      "text",
+      ["overlay2", ""],
+      "Shoal always stores layers with overlayfs.",
+      "Remove the setting, and put the data root on a file system that supports overlayfs.",
+    ),
   ),
+  // Options that limit disk usage, or that put the data on another device, are refused.
   row(
     ["storage-opts", "storage-opt"],
     "list",
-    [],
+    (item) =>
+      /^(overlay2\.override_kernel_check|btrfs\.min_space|dm\.use_deferred_\w+)=/.test(item),
     "Shoal's storage driver has no options.",
     "Remove the setting. To limit disk usage, give the data root its own file system.",
   ),
@@ -204,10 +244,14 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   row("swarm-raft-election-tick", "count", [0], raftTiming, useSlowdown),
   row("swarm-raft-heartbeat-tick", "count", [0], raftTiming, useSlowdown),
-  row("userland-proxy", "switch", [false], noProxy),
+  tolerating(/^true$/, row("userland-proxy", "switch", [false], noProxy)),
   row("userland-proxy-path", "text", anyValue, noProxy),
   row("userns-remap", "text", [""], "Shoal does not remap user IDs.", rootOnly),
 ];
+
+function isAccepted({ accepts }: DockerdKey, item: string): boolean {
+  return typeof accepts === "function" ? accepts(item) : accepts.map(String).includes(item);
+}
 
 /** Returns why the value is refused, or null if it is accepted or the key is not in the table. */
 function refusalOf(
@@ -217,15 +261,13 @@ function refusalOf(
   const known = dockerdKeys.find((candidate) => candidate.key === key);
   if (known === undefined) return null;
   const { accepts, behavior, remedy } = known;
-  const refused = (typeof value === "object" ? value : [value]).find((item) =>
-    typeof accepts === "function" ? !accepts(String(item)) : !accepts.includes(item),
+  const refused = (typeof value === "object" ? value : [String(value)]).find(
+    (item) => !isAccepted(known, item) && known.tolerates?.test(item) !== true,
   );
   if (refused === undefined) return null;
   const choices = typeof accepts === "function" ? [] : accepts.filter((item) => item !== "");
   const only = choices.length > 0 ? `, only ${choices.join(" or ")}` : "";
-  // The entries of a runtime begin with its name, which is enough to identify it.
-  const shown = key === "runtimes" ? String(refused).split("=")[0] : String(refused);
-  return `${shown} is not supported${only}. ${behavior} ${remedy}`;
+  return `${refused} is not supported${only}. ${behavior} ${remedy}`;
 }
 
 /** Throws one error that lists every refused setting, so that a file can be corrected in one pass. */
@@ -241,9 +283,42 @@ export function refuseUnsupported(
   if (problems.length > 0) throw failure("invalid", problems.join("\n"));
 }
 
+interface GivenSettings {
+  has(key: string): boolean;
+  items(key: string): readonly string[];
+}
+
 /** Returns a log message for each accepted setting that has no effect. */
-export function noticesOf(isSet: (key: string) => boolean): readonly string[] {
+export function noticesOf(settings: GivenSettings): readonly string[] {
+  const selectsNvidia = (key: string) =>
+    ["runtimes", "default-runtime"].includes(key) && settings.items(key).some(isNvidia);
   return dockerdKeys
-    .filter(({ key }) => isSet(key))
+    .filter(({ key }) => settings.has(key) && !selectsNvidia(key))
     .map(({ behavior, key }) => `The setting "${key}" has no effect. ${behavior}`);
+}
+
+/** Returns a warning for each setting under which dockerd would behave differently. */
+export function warningsOf(settings: GivenSettings): readonly string[] {
+  const warnings = dockerdKeys.flatMap((known) => {
+    const { key, behavior } = known;
+    const items = settings.items(key).filter((item) => !isAccepted(known, item));
+    // The entries of a runtime begin with its name, which is enough to identify it.
+    const shown = new Set(items.map((item) => (key === "runtimes" ? item.split("=")[0] : item)));
+    if (shown.size === 0) return [];
+    return `WARNING: The setting "${key}": ${[...shown].join(", ")} has no effect. ${behavior}`;
+  });
+  if (nvidiaRuntimeOf(settings).nvidiaRuntime === undefined) return warnings;
+  return [
+    ...warnings,
+    'WARNING: Shoal does not run the nvidia runtime, but adds the GPUs in NVIDIA_VISIBLE_DEVICES itself.\n         The driver\'s libraries are mounted only if "nvidia-ctk cdi generate" has described them in /etc/cdi or /var/run/cdi.',
+  ];
+}
+
+export function nvidiaRuntimeOf(settings: GivenSettings): Pick<ContainerDefaults, "nvidiaRuntime"> {
+  if (settings.items("default-runtime").some(isNvidia)) return { nvidiaRuntime: "default" };
+  return settings.items("runtimes").some(isNvidia) ? { nvidiaRuntime: "available" } : {};
+}
+
+function isNvidia(item: string): boolean {
+  return /^nvidia(=|$)/.test(item);
 }

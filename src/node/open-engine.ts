@@ -217,6 +217,7 @@ async function openImages(
     log,
     machine: host.architecture,
     downloadsMax: config.maxConcurrentDownloads,
+    uploadsMax: config.maxConcurrentUploads,
     neededElsewhere: (digest) => repositories.needs(digest),
   });
 }

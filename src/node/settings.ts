@@ -106,6 +106,7 @@ const settings: readonly Setting[] = [
   { ...text("log-level", 'debug, info, warn or error (default "info")'), short: "l" },
   { key: "log-opts", flag: "log-opt", kind: "map", help: "Options of that log driver" },
   { ...text("max-concurrent-downloads", "Layers pulled at once (default 3)"), kind: "count" },
+  { ...text("max-concurrent-uploads", "Layers pushed at once (default 5)"), kind: "count" },
   text("metrics-addr", "Serve Prometheus metrics at ADDRESS:PORT (default: off)"),
   { ...text("mtu", "MTU of the default bridge network (default 1500)"), kind: "count" },
   {
@@ -167,6 +168,11 @@ export class Settings {
   }
   has(key: string): boolean {
     return this.#values.has(key);
+  }
+  /** Returns the value as text, or the items of a list. */
+  items(key: string): readonly string[] {
+    const value = this.#values.get(key) ?? [];
+    return typeof value === "object" ? value : [String(value)];
   }
   text(key: string): string | null {
     const value = this.#values.get(key);

@@ -41,6 +41,8 @@ export interface NativeLog {
   readonly compress: boolean;
   /** Written into every record as `attrs`. */
   readonly attributes?: Readonly<Record<string, string>>;
+  /** Records are also sent to the systemd journal at this socket, with these fields. */
+  readonly journal?: { readonly socket: string; readonly fields: Readonly<Record<string, string>> };
 }
 /** Character cells of a terminal. */
 export interface NativeConsoleSize {

@@ -11,8 +11,8 @@ import { refuseAny } from "./refusals.ts";
 const restartNames = ["no", "always", "on-failure", "unless-stopped"] as const;
 /** The one runtime that there is. */
 export const defaultRuntime = "shoal-core";
-/** Names by which clients ask for it. */
-const runtimes = ["", "runc", "io.containerd.runc.v2", defaultRuntime];
+/** Names by which clients ask for it. The engine checks that "nvidia" is configured. */
+const runtimes = ["", "runc", "io.containerd.runc.v2", "nvidia", defaultRuntime];
 /** Which words each namespace option knows beside `container:ID`, and how docker calls the option. */
 const namespaceModes = {
   PidMode: ["PID mode", "", "host"],

@@ -11,6 +11,7 @@ import { writeMeta } from "./stored.ts";
 
 /** The abilities of all our nodes, as the plugins that docker lists. */
 const plugins = [
+  { Type: "Log", Name: "journald" },
   { Type: "Log", Name: "json-file" },
   { Type: "Log", Name: "local" },
   { Type: "Network", Name: "bridge" },

@@ -4,6 +4,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { inGoWords } from "../../lib/go-errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
+import { logDrivers } from "../../model/log-options.ts";
 import type { LocalSwarm, SystemInfo } from "../backend.ts";
 import { apiVersion, comparableVersion, minApiVersion } from "../version.ts";
 import { writeClusterInfo } from "./cluster.ts";
@@ -97,7 +98,7 @@ export function writeInfo(
       Volume: ["local"],
       Network: ["bridge", "host", "macvlan", "null", "overlay"],
       Authorization: [],
-      Log: ["json-file", "local"],
+      Log: logDrivers,
     },
     MemoryLimit: info.cgroups.memory,
     SwapLimit: info.cgroups.swap,

@@ -1,7 +1,9 @@
 /** Task specs, from docker's JSON and back. */
+
 import { failure, messageOf } from "../../lib/errors.ts";
 import { defaultRestart } from "../../model/defaults.ts";
 import { planInterfaces, validateEndpointOptions } from "../../model/endpoint-options.ts";
+import { logDrivers } from "../../model/log-options.ts";
 import type { GenericReservation, Limits } from "../../model/resources.ts";
 import type {
   NetworkAttachmentSpec,
@@ -236,15 +238,15 @@ function writePlacement(placement: Placement): object {
   });
 }
 
-/** Empty: the node's default. */
-const logDrivers = ["", "json-file", "local", "none"];
-
 function readLogDriver(task: GoJsonReader): TaskSpec["logDriver"] {
   const driver = task.object("LogDriver");
   if (driver === null) return null;
   const name = driver.text("Name");
-  if (!logDrivers.includes(name)) {
-    throw driver.unsupported(`log driver ${name} is not supported (json-file, local and none are)`);
+  // An empty name selects the node's default.
+  if (!["", "none", ...logDrivers].includes(name)) {
+    throw driver.unsupported(
+      `log driver ${name} is not supported (${logDrivers.join(", ")} and none are)`,
+    );
   }
   const options = driver.textMap("Options");
   driver.done();

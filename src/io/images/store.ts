@@ -61,6 +61,8 @@ const filesKeptMax = 128;
 const fileKeptBytesMax = 16 * 1024;
 
 export interface ImageStoreOptions extends CatalogOptions {
+  /** Layers of one image that are pushed at once. Absent or 0: the default. */
+  readonly uploadsMax?: number;
   readonly pack: Pack;
   /** As `uname -m`. */
   readonly machine: string;
@@ -263,7 +265,7 @@ class DiskImageStore implements ImageStore {
     target: ImageTarget,
     signal: AbortSignal,
   ): AsyncGenerator<PullProgress | PushedTag> {
-    const { pack, clock } = this.#options;
+    const { pack, clock, uploadsMax } = this.#options;
     const catalog = this.#catalog;
     const reference = parseReference(text);
     const plain = { id: "", current: null, total: null };
@@ -274,7 +276,7 @@ class DiskImageStore implements ImageStore {
       const directory = await this.#temporaryDirectory();
       const parts = { catalog, pack, clock, random: systemRandom, hold, directory, signal };
       try {
-        const pushed = yield* pushImage(parts, named, target);
+        const pushed = yield* pushImage({ ...parts, uploadsMax }, named, target);
         this.#listener({
           action: "push",
           imageId: catalog.lookUp(named) ?? "",

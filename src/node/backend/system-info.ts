@@ -71,6 +71,7 @@ export function systemInfo({
     warnings: [
       ...hostWarnings(host, config.dataRoot),
       ...warningsOf(config),
+      ...config.warnings,
       ...copies.map(copyText),
       ...warnings,
     ],

@@ -154,6 +154,16 @@ pub struct Log {
     /// Written into every record as `attrs`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
+    /// Records are also sent to the systemd journal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal: Option<JournalLog>,
+}
+
+/// The journal's socket, and the fields of every entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JournalLog {
+    pub socket: String,
+    pub fields: BTreeMap<String, String>,
 }
 
 /// Effect of a full log buffer: the program waits, or records are dropped and counted.

@@ -27,8 +27,8 @@ import type { Hold } from "../holds.ts";
 import { headOf } from "../save.ts";
 import { ProgressLines } from "./progress-lines.ts";
 
-/** Layers of one image that are sent at the same time. */
-const uploadsMax = 5;
+/** The default number of layers of one image that are sent at the same time. */
+const defaultUploadsMax = 5;
 const dockerTypes = {
   manifest: "application/vnd.docker.distribution.manifest.v2+json",
   config: "application/vnd.docker.container.image.v1+json",
@@ -44,6 +44,7 @@ const ociTypes = {
 export interface PushParts {
   readonly catalog: ImageCatalog;
   readonly pack: Pack;
+  readonly uploadsMax?: number | undefined;
   readonly clock: Clock;
   readonly random: Random;
   /** Keeps the blobs that are sent from being cleaned away. */
@@ -136,7 +137,7 @@ class Sender {
     const lines = new ProgressLines(this.#parts.clock);
     const stop = new AbortController();
     const signal = AbortSignal.any([this.#parts.signal, stop.signal]);
-    const slots = new Semaphore(uploadsMax);
+    const slots = new Semaphore(this.#parts.uploadsMax || defaultUploadsMax);
     const jobs = [...layers].reverse().map(([diffId, blob]) => {
       const id = hexOf(diffId).slice(0, 12);
       const say = (status: string, current: number | null = null, total: number | null = null) =>

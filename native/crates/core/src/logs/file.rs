@@ -2,6 +2,7 @@
 
 use super::compress::lock;
 use super::framer::PIECE_BYTES_MAX;
+use super::journal::Journal;
 use super::record::{self, Stream, Timestamp};
 use shoal_protocol::calls::Log;
 use std::fs::{self, File, OpenOptions};
@@ -37,9 +38,10 @@ pub struct LogFile {
     compress: bool,
     /// The `attrs` field of every record.
     attributes: String,
+    journal: Option<Journal>,
     /// A file has been rotated away since this was last looked at.
     pub rotated: bool,
-    /// Records that could not be written (a full disk), for the exit record.
+    /// Records that could not be written (a full disk) or sent to the journal, for the exit record.
     pub lost: u64,
     record: Vec<u8>,
 }
@@ -58,6 +60,7 @@ impl LogFile {
             files_max: log.max_files,
             compress: log.compress,
             attributes: record::attributes(&log.attributes),
+            journal: log.journal.as_ref().map(Journal::new),
             rotated: false,
             lost: 0,
             record: Vec::new(),
@@ -94,6 +97,9 @@ impl LogFile {
         record.clear();
         record.shrink_to(4 * PIECE_BYTES_MAX);
         self.record = record;
+        if let Some(journal) = &mut self.journal {
+            self.lost += journal.send(stream, pieces);
+        }
     }
 
     /// The descriptor, for a process that is to keep no other.

@@ -2,6 +2,7 @@
 
 pub mod compress;
 pub mod file;
+pub mod journal;
 pub mod nonblocking_writer;
 pub mod sink;
 

@@ -20,6 +20,7 @@ fn write_rotates_by_rename_and_keeps_at_most_max_files() {
         max_buffer_bytes: 0,
         compress: false,
         attributes: Default::default(),
+        journal: None,
     };
     let mut file = LogFile::open(&log).expect("open");
     for number in 0..20 {
