@@ -14,6 +14,7 @@ import {
   matchesLabels,
   parseFilters,
   patternFilter,
+  pruneUntil,
 } from "./filters.ts";
 
 const known = [
@@ -100,7 +101,7 @@ export async function prunableContainers(
   text: string,
 ): Promise<readonly Container[]> {
   const filters = parseFilters(text, pruneFilters);
-  const [until = ""] = filters.get("until") ?? [];
+  const until = pruneUntil(filters);
   const untilNs = parseTimestamp("until", until, clock.now());
   return (await backend.containers.list()).filter(
     (container) =>

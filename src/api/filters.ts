@@ -39,6 +39,13 @@ export function parseFilters(text: string | undefined, known: readonly string[])
   return filters;
 }
 
+/** Returns the `until` filter of a prune, or "". Several values are refused, because ignoring one would remove more than was asked. */
+export function pruneUntil(filters: Filters, name = "until"): string {
+  const [value = "", other] = filters.get(name) ?? [];
+  if (other !== undefined) throw failure("invalid", `more than one ${name} filter specified`);
+  return value;
+}
+
 function valuesOf(wanted: unknown): readonly string[] {
   if (wanted === null) return [];
   if (Array.isArray(wanted) && wanted.every((value) => typeof value === "string")) return wanted;

@@ -7,7 +7,7 @@ import { isPattern, matchingValues } from "../patterns/patterns.ts";
 import type { Backend } from "./backend.ts";
 import type { ApiContext } from "./context.ts";
 import { parseTimestamp } from "./convert/time.ts";
-import { booleanFilter, type Filters, matchesLabels, parseFilters } from "./filters.ts";
+import { booleanFilter, type Filters, matchesLabels, parseFilters, pruneUntil } from "./filters.ts";
 
 const listFilters = ["reference", "dangling", "label", "label!", "before", "since", "until"];
 const pruneFilters = ["dangling", "label", "label!", "until"];
@@ -24,7 +24,7 @@ export async function matchingImages(
     createdAt(backend, filters, "before"),
     createdAt(backend, filters, "since"),
   ]);
-  const olderAndLabelled = ageAndLabels(filters, clock.now());
+  const olderAndLabelled = ageAndLabels(filters, filters.get("until") ?? [], clock.now());
   const globs = filters.get("reference") ?? [];
   const [images, usage] = await Promise.all([backend.images.list(), backend.images.usage()]);
   const references = globs.length === 0 ? null : await matchingReferences(globs, images);
@@ -35,8 +35,8 @@ export async function matchingImages(
     const step = unnamed && ((usage.get(image.id)?.children ?? 0) > 0 || isBuildCache(image));
     const fits =
       (dangling === null ? all || !step : (unnamed && !step) === dangling) &&
-      (before === null || created < before) &&
-      (since === null || created > since) &&
+      before.every((time) => created < time) &&
+      since.every((time) => created > time) &&
       olderAndLabelled(image);
     if (!fits) return [];
     if (references === null) return [image];
@@ -54,32 +54,38 @@ export function pruneOptions(
   text: string,
 ): { readonly danglingOnly: boolean; readonly fits: (image: Image) => boolean } {
   const filters = parseFilters(text, pruneFilters);
-  const fits = ageAndLabels(filters, clock.now());
+  const fits = ageAndLabels(filters, [pruneUntil(filters)], clock.now());
   return {
     danglingOnly: booleanFilter(filters, "dangling") ?? true,
     fits: (image) => !isBuildCache(image) && fits(image),
   };
 }
 
-function ageAndLabels(filters: Filters, now: InstantMs): (image: Image) => boolean {
-  const [text] = filters.get("until") ?? [];
-  const untilNs = parseTimestamp("until", text ?? "", now);
-  const until = untilNs === null ? null : Number(untilNs / 1_000_000n);
+function ageAndLabels(
+  filters: Filters,
+  untils: readonly string[],
+  now: InstantMs,
+): (image: Image) => boolean {
+  const limits = untils.flatMap((text) => parseTimestamp("until", text, now) ?? []);
+  const until = Math.min(...limits.map((ns) => Number(ns / 1_000_000n)));
   return (image) => {
     const { labels } = image.config;
     const unwanted = filters.get("label!") ?? [];
     return (
-      (until === null || (image.createdAt ?? 0) < until) &&
+      (image.createdAt ?? 0) < until &&
       matchesLabels(filters, "label", labels) &&
       !(unwanted.length > 0 && matchesLabels(filters, "label!", labels))
     );
   };
 }
 
-async function createdAt(backend: Backend, filters: Filters, name: string): Promise<number | null> {
-  const [reference] = filters.get(name) ?? [];
-  if (reference === undefined) return null;
-  return (await backend.images.get(reference)).createdAt ?? 0;
+async function createdAt(
+  backend: Backend,
+  filters: Filters,
+  name: string,
+): Promise<readonly number[]> {
+  const images = await Promise.all((filters.get(name) ?? []).map((one) => backend.images.get(one)));
+  return images.map((image) => image.createdAt ?? 0);
 }
 
 /** Returns the references that one of the globs matches, with or without their tag or digest. */

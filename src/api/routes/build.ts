@@ -10,7 +10,7 @@ import type { ApiContext } from "../context.ts";
 import { readBuildQuery, readCacheSources } from "../convert/build-request.ts";
 import { writeProgress } from "../convert/progress.ts";
 import { parseTimestamp } from "../convert/time.ts";
-import { type Filters, parseFilters } from "../filters.ts";
+import { type Filters, parseFilters, pruneUntil } from "../filters.ts";
 import { clientSignal, type OpenStream, openStream, sendJson } from "../reply.ts";
 import { bodyStream, type Query, queryOf } from "../request.ts";
 
@@ -112,7 +112,7 @@ export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
       "until",
       "unused-for",
     ]);
-    const [until = ""] = filters.get("until") ?? filters.get("unused-for") ?? [];
+    const until = pruneUntil(filters) || pruneUntil(filters, "unused-for");
     const untilNs = parseTimestamp("until", until, clock.now());
     const isPrunable = prunableSteps(await backend.builds.cache(), {
       filters: [fieldConditions(filters)],

@@ -26,6 +26,7 @@ import {
   matchesLabels,
   parseFilters,
   patternFilter,
+  pruneUntil,
   requireValues,
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
@@ -238,8 +239,7 @@ async function prune(
   filters: Filters,
   now: InstantMs,
 ): Promise<readonly string[]> {
-  const [before] = filters.get("until") ?? [];
-  const untilNs = parseTimestamp("until", before ?? "", now);
+  const untilNs = parseTimestamp("until", pruneUntil(filters), now);
   const deleted: string[] = [];
   const own = (await backend.networks.local()).flatMap(({ asked, createdAtMs, id }) =>
     asked === undefined ? [] : [{ id, createdAtMs, labels: asked.labels, name: asked.name }],
