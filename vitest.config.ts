@@ -54,6 +54,10 @@ export default defineConfig({
       },
       {
         extends: true,
+        test: { name: "arm64", include: ["cluster-tests/*.arm64.ts"], testTimeout: 1_200_000 },
+      },
+      {
+        extends: true,
         test: {
           name: "hosts",
           include: ["cluster-tests/hosts/*.hosts.ts"],

@@ -31,6 +31,18 @@ function fileOf(end: string): string {
   return join(packages, files.find((name) => name.endsWith(end)) ?? `no ${end}`);
 }
 
+const foreign = process.arch === "arm64" ? "amd64" : "arm64";
+test.each([
+  ["mips", {}, "Shoal supports amd64 and arm64"],
+  [foreign, {}, `Node.js 20.19 or later for ${foreign}`],
+  [foreign, { SHOAL_CORE: "/bin/sh", SHOAL_NODE: "/bin/sh" }, `not a Linux program for ${foreign}`],
+])("script/package refuses --arch %s with %j, and writes nothing", async (arch, env, message) => {
+  const args = ["--arch", arch, join(packages, "refused")];
+  const result = await run(join(checkout, "script/package"), args, { env });
+  expect(result).toMatchObject({ code: 1, err: expect.stringContaining(message) });
+  expect(await readdir(packages)).not.toContain("refused");
+});
+
 test("the npm package's programs make a swarm and run a service", async () => {
   await onBareMachine("npm", async (node) => await npmInstall(node, fileOf(".tgz")));
 });

@@ -7,12 +7,13 @@ import { programHelp, shoalHelp, writeCompletion, writeManual } from "./help.mjs
 
 const root = join(import.meta.dirname, "..");
 const target = resolve(process.argv[2] ?? join(root, "dist/package"));
+/** The architecture of the package, named as in `process.arch`. For another one than the host's, SHOAL_CORE must name its core. */
+const arch = process.argv[3] ?? process.arch;
+const hostCore = join(root, "native/target/release/shoal-core");
 const { name, version, description, license, engines, os } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
-/** Packages that load an addon from their own folder, and the folder of the addons for this machine. */
-const addons = {
-  "classic-level": `classic-level/prebuilds/linux-${process.arch}`,
-};
+/** Packages that load a prebuilt addon from their own folder. msgpackr is bundled without its optional addon. */
+const addons = ["classic-level"];
 /** In the bundle all of them have one folder, the bundle's own: each looks in one below it instead. */
 const addonFolders = {
   name: "addon-folders",
@@ -91,22 +92,30 @@ function licenses(packages) {
   return texts.join(`\n${"-".repeat(80)}\n`);
 }
 
+function copyAddons(architecture) {
+  const folder = join(target, "lib/addons");
+  rmSync(folder, { recursive: true, force: true });
+  for (const owner of addons) {
+    const prebuilds = join(owner, `prebuilds/linux-${architecture}`);
+    cpSync(join(root, "node_modules", prebuilds), join(folder, prebuilds), {
+      recursive: true,
+      filter: (path) => path.endsWith(prebuilds) || path.endsWith(".node"),
+    });
+  }
+}
+
 rmSync(target, { recursive: true, force: true });
 const [bin, lib, share] = ["bin", "lib", "share"].map((folder) => join(target, folder));
 for (const folder of [bin, lib, share]) mkdirSync(folder, { recursive: true });
 
 cpSync(join(import.meta.dirname, "bin"), bin, { recursive: true });
-cpSync(process.env.SHOAL_CORE || join(root, "native/target/release/shoal-core"), join(bin, "shoal-core"));
+cpSync(process.env.SHOAL_CORE || hostCore, join(bin, "shoal-core"));
 for (const program of readdirSync(bin)) chmodSync(join(bin, program), 0o755);
 for (const file of ["node-version.cjs", "compile-cache.cjs"]) cpSync(join(import.meta.dirname, file), join(lib, file));
-for (const [owner, folder] of Object.entries(addons)) {
-  cpSync(join(root, "node_modules", folder), join(lib, "addons", owner, `prebuilds/linux-${process.arch}`), {
-    recursive: true,
-    filter: (path) => path.endsWith(basename(folder)) || path.endsWith(".node"),
-  });
-}
+// The daemon runs below to print its help, so it gets the host's addons first.
+copyAddons(process.arch);
 const manifest = {
-  ...{ name, version, description, license, engines, os, cpu: [process.arch] },
+  ...{ name, version, description, license, engines, os, cpu: [arch] },
   type: "commonjs",
   bin: Object.fromEntries(readdirSync(bin).map((program) => [program, `bin/${program}`])),
   directories: { man: "share/man" },
@@ -138,8 +147,10 @@ await bundle("src/cli/program.ts", helper);
 const { runShoal } = createRequire(import.meta.url)(helper);
 const pages = await shoalHelp(runShoal);
 const daemon = programHelp(join(bin, "shoald"));
+copyAddons(arch);
 for (const page of pages) writeManual(share, 1, version, page);
-for (const page of [daemon, programHelp(join(bin, "shoal-core"))]) writeManual(share, 8, version, page);
+const core = programHelp(arch === process.arch ? join(bin, "shoal-core") : hostCore);
+for (const page of [daemon, core]) writeManual(share, 8, version, page);
 await writeCompletion(share, runShoal, daemon);
 rmSync(dirname(helper), { recursive: true });
 cpSync(join(import.meta.dirname, "prometheus"), join(share, "prometheus"), { recursive: true });

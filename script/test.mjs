@@ -143,7 +143,7 @@ if (wants("native")) {
 }
 if (wants("cluster")) vitest("cluster");
 // Minutes on a box whose kernel runs guests, and many more where processors are emulated: only when it is asked for.
-if (kind === "vm") vitest("vm");
+if (kind === "vm" || kind === "arm64") vitest(kind);
 if (kind === "hosts") {
   const parts = process.argv.slice(3);
   vitest("hosts", parts.length === 0 ? [] : ["--testNamePattern", `^(${parts.join("|")}): `]);

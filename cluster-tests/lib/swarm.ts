@@ -276,14 +276,14 @@ export class Swarm {
   }
 }
 
-/** A root file system of busybox as a tar file in `folder`; answers its path. */
-export async function busyboxTar(folder: string): Promise<string> {
+/** Writes a root file system with the static busybox `program` as a tar file in `folder`, and returns its path. */
+export async function busyboxTar(folder: string, program = "/bin/busybox"): Promise<string> {
   const root = join(folder, "busybox-root");
   const tar = join(folder, "busybox.tar");
   for (const directory of ["bin", "etc", "tmp", "root", "www", "proc", "sys", "dev"]) {
     await mkdir(join(root, directory), { recursive: true });
   }
-  await copyFile("/bin/busybox", join(root, "bin/busybox"));
+  await copyFile(program, join(root, "bin/busybox"));
   const applets = (await must("/bin/busybox", ["--list"])).split("\n");
   for (const applet of applets) {
     if (applet !== "busybox") await symlink("busybox", join(root, "bin", applet));
