@@ -298,6 +298,15 @@ describe("restart policies", () => {
     expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 143 });
   });
 
+  test("a negative stop timeout sends the stop signal instead of killing at once", async () => {
+    const world = await EngineWorld.open();
+    const spec = { ...aTaskSpec().container, image: "busybox", stopGraceNs: -1e9 };
+    const id = await world.create({}, { spec });
+    await world.engine.control.start(id);
+    await world.engine.control.stop(id, { signal: null, timeoutSeconds: null });
+    expect(await world.container(id)).toMatchObject({ exitCode: 143 });
+  });
+
   test("a core that is away does not end it", async () => {
     const world = await EngineWorld.open();
     const id = await world.create(restart("always"));

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { RaftStatus } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
-import { nextMembershipStep } from "./raft-membership.ts";
+import { nextMembershipStep, successorOf } from "./raft-membership.ts";
 import { createTestClock } from "./testing/clock.ts";
 import { createTestProposer } from "./testing/proposer.ts";
 import { testNode } from "./testing/rows.ts";
@@ -89,4 +89,13 @@ describe("nextMembershipStep", () => {
   test("a leader that is wanted no more hands over first", () => {
     expect(step(["b"], [peer("a"), peer("b")])).toEqual({ kind: "transfer", to: "b" });
   });
+});
+
+test.each<[string, readonly Progress[], string | null]>([
+  ["the most current voter", [peer("b", { match: 50 }), peer("c")], "c"],
+  ["no silent voter", [peer("b", { match: 50 }), peer("c", { active: false })], "b"],
+  ["no learner", [peer("b", { learner: true })], null],
+  ["no manager that is being demoted", [peer("d")], null],
+])("the successor of a leader that shuts down is %s", (_, others, successor) => {
+  expect(successorOf(viewOf("a", "b", "c"), statusOf([peer("a"), ...others]))).toBe(successor);
 });
