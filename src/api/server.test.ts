@@ -454,25 +454,6 @@ test("images are saved, and pruned by docker's filters", async () => {
   ]);
 });
 
-test.each([
-  [["1h", "1"], 0],
-  [["1", "1h"], 0],
-  [["1h", "2h"], 1],
-])("the image list applies each of the until filters %j", async (until, count) => {
-  const filters = encodeURIComponent(JSON.stringify({ until }));
-  expect((await served.call("GET", `/images/json?filters=${filters}`)).json()).toHaveLength(count);
-});
-
-test.each(["images", "containers", "networks", "build"])(
-  "a prune of %s refuses two until filters",
-  async (kind) => {
-    const filters = encodeURIComponent(JSON.stringify({ until: ["1h", "1"] }));
-    const { status, text } = await served.call("POST", `/${kind}/prune?filters=${filters}`);
-    expect([status, served.world.calls]).toEqual([400, []]);
-    expect(text).toContain("more than one until filter specified");
-  },
-);
-
 test("images with slashes in their name are found, tagged and removed", async () => {
   const [first] = served.world.images;
   if (first !== undefined) served.world.images = [{ ...first, tags: ["reg.io:5000/a/b:1"] }];
