@@ -1,15 +1,18 @@
-/** A broken assertion is a bug in this program, never the world's fault: the process stops with it. */
+/**
+ * A failed assertion is a bug in this program, never an external failure. The process exits when
+ * one is thrown, so that it does not continue with invalid state.
+ */
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
 }
 
 /** States what must hold; throws AssertionError when it does not. Stays on in production. */
-export function assert(condition: boolean, whatMustHold: string): asserts condition {
-  if (!condition) throw new AssertionError(`must hold: ${whatMustHold}`);
+export function assert(condition: boolean, invariant: string): asserts condition {
+  if (!condition) throw new AssertionError(`must hold: ${invariant}`);
 }
 
-/** The value, which must be there. */
-export function present<T>(value: T | null | undefined, what: string): T {
-  assert(value !== null && value !== undefined, `${what} is present`);
+/** Returns the value, and asserts that it is neither null nor undefined. */
+export function present<T>(value: T | null | undefined, description: string): T {
+  assert(value !== null && value !== undefined, `${description} is present`);
   return value;
 }

@@ -18,8 +18,8 @@ export function monotonic(clock: Clock): Clock {
   return clock.monotonic ?? clock;
 }
 
-/** The later one. */
-export function latest(a: InstantMs, b: InstantMs): InstantMs {
+/** Returns the later of two instants. */
+export function laterInstant(a: InstantMs, b: InstantMs): InstantMs {
   return a > b ? a : b;
 }
 

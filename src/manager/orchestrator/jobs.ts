@@ -1,6 +1,6 @@
 /** Controllers of jobs: in each run, every slot of a replicated job and every node of a global one completes once (swarmkit manager/orchestrator/jobs). */
 
-import { type InstantMs, latest } from "../../lib/clock.ts";
+import { type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, filterInSteps, finish, type Steps } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
@@ -98,7 +98,7 @@ export function runEndedAt(service: Service, view: View): InstantMs | null {
     tasks.push(...slot.tasks);
   }
   if (mode.kind === "replicated-job" && places.size < mode.totalCompletions) return null;
-  return tasks.reduce((last, task) => latest(last, endedAt(task)), service.meta.createdAt);
+  return tasks.reduce((last, task) => laterInstant(last, endedAt(task)), service.meta.createdAt);
 }
 
 /** False while a job waits for the first time of its schedule. */

@@ -1,5 +1,5 @@
 /** Controller of schedules: begins the next run of a job when its labels say so. */
-import { after, type InstantMs, latest } from "../../lib/clock.ts";
+import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import { firstDue, type Schedule, scheduleOf } from "../../model/schedule.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -31,7 +31,7 @@ export const scheduleController: Controller = {
     if (service === undefined || job?.scheduledAt === undefined) return noChange;
     const schedule = scheduleOf(service.spec.labels);
     if (schedule === null) return noChange;
-    const since = latest(job.scheduledAt, job.startedAt ?? job.scheduledAt);
+    const since = laterInstant(job.scheduledAt, job.startedAt ?? job.scheduledAt);
     const isWrong = (at: InstantMs | null): boolean =>
       at !== null && at - now > clockCorrectionMsMin;
     if (isWrong(since)) {
@@ -64,9 +64,9 @@ export function nextRunOf(
   if (schedule.overlap === "skip") {
     if (endedAt === null) return null;
     // Times that came during the run are left out for good.
-    from = latest(from, endedAt);
+    from = laterInstant(from, endedAt);
   }
-  if (schedule.missed === "skip") from = latest(from, after(now, -lateRunMsMax));
+  if (schedule.missed === "skip") from = laterInstant(from, after(now, -lateRunMsMax));
   if (firstDue(schedule, from, now) !== null) return "now";
   const ahead = after(now, scheduleAheadMs);
   return firstDue(schedule, now, ahead) ?? ahead;

@@ -1,6 +1,6 @@
 /** Rolling update and rollback, planned from the rows alone: which slots to move on, and what becomes of the update (swarmkit manager/orchestrator/update). */
 
-import { after, type InstantMs, latest } from "../../lib/clock.ts";
+import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { defaultUpdate, nsPerMs } from "../../model/defaults.ts";
 import {
@@ -91,7 +91,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
     if (freeAt === null || freeAt > now) busy += 1;
     const next = freeAt ?? deadline;
     if (next !== null && next > now) out.lookAt(next);
-    if (freeAt !== null) quietAt = latest(quietAt, after(freeAt, monitorMs(config)));
+    if (freeAt !== null) quietAt = laterInstant(quietAt, after(freeAt, monitorMs(config)));
   }
   if (waiting.length > 0) {
     return { ...nothing, start: firstOf(waiting, config.parallelism, busy) };
@@ -227,7 +227,7 @@ function startOf(task: Task, slot: Slot): InstantMs {
   const ended = isTerminal(old.status.state)
     ? endedAt(old)
     : after(old.meta.updatedAt, stopGraceMs(old));
-  return latest(task.meta.createdAt, ended);
+  return laterInstant(task.meta.createdAt, ended);
 }
 
 /** Not because a manager told it to, nor because its node was lost. */
