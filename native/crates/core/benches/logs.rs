@@ -1,4 +1,5 @@
-//! How fast output becomes json-file records: `cargo bench -p shoal-core --bench logs`. Prints MB of output a second on one core.
+//! Measures how fast container output is converted to json-file records, in MB per second on one
+//! CPU. Run it with `cargo bench -p shoal-core --bench logs`.
 
 use shoal_logs::framer::Framer;
 use shoal_logs::record::{self, Stream, Timestamp};
@@ -25,7 +26,7 @@ fn main() {
         let block: Vec<u8> = line.bytes().cycle().take(READ_BYTES).collect();
         let mut framer = Framer::default();
         let mut record = Vec::new();
-        let begun = Instant::now();
+        let started = Instant::now();
         for _ in 0..TOTAL_BYTES / READ_BYTES {
             framer.push(black_box(&block), &mut |pieces| {
                 record.clear();
@@ -36,7 +37,7 @@ fn main() {
                 black_box(&record);
             });
         }
-        let seconds = begun.elapsed().as_secs_f64();
+        let seconds = started.elapsed().as_secs_f64();
         println!("{name}: {:.0} MB/s", TOTAL_BYTES as f64 / 1e6 / seconds);
     }
 }
