@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { ContainerBackend, ContainerFiles } from "../src/api/container-backend.ts";
+import type { ContainerBackend, ContainerFiles } from "../src/backend/containers.ts";
 import { createEngine, type Engine } from "../src/engine/engine.ts";
 import { noNetworks } from "../src/engine/no-networks.ts";
 import type { ImageStore } from "../src/image/image-store.ts";

@@ -2,8 +2,8 @@
 import { mkdtemp, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { ImageBackend } from "../src/api/backend.ts";
-import type { ContainerBackend } from "../src/api/container-backend.ts";
+import type { ImageBackend } from "../src/backend/backend.ts";
+import type { ContainerBackend } from "../src/backend/containers.ts";
 import type { ContainerRequest } from "../src/engine/container-request.ts";
 import { systemClock } from "../src/io/host/system-clock.ts";
 import { silentLog } from "../src/lib/log.ts";

@@ -82,10 +82,10 @@ const owners: Record<string, string> = {
 };
 /** Interfaces that other rooms may import from a room that they otherwise do not: contracts, types only. */
 const contracts = new Set([
-  "api/backend.ts",
-  "api/build-backend.ts",
-  "api/container-backend.ts",
-  "api/registry-backend.ts",
+  "backend/backend.ts",
+  "backend/builds.ts",
+  "backend/containers.ts",
+  "backend/registry.ts",
   "store/types.ts",
 ]);
 

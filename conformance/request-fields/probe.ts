@@ -2,11 +2,11 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { Readable } from "node:stream";
-import type { Backend } from "../../src/api/backend.ts";
-import type { ContainerUsage } from "../../src/api/container-backend.ts";
 import { aUserContainer, echo } from "../../src/api/testing/fake-containers.ts";
 import { aWorld, ids } from "../../src/api/testing/fake-world.ts";
 import { answerOf, type Served, serve } from "../../src/api/testing/serve.ts";
+import type { Backend } from "../../src/backend/backend.ts";
+import type { ContainerUsage } from "../../src/backend/containers.ts";
 import { type Fields, requestOf } from "./fields.ts";
 
 interface Call {

@@ -1,6 +1,7 @@
 /** Selects records of the build cache, for `POST /build/prune` and for BuildKit's Prune and DiskUsage calls. */
+
+import type { CachedStep } from "../backend/builds.ts";
 import { failure } from "../lib/errors.ts";
-import type { CachedStep } from "./build-backend.ts";
 
 export interface PruneLimits {
   /** As `stepFilter` reads them. */

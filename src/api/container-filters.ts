@@ -1,7 +1,8 @@
 /** Filters of `docker ps` and `docker container prune` (moby daemon/list.go, daemon/prune.go). */
+
+import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
-import type { Backend } from "./backend.ts";
 import type { ApiContext } from "./context.ts";
 import { connected, networkMode } from "./convert/container-networks.ts";
 import { healthStatusOf, isActive, statusOf } from "./convert/container-state.ts";

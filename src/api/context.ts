@@ -1,8 +1,9 @@
 /** The dependencies of every route. */
+
+import type { Backend } from "../backend/backend.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import type { Backend } from "./backend.ts";
 import type { Upgrades } from "./streams.ts";
 
 export interface ApiContext {

@@ -7,9 +7,9 @@ import {
   type ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
+import type { ElsewhereBackend, PlaceOfContainer } from "../backend/backend.ts";
 import { failure, ShoalError, statusOf } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
-import type { ElsewhereBackend, PlaceOfContainer } from "./backend.ts";
 import { type TaskRequest, taskRequestOf, withReference } from "./task-requests.ts";
 
 /** Programs of `docker exec` whose node is remembered; the oldest is forgotten first. */

@@ -2,9 +2,9 @@
 
 import { createServer, type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
+import type { Backend } from "../backend/backend.ts";
 import { ShoalError, statusOf } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
-import type { Backend } from "./backend.ts";
 import type { Upgrades } from "./streams.ts";
 import { refuseOthers } from "./task-requests.ts";
 

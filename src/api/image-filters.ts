@@ -1,10 +1,11 @@
 /** The filters of `docker images` and `docker image prune`. */
+
+import type { Backend } from "../backend/backend.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { TimeSlices } from "../lib/time-slices.ts";
 import { type Image, isBuildCache } from "../model/image.ts";
 import { isPattern, matchingValues } from "../patterns/patterns.ts";
-import type { Backend } from "./backend.ts";
 import type { ApiContext } from "./context.ts";
 import { parseTimestamp } from "./convert/time.ts";
 import { booleanFilter, type Filters, matchesLabels, parseFilters, pruneUntil } from "./filters.ts";

@@ -1,7 +1,7 @@
 /** Joins a client's connection with a program's streams. */
 import { pipeline, Transform, type Writable } from "node:stream";
 import { finished } from "node:stream/promises";
-import type { ProgramStream } from "./container-backend.ts";
+import type { ProgramStream } from "../backend/containers.ts";
 import { detachFilter } from "./detach-keys.ts";
 import { frame } from "./logs.ts";
 import type { ClientStream } from "./streams.ts";

@@ -1,6 +1,7 @@
 /** Requests that a manager hands on to the node where a task's container runs, and that this node takes from managers. */
+
+import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
-import type { Backend } from "./backend.ts";
 import { withoutVersion } from "./version.ts";
 
 /** A request for a container, or for a program that `docker exec` made in one. */

@@ -1,6 +1,7 @@
 /** Sizes of terminals, as clients send them. */
+
+import type { TerminalSize } from "../backend/containers.ts";
 import { failure } from "../lib/errors.ts";
-import type { TerminalSize } from "./container-backend.ts";
 import type { GoJsonReader } from "./convert/go-json-reader.ts";
 import type { Query } from "./request.ts";
 

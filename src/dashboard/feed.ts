@@ -1,6 +1,6 @@
 /** One look at the cluster for all browsers that watch it, and what has changed since the last. */
 
-import type { Backend } from "../api/backend.ts";
+import type { Backend } from "../backend/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { messageOf } from "../lib/errors.ts";
 import { runInSlices } from "../lib/time-slices.ts";

@@ -14,7 +14,7 @@ import {
 import { createServer as createTlsServer } from "node:https";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import type { Backend } from "../api/backend.ts";
+import type { Backend } from "../backend/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError, statusOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";

@@ -1,7 +1,7 @@
 /** From a request of `docker create` to a container that has not run: everything it names is found, its record is written, its volumes are there. */
 
 import { randomBytes, randomInt } from "node:crypto";
-import type { CreateRequest } from "../api/container-backend.ts";
+import type { CreateRequest } from "../backend/containers.ts";
 import { platformProblem } from "../image/config.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
 import { namedAppArmorProfile, unconfinedProfile } from "../model/apparmor.ts";

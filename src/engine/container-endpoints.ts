@@ -1,5 +1,5 @@
 /** Networks that a container gets and loses after it was made (`docker network connect`). */
-import type { NetworkName } from "../api/container-backend.ts";
+import type { NetworkName } from "../backend/containers.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import { byGatewayPriority, type EndpointConfig, type HostConfig } from "../model/host-config.ts";

@@ -11,7 +11,7 @@ import type {
   ResourceChange,
   StopRequest,
   TerminalSize,
-} from "../api/container-backend.ts";
+} from "../backend/containers.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import { signalName, signalNumber } from "../lib/signals.ts";
 import type { Container } from "../model/container.ts";

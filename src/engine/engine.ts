@@ -1,5 +1,5 @@
 /** Containers of one machine: made from images, run by the native core, found again after any crash. */
-import type { ContainerControl, ExecBackend } from "../api/container-backend.ts";
+import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
 import { imageActor } from "../image/image-event.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import type { Clock } from "../lib/clock.ts";

@@ -6,7 +6,7 @@ import type {
   ExecRequest,
   ProgramStream,
   TerminalSize,
-} from "../api/container-backend.ts";
+} from "../backend/containers.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { NativeExec } from "../wire/native.ts";

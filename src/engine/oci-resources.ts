@@ -1,5 +1,5 @@
 /** Limits of a container as the OCI configuration has them, at its start and when they are changed while it runs. */
-import type { ResourceChange } from "../api/container-backend.ts";
+import type { ResourceChange } from "../backend/containers.ts";
 import type { DeviceLimit, HostResources } from "../model/host-config.ts";
 import { type Limits, memorySwapOf, swappinessOf } from "../model/resources.ts";
 import type { OciSpec, OciThrottle } from "../wire/oci.ts";

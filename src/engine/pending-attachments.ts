@@ -1,6 +1,6 @@
 /** Clients that attach to a container before it runs: their streams wait, and lead to the program once there is one. */
 import { Duplex } from "node:stream";
-import type { AttachRequest, ProgramStream } from "../api/container-backend.ts";
+import type { AttachRequest, ProgramStream } from "../backend/containers.ts";
 
 interface Attachment {
   readonly request: AttachRequest;

@@ -1,6 +1,6 @@
 /** Goal: `docker update` changes what it says, and nothing that contradicts it. How: a container's limits, a change, and what becomes of both. */
 import { expect, test } from "vitest";
-import type { ResourceChange } from "../api/container-backend.ts";
+import type { ResourceChange } from "../backend/containers.ts";
 import type { HostResources } from "../model/host-config.ts";
 import type { Limits } from "../model/resources.ts";
 import { aHostConfig, someHostResources } from "../model/testing/host-config.ts";

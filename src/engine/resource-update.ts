@@ -1,5 +1,5 @@
 /** A change of a container's limits and restart policy, as `docker update` asks for it: what is recorded, and what the core is told (moby container/container_unix.go UpdateContainer). */
-import type { ResourceChange } from "../api/container-backend.ts";
+import type { ResourceChange } from "../backend/containers.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { HostResources } from "../model/host-config.ts";

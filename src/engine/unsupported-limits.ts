@@ -1,5 +1,5 @@
 /** Discards the limits for which the host has no cgroup controller, with dockerd's warnings. */
-import type { ResourceChange } from "../api/container-backend.ts";
+import type { ResourceChange } from "../backend/containers.ts";
 import { failure } from "../lib/errors.ts";
 import type { CgroupSupport } from "../model/cgroup-support.ts";
 import type { HostResources } from "../model/host-config.ts";

@@ -1,5 +1,5 @@
 /** Containers with cAdvisor's names and labels, so that its dashboards and rules work as they are. */
-import type { ContainerUsage } from "../api/container-backend.ts";
+import type { ContainerUsage } from "../backend/containers.ts";
 import type { Container } from "../model/container.ts";
 import { type Family, family, joinLabels, writeLabels } from "./text.ts";
 

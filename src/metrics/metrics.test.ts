@@ -1,6 +1,6 @@
 /** Goal: what Prometheus reads is what was measured, whatever users call their things. How: values in, text out; a server on loopback. */
 import { expect, test } from "vitest";
-import type { ContainerUsage } from "../api/container-backend.ts";
+import type { ContainerUsage } from "../backend/containers.ts";
 import { Histogram } from "../lib/histogram.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";

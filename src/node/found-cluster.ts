@@ -1,5 +1,5 @@
 /** Founding: the certificates, the state and the first rows of a cluster whose first manager is this node. */
-import type { AdvertisedAddresses, InitRequest } from "../api/backend.ts";
+import type { AdvertisedAddresses, InitRequest } from "../backend/backend.ts";
 import { certificateAuthority, createNodeKey } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import type { Clock } from "../lib/clock.ts";

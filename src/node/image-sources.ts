@@ -1,5 +1,5 @@
 /** Connects the node's image store to its sources: registries, and the managers of its swarm. */
-import type { RegistryBackend } from "../api/registry-backend.ts";
+import type { RegistryBackend } from "../backend/registry.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import { PeerBlobs } from "../io/content/peer-blobs.ts";
 import { findNamed, findPeers } from "../io/content/peer-images.ts";

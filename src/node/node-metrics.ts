@@ -1,8 +1,8 @@
 /** The figures of this node for Prometheus, when its settings ask for them. */
 
-import type { Backend } from "../api/backend.ts";
-import type { BuildBackend } from "../api/build-backend.ts";
 import type { OnAnswered } from "../api/server.ts";
+import type { Backend } from "../backend/backend.ts";
+import type { BuildBackend } from "../backend/builds.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ImageStore } from "../image/image-store.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";

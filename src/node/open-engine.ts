@@ -2,7 +2,7 @@
 
 import { arch, hostname as systemHostname } from "node:os";
 import { join } from "node:path";
-import type { ContainerBackend, ContainerFiles } from "../api/container-backend.ts";
+import type { ContainerBackend, ContainerFiles } from "../backend/containers.ts";
 import type { ContainerRecords } from "../engine/container-records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
 import { mergeResolvConf } from "../engine/etc-files.ts";

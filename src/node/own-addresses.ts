@@ -1,6 +1,6 @@
 /** Where others reach this node, worked out anew for each session: machines get other addresses while they are in a swarm. */
 import { isIPv4 } from "node:net";
-import type { AdvertisedAddresses } from "../api/backend.ts";
+import type { AdvertisedAddresses } from "../backend/backend.ts";
 import { addressTowards, type HostInterface, ipv4Interfaces } from "../io/host/info.ts";
 import { onlyAddress } from "./addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";

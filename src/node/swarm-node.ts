@@ -5,7 +5,7 @@ import type {
   InitRequest,
   JoinSwarmRequest,
   LocalSwarm,
-} from "../api/backend.ts";
+} from "../backend/backend.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";

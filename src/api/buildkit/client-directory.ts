@@ -1,5 +1,5 @@
 /** A client's directory of blobs: a cache of type local, or an image that is written with `--output type=oci,tar=false` (containerd's content service, lent by the client). */
-import type { BlobDirectory } from "../build-backend.ts";
+import type { BlobDirectory } from "../../backend/builds.ts";
 import { type RpcClient, RpcError } from "./grpc.ts";
 import { decode, type EncodableOf, encode } from "./protobuf.ts";
 

@@ -1,7 +1,8 @@
 /** Outputs of a build: `docker build --output`, and the image that it makes without. */
+
+import type { Backend } from "../../backend/backend.ts";
+import type { BuiltImage } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
-import type { Backend } from "../backend.ts";
-import type { BuiltImage } from "../build-backend.ts";
 import { type BuildProgress, ExportReport } from "./progress.ts";
 import type { ClientSession } from "./session.ts";
 

@@ -1,6 +1,7 @@
 /** Directories that travel between a client and a build (tonistiigi/fsutil): the sender lists its files, the receiver asks for those it wants. */
+
+import type { BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
-import type { BuildFile } from "../build-backend.ts";
 import { fileModeOf, goModeOf } from "./file-mode.ts";
 import type { OpenCall } from "./grpc.ts";
 import { type DecodedOf, decode, type EncodableOf, encode } from "./protobuf.ts";

@@ -1,5 +1,5 @@
 /** The answer to `docker build --check`, which clients print (BuildKit frontend/subrequests/lint). */
-import type { CheckedDockerfile } from "../build-backend.ts";
+import type { CheckedDockerfile } from "../../backend/builds.ts";
 
 const rulePages = "https://docs.docker.com/go/dockerfile/rule";
 /** Of the form of the answer. */

@@ -1,5 +1,5 @@
 /** The answers to `docker build --call=outline` and `--call=targets`, which clients print (BuildKit frontend/subrequests). */
-import type { DescribedDockerfile } from "../build-backend.ts";
+import type { DescribedDockerfile } from "../../backend/builds.ts";
 
 /** Of the form of both answers. */
 const version = "1.0.0";

@@ -1,8 +1,8 @@
 /** The steps of a build as BuildKit's clients draw them, for whoever asks for the status of the build. */
 
 import { createHash } from "node:crypto";
+import type { BuildLine, BuildPlace, BuildStep } from "../../backend/builds.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
-import type { BuildLine, BuildPlace, BuildStep } from "../build-backend.ts";
 import { type EncodableOf, encode } from "./protobuf.ts";
 
 /** Messages that wait for a client which has not asked yet; then the oldest go. */

@@ -1,8 +1,8 @@
 /** `POST /build?version=2`: a build whose client lends its files over a session, and reads BuildKit's progress in the answer (docker's command from 18.09 to 20.10, Testcontainers). */
 
+import type { BuildClient, BuildRequest } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
-import type { BuildClient, BuildRequest } from "../build-backend.ts";
 import type { ApiContext } from "../context.ts";
 import type { Query } from "../request.ts";
 import { checkOutputs, makeOutputs, type Output, requireSession } from "./exports.ts";

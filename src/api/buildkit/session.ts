@@ -1,9 +1,9 @@
 /** Sessions of clients: connections on which we ask a client for its files, secrets and logins while its build runs. */
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import type { Duplex } from "node:stream";
+import type { BlobDirectory, BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import type { BlobDirectory, BuildFile } from "../build-backend.ts";
 import { clientDirectory } from "./client-directory.ts";
 import { receivedFiles, sendFiles } from "./file-sync.ts";
 import { bytesOf, connectionOf, RpcClient, RpcError } from "./grpc.ts";

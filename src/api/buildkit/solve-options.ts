@@ -1,8 +1,8 @@
 /** Options of BuildKit's Dockerfile frontend, as docker's build commands send them (buildx build/opt.go). */
 
+import type { BuildRequest } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
-import type { BuildRequest } from "../build-backend.ts";
 import { hostnameArgument, inlineCacheArgument } from "../convert/build-request.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
 import type { Machine } from "../convert/host-resources.ts";

@@ -1,9 +1,9 @@
 /** Builds that clients run through BuildKit's protocol: each is opened by one call, carried out by a second, and exported after a third. */
 
 import { createHash, randomUUID } from "node:crypto";
+import type { BuildClient, BuildLine, BuildPlace, BuiltImage } from "../../backend/builds.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { failure } from "../../lib/errors.ts";
-import type { BuildClient, BuildLine, BuildPlace, BuiltImage } from "../build-backend.ts";
 import type { ApiContext } from "../context.ts";
 import {
   checkCacheExports,

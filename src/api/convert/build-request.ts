@@ -1,10 +1,10 @@
 /** The query of `POST /build`: what docker's command makes of the options of `docker build` (moby api/server/router/build). */
 
+import type { BuildRequest } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { readCredentials } from "../../model/registry-auth.ts";
-import type { BuildRequest } from "../build-backend.ts";
 import type { Query } from "../request.ts";
 import { readCreateRequest } from "./create-container.ts";
 import type { Machine } from "./host-resources.ts";

@@ -1,4 +1,6 @@
 /** The swarm itself from docker's JSON and back. */
+
+import type { InitRequest, JoinSwarmRequest } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster, ClusterSpec, ExternalCa } from "../../model/cluster.ts";
 import {
@@ -6,7 +8,6 @@ import {
   defaultDataPathPort,
   defaultSubnetSize,
 } from "../../model/defaults.ts";
-import type { InitRequest, JoinSwarmRequest } from "../backend.ts";
 import { writeClusterTls } from "./certificate.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { readAvailability } from "./node.ts";

@@ -1,11 +1,11 @@
 /** The body of `POST /containers/create`: a container's configuration with `HostConfig` and `NetworkingConfig` in it. */
 import { isIP } from "node:net";
+import type { CreateRequest } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import { nsPerMs, nsPerSecond } from "../../model/defaults.ts";
 import { validateEtcEntries } from "../../model/etc-entries.ts";
 import type { ContainerSpec, HealthConfig, TaskSpec } from "../../model/task.ts";
 import { hostnameBytesMax, isCapability, ulimitNames } from "../../model/validate.ts";
-import type { CreateRequest } from "../container-backend.ts";
 import { readContainerMounts } from "./binds.ts";
 import { readHealth, readUlimits } from "./container-spec.ts";
 import { GoJsonReader } from "./go-json-reader.ts";

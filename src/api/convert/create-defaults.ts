@@ -1,5 +1,5 @@
 /** The defaults of a new container that depend on the API version or on the cgroup version. */
-import type { CreateRequest } from "../container-backend.ts";
+import type { CreateRequest } from "../../backend/containers.ts";
 import type { ClientVersion } from "../version.ts";
 
 type Request = Pick<CreateRequest, "spec" | "host">;

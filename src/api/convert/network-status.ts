@@ -1,7 +1,8 @@
 /** `Status` of an inspected network: how many addresses of each subnet are in use and available. */
+
+import type { LocalNetwork } from "../../backend/backend.ts";
 import { contains, type Ipv4, lastOf, parseCidr, parseIpv4, sizeOf } from "../../lib/ipv4.ts";
 import type { Network } from "../../model/network.ts";
-import type { LocalNetwork } from "../backend.ts";
 import { isSwarmNetwork } from "./network.ts";
 
 /** `allocated` are the addresses of the network's endpoints. */

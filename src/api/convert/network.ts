@@ -1,4 +1,6 @@
 /** Networks from docker's JSON and back. */
+
+import type { LocalNetwork } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { encryptedOption } from "../../model/encryption.ts";
@@ -13,7 +15,6 @@ import {
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
-import type { LocalNetwork } from "../backend.ts";
 import { endpointId, predefinedNetworkOf } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";

@@ -1,8 +1,9 @@
 /** Nodes from docker's JSON and back. */
+
+import type { ManagerStatus } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Availability, Node, NodeDescription, NodeRole, NodeSpec } from "../../model/node.ts";
-import type { ManagerStatus } from "../backend.ts";
 import { writeNodeTls } from "./certificate.ts";
 import { writeGenericResource } from "./generic-resource.ts";
 import { GoJsonReader } from "./go-json-reader.ts";

@@ -1,6 +1,7 @@
 /** The body of `docker update`: zero and empty are unset, as in docker. */
+
+import type { ResourceChange } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
-import type { ResourceChange } from "../container-backend.ts";
 import { GoJsonReader, isSet } from "./go-json-reader.ts";
 import { readContainerRestart } from "./host-config.ts";
 import { type Machine, readResources } from "./host-resources.ts";

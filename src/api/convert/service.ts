@@ -1,6 +1,7 @@
 /** Services as docker's JSON tells them. */
+
+import type { ServiceCounts } from "../../backend/backend.ts";
 import type { JobStatus, Service, UpdateStatus } from "../../model/service.ts";
-import type { ServiceCounts } from "../backend.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 import { writeEndpointSpec, writePort, writeServiceSpec } from "./service-spec.ts";
 import { writeMeta } from "./stored.ts";

@@ -1,11 +1,11 @@
 /** `docker version` and `docker info`. */
 
+import type { LocalSwarm, SystemInfo } from "../../backend/backend.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { inGoWords } from "../../lib/go-errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 import { logDrivers } from "../../model/log-options.ts";
-import type { LocalSwarm, SystemInfo } from "../backend.ts";
 import { apiVersion, comparableVersion, minApiVersion } from "../version.ts";
 import { writeClusterInfo } from "./cluster.ts";
 import { writeGenericResource } from "./generic-resource.ts";

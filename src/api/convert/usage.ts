@@ -1,8 +1,8 @@
 /** Resource usage of a container in docker's stats format. The command computes its percentages from two samples. */
 
+import type { ContainerUsage } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container } from "../../model/container.ts";
-import type { ContainerUsage } from "../container-backend.ts";
 import { timeText } from "./time.ts";
 
 /** `before`: the sample that processor times are compared with; null: none. */

@@ -1,9 +1,9 @@
 /** `docker build` with the classic builder, and the cache that builds leave. */
 
 import type { FastifyInstance } from "fastify";
+import type { BuildLine, CachedStep } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
-import type { BuildLine, CachedStep } from "../build-backend.ts";
 import { prunableSteps } from "../build-cache-filters.ts";
 import { type BuildkitConnections, openBuildkit } from "../buildkit/connections.ts";
 import type { ApiContext } from "../context.ts";

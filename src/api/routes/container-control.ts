@@ -1,10 +1,10 @@
 /** Routes that control a container: stop, kill, pause, attach and the like. */
 
 import type { FastifyInstance } from "fastify";
+import type { StopRequest } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
-import type { StopRequest } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
 import { withCreateDefaults } from "../convert/create-defaults.ts";

@@ -1,9 +1,9 @@
 /** Files of containers: `docker cp`, `diff` and `export`. */
 
 import type { FastifyInstance } from "fastify";
+import type { PathStatus } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import type { PathStatus } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { timeText } from "../convert/time.ts";
 import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";

@@ -1,9 +1,9 @@
 /** Routes that follow a container: wait for its end, and its use of the machine. */
 
 import type { FastifyInstance } from "fastify";
+import type { ContainerUsage } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import { inGoWords } from "../../lib/go-errors.ts";
-import type { ContainerUsage } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeUsage } from "../convert/usage.ts";
 import { clientSignal, openStream } from "../reply.ts";

@@ -1,6 +1,7 @@
 /** Containers of this node as they are looked at; routes/container-control.ts changes them. */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
+import type { Backend } from "../../backend/backend.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
@@ -8,7 +9,6 @@ import type { Container } from "../../model/container.ts";
 import { legacyLinks, linkNames } from "../../model/links.ts";
 import { logOptionsOf } from "../../model/log-options.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
-import type { Backend } from "../backend.ts";
 import { listFilters, matchingContainers, prunableContainers } from "../container-filters.ts";
 import type { ApiContext } from "../context.ts";
 import { writeContainer, writeContainerSummary } from "../convert/container.ts";

@@ -1,8 +1,8 @@
 /** Further programs in running containers: `docker exec`. */
 
 import type { FastifyInstance } from "fastify";
+import type { Exec, ExecRequest, TerminalSize } from "../../backend/containers.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
-import type { Exec, ExecRequest, TerminalSize } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { parseDetachKeys } from "../detach-keys.ts";

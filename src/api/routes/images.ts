@@ -1,11 +1,11 @@
 /** Images of this node. */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
+import type { RemovedImage } from "../../backend/backend.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
-import type { RemovedImage } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeHistory, writeImage, writeImageSummary } from "../convert/image.ts";
 import { imageForVersion, imageSummaryForVersion } from "../convert/versioned.ts";

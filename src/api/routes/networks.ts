@@ -1,12 +1,12 @@
 /** Networks of the swarm, and those of this node. */
 import type { FastifyInstance } from "fastify";
+import type { Backend, LocalNetwork } from "../../backend/backend.ts";
+import type { NetworkName } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import type { Container } from "../../model/container.ts";
 import type { Network } from "../../model/network.ts";
-import type { Backend, LocalNetwork } from "../backend.ts";
-import type { NetworkName } from "../container-backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readEndpoint } from "../convert/endpoints.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";

@@ -1,9 +1,9 @@
 /** The nodes of the swarm. */
 
 import type { FastifyInstance } from "fastify";
+import type { ManagerStatus } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Node } from "../../model/node.ts";
-import type { ManagerStatus } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { readNodeSpec, writeNode } from "../convert/node.ts";
 import {

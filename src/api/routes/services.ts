@@ -1,13 +1,13 @@
 /** Services, and why their tasks are where they are. */
 
 import type { FastifyInstance, FastifyRequest } from "fastify";
+import type { TaskExplanation } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { logPatternsOf } from "../../model/log-options.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
-import type { TaskExplanation } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { writeService } from "../convert/service.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";

@@ -1,12 +1,12 @@
 /** Tasks. A waiting `docker service create` asks for them five times a second. */
 
 import type { FastifyInstance } from "fastify";
+import type { Backend } from "../../backend/backend.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import type { Network } from "../../model/network.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { taskStates } from "../../model/task-state.ts";
-import type { Backend } from "../backend.ts";
 import type { ApiContext } from "../context.ts";
 import { shownDesired, taskText } from "../convert/task.ts";
 import {

@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { request } from "node:http";
 import type { Duplex } from "node:stream";
-import type { BuildFile } from "../build-backend.ts";
+import type { BuildFile } from "../../backend/builds.ts";
 import { sendFiles } from "../buildkit/file-sync.ts";
 import {
   type Call,

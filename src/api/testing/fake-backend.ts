@@ -1,8 +1,8 @@
 /** For tests: a swarm of plain arrays behind the API. It decides nothing; tests set what it holds and read what it was asked. */
 
+import type { Backend, LogsQuery } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";
-import type { Backend, LogsQuery } from "../backend.ts";
 import { fakeBuilds } from "./fake-builds.ts";
 import { fakeCluster } from "./fake-cluster.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";

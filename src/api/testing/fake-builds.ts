@@ -1,5 +1,5 @@
 /** For tests: a builder that makes nothing, and tells what it was asked. */
-import { failure } from "../../lib/errors.ts";
+
 import type {
   BuildBackend,
   BuildClient,
@@ -7,7 +7,8 @@ import type {
   BuildOutcome,
   BuildRequest,
   BuiltImage,
-} from "../build-backend.ts";
+} from "../../backend/builds.ts";
+import { failure } from "../../lib/errors.ts";
 
 const imageId = `sha256:${"b".repeat(64)}`;
 

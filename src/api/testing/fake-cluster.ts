@@ -1,8 +1,15 @@
 /** For tests: the rows that a manager has, from plain arrays. */
+
+import type {
+  Backend,
+  LocalNetwork,
+  LogsQuery,
+  RebalanceView,
+  TaskLogLine,
+} from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Network } from "../../model/network.ts";
 import { taskName } from "../../model/task.ts";
-import type { Backend, LocalNetwork, LogsQuery, RebalanceView, TaskLogLine } from "../backend.ts";
 import { ids, now, type World } from "./fake-world.ts";
 
 type Did = (name: string, value: unknown) => void;

@@ -1,9 +1,14 @@
 /** For tests: programs that say what they are told. */
 import { Duplex } from "node:stream";
+import type {
+  ContainerControl,
+  ContainerFiles,
+  Exec,
+  ExecBackend,
+} from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { aHostConfig } from "../../model/testing/host-config.ts";
-import type { ContainerControl, ContainerFiles, Exec, ExecBackend } from "../container-backend.ts";
 import { frame } from "../logs.ts";
 
 /** A program that gives back what comes in, and ends with it. */

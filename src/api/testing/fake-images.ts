@@ -1,7 +1,8 @@
 /** For tests: images and volumes from plain arrays. */
+
+import type { Backend } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import { validateVolume } from "../../model/volume.ts";
-import type { Backend } from "../backend.ts";
 import { aVolume, ids, type World } from "./fake-world.ts";
 
 /** `did` keeps what was asked. */

@@ -1,6 +1,7 @@
 /** For tests: registries that know little, and tell what they were asked. */
+
+import type { RegistryBackend } from "../../backend/registry.ts";
 import { failure } from "../../lib/errors.ts";
-import type { RegistryBackend } from "../registry-backend.ts";
 
 const digest = `sha256:${"5".repeat(64)}`;
 

@@ -1,4 +1,6 @@
 /** For tests: what the backend of plain arrays holds. */
+
+import type { LocalNetwork, LocalSwarm, TaskLogLine } from "../../backend/backend.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Container } from "../../model/container.ts";
@@ -21,7 +23,6 @@ import {
   aTaskSpec,
 } from "../../model/testing/rows.ts";
 import type { Volume } from "../../model/volume.ts";
-import type { LocalNetwork, LocalSwarm, TaskLogLine } from "../backend.ts";
 
 /** Everything a test may set, and `calls`: what the backend was asked to do. */
 export interface World {

@@ -1,10 +1,10 @@
 /** For tests: dashboards over clusters that are plain arrays. */
 
 import { createServer } from "node:net";
-import type { Backend } from "../../api/backend.ts";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aWorld, ids, type World } from "../../api/testing/fake-world.ts";
+import type { Backend } from "../../backend/backend.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { readYaml } from "../../io/files/yaml.ts";
 import { systemClock } from "../../io/host/system-clock.ts";

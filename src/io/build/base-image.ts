@@ -1,6 +1,6 @@
 /** Images that a build begins with or copies from: those that are here, or their registry's. */
-import type { BuildRequest } from "../../api/build-backend.ts";
-import type { RegistryBackend } from "../../api/registry-backend.ts";
+import type { BuildRequest } from "../../backend/builds.ts";
+import type { RegistryBackend } from "../../backend/registry.ts";
 import { platformProblem } from "../../image/config.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { type Platform, parsePlatform, platformName } from "../../image/platform.ts";

@@ -1,7 +1,7 @@
 /** One build: a Dockerfile carried out stage by stage, told in the words of docker's classic builder. */
 
 import { join } from "node:path";
-import type { BuildLine, BuildOutcome, BuildPlace, BuildRequest } from "../../api/build-backend.ts";
+import type { BuildLine, BuildOutcome, BuildPlace, BuildRequest } from "../../backend/builds.ts";
 import {
   declared,
   epochOf,

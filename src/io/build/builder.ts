@@ -1,7 +1,7 @@
 /** `docker build`: opens the builder, with the steps that earlier builds left. */
 
 import { join } from "node:path";
-import type { BuildBackend, BuildLine, BuildRequest } from "../../api/build-backend.ts";
+import type { BuildBackend, BuildLine, BuildRequest } from "../../backend/builds.ts";
 import { Refusal } from "../../build/parse-error.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";

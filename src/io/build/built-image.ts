@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { lstat, readdir, readlink } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
-import type { BuildFile, BuiltImage } from "../../api/build-backend.ts";
+import type { BuildFile, BuiltImage } from "../../backend/builds.ts";
 import type { StageState } from "../../build/stage-state.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import type { ImageContents, ImageStore, ImageWork } from "../../image/image-store.ts";

@@ -1,10 +1,6 @@
 /** Answers about a Dockerfile without a build, for `docker build --call`. */
 
-import type {
-  BuildRequest,
-  CheckedDockerfile,
-  DescribedDockerfile,
-} from "../../api/build-backend.ts";
+import type { BuildRequest, CheckedDockerfile, DescribedDockerfile } from "../../backend/builds.ts";
 import { platformArguments } from "../../build/build-arguments.ts";
 import { adviceOn } from "../../build/lint.ts";
 import { outlineOf, targetsOf } from "../../build/outline.ts";

@@ -1,5 +1,5 @@
 /** Steps that builds left: listed for `docker system df`, forgotten by `docker builder prune`. */
-import type { BuildBackend, CachedStep } from "../../api/build-backend.ts";
+import type { BuildBackend, CachedStep } from "../../backend/builds.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { isBuildCache } from "../../model/image.ts";
 import type { BuildCache } from "./cache.ts";

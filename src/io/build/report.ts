@@ -1,6 +1,6 @@
 /** Tells how a build goes, in the words of the classic builder and as the steps that BuildKit's clients draw. */
 
-import type { BuildLine, BuildPlace, BuildStep } from "../../api/build-backend.ts";
+import type { BuildLine, BuildPlace, BuildStep } from "../../backend/builds.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 

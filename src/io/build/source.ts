@@ -1,7 +1,7 @@
 /** The source of a build: the text of its Dockerfile at once, its files when a step needs them. */
 
 import { mkdir } from "node:fs/promises";
-import type { BuildClient, BuildRequest } from "../../api/build-backend.ts";
+import type { BuildClient, BuildRequest } from "../../backend/builds.ts";
 import { sourceText } from "../../build/source-text.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { compressionOf } from "../../image/compression.ts";

@@ -1,5 +1,5 @@
 /** An image whose blobs lie in a directory of a build's client, for as long as its steps are learnt. */
-import type { BlobDirectory } from "../../api/build-backend.ts";
+import type { BlobDirectory } from "../../backend/builds.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { parseOciManifest } from "../../image/manifest.ts";
 import type { BlobSource } from "../../image/registry.ts";

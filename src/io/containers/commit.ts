@@ -1,7 +1,7 @@
 /** `docker commit`: the files that a container changed become a layer over its image. */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import type { ContainerBackend, ContainerFiles } from "../../api/container-backend.ts";
+import type { ContainerBackend, ContainerFiles } from "../../backend/containers.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
 import type { NativeCore } from "../../engine/native-core.ts";

@@ -2,7 +2,7 @@
 import { stat } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import { createTarDecoder } from "modern-tar";
-import type { ContainerFiles, CopiedFile } from "../../api/container-backend.ts";
+import type { ContainerFiles, CopiedFile } from "../../backend/containers.ts";
 import type { ContainerRecords } from "../../engine/container-records.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { findUser } from "../../engine/user.ts";

@@ -1,7 +1,7 @@
 /** A small file of a container, as its programs see it now. */
 import { text } from "node:stream/consumers";
 import { createTarDecoder } from "modern-tar";
-import type { ContainerFiles } from "../../api/container-backend.ts";
+import type { ContainerFiles } from "../../backend/containers.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { webStream } from "../content/archive-spool.ts";
 

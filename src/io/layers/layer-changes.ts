@@ -2,7 +2,7 @@
 import type { Stats } from "node:fs";
 import { lstat, readdir } from "node:fs/promises";
 import { posix } from "node:path";
-import type { FileChange } from "../../api/container-backend.ts";
+import type { FileChange } from "../../backend/containers.ts";
 
 const whiteout = ".wh.";
 /** Marks a directory that was removed and created again, and so hides its former content. */

@@ -1,5 +1,5 @@
 /** Files as an archive that the native core unpacks (POSIX pax). */
-import type { BuildFile } from "../../api/build-backend.ts";
+import type { BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { recordBlocks, withChecksum } from "./tar-entries.ts";
 import { tarEnd } from "./tar-entry.ts";

@@ -1,5 +1,5 @@
 /** Headers of tar archives as they come: what an entry says of itself. */
-import type { PathStatus } from "../../api/container-backend.ts";
+import type { PathStatus } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 
 const blockBytes = 512;

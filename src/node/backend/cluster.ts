@@ -6,7 +6,7 @@ import type {
   NodeBackend,
   SwarmBackend,
   TaskBackend,
-} from "../../api/backend.ts";
+} from "../../backend/backend.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";

@@ -1,7 +1,7 @@
 /** The part of the Backend that one machine answers by itself: system, images, containers. */
 
-import type { Backend, SystemInfo } from "../../api/backend.ts";
-import type { ContainerBackend, ContainerFiles } from "../../api/container-backend.ts";
+import type { Backend, SystemInfo } from "../../backend/backend.ts";
+import type { ContainerBackend, ContainerFiles } from "../../backend/containers.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
 import type { ImageStore } from "../../image/image-store.ts";

@@ -1,5 +1,5 @@
 /** Resolves an image name to the digest that a service is pinned to (`GET /distribution`). */
-import type { RegistryBackend } from "../../api/registry-backend.ts";
+import type { RegistryBackend } from "../../backend/registry.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import { isFromRegistry } from "../../image/origin.ts";
 import { familiar, familiarName, type Reference } from "../../image/reference.ts";

@@ -1,5 +1,5 @@
 /** The part of the Backend that registries answer, and this node's own images where none does. */
-import type { RegistryBackend } from "../../api/registry-backend.ts";
+import type { RegistryBackend } from "../../backend/registry.ts";
 import { isDigest } from "../../image/content-store.ts";
 import type { ImageStore } from "../../image/image-store.ts";
 import {

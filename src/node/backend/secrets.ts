@@ -1,5 +1,5 @@
 /** The swarm's secrets and configs behind the Engine API. */
-import type { Backend, FileBackend } from "../../api/backend.ts";
+import type { Backend, FileBackend } from "../../backend/backend.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { lookUp } from "../../manager/control/lookup.ts";

@@ -2,8 +2,8 @@
 import { createHash } from "node:crypto";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import type { BuildClient } from "../../../api/build-backend.ts";
-import type { ContainerControl } from "../../../api/container-backend.ts";
+import type { BuildClient } from "../../../backend/builds.ts";
+import type { ContainerControl } from "../../../backend/containers.ts";
 import type { Escape, Variables } from "../../../build/expand.ts";
 import type { StageState, StepResult } from "../../../build/stage-state.ts";
 import type { NativeCore } from "../../../engine/native-core.ts";

@@ -3,7 +3,7 @@ import { chmod, chown, mkdir, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { basename, join } from "node:path";
 import { pipeline } from "node:stream";
-import type { BuildClient } from "../../../api/build-backend.ts";
+import type { BuildClient } from "../../../backend/builds.ts";
 import type { RunMount } from "../../../build/run-mount.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Mount } from "../../../model/task.ts";

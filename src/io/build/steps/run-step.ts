@@ -1,8 +1,8 @@
 /** RUN: a command in a container of the engine, whose changes become a layer. */
 
 import type { Duplex } from "node:stream";
-import type { BuildRequest } from "../../../api/build-backend.ts";
-import type { ContainerControl, CreateRequest } from "../../../api/container-backend.ts";
+import type { BuildRequest } from "../../../backend/builds.ts";
+import type { ContainerControl, CreateRequest } from "../../../backend/containers.ts";
 import type { Mount } from "../../../model/task.ts";
 import type { BuildReport } from "../report.ts";
 

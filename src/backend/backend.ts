@@ -15,9 +15,9 @@ import type { Secret, SecretSpec } from "../model/secret.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
 import type { Volume, VolumeSpec } from "../model/volume.ts";
-import type { BuildBackend } from "./build-backend.ts";
-import type { ContainerBackend } from "./container-backend.ts";
-import type { RegistryBackend } from "./registry-backend.ts";
+import type { BuildBackend } from "./builds.ts";
+import type { ContainerBackend } from "./containers.ts";
+import type { RegistryBackend } from "./registry.ts";
 
 /** Everything throws ShoalError with docker's wording; nothing else is thrown but bugs. References are an id, a unique id prefix or a name. */
 export interface Backend {

@@ -1,7 +1,7 @@
 /** The contract of the Engine API with builds; a part of backend.ts. */
 import type { Duplex } from "node:stream";
 import type { Descriptor, PullProgress, RegistryCredentials } from "../model/registry.ts";
-import type { CreateRequest } from "./container-backend.ts";
+import type { CreateRequest } from "./containers.ts";
 
 /** A file on its way between a client and a build. */
 export interface BuildFile {
