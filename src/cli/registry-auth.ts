@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
-import { parseReference } from "../image/reference.ts";
+import { parseReference } from "../image/format/reference.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Terminal } from "./cli.ts";
 import { readUserFile } from "./user-file.ts";

@@ -2,7 +2,7 @@
 
 import { randomBytes, randomInt } from "node:crypto";
 import type { CreateRequest } from "../backend/containers.ts";
-import { platformProblem } from "../image/config.ts";
+import { platformProblem } from "../image/format/config.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
 import { namedAppArmorProfile, unconfinedProfile } from "../model/apparmor.ts";
 import type { Container } from "../model/container.ts";

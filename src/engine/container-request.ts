@@ -1,7 +1,7 @@
 /** From a request to a container: what it needs is found or refused, its record and its files are made. */
 import { posix } from "node:path";
-import { platformProblem } from "../image/config.ts";
-import type { ImageStore } from "../image/image-store.ts";
+import { platformProblem } from "../image/format/config.ts";
+import type { ImageStore } from "../image/format/image-store.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { signalName } from "../lib/signals.ts";

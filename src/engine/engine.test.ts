@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { emptyRun } from "../image/config.ts";
+import { emptyRun } from "../image/format/config.ts";
 import { signalName } from "../lib/signals.ts";
 import type { ImageConfig } from "../model/image.ts";
 import { withDefaultLog } from "../model/log-options.ts";

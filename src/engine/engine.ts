@@ -1,7 +1,7 @@
 /** Containers of one machine: made from images, run by the native core, found again after any crash. */
 import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
-import { imageActor } from "../image/image-event.ts";
-import type { ImageStore } from "../image/image-store.ts";
+import { imageActor } from "../image/format/image-event.ts";
+import type { ImageStore } from "../image/format/image-store.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";

@@ -1,5 +1,5 @@
 /** The user of a further program in a container: one of its image, or one that was added while it ran. */
-import type { ImageStore } from "../image/image-store.ts";
+import type { ImageStore } from "../image/format/image-store.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import { userOf } from "./container-request.ts";

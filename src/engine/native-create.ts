@@ -1,6 +1,6 @@
 /** The core's request for a new container: its record turned into files, mounts and an OCI configuration. */
 
-import type { ImageStore } from "../image/image-store.ts";
+import type { ImageStore } from "../image/format/image-store.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container, MountPoint } from "../model/container.ts";

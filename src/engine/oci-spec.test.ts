@@ -1,6 +1,6 @@
 /** Goal: a user's container gets what dockerd 28 would configure for it. How: tables of options and the part of the OCI configuration that they change. */
 import { describe, expect, test } from "vitest";
-import { emptyRun } from "../image/config.ts";
+import { emptyRun } from "../image/format/config.ts";
 import type { DeviceMapping, HostConfig, HostResources } from "../model/host-config.ts";
 import type { Limits } from "../model/resources.ts";
 import type { ContainerSpec } from "../model/task.ts";

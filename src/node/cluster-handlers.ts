@@ -1,4 +1,6 @@
 /** This node's answers on the cluster's port: as a manager where it is one, its tasks' logs always. */
+
+import type { ImageNameServer } from "../image/store/content/image-names.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { channelOf } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";
@@ -6,7 +8,6 @@ import type { Manager } from "../manager/manager.ts";
 import { rightsOf } from "../manager/node-rights.ts";
 import type { NodeRightsReply } from "../wire/node-rights.ts";
 import type { JoinRequest, RenewRequest, ToAgent, ToManager } from "../wire/session.ts";
-import type { ImageNameServer } from "./image-names.ts";
 import type { OpenedManager } from "./open-manager.ts";
 
 /** Handlers over whatever this node is when it is asked. */

@@ -1,19 +1,19 @@
 /** Connects the node's image store to its sources: registries, and the managers of its swarm. */
 import type { RegistryBackend } from "../backend/registry.ts";
-import type { ImageStore } from "../image/image-store.ts";
-import { PeerBlobs } from "../io/content/peer-blobs.ts";
-import { findNamed, findPeers } from "../io/content/peer-images.ts";
+import { findOnManagers, managersAsPeers } from "../image/distribution/peers.ts";
+import { createTaskImages } from "../image/distribution/task-images.ts";
+import type { ImageStore } from "../image/format/image-store.ts";
+import type { RegistryClient } from "../image/registry-client/client.ts";
+import { type FindImage, ImageNameClient } from "../image/store/content/image-names.ts";
+import { PeerBlobs } from "../image/store/content/peer-blobs.ts";
+import { findNamed, findPeers } from "../image/store/content/peer-images.ts";
 import { systemClock as clock } from "../io/host/system-clock.ts";
-import type { RegistryClient } from "../io/registry/client.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { TaskImages } from "../worker/task-images.ts";
 import type { AgentOptions } from "./agent-contract.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
-import { type FindImage, ImageNameClient } from "./image-names.ts";
-import { findOnManagers, managersAsPeers } from "./peers.ts";
 import type { SwarmNode } from "./swarm-node.ts";
-import { createTaskImages } from "./task-images.ts";
 
 export interface ImageSources {
   readonly registry: RegistryBackend;

@@ -4,7 +4,7 @@ import type { OnAnswered } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { BuildBackend } from "../backend/builds.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { ImageStore } from "../image/image-store.ts";
+import type { ImageStore } from "../image/format/image-store.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { diskRoom, hostLoad } from "../io/host/load.ts";
 import { loopDelay } from "../io/host/loop-delay.ts";

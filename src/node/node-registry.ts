@@ -2,27 +2,27 @@
 
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
-import type { ImageStore } from "../image/image-store.ts";
-import { findPeers } from "../io/content/peer-images.ts";
+import { managersAsPeers } from "../image/distribution/peers.ts";
+import type { ImageStore } from "../image/format/image-store.ts";
+import type { RegistryClient } from "../image/registry-client/client.ts";
+import { hubDomain } from "../image/registry-client/endpoints.ts";
+import { Repository } from "../image/registry-client/repository.ts";
+import { HubCopies } from "../image/registry-server/hub-copies.ts";
+import { Passwords } from "../image/registry-server/passwords.ts";
+import { HostedRegistry } from "../image/registry-server/registry.ts";
+import type { Repositories } from "../image/registry-server/repositories.ts";
+import { RegistryRoutes } from "../image/registry-server/routes.ts";
+import { openRegistryServer, type ServerCertificate } from "../image/registry-server/server.ts";
+import { type ManagerAccess, SwarmCopies } from "../image/registry-server/swarm-copies.ts";
+import { Uploads } from "../image/registry-server/uploads.ts";
+import { findPeers } from "../image/store/content/peer-images.ts";
 import { outsideFaultScopes } from "../io/faults/fault-scope.ts";
-import type { RegistryClient } from "../io/registry/client.ts";
-import { hubDomain } from "../io/registry/endpoints.ts";
-import { Repository } from "../io/registry/repository.ts";
-import { HubCopies } from "../io/registry-server/hub-copies.ts";
-import { Passwords } from "../io/registry-server/passwords.ts";
-import { HostedRegistry } from "../io/registry-server/registry.ts";
-import type { Repositories } from "../io/registry-server/repositories.ts";
-import { RegistryRoutes } from "../io/registry-server/routes.ts";
-import { openRegistryServer, type ServerCertificate } from "../io/registry-server/server.ts";
-import { type ManagerAccess, SwarmCopies } from "../io/registry-server/swarm-copies.ts";
-import { Uploads } from "../io/registry-server/uploads.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import { commit } from "../manager/control/commit.ts";
 import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { Config, RegistryConfig } from "./config.ts";
-import { managersAsPeers } from "./peers.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
 export interface NodeRegistryOptions {

@@ -6,6 +6,7 @@ import type {
   JoinSwarmRequest,
   LocalSwarm,
 } from "../backend/backend.ts";
+import { type FindImage, ImageNameServer } from "../image/store/content/image-names.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";
@@ -33,7 +34,6 @@ import {
   workerText,
 } from "./docker-messages.ts";
 import { foundCluster, foundingState } from "./found-cluster.ts";
-import { type FindImage, ImageNameServer } from "./image-names.ts";
 import { firstManager, joinCluster } from "./join.ts";
 import { beginAlone, readManagerLog } from "./manager-log.ts";
 import { thisHost } from "./own-addresses.ts";

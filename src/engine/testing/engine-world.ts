@@ -1,8 +1,8 @@
 /** An engine over a fake core, with everything that a disk would hold in memory: the daemon can end and begin again in it. */
 
 import type { CreateRequest } from "../../backend/containers.ts";
-import { emptyRun } from "../../image/config.ts";
-import type { ImageStore } from "../../image/image-store.ts";
+import { emptyRun } from "../../image/format/config.ts";
+import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";

@@ -5,9 +5,9 @@ import type { ContainerBackend, ContainerFiles } from "../../backend/containers.
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
-import { committedRun, containerRun } from "../../image/committed.ts";
-import type { ImageStore } from "../../image/image-store.ts";
-import { familiar, parseReference, withDefaultTag } from "../../image/reference.ts";
+import { committedRun, containerRun } from "../../image/format/committed.ts";
+import type { ImageStore } from "../../image/format/image-store.ts";
+import { familiar, parseReference, withDefaultTag } from "../../image/format/reference.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { packed } from "../native/archives.ts";

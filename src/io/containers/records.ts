@@ -3,6 +3,7 @@
 import { lstat, mkdir, open, rename, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerRecords } from "../../engine/container-records.ts";
+import { linkMountIds, mountIdFile, writeMountId } from "../../image/store/layers/mount-ids.ts";
 import { failure } from "../../lib/errors.ts";
 import { completeContainer } from "../../model/complete.ts";
 import type { Container } from "../../model/container.ts";
@@ -15,7 +16,6 @@ import {
 } from "../files/checked-json.ts";
 import { entriesOf, ownEntries } from "../files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
-import { linkMountIds, mountIdFile, writeMountId } from "../layers/mount-ids.ts";
 import { makeBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
 import { SharedMemory } from "./shared-memory.ts";

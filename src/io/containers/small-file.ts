@@ -2,8 +2,8 @@
 import { text } from "node:stream/consumers";
 import { createTarDecoder } from "modern-tar";
 import type { ContainerFiles } from "../../backend/containers.ts";
+import { webStream } from "../../image/store/content/archive-spool.ts";
 import { ShoalError } from "../../lib/errors.ts";
-import { webStream } from "../content/archive-spool.ts";
 
 /** Longest file that is read; what is longer is no list of users. */
 const bytesMax: number = 1024 * 1024;

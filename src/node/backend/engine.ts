@@ -4,7 +4,7 @@ import type { Backend, SystemInfo } from "../../backend/backend.ts";
 import type { ContainerBackend, ContainerFiles } from "../../backend/containers.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
-import type { ImageStore } from "../../image/image-store.ts";
+import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 

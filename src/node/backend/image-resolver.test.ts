@@ -1,10 +1,14 @@
 /** Goal: a deployment never keeps an old image silently, and local images need no registry. How: a mock registry on loopback and a clock that the test fires. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { parseReference } from "../../image/reference.ts";
+import { parseReference } from "../../image/format/reference.ts";
+import { RegistryClient } from "../../image/registry-client/client.ts";
+import {
+  sendJson,
+  serveRegistry,
+  type TestServer,
+} from "../../image/registry-client/testing/server.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
-import { RegistryClient } from "../../io/registry/client.ts";
-import { sendJson, serveRegistry, type TestServer } from "../../io/registry/testing/server.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";

@@ -1,14 +1,14 @@
 /** Resolves an image name to the digest that a service is pinned to (`GET /distribution`). */
 import type { RegistryBackend } from "../../backend/registry.ts";
-import type { ImageStore } from "../../image/image-store.ts";
-import { isFromRegistry } from "../../image/origin.ts";
-import { familiar, familiarName, type Reference } from "../../image/reference.ts";
-import { abortable } from "../../io/content/abortable.ts";
-import type { RegistryClient } from "../../io/registry/client.ts";
-import { distributionOf } from "../../io/registry/distribution.ts";
-import { localLookupMs, lookupMs } from "../../io/registry/limits.ts";
-import { UnknownImage } from "../../io/registry/refusal.ts";
-import { type KeptBlobs, Repository } from "../../io/registry/repository.ts";
+import type { ImageStore } from "../../image/format/image-store.ts";
+import { isFromRegistry } from "../../image/format/origin.ts";
+import { familiar, familiarName, type Reference } from "../../image/format/reference.ts";
+import type { RegistryClient } from "../../image/registry-client/client.ts";
+import { distributionOf } from "../../image/registry-client/distribution.ts";
+import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
+import { UnknownImage } from "../../image/registry-client/refusal.ts";
+import { type KeptBlobs, Repository } from "../../image/registry-client/repository.ts";
+import { abortable } from "../../image/store/content/abortable.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";

@@ -1,7 +1,7 @@
 /** The part of the Backend that registries answer, and this node's own images where none does. */
 import type { RegistryBackend } from "../../backend/registry.ts";
-import { isDigest } from "../../image/content-store.ts";
-import type { ImageStore } from "../../image/image-store.ts";
+import { isDigest } from "../../image/format/content-store.ts";
+import type { ImageStore } from "../../image/format/image-store.ts";
 import {
   domainOfAddress,
   familiar,
@@ -9,10 +9,10 @@ import {
   parseReference,
   type Reference,
   withDefaultTag,
-} from "../../image/reference.ts";
-import { PushTarget } from "../../io/registry/push-target.ts";
-import { Repository } from "../../io/registry/repository.ts";
-import { searchRegistry } from "../../io/registry/search.ts";
+} from "../../image/format/reference.ts";
+import { PushTarget } from "../../image/registry-client/push-target.ts";
+import { Repository } from "../../image/registry-client/repository.ts";
+import { searchRegistry } from "../../image/registry-client/search.ts";
 import { failure } from "../../lib/errors.ts";
 import { type ImageResolverOptions, resolveImage } from "./image-resolver.ts";
 

@@ -1,6 +1,6 @@
 /** Services of a stack file as the specs that the Engine API takes, in docker's way. */
 
-import { parseReference } from "../../image/reference.ts";
+import { parseReference } from "../../image/format/reference.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { dependsOnLabel } from "../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";

@@ -1,0 +1,117 @@
+/** The image that a build made, for the exports that its client asked for. */
+import { createReadStream } from "node:fs";
+import { lstat, readdir, readlink } from "node:fs/promises";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import type { BuildFile, BuiltImage } from "../../backend/builds.ts";
+import type { NativeCore } from "../../engine/native-core.ts";
+import { mountLayers } from "../../io/files/layered-root.ts";
+import { packed } from "../../io/native/archives.ts";
+import type { StageState } from "../dockerfile/stage-state.ts";
+import type { ImageContents, ImageStore, ImageWork } from "../format/image-store.ts";
+import { canonicalName, familiar, parseReference, withDefaultTag } from "../format/reference.ts";
+import { digestOf } from "../store/content/content-store.ts";
+
+export function builtImage(
+  { file, parentId }: StageState,
+  id: string,
+  parts: {
+    readonly native: NativeCore;
+    readonly images: ImageStore;
+    readonly work: ImageWork;
+    readonly place: () => string;
+  },
+): BuiltImage {
+  const { native, images, work, place } = parts;
+  const layers = () => work.layerDirectories(file.diffIds);
+  const keep = async () => {
+    await work.keep(file, { parentId, isPassing: false });
+  };
+  return {
+    id,
+    keep,
+    async name(tag) {
+      const reference = withDefaultTag(parseReference(tag));
+      await keep();
+      await images.tag(id, familiar(reference));
+      return `${canonicalName(reference)}:${reference.tag}`;
+    },
+    async withFiles(use) {
+      const root = await mountLayers(layers(), place());
+      try {
+        await use(filesBelow(root.path, ""));
+      } finally {
+        await root.close();
+      }
+    },
+    async *root() {
+      const fields = { layers: layers(), upper: null, compression: "none" } as const;
+      yield* (await packed(native, "export", fields)).archive;
+    },
+    async storeIn(directory) {
+      const contents = await images.contents(id);
+      try {
+        const { config, layers } = contents;
+        for (const blob of [config, ...layers.map((layer) => layer.blob)]) {
+          await directory.write(blob, await images.openBlob(blob.digest, 0));
+        }
+        const { descriptor, bytes } = ociManifestOf(contents);
+        await directory.write(descriptor, Readable.from([bytes]));
+        return descriptor;
+      } finally {
+        contents.release();
+      }
+    },
+    archive: (tags) =>
+      images.save(
+        [id],
+        null,
+        tags.map((tag) => familiar(withDefaultTag(parseReference(tag)))),
+      ),
+  };
+}
+
+/** The manifest that the image came with, else an OCI one that names its blobs as they are here. */
+function ociManifestOf({ manifest, config, layers }: ImageContents) {
+  if (manifest !== null) return manifest;
+  const mediaType = "application/vnd.oci.image.manifest.v1+json";
+  const made = {
+    schemaVersion: 2,
+    mediaType,
+    config: { ...config, mediaType: "application/vnd.oci.image.config.v1+json" },
+    layers: layers.map(({ blob }) => ({ ...blob, mediaType: ociLayerType(blob.mediaType) })),
+  };
+  const bytes = new TextEncoder().encode(JSON.stringify(made));
+  return { descriptor: { mediaType, digest: digestOf(bytes), size: bytes.byteLength }, bytes };
+}
+
+function ociLayerType(mediaType: string): string {
+  const docker = "application/vnd.docker.image.rootfs.diff.tar";
+  const oci = "application/vnd.oci.image.layer.v1.tar";
+  return mediaType.replace(`${docker}.gzip`, `${oci}+gzip`).replace(docker, oci);
+}
+
+/** In the order of their names, each directory before its files. */
+async function* filesBelow(root: string, below: string): AsyncGenerator<BuildFile> {
+  const names = (await readdir(join(root, below))).sort((a, b) =>
+    Buffer.compare(Buffer.from(a), Buffer.from(b)),
+  );
+  for (const name of names) {
+    const path = below === "" ? name : `${below}/${name}`;
+    const own = join(root, path);
+    const { mode, uid, gid, size, mtimeMs, rdev } = await lstat(own);
+    const kind = mode & 0o170000;
+    yield {
+      path,
+      mode,
+      uid,
+      gid,
+      sizeBytes: kind === 0o100000 ? size : 0,
+      modifiedMs: Math.floor(mtimeMs),
+      link: kind === 0o120000 ? await readlink(own) : "",
+      device: [(rdev >> 8) & 0xfff, (rdev & 0xff) | ((rdev >> 12) & 0xfff00)],
+      content: () => createReadStream(own),
+    };
+    if (kind === 0o040000) yield* filesBelow(root, path);
+  }
+}

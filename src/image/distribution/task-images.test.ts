@@ -1,0 +1,241 @@
+/** Goal: tasks get their images, and a clear reason where there is none. How: a registry on loopback, and a store that only remembers names. */
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { systemClock } from "../../io/host/system-clock.ts";
+import { systemRandom } from "../../io/host/system-random.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import { silentLog } from "../../lib/log.ts";
+import type { Image } from "../../model/image.ts";
+import type { NamedImage } from "../../wire/session.ts";
+import type { TaskImages } from "../../worker/task-images.ts";
+import type { ImageStore } from "../format/image-store.ts";
+import type { BlobSource } from "../format/registry.ts";
+import { RegistryClient } from "../registry-client/client.ts";
+import { sendJson, serveRegistry, type TestServer } from "../registry-client/testing/server.ts";
+import { createTaskImages } from "./task-images.ts";
+
+const digest = `sha256:${"a".repeat(64)}`;
+const { signal } = new AbortController();
+let registry: TestServer;
+let client: RegistryClient;
+let here: Set<string>;
+/** Names here that a registry gave. */
+let pulled: Set<string>;
+let pulls: string[];
+let told: string[];
+let named: Map<string, NamedImage>;
+let peers: { readonly digest: string; readonly source: BlobSource }[];
+let images: TaskImages;
+/** The status with which the registry refuses every request. */
+let refusal: number | null;
+let warnings: unknown[];
+
+beforeEach(async () => {
+  registry = await serveRegistry(({ path, headers }, response) => {
+    const known = path.endsWith("/manifests/1") || path.endsWith(digest);
+    const errors = [{ code: "MANIFEST_UNKNOWN", message: "manifest unknown" }];
+    if (refusal !== null) sendJson(response, refusal, {});
+    else if (path.includes("/secret/") && headers.authorization === undefined) {
+      sendJson(response, 401, {}, { "www-authenticate": 'Basic realm="x"' });
+    } else if (known) sendJson(response, 200, { layers: [] });
+    else sendJson(response, 404, { errors });
+  });
+  const settings = {
+    registryMirrors: [`http://${registry.host}`],
+    insecureRegistries: [],
+    certificatesDirectory: "/nonexistent",
+  };
+  client = new RegistryClient({
+    settings,
+    environment: {},
+    clock: systemClock,
+    random: systemRandom,
+  });
+  here = new Set();
+  pulled = new Set();
+  pulls = [];
+  told = [];
+  refusal = null;
+  warnings = [];
+  peers = [];
+  named = new Map();
+  const store: Pick<ImageStore, "find" | "pull" | "holds"> = {
+    find(name) {
+      const image: Partial<Image> = {
+        id: name,
+        createdAt: 2 as InstantMs,
+        digests: pulled.has(name) ? [`${name.replace(/:\w+$/, "")}@${digest}`] : [],
+      };
+      return here.has(name) ? (image as Image) : null;
+    },
+    holds: () => false,
+    async *pull(name, source, { signal: ends, isOwn }) {
+      pulls.push(name);
+      await source.manifest(name.includes("@") ? "1" : (name.split(":").at(-1) ?? ""), ends);
+      yield { id: "1", status: "Pulling from x", current: null, total: null };
+      here.add(name);
+      if (!isOwn) pulled.add(name);
+    },
+  };
+  images = createTaskImages({
+    images: store as ImageStore,
+    client,
+    peers: async function* () {
+      yield* peers;
+    },
+    named: async (name) => named.get(name) ?? null,
+    clock: systemClock,
+    log: { ...silentLog, warn: (fields) => warnings.push(fields) },
+  });
+});
+afterEach(async () => {
+  await client.close();
+  await registry.close();
+});
+
+const fetch = (image: string, registryAuth: string | null = null) =>
+  images.fetch({ image, registryAuth }, (message) => told.push(message), signal);
+
+test("an image that is missing comes, once for all tasks that want it", async () => {
+  const image = `${registry.host}/a:1`;
+  await Promise.all([fetch(image), fetch(image), fetch(image)]);
+  expect(pulls).toEqual([image]);
+  // A busy machine hears of the layers, too.
+  expect(told.filter((message) => message === `pulling ${image}`)).toHaveLength(1);
+});
+
+test("a pinned image or an id that is here is not asked for; a missing id is nobody's", async () => {
+  const id = "b".repeat(64);
+  here.add(`x:1@${digest}`).add(id);
+  await fetch(`x:1@${digest}`);
+  await fetch(id);
+  expect(pulls).toEqual([]);
+  await expect(fetch("c".repeat(64))).rejects.toThrow(`No such image: ${"c".repeat(64)}`);
+});
+
+test("what is here does when the registry does not know it", async () => {
+  const image = `${registry.host}/a:local`;
+  here.add(image);
+  await fetch(image);
+  expect(pulls).toEqual([image]);
+  expect(told).toEqual([]);
+});
+
+test.each([
+  ["app:1", "built", false],
+  ["app:1", "pulled", true],
+  ["ana/app:1", "built", true],
+])("for %s that was %s here, Docker Hub is asked: %s", async (image, how, isAsked) => {
+  here.add(image);
+  if (how === "pulled") pulled.add(image);
+  await fetch(image);
+  expect(pulls).toEqual(isAsked ? [image] : []);
+});
+
+test.each([true, false])("the copy of a manager's image is the swarm's own: %s", async (isOwn) => {
+  const manifest = { descriptor: { mediaType: "", digest, size: 0 }, bytes: new Uint8Array() };
+  const blob = () => Promise.reject(failure("unavailable", "gone"));
+  peers = [{ digest, source: { blob, manifest: async () => manifest } }];
+  named.set("app:1", { id: digest, createdAt: 1, isOwn });
+  await fetch("app:1");
+  expect([here.has("app:1"), pulled.has("app:1")]).toEqual([true, !isOwn]);
+});
+
+test("a registry that does not answer is asked once for what is here", async () => {
+  const { host } = registry;
+  await registry.close();
+  here.add(`${host}/a:1`).add(`${host}/b:1`);
+  await fetch(`${host}/a:1`);
+  await fetch(`${host}/b:1`);
+  expect(pulls).toEqual([`${host}/a:1`]);
+  await expect(fetch(`${host}/c:1`)).rejects.toThrow("No such image");
+  expect(pulls).toEqual([`${host}/a:1`, `${host}/c:1`]);
+});
+
+test.each([403, 429, 500])(
+  "a pulled image is used with a warning after status %i, and the next task asks again",
+  async (status) => {
+    const image = `${registry.host}/a:1`;
+    here.add(image);
+    pulled.add(image);
+    refusal = status;
+    await Promise.all([fetch(image), fetch(image)]);
+    expect(warnings).toMatchObject([{ image }]);
+    expect(told).toEqual([expect.stringContaining("using the node's copy")]);
+    refusal = null;
+    await fetch(image);
+    expect(pulls).toEqual([image, image]);
+    expect(warnings).toHaveLength(1);
+  },
+);
+
+test("a manager's copy of a registry's tag is checked against the registry", async () => {
+  const image = `${registry.host}/a:1`;
+  const manifest = { descriptor: { mediaType: "", digest, size: 0 }, bytes: new Uint8Array() };
+  const blob = () => Promise.reject(failure("unavailable", "gone"));
+  peers = [{ digest, source: { blob, manifest: async () => manifest } }];
+  named.set(image, { id: digest, createdAt: 1, isOwn: false });
+  await fetch(image);
+  expect(registry.asked.at(-1)?.path).toBe("/v2/a/manifests/1");
+});
+
+test("an unknown image is refused with the registry's reason", async () => {
+  const name = `${registry.host}/a`;
+  const reason = `manifest for ${name}:none not found: manifest unknown: manifest unknown`;
+  await expect(fetch(`${name}:none`)).rejects.toMatchObject({
+    code: "not-found",
+    message: `No such image: ${name}:none (registry: ${reason}; nodes: no manager has it)`,
+  });
+});
+
+test("a private image comes with the service's credentials, and only with them", async () => {
+  const image = `${registry.host}/secret/a:1`;
+  await expect(fetch(image)).rejects.toThrow("no basic auth credentials");
+  const auth = Buffer.from(JSON.stringify({ username: "ana", password: "x" })).toString(
+    "base64url",
+  );
+  await fetch(image, auth);
+  expect(here.has(image)).toBe(true);
+});
+
+test("a pinned image comes from another node, from the next one when that fails", async () => {
+  const bad: BlobSource = {
+    blob: () => Promise.reject(failure("unavailable", "gone")),
+    manifest: () => Promise.reject(failure("unavailable", "gone")),
+  };
+  const bytes = new Uint8Array();
+  const descriptor = { mediaType: "", digest, size: 0 };
+  peers = [
+    { digest, source: bad },
+    { digest, source: { ...bad, manifest: async () => ({ descriptor, bytes }) } },
+  ];
+  await fetch(`mine:1@${digest}`);
+  expect(pulls).toEqual([`mine@${digest}`, `mine@${digest}`]);
+  expect(registry.asked).toEqual([]);
+});
+
+test("a name without digest comes from a manager that has it; what is here only when that is newer", async () => {
+  const bytes = new Uint8Array();
+  const asked: string[] = [];
+  const source: BlobSource = {
+    blob: () => Promise.reject(failure("unavailable", "gone")),
+    async manifest(reference) {
+      asked.push(reference);
+      return { descriptor: { mediaType: "", digest, size: 0 }, bytes };
+    },
+  };
+  peers = [{ digest, source }];
+  // The registry knows none of them.
+  const nameOf = (name: string) => `${registry.host}/${name}:own`;
+  here.add(nameOf("old")).add(nameOf("fresh"));
+  named.set(nameOf("missing"), { id: digest, createdAt: 1, isOwn: true });
+  named.set(nameOf("old"), { id: digest, createdAt: 3 });
+  named.set(nameOf("fresh"), { id: digest, createdAt: 2 });
+  await fetch(nameOf("missing"));
+  expect(registry.asked).toEqual([]);
+  expect(asked).toEqual([digest]);
+  await fetch(nameOf("old"));
+  expect(asked).toEqual([digest, digest]);
+  await fetch(nameOf("fresh"));
+  expect(asked).toEqual([digest, digest]);
+});

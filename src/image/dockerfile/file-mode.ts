@@ -1,0 +1,49 @@
+/** The value of `--chmod`: an octal mode, or symbolic clauses as chmod(1) reads them with a umask of 0. */
+import { failure } from "../../lib/errors.ts";
+
+/** Returns the new permission bits of a file that has `mode`. */
+export type ModeChange = (mode: number, isDirectory: boolean) => number;
+
+const clause = /^([ugoa]*)((?:[-+=](?:[ugo]|[rwxXst]*))+)$/;
+/** The bits that belong to each class of users. */
+const classBits: Readonly<Record<string, number>> = { u: 0o4700, g: 0o2070, o: 0o1007, a: 0o7777 };
+const permissionBits: Readonly<Record<string, number>> = {
+  r: 0o444,
+  w: 0o222,
+  x: 0o111,
+  s: 0o6000,
+  t: 0o1000,
+};
+const classShifts: Readonly<Record<string, number>> = { u: 6, g: 3, o: 0 };
+
+/** Throws ShoalError("invalid") in BuildKit's words. */
+export function parseMode(text: string): ModeChange {
+  const invalid = (why: string) => failure("invalid", `invalid chmod parameter: '${text}'. ${why}`);
+  if (/^\d+$/.test(text)) {
+    const octal = /^[0-7]+$/.test(text) ? Number.parseInt(text, 8) : Number.POSITIVE_INFINITY;
+    if (octal > 0o7777) throw invalid("it should be octal string and between 0 and 07777");
+    return () => octal;
+  }
+  const actions = text.split(",").flatMap((part) => {
+    const [, classes, operations] = clause.exec(part) ?? [];
+    if (operations === undefined) throw invalid("use an octal mode, or one such as u=rwX,go=rX");
+    const mask = [...(classes || "a")].reduce((bits, one) => bits | (classBits[one] ?? 0), 0);
+    return operations.split(/(?=[-+=])/).map((operation) => ({ mask, operation }));
+  });
+  return (original, isDirectory) => {
+    const isSearchable = isDirectory || (original & 0o111) !== 0;
+    return actions.reduce((mode, { mask, operation }) => {
+      const bits = mask & bitsOf(operation.slice(1), mode, isSearchable);
+      if (operation.startsWith("-")) return mode & ~bits;
+      return (operation.startsWith("=") ? mode & ~mask : mode) | bits;
+    }, original & 0o7777);
+  };
+}
+
+function bitsOf(permissions: string, mode: number, isSearchable: boolean): number {
+  // `g=u` copies the permissions of another class.
+  const shift = classShifts[permissions];
+  if (shift !== undefined) return ((mode >> shift) & 0o7) * 0o111;
+  const letters = permissions.replaceAll("X", isSearchable ? "x" : "");
+  return [...letters].reduce((bits, letter) => bits | (permissionBits[letter] ?? 0), 0);
+}

@@ -1,0 +1,46 @@
+/** Estimates the size of an image's configuration without serializing it, so that each step of a build can be checked. */
+import { failure } from "../../lib/errors.ts";
+import type { Image, ImageConfig } from "../../model/image.ts";
+
+/** Largest configuration of an image, with its history, in bytes. */
+export const configBytesMax: number = 8 * 1024 * 1024;
+/** The size of a variable, label, port or argument in addition to its text, in bytes. */
+const entryBytes = 32;
+/** The size of a history entry in addition to its command, in bytes. */
+const historyEntryBytes = 128;
+
+/** Lists and labels are immutable, and a step replaces only one of them. */
+const knownSizes = new WeakMap<object, number>();
+
+/** Returns the approximate size in bytes. */
+export function imageSize({ config, history }: Pick<Image, "config" | "history">): number {
+  const { env, labels, exposedPorts, volumes, onBuild, command, entrypoint } = config;
+  let bytes = config.workingDir.length + config.user.length;
+  for (const part of [env, labels, exposedPorts, volumes, onBuild, command, entrypoint]) {
+    bytes += sizeOf(part);
+  }
+  for (const { createdBy } of history) bytes += historyEntryBytes + createdBy.length;
+  return bytes;
+}
+
+/** Throws ShoalError("invalid") if `bytes` exceeds the limit. */
+export function checkConfigSize(bytes: number): void {
+  if (bytes <= configBytesMax) return;
+  throw failure(
+    "invalid",
+    `the image configuration would have more than ${configBytesMax} bytes; use fewer or shorter variables, labels and instructions`,
+  );
+}
+
+function sizeOf(part: readonly string[] | ImageConfig["labels"]): number {
+  let bytes = knownSizes.get(part);
+  if (bytes !== undefined) return bytes;
+  bytes = 0;
+  if (Array.isArray(part)) for (const text of part) bytes += entryBytes + text.length;
+  else {
+    const labels = part as ImageConfig["labels"];
+    for (const name in labels) bytes += entryBytes + name.length + (labels[name]?.length ?? 0);
+  }
+  knownSizes.set(part, bytes);
+  return bytes;
+}

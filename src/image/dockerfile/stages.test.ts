@@ -1,0 +1,135 @@
+/** Goal: a build runs the stages that its target needs, with the variables that docker gives them. */
+import { expect, test } from "vitest";
+import type { ImageConfig } from "../../model/image.ts";
+import {
+  declared,
+  epochOf,
+  platformArguments,
+  proxiesOf,
+  unusedArguments,
+} from "./build-arguments.ts";
+import { configured } from "./configure.ts";
+import { readDockerfile, stagesFor } from "./stages.ts";
+
+const none = new Map<string, string>();
+const empty: ImageConfig = {
+  env: [],
+  entrypoint: [],
+  command: [],
+  workingDir: "",
+  user: "",
+  labels: {},
+  stopSignal: null,
+  exposedPorts: [],
+  volumes: [],
+  health: null,
+  shell: [],
+  onBuild: [],
+  argsEscaped: false,
+};
+
+const stages = `FROM a AS base
+FROM base AS left
+RUN one
+FROM b AS right
+COPY --from=base /x /x
+FROM c AS unused
+FROM d
+COPY --from=left /x /y
+RUN --mount=type=bind,from=1,target=/m true`;
+test.each([
+  ["", [0, 1, 4]],
+  ["right", [0, 2]],
+  ["RIGHT", [0, 2]],
+  ["3", [3]],
+  ["base", [0]],
+])("target %j needs stages %j", (target, wanted) => {
+  const found = stagesFor(readDockerfile(stages), target, none);
+  expect(found.map(({ index }) => index)).toEqual(wanted);
+});
+
+test("a stage is found by a variable, an image by a number", () => {
+  const file = readDockerfile("ARG B=one\nFROM x AS one\nFROM $B AS two\nFROM 0 AS three");
+  const needed = (target: string) =>
+    stagesFor(file, target, new Map([["B", "one"]])).map(({ name }) => name);
+  expect(needed("two")).toEqual(["one", "two"]);
+  expect(needed("three")).toEqual(["three"]);
+  expect(() => stagesFor(file, "four", none)).toThrow('target stage "four" could not be found');
+});
+
+test.each([
+  ["RUN x", "line 1: no build stage in current context"],
+  ["FROM a b", "line 1: FROM requires either one or three arguments"],
+  ["FROM a AS 1x", 'line 1: invalid name for build stage: "1x"'],
+  ["FROM a\nCOPY --form=b x y", "line 2: unknown flag: --form"],
+  ["FROM a\nCOPY --link=maybe x y", "line 2: expecting boolean value for flag --link"],
+  ["FROM a\nCOPY --from=a --from=b x y", "line 2: duplicate flag specified: --from"],
+  ["FROM a\nSHELL sh", "line 2: SHELL requires the arguments to be in JSON form"],
+  ["FROM a\nRUN --network=some x", 'line 2: unsupported network mode "some"'],
+  ["FROM a\nRUN --mount=type=x,target=/y x", 'line 2: unsupported mount type "x"'],
+  ["FROM a\nRUN --mount=to=/y x", "line 2: unexpected key 'to' in 'to=/y'"],
+  ["FROM a\nONBUILD ONBUILD RUN x", "line 2: Chaining ONBUILD"],
+  ["FROM a\nVOLUME", "line 2: VOLUME requires at least one argument"],
+  ["ARG a", "file with no instructions"],
+])("%j is refused", (text, message) => {
+  expect(() => stagesFor(readDockerfile(text), "", none)).toThrow(message);
+});
+
+test("ARG: what is given, the default, what stands before FROM, or nothing", () => {
+  const platform = { os: "linux", architecture: "amd64", variant: "" };
+  const global = new Map([...platformArguments(platform, ""), ["G", "global"]]);
+  const [stage] = readDockerfile("FROM a\nARG A=1 B=$A-$E C G TARGETARCH D=x").stages;
+  const arg = stage?.instructions[0];
+  if (arg?.kind !== "arg") throw new Error("no ARG");
+  const given = new Map([["D", "given"]]);
+  expect([...declared(arg, given, global, new Map([["E", "env"]]), "\\")]).toEqual([
+    ["A", "1"],
+    ["B", "1-env"],
+    ["C", null],
+    ["G", "global"],
+    ["TARGETARCH", "amd64"],
+    ["D", "given"],
+  ]);
+  const all = new Map([...given, ["NOPE", "1"], ["http_proxy", "p"]]);
+  expect(unusedArguments(all, [arg])).toEqual(["NOPE"]);
+  expect([...proxiesOf(all)]).toEqual([["http_proxy", "p"]]);
+});
+
+test("SOURCE_DATE_EPOCH is a time, and needs no ARG", () => {
+  const given = new Map([["SOURCE_DATE_EPOCH", "60"]]);
+  expect([epochOf(given), epochOf(none), unusedArguments(given, [])]).toEqual([60_000, null, []]);
+  expect(() => epochOf(new Map([["SOURCE_DATE_EPOCH", "now"]]))).toThrow("no number of seconds");
+});
+
+test.each([
+  ["ENV A=2 B=$A", { env: ["A=2", "B=1"] }],
+  ["LABEL $A=b", { labels: { "1": "b" } }],
+  ["EXPOSE $P 8000-8002/udp", { exposedPorts: ["80/tcp", "8000/udp", "8001/udp", "8002/udp"] }],
+  ["WORKDIR ../$A/./b", { workingDir: "/1/b" }],
+  ["CMD echo $A", { command: ["/bin/sh", "-c", "echo $A"] }],
+  ['SHELL ["sh"]', { shell: ["sh"] }],
+] as const)("%s changes the configuration", (text, change) => {
+  const [stage] = readDockerfile(`FROM a\n${text}`).stages;
+  const instruction = stage?.instructions[0];
+  if (instruction === undefined) throw new Error("no instruction");
+  const config = { ...empty, env: ["A=1"] };
+  const variables = new Map([
+    ["A", "1"],
+    ["P", "80"],
+  ]);
+  const options = { variables, escape: "\\", hasCommand: false } as const;
+  expect(configured(config, instruction, options)).toEqual({ ...config, ...change });
+});
+
+test("an entrypoint takes an inherited command away, and not the stage's own", () => {
+  const [stage] = readDockerfile('FROM a\nENTRYPOINT ["e"]').stages;
+  const instruction = stage?.instructions[0];
+  if (instruction === undefined) throw new Error("no instruction");
+  const commandAfter = (hasCommand: boolean) =>
+    configured({ ...empty, command: ["c"] }, instruction, {
+      variables: none,
+      escape: "\\",
+      hasCommand,
+    }).command;
+  expect([commandAfter(false), commandAfter(true)]).toEqual([[], ["c"]]);
+});

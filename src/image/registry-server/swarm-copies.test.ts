@@ -1,0 +1,166 @@
+/** Goal: what is pushed to one manager's registry outlives it. How: two registries over one replicated store, with the other's blobs as a source. */
+import { createHash } from "node:crypto";
+import { mkdtemp, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import { silentLog } from "../../lib/log.ts";
+import { testNode } from "../../manager/testing/rows.ts";
+import { instant } from "../../model/testing/rows.ts";
+import { insertRow } from "../../store/actions.ts";
+import { createStore } from "../../store/store.ts";
+import type { ActionGroup, Store } from "../../store/types.ts";
+import type { SharedBlobs } from "../format/image-store.ts";
+import { openImageStore } from "../store/store.ts";
+import { HostedRegistry } from "./registry.ts";
+import { Repositories } from "./repositories.ts";
+import { SwarmCopies } from "./swarm-copies.ts";
+import { Uploads } from "./uploads.ts";
+
+const sum = (bytes: string) => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
+const type = "application/vnd.oci.image.manifest.v1+json";
+const layer = "the layer";
+const manifestOf = (version: number) =>
+  JSON.stringify({
+    ...{ schemaVersion: 2, mediaType: type, annotations: { version: String(version) } },
+    config: { mediaType: "application/vnd.oci.empty.v1+json", digest: sum("{}"), size: 2 },
+    layers: [{ mediaType: "text/plain", digest: sum(layer), size: layer.length }],
+  });
+
+interface TestNode {
+  readonly registry: HostedRegistry;
+  readonly uploads: Uploads;
+  readonly copies: SwarmCopies;
+  readonly blobs: SharedBlobs;
+  isUp: boolean;
+  /** False: it is in no swarm. */
+  isManager: boolean;
+}
+let root: string;
+let store: Store;
+let nodes: Map<string, TestNode>;
+
+const write = (group: ActionGroup) => {
+  const body = { proposalId: "p", at: instant(1), groups: [group] };
+  const [result] = store.apply(store.view().index + 1, body).results;
+  if (result?.ok === false) throw failure("out-of-sequence", result.reason);
+};
+
+beforeEach(async () => {
+  root = await mkdtemp("/tmp/shoal-swarm-copies-");
+  store = createStore();
+  nodes = new Map();
+  for (const id of ["a", "b"]) {
+    const manager = { raftId: id, address: `${id}:2377` };
+    write([insertRow("nodes", testNode(id, { role: "manager", state: "ready", manager }))]);
+    nodes.set(id, await openNode(id));
+  }
+});
+afterEach(async () => {
+  await rm(root, { recursive: true, force: true });
+});
+
+async function openNode(id: string): Promise<TestNode> {
+  const dataRoot = join(root, id);
+  const clock = { now: () => Date.now() as InstantMs, wakeAt: () => () => {} };
+  const log = silentLog;
+  const repositories = new Repositories(dataRoot);
+  await repositories.open();
+  const { blobs } = await openImageStore({
+    dataRoot,
+    unpack: () => Promise.reject(failure("internal", "no layer is unpacked here")),
+    pack: async () => Readable.from([]),
+    ...{ clock, log, machine: "x86_64" },
+    neededElsewhere: (digest) => repositories.needs(digest),
+  });
+  const parts = { repositories, blobs, clock };
+  const copies = new SwarmCopies({
+    ...{ ...parts, log, serves: true, signal: new AbortController().signal },
+    manager: () =>
+      nodes.get(id)?.isManager === false
+        ? null
+        : {
+            ...{ swarmId: "s", nodeId: id, view: async () => store.view() },
+            change: async (decide) => write(decide(store.view())),
+          },
+    sources: (digest) => others(id, digest),
+  });
+  const uploads = new Uploads(dataRoot);
+  const registry = new HostedRegistry({ ...parts, uploads, origin: null, swarm: copies });
+  return { registry, uploads, copies, blobs, isUp: true, isManager: true };
+}
+
+async function* others(id: string, digest: string) {
+  for (const [other, { blobs, isUp }] of nodes) {
+    if (other === id || !isUp || !blobs.has(digest)) continue;
+    const manifest = async (reference: string) => {
+      const bytes = await blobs.get(reference);
+      return { bytes, descriptor: { mediaType: "", digest: reference, size: bytes.length } };
+    };
+    const blob = (one: { readonly digest: string }) => blobs.open(one.digest, 0);
+    yield { source: { manifest, blob } };
+  }
+}
+
+function nodeOf(id: string): TestNode {
+  const node = nodes.get(id);
+  if (node === undefined) throw new Error(`there is no node ${id}`);
+  return node;
+}
+
+async function push(id: string, tag: string, version = 1): Promise<string> {
+  const { registry, uploads } = nodeOf(id);
+  for (const bytes of [layer, "{}"]) {
+    const upload = await registry.beginUpload("team/app");
+    const piece = { bytes: Readable.from([Buffer.from(bytes)]), stop: () => {}, offset: null };
+    await uploads.write(upload, piece);
+    await registry.finishUpload("team/app", upload, sum(bytes));
+  }
+  const bytes = new TextEncoder().encode(manifestOf(version));
+  return (await registry.putManifest("team/app", tag, bytes, type, [])).digest;
+}
+
+const tagsOn = (id: string) => {
+  const all = [...nodeOf(id).registry.names()].map((name) => nodeOf(id).registry.repository(name));
+  return Object.fromEntries(all.flatMap(({ tags }) => [...tags]));
+};
+
+test("a push to one manager is on the other, whole, when the first is gone", async () => {
+  const digest = await push("a", "1");
+  await nodeOf("b").copies.follow();
+  nodeOf("a").isUp = false;
+  const { registry, blobs } = nodeOf("b");
+  expect((await registry.manifest("team/app", "1")).digest).toBe(digest);
+  const { sha256 } = await registry.blob("team/app", sum(layer));
+  expect(Buffer.from(await blobs.get(sha256)).toString()).toBe(layer);
+  expect([...store.view().table("hostedManifests").all()].map((row) => row.nodes)).toEqual([
+    ["a", "b"],
+  ]);
+});
+
+test("tags that move and manifests that are deleted do so everywhere", async () => {
+  const first = await push("a", "latest");
+  await nodeOf("b").copies.follow();
+  const second = await push("b", "latest", 2);
+  await nodeOf("a").copies.follow();
+  expect(tagsOn("a")).toEqual({ latest: second });
+  expect(tagsOn("b")).toEqual({ latest: second });
+  await nodeOf("a").registry.deleteManifest("team/app", second);
+  await nodeOf("b").copies.follow();
+  expect(tagsOn("b")).toEqual({});
+  expect((await nodeOf("b").registry.manifest("team/app", first)).digest).toBe(first);
+});
+
+test("what was pushed before there was a swarm comes into it, and stays when the node leaves", async () => {
+  nodeOf("a").isManager = false;
+  const digest = await push("a", "1");
+  nodeOf("a").isManager = true;
+  await nodeOf("a").copies.follow();
+  await nodeOf("b").copies.follow();
+  expect(tagsOn("b")).toEqual({ 1: digest });
+  nodeOf("a").isManager = false;
+  await nodeOf("a").copies.follow();
+  expect(tagsOn("a")).toEqual({ 1: digest });
+});

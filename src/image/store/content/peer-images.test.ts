@@ -1,0 +1,282 @@
+/** Goal: an image that one node has comes to the others, also while many ask. How: real listeners on loopback over images in memory. */
+import { execFileSync } from "node:child_process";
+import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import { packTar } from "modern-tar";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { certificateAuthority, createNodeKey } from "../../../io/cluster/certificates.ts";
+import {
+  type ClusterListener,
+  listenForCluster,
+  type TlsIdentity,
+} from "../../../io/cluster/listener.ts";
+import { systemClock } from "../../../io/host/system-clock.ts";
+import type { Clock, InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { silentLog } from "../../../lib/log.ts";
+import type { ImageStore } from "../../format/image-store.ts";
+import { openImageStore } from "../store.ts";
+import { digestOf } from "./content-store.ts";
+import { PeerBlobs, type PeerStore, referredBytesMin } from "./peer-blobs.ts";
+import { findNamed, findPeers, type PeerOptions } from "./peer-images.ts";
+
+const { signal } = new AbortController();
+const bytesOf = (text: string) => new TextEncoder().encode(text);
+const layer = bytesOf("0123456789");
+const config = bytesOf('{"os":"linux"}');
+const id = digestOf(config);
+const descriptor = { mediaType: "application/x", digest: digestOf(layer), size: layer.length };
+const listeners: ClusterListener[] = [];
+/** Address of the node that sent each blob. */
+const senders: string[] = [];
+/** Nodes that still check their blobs. */
+const verifying = new Set<string>();
+let identity: TlsIdentity;
+/** Ends the sending of blobs that a test holds back. */
+let release: () => void;
+let held: Promise<void>;
+
+beforeEach(async () => {
+  const now = Date.now() as InstantMs;
+  const root = await certificateAuthority.createRoot(now);
+  const key = await createNodeKey();
+  const subject = { nodeId: "w1", clusterId: "c", role: "worker" } as const;
+  const certificatePem = await certificateAuthority.sign(root, key.csrPem, subject, 60_000, now);
+  identity = { caPem: root.certificatePem, certificatePem, keyPem: key.keyPem };
+  held = Promise.resolve();
+  release = () => {};
+});
+afterEach(async () => {
+  release();
+  verifying.clear();
+  for (const listener of listeners.splice(0)) await listener.close();
+});
+
+/** A node with these blobs, and the image when its configuration is among them. */
+async function serve(...blobs: readonly Uint8Array[]): Promise<string> {
+  const content = new Map(blobs.map((bytes) => [digestOf(bytes), bytes]));
+  const store: PeerStore = {
+    get: () => Promise.reject(failure("not-found", "no names here")),
+    holds: (digest) => content.has(digest) && !verifying.has(address),
+    verifies: () => verifying.has(address),
+    async openBlob(digest, offset) {
+      senders.push(address);
+      const bytes = content.get(digest) ?? new Uint8Array();
+      return (async function* () {
+        await held;
+        yield bytes.subarray(offset);
+      })();
+    },
+    find: (digest) =>
+      digest === id && content.has(id) ? ({ id } as ReturnType<ImageStore["find"]>) : null,
+    contents: async () => ({
+      id,
+      config: { mediaType: "application/y", digest: id, size: config.length },
+      layers: [{ diffId: descriptor.digest, blob: descriptor }],
+      manifest: null,
+      release: () => {},
+    }),
+  };
+  const address = await listen(store);
+  return address;
+}
+
+async function listen(store: PeerStore): Promise<string> {
+  const port = await freePort();
+  const blobsOf = new PeerBlobs(store, { ...systemClock, wakeAt: () => () => {} });
+  const refuse = () => Promise.reject(failure("internal", "not asked here"));
+  const handlers = {
+    ca: () => ({}),
+    join: refuse,
+    renew: refuse,
+    attachments: async () => ({}),
+    session: () => {},
+    raft: () => {},
+    logs: async function* () {},
+    blobs: blobsOf.answer.bind(blobsOf),
+    isKeyOf: () => false,
+    networkCheck: async () => ({}),
+    engine: () => {},
+    relay: () => {},
+    nodeRights: async () => ({}),
+    access: { check: async () => {}, onChange: () => () => {} },
+  };
+  listeners.push(await listenForCluster("127.0.0.1", port, identity, "c", handlers, silentLog));
+  return `127.0.0.1:${port}`;
+}
+
+async function freePort(): Promise<number> {
+  return await new Promise((resolve) => {
+    const probe = createServer().listen(0, "127.0.0.1", () => {
+      const { port } = probe.address() as { readonly port: number };
+      probe.close(() => resolve(port));
+    });
+  });
+}
+
+const asking = (addresses: readonly string[], port = "1"): PeerOptions => ({
+  addresses: () => addresses,
+  identity: () => identity,
+  port: () => port,
+  clock: systemClock,
+});
+
+async function textOf(bytes: AsyncIterable<Uint8Array>): Promise<string> {
+  let text = "";
+  for await (const chunk of bytes) text += Buffer.from(chunk).toString();
+  return text;
+}
+
+async function sourceOf(options: PeerOptions, pin: string) {
+  for await (const found of findPeers(options, pin, signal)) return found;
+  return null;
+}
+
+test("an image that is pinned by its id leads to its manifest and its blobs", async () => {
+  const nobody = `127.0.0.1:${await freePort()}`;
+  const options = asking([nobody, await serve(), await serve(config, layer)]);
+  const found = await sourceOf(options, id);
+  if (found === null) throw new Error("no node has it");
+  const { bytes } = await found.source.manifest(found.digest, signal);
+  expect(JSON.parse(new TextDecoder().decode(bytes))).toMatchObject({
+    config: { digest: id },
+    layers: [descriptor],
+  });
+  expect(await textOf(await found.source.blob(descriptor, 0, signal))).toBe("0123456789");
+  expect(await textOf(await found.source.blob(descriptor, 7, signal))).toBe("789");
+  const missing = { ...descriptor, digest: `sha256:${"0".repeat(64)}` };
+  await expect(found.source.blob(missing, 0, signal)).rejects.toMatchObject({ code: "not-found" });
+});
+
+test("nobody has what no node knows", async () => {
+  expect(await sourceOf(asking([await serve()]), id)).toBeNull();
+});
+
+test("a busy node names those that took the blob from it", async () => {
+  const first = await serve(config, layer);
+  const second = await serve(layer);
+  const taker = await sourceOf(asking([first], second.split(":")[1]), id);
+  if (taker === null) throw new Error("no node has it");
+  await textOf(await taker.source.blob(descriptor, 0, signal));
+  held = new Promise((resolve) => {
+    release = resolve;
+  });
+  const others = await sourceOf(asking([first], ""), id);
+  if (others === null) throw new Error("no node has it");
+  // As many as one node sends at once; the next one is sent to the taker, which has turns of its own.
+  const streams = await Promise.all(
+    Array.from({ length: 5 }, () =>
+      others.source.blob({ ...descriptor, size: 2 ** 30 }, 0, signal),
+    ),
+  );
+  expect(senders.slice(-5).filter((sender) => sender === second)).toHaveLength(1);
+  // A small blob does not wait for a turn.
+  streams.push(await others.source.blob(descriptor, 0, signal));
+  expect(senders.at(-1)).toBe(first);
+  release();
+  expect(await Promise.all(streams.map(textOf))).toEqual(Array(6).fill("0123456789"));
+});
+
+test.each([
+  ["has it", "taker"],
+  ["has removed it", "source"],
+  ["is gone", "source"],
+] as const)("a large blob whose taker %s is sent by the %s", async (state, sender) => {
+  const large = new Uint8Array(referredBytesMin);
+  const wanted = { ...descriptor, digest: digestOf(large), size: large.length };
+  const kept = state === "has it" ? [large] : [];
+  const nodes = {
+    source: await serve(config, large),
+    taker: state === "is gone" ? `127.0.0.1:${await freePort()}` : await serve(...kept),
+  };
+  const clock: Clock = {
+    ...systemClock,
+    wakeAt: (_, wake) => systemClock.wakeAt(systemClock.now(), wake),
+  };
+  for (const port of [nodes.taker.split(":")[1], ""]) {
+    const found = await sourceOf({ ...asking([nodes.source], port), clock }, id);
+    if (found === null) throw new Error("no node has it");
+    expect((await textOf(await found.source.blob(wanted, 0, signal))).length).toBe(large.length);
+  }
+  expect(senders.slice(-2)).toEqual([nodes.source, nodes[sender]]);
+});
+
+test("a taker that still checks a large blob is waited for", async () => {
+  const large = new Uint8Array(referredBytesMin);
+  const wanted = { ...descriptor, digest: digestOf(large), size: large.length };
+  const [source, taker] = [await serve(config, large), await serve(large)];
+  verifying.add(taker);
+  let waits = 0;
+  const clock: Clock = {
+    ...systemClock,
+    wakeAt(_, wake) {
+      if (++waits === 12) verifying.clear();
+      return systemClock.wakeAt(systemClock.now(), wake);
+    },
+  };
+  for (const port of [taker.split(":")[1], ""]) {
+    const found = await sourceOf({ ...asking([source], port), clock }, id);
+    if (found === null) throw new Error("no node has it");
+    await textOf(await found.source.blob(wanted, 0, signal));
+  }
+  expect(senders.slice(-2)).toEqual([source, taker]);
+});
+
+test("a name stands for the image that was made last, and is nothing where no node has it", async () => {
+  const nodeWith = (has: string, createdAt: number | null) => {
+    const store: Pick<ImageStore, "get"> = {
+      async get(name, platform) {
+        if (name !== "app:1" || platform !== "linux/arm64") throw failure("not-found", name);
+        return { id: has, createdAt, digests: [] as readonly string[] } as Awaited<
+          ReturnType<ImageStore["get"]>
+        >;
+      },
+    };
+    return listen(store as PeerStore);
+  };
+  const nodes = [await nodeWith("old", 1), await nodeWith("new", 2), await nodeWith("?", null)];
+  const options = asking([`127.0.0.1:${await freePort()}`, ...nodes]);
+  expect(await findNamed(options, "app:1", "linux/arm64", signal)).toEqual({
+    id: "new",
+    createdAt: 2,
+    isOwn: true,
+  });
+  expect(await findNamed(options, "app:1", "linux/amd64", signal)).toBeNull();
+  expect(await findNamed(options, "app:2", "linux/arm64", signal)).toBeNull();
+});
+
+test("an image that was imported on one node is the same on another", async () => {
+  const root = await mkdtemp("/tmp/shoal-peers-");
+  try {
+    const open = (name: string) =>
+      openImageStore({
+        dataRoot: join(root, name),
+        unpack: async (archive, diffId, destination) => {
+          await mkdir(destination, { recursive: true });
+          execFileSync("tar", ["-xf", archive, "-C", destination]);
+          const bytes = await readFile(archive);
+          return { diffId: diffId ?? digestOf(bytes), bytes: bytes.length };
+        },
+        pack: () => Promise.reject(failure("internal", "its layer is here as it came")),
+        clock: { ...systemClock, wakeAt: () => () => {} },
+        log: silentLog,
+        machine: "x86_64",
+      });
+    const [first, second] = await Promise.all([open("first"), open("second")]);
+    const body = bytesOf("hello");
+    const archive = await packTar([{ header: { name: "f", size: body.length }, body }]);
+    const options = { reference: "mine:1", changes: [], message: "", platform: null };
+    const imported = await first.importRoot(Readable.from([archive]), options);
+    const found = await sourceOf(asking([await listen(first)]), imported);
+    if (found === null) throw new Error("no node has it");
+    const pull = second.pull(`mine@${found.digest}`, found.source, { platform: null, signal });
+    const lines: string[] = [];
+    for await (const { status } of pull) lines.push(status);
+    expect(lines.at(-1)).toContain("Downloaded newer image for mine@");
+    expect(second.find(`mine:1@${imported}`)?.id).toBe(imported);
+  } finally {
+    await rm(root, { recursive: true, force: true });
+  }
+});

@@ -1,0 +1,41 @@
+/** The parts of an image that are sent to a registry or another node. */
+
+import { failure } from "../../lib/errors.ts";
+import type { ContentStore } from "../format/content-store.ts";
+import type { ImageContents } from "../format/image-store.ts";
+import { parseStoredJson, recordOf, stringOr } from "../format/json.ts";
+import { parseOciManifest } from "../format/manifest.ts";
+import type { ImageRecord } from "./records.ts";
+
+const configType = "application/vnd.docker.container.image.v1+json";
+/** Of a manifest that names no type: docker's own always do. */
+const manifestType = "application/vnd.oci.image.manifest.v1+json";
+
+/** The contents of an image whose blobs are all here and held. */
+export async function contentsOf(
+  content: ContentStore,
+  { id, layers, manifests }: ImageRecord,
+  release: () => void,
+): Promise<ImageContents> {
+  const digest = manifests.at(-1);
+  const bytes = digest === undefined || !content.has(digest) ? null : await content.get(digest);
+  const manifest = bytes && recordOf(parseStoredJson(bytes, "manifest"), "manifest");
+  const mediaType = stringOr(manifest?.["mediaType"], manifestType);
+  const size = (await content.get(id)).byteLength;
+  return {
+    id,
+    config:
+      bytes === null
+        ? { mediaType: configType, digest: id, size }
+        : parseOciManifest(bytes, "manifest").config,
+    layers: layers.map(({ diffId, blob }) => {
+      if (blob === null) throw failure("internal", `layer ${diffId} of image ${id} has no blob`);
+      return { diffId, blob };
+    }),
+    manifest:
+      bytes === null || digest === undefined
+        ? null
+        : { descriptor: { mediaType, digest, size: bytes.byteLength }, bytes },
+    release,
+  };
+}

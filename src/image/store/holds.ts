@@ -1,0 +1,27 @@
+/** Digests that work under way needs: cleaning leaves them alone. */
+import type { Digest } from "../format/content-store.ts";
+
+export interface Hold {
+  add(digest: Digest): void;
+  digests(): readonly Digest[];
+  release(): void;
+}
+
+export class Holds {
+  readonly #held = new Set<ReadonlySet<Digest>>();
+
+  begin(): Hold {
+    const digests = new Set<Digest>();
+    this.#held.add(digests);
+    return {
+      add: (digest) => digests.add(digest),
+      digests: () => [...digests],
+      release: () => this.#held.delete(digests),
+    };
+  }
+
+  has(digest: Digest): boolean {
+    for (const digests of this.#held) if (digests.has(digest)) return true;
+    return false;
+  }
+}

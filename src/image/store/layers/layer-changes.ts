@@ -1,0 +1,108 @@
+/** Computes the output of `docker diff` from the entries of a container's layer and the layers below it. */
+import type { Stats } from "node:fs";
+import { lstat, readdir } from "node:fs/promises";
+import { posix } from "node:path";
+import type { FileChange } from "../../../backend/containers.ts";
+
+const whiteout = ".wh.";
+/** Marks a directory that was removed and created again, and so hides its former content. */
+const opaque = ".wh..wh..opq";
+
+export interface LayerEntry {
+  readonly path: string;
+  readonly isDirectory: boolean;
+  readonly mode: number;
+  readonly uid: number;
+  readonly gid: number;
+}
+
+/** Returns the changes that the entries of a layer make, sorted by path. A directory precedes its content in `entries`. */
+export async function changesOf(
+  entries: readonly LayerEntry[],
+  layers: readonly string[],
+  ignored: ReadonlySet<string>,
+): Promise<readonly FileChange[]> {
+  const found: FileChange[] = [];
+  const parents = new Set<string>();
+  const add = (path: string, kind: FileChange["kind"]): void => {
+    parents.add(posix.dirname(path));
+    found.push({ path, kind });
+  };
+  for (const path of await hiddenPaths(entries, layers)) add(path, "deleted");
+  // In reverse order, a directory is visited after everything in it.
+  for (const entry of entries.toReversed()) {
+    const { path } = entry;
+    const name = posix.basename(path);
+    if (path === "/" || name === opaque || ignored.has(path)) continue;
+    if (name.startsWith(whiteout)) {
+      add(posix.join(posix.dirname(path), name.slice(whiteout.length)), "deleted");
+      continue;
+    }
+    const below = await statusBelow(layers, path);
+    if (below === null) add(path, "added");
+    else if (parents.has(path) || !isSameDirectory(entry, below)) add(path, "modified");
+  }
+  return found.sort((a, b) => (a.path < b.path ? -1 : 1));
+}
+
+/** Returns the files of the lower layers that opaque directories hide. They have no whiteouts of their own. */
+async function hiddenPaths(
+  entries: readonly LayerEntry[],
+  layers: readonly string[],
+): Promise<readonly string[]> {
+  const present = new Set(entries.map(({ path }) => path));
+  const replaced = new Set<string>();
+  const hidden: string[] = [];
+  for (const { path, isDirectory } of entries) {
+    if (!isDirectory) continue;
+    if (!present.has(posix.join(path, opaque)) && !replaced.has(posix.dirname(path))) continue;
+    if ((await statusBelow(layers, path))?.isDirectory() !== true) continue;
+    replaced.add(path);
+    for (const name of await namesBelow(layers, path)) {
+      const child = posix.join(path, name);
+      if (!present.has(child) && (await statusBelow(layers, child)) !== null) hidden.push(child);
+    }
+  }
+  return hidden;
+}
+
+async function namesBelow(layers: readonly string[], path: string): Promise<ReadonlySet<string>> {
+  const names = new Set<string>();
+  for (const layer of layers) {
+    const status = await statusIn(layer, path);
+    if (status === null || status === "removed" || !status.isDirectory()) continue;
+    for (const name of await readdir(`${layer}${path}`)) names.add(name);
+  }
+  return names;
+}
+
+function isSameDirectory({ isDirectory, mode, uid, gid }: LayerEntry, below: Stats): boolean {
+  const permissions = 0o7777;
+  const same = (mode & permissions) === (below.mode & permissions);
+  return isDirectory && below.isDirectory() && same && uid === below.uid && gid === below.gid;
+}
+
+/** Returns the status of a file in the topmost layer that has it, or null if it does not exist. */
+async function statusBelow(layers: readonly string[], path: string): Promise<Stats | null> {
+  for (const layer of layers.toReversed()) {
+    const found = await statusIn(layer, path);
+    if (found !== null) return found === "removed" ? null : found;
+  }
+  return null;
+}
+
+/** Returns null if the layer has no entry for the path. Symbolic links are not followed. */
+async function statusIn(layer: string, path: string): Promise<Stats | "removed" | null> {
+  const parts = path.split("/").slice(1);
+  let current = layer;
+  let last: Stats | null = null;
+  for (const [index, part] of parts.entries()) {
+    current = `${current}/${part}`;
+    const found = await lstat(current).catch(() => null);
+    if (found === null) return null;
+    if (found.isCharacterDevice() && found.rdev === 0) return "removed";
+    if (index < parts.length - 1 && !found.isDirectory()) return "removed";
+    last = found;
+  }
+  return last;
+}

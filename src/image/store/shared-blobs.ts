@@ -1,0 +1,17 @@
+/** The blobs of the image store for the registry server, which keeps its own among them. */
+import type { SharedBlobs } from "../format/image-store.ts";
+import type { ImageCatalog } from "./catalog.ts";
+
+export function sharedBlobs(catalog: ImageCatalog): SharedBlobs {
+  const { content, fetcher } = catalog;
+  return {
+    has: (digest) => content.has(digest),
+    path: (digest) => content.path(digest),
+    get: (digest) => content.get(digest),
+    open: (digest, offset, end) => content.open(digest, offset, end),
+    put: (bytes) => content.put(bytes),
+    adopt: (file, digest) => content.adopt(file, digest),
+    fetch: (descriptor, source, signal) => fetcher.fetch(descriptor, source, signal, () => {}),
+    drop: (digests) => catalog.alone(() => catalog.dropUnused(digests)),
+  };
+}

@@ -1,0 +1,569 @@
+/** The image store: operations on this node's images over their catalog, each whole or not at all. */
+
+import { randomBytes } from "node:crypto";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { diskError, isDiskFull } from "../../io/files/disk-full.ts";
+import { unmountAllBelow } from "../../io/files/mount.ts";
+import { ownEntries } from "../../io/files/own-files.ts";
+import { removeRecursively, removeTree } from "../../io/files/remove-tree.ts";
+import { systemRandom } from "../../io/host/system-random.ts";
+import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
+import type { PushedTag } from "../../model/registry.ts";
+import { applyChanges } from "../format/changes.ts";
+import { emptyRun, platformProblem, requirePlatforms } from "../format/config.ts";
+import type { Digest } from "../format/content-store.ts";
+import { historyOf } from "../format/history.ts";
+import type {
+  CommitOptions,
+  ImageContents,
+  ImageEvent,
+  ImageStore,
+  ImageUse,
+  ImageWork,
+  ImportOptions,
+  PruneOptions,
+  PullOptions,
+  RemovalOptions,
+  RemovedImage,
+  SharedBlobs,
+} from "../format/image-store.ts";
+import { normalized, type Platform, parsePlatform, parsePlatforms } from "../format/platform.ts";
+import {
+  canonicalName,
+  familiar,
+  familiarName,
+  parseReference,
+  type Reference,
+  withDefaultTag,
+} from "../format/reference.ts";
+import type { BlobSource, ImageTarget, PullProgress } from "../format/registry.ts";
+import { planRemoval, prunedReferences } from "../format/removal.ts";
+import { type ArchivedCandidate, readArchive, readArchiveFor } from "./archive.ts";
+import { type CatalogOptions, type ImageCatalog, openImageCatalog } from "./catalog.ts";
+import { spoolArchive } from "./content/archive-spool.ts";
+import { contentsOf } from "./contents.ts";
+import type { Hold } from "./holds.ts";
+import { CatalogWork } from "./image-work.ts";
+import { type Pack, withBlobs } from "./layers/layer-blobs.ts";
+import { readLayeredFile } from "./layers/layered-files.ts";
+import { referenceOrNull } from "./names.ts";
+import { makeImage, type NewImage } from "./new-image.ts";
+import { shownBytes } from "./records.ts";
+import { type SavedImage, saveImages } from "./save.ts";
+import { sharedBlobs } from "./shared-blobs.ts";
+import { pullImage } from "./transfer/pull.ts";
+import { pushImage, tagsToPush } from "./transfer/push.ts";
+
+/** Files of images that are kept in memory: every start of a container reads who its users are. */
+const filesKeptMax = 128;
+const fileKeptBytesMax = 16 * 1024;
+
+export interface ImageStoreOptions extends CatalogOptions {
+  /** Layers of one image that are pushed at once. Absent or 0: the default. */
+  readonly uploadsMax?: number;
+  readonly pack: Pack;
+  /** As `uname -m`. */
+  readonly machine: string;
+}
+
+/** Opens the images of a data root. Throws naming the file that is damaged. */
+export async function openImageStore(options: ImageStoreOptions): Promise<ImageStore> {
+  const temporaryRoot = join(options.dataRoot, "images", "tmp");
+  // Left by a build that a crash ended.
+  for (const name of await ownEntries(temporaryRoot, "images/tmp")) {
+    await unmountAllBelow(join(temporaryRoot, name));
+    await removeTree(join(temporaryRoot, name));
+  }
+  await mkdir(temporaryRoot, { recursive: true, mode: 0o700 });
+  return new DiskImageStore(options, await openImageCatalog(options), temporaryRoot);
+}
+
+class DiskImageStore implements ImageStore {
+  readonly blobs: SharedBlobs;
+  readonly #options: ImageStoreOptions;
+  readonly #catalog: ImageCatalog;
+  readonly #temporaryRoot: string;
+  readonly #platform: Platform;
+  /** By image and path; an image never changes. Null: it has no such file. */
+  readonly #files = new Map<string, Promise<Uint8Array | null>>();
+  #listener: (event: ImageEvent) => void = () => {};
+  #pruning = false;
+
+  constructor(options: ImageStoreOptions, catalog: ImageCatalog, temporaryRoot: string) {
+    this.#options = options;
+    this.#catalog = catalog;
+    this.blobs = sharedBlobs(catalog);
+    this.#temporaryRoot = temporaryRoot;
+    this.#platform = normalized({ os: "linux", architecture: options.machine, variant: "" });
+  }
+
+  list(): Promise<readonly Image[]> {
+    return Promise.resolve(this.#catalog.list());
+  }
+
+  async get(reference: string, platform: string | null = null): Promise<Image> {
+    const image = this.#catalog.get(reference);
+    const wanted = platform && parsePlatform(platform, this.#platform);
+    const problem = wanted && platformProblem(image, reference, wanted);
+    if (problem) throw failure("not-found", problem);
+    return image;
+  }
+
+  find(reference: string): Image | null {
+    return this.#catalog.find(reference);
+  }
+
+  layerDirectories(image: Image): readonly string[] {
+    const { diffIds } = image;
+    // Of equal layers the uppermost covers the others, and overlayfs refuses a directory given twice.
+    return diffIds
+      .filter((diffId, at) => !diffIds.includes(diffId, at + 1))
+      .map((diffId) => this.#catalog.layers.directory(diffId));
+  }
+
+  async readFile(image: Image, path: string): Promise<Uint8Array | null> {
+    const key = `${image.id} ${path}`;
+    const known = this.#files.get(key);
+    if (known !== undefined) return await known;
+    // Kept while it is read, as the tasks of a service all ask at once.
+    const reading = readLayeredFile(this.layerDirectories(image), path);
+    if (this.#files.size >= filesKeptMax) this.#files.clear();
+    this.#files.set(key, reading);
+    try {
+      const file = await reading;
+      if ((file?.byteLength ?? 0) > fileKeptBytesMax) this.#files.delete(key);
+      return file;
+    } catch (error) {
+      this.#files.delete(key);
+      throw error;
+    }
+  }
+
+  layersBytes(): number {
+    return this.#catalog.layersBytes();
+  }
+
+  async usage(): Promise<ReadonlyMap<string, ImageUsage>> {
+    return this.#catalog.usage();
+  }
+
+  async history(reference: string, platform: string | null): Promise<readonly ImageStep[]> {
+    const image = await this.get(reference, platform);
+    const made = [image];
+    for (let id = this.#catalog.record(image.id)?.parent ?? null; id !== null; ) {
+      if (!this.#catalog.has(id)) break;
+      made.push(this.#catalog.image(id));
+      id = this.#catalog.record(id)?.parent ?? null;
+    }
+    const layers = this.#catalog.record(image.id)?.layers ?? [];
+    const bytes = layers.map(shownBytes);
+    return historyOf(image, bytes, made);
+  }
+
+  async contents(reference: string): Promise<ImageContents> {
+    const { content, holds } = this.#catalog;
+    const { id } = this.#catalog.get(reference);
+    const hold = holds.begin();
+    const directory = await this.#temporaryDirectory();
+    try {
+      const record = await withBlobs(this.#catalog, this.#options.pack, id, hold, directory);
+      return await contentsOf(content, record, () => this.#release(hold));
+    } catch (error) {
+      this.#release(hold);
+      throw error;
+    } finally {
+      await removeRecursively(directory);
+    }
+  }
+
+  verifies(digest: Digest): boolean {
+    return this.#catalog.fetcher.verifies(digest);
+  }
+
+  holds(digest: Digest): boolean {
+    return this.#catalog.content.has(digest);
+  }
+
+  async openBlob(digest: Digest, offset: number): Promise<AsyncIterable<Uint8Array>> {
+    return await this.#catalog.content.open(digest, offset);
+  }
+
+  setUses(uses: (imageId: string) => readonly ImageUse[]): void {
+    this.#catalog.setUses(uses);
+  }
+
+  setListener(listener: (event: ImageEvent) => void): void {
+    this.#listener = listener;
+  }
+
+  async *pull(
+    text: string,
+    source: BlobSource,
+    { platform, signal, isOwn = false, verifiesDigest = false, withoutName }: PullOptions,
+  ): AsyncGenerator<PullProgress> {
+    const catalog = this.#catalog;
+    const reference = withDefaultTag(parseReference(text));
+    const name = familiar(reference);
+    const plain = { id: "", current: null, total: null };
+    if (reference.digest !== null && catalog.has(reference.digest)) {
+      // Pinned by the image's own id, which no registry knows.
+      yield { ...plain, status: `Status: Image is up to date for ${name}` };
+      return;
+    }
+    const wanted = parsePlatform(platform ?? "", this.#platform);
+    const hold = catalog.holds.begin();
+    let unwanted: readonly Digest[] = [];
+    let done = false;
+    try {
+      const { clock } = this.#options;
+      const parts = { catalog, clock, hold };
+      const pulled = yield* pullImage(parts, reference, source, {
+        platform: wanted,
+        signal,
+        verifiesDigest,
+      });
+      const { configBytes, config, blobs, digest, manifests } = pulled;
+      const { id, newer } = await catalog.alone(async () => {
+        const before = catalog.lookUp(reference);
+        const image = await catalog.keep(configBytes, config, { blobs, manifests, parent: null });
+        withoutName?.(image);
+        if (withoutName !== undefined) return { id: image, newer: true };
+        // A pinned name gives no tag, as in docker.
+        const tag = reference.digest === null ? reference.tag : null;
+        catalog.names.set(
+          { ...reference, tag },
+          image,
+          isOwn && tag !== null ? null : digest,
+          isOwn,
+        );
+        await catalog.names.save();
+        return { id: image, newer: before !== image };
+      });
+      done = true;
+      this.#listener({ action: "pull", imageId: id, name });
+      yield { ...plain, status: `Digest: ${digest}` };
+      const outcome = newer ? "Downloaded newer image" : "Image is up to date";
+      yield { ...plain, status: `Status: ${outcome} for ${name}` };
+      const problem = platform && platformProblem(config, name, wanted);
+      if (problem) yield { ...plain, status: `WARNING: ${problem}` };
+    } catch (error) {
+      if (isDiskFull(error)) unwanted = hold.digests();
+      throw diskError(error, `pulling ${name}`);
+    } finally {
+      hold.release();
+      if (!done) {
+        await catalog.alone(() => catalog.dropUnused(unwanted));
+        catalog.cleanLater();
+      }
+    }
+  }
+
+  async *push(
+    text: string,
+    target: ImageTarget,
+    signal: AbortSignal,
+  ): AsyncGenerator<PullProgress | PushedTag> {
+    const { pack, clock, uploadsMax } = this.#options;
+    const catalog = this.#catalog;
+    const reference = parseReference(text);
+    const plain = { id: "", current: null, total: null };
+    yield { ...plain, status: `The push refers to repository [${canonicalName(reference)}]` };
+    for (const tag of tagsToPush(catalog, reference)) {
+      const named = { ...reference, tag };
+      const hold = catalog.holds.begin();
+      const directory = await this.#temporaryDirectory();
+      const parts = { catalog, pack, clock, random: systemRandom, hold, directory, signal };
+      try {
+        const pushed = yield* pushImage({ ...parts, uploadsMax }, named, target);
+        this.#listener({
+          action: "push",
+          imageId: catalog.lookUp(named) ?? "",
+          name: familiar(named),
+        });
+        const { digest, size } = pushed;
+        yield { ...plain, status: `${tag}: digest: ${digest} size: ${size}` };
+        yield pushed;
+      } catch (error) {
+        throw diskError(error, `pushing ${familiar(named)}`);
+      } finally {
+        this.#release(hold);
+        await removeRecursively(directory);
+      }
+    }
+  }
+
+  async *load(
+    archive: AsyncIterable<Uint8Array>,
+    platform: string | null = null,
+  ): AsyncGenerator<string> {
+    const platforms = parsePlatforms(platform, this.#platform);
+    const directory = await this.#temporaryDirectory();
+    try {
+      const spooled = await spoolArchive(archive, directory, async (file, destination) => {
+        await this.#options.unpack(file, null, destination, null);
+      });
+      const fitting = await (platforms.length === 0
+        ? readArchive(spooled, this.#platform)
+        : readArchiveFor(spooled, platforms));
+      const loaded = await this.#catalog.alone(() => this.#store(fitting));
+      for (const { id, tags } of loaded) {
+        for (const name of tags.length > 0 ? tags : [id]) {
+          this.#listener({ action: "load", imageId: id, name });
+          yield tags.length > 0 ? `Loaded image: ${name}` : `Loaded image ID: ${name}`;
+        }
+      }
+    } finally {
+      await removeRecursively(directory);
+    }
+  }
+
+  async *save(
+    references: readonly string[],
+    platform: string | null,
+    names?: readonly string[],
+  ): AsyncGenerator<Uint8Array> {
+    const wanted = new Map<Digest, Set<string>>();
+    const found = new Map<string, Image>();
+    for (const reference of references) {
+      const parsed = referenceOrNull(reference);
+      const whole = parsed !== null && parsed.tag === null && parsed.digest === null;
+      const named = whole ? this.#catalog.names.tagsIn(parsed) : [];
+      // An id gives no name, nor does a digest.
+      const tags = parsed !== null && parsed.tag !== null ? [familiar(parsed)] : named;
+      for (const tag of tags.length > 0 ? tags : [reference]) {
+        const image = await this.get(tag);
+        const { id } = image;
+        found.set(tag, image);
+        const names = wanted.get(id) ?? new Set();
+        wanted.set(id, names);
+        if (tags.length > 0) names.add(tag);
+      }
+    }
+    requirePlatforms(found, parsePlatforms(platform, this.#platform));
+    const hold = this.#catalog.holds.begin();
+    const directory = await this.#temporaryDirectory();
+    try {
+      const images: SavedImage[] = [];
+      for (const [id, tags] of wanted) {
+        const createdAtMs = this.#catalog.image(id).createdAt ?? 0;
+        const record = await withBlobs(this.#catalog, this.#options.pack, id, hold, directory);
+        images.push({ record, tags: names ?? [...tags], createdAtMs });
+      }
+      yield* saveImages(this.#catalog.content, images);
+      for (const { record, tags } of images) {
+        for (const name of tags.length > 0 ? tags : [record.id]) {
+          this.#listener({ action: "save", imageId: record.id, name });
+        }
+      }
+    } finally {
+      this.#release(hold);
+      await removeRecursively(directory);
+    }
+  }
+
+  async work(): Promise<ImageWork> {
+    return new CatalogWork(this.#catalog, await this.#temporaryDirectory(), (imageId) =>
+      this.#listener({ action: "create", imageId, name: imageId }),
+    );
+  }
+
+  async importRoot(archive: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<string> {
+    const reference = newName(options.reference);
+    if (reference?.digest) throw failure("invalid", "cannot import digest reference");
+    const platform = parsePlatform(options.platform ?? "", this.#platform);
+    if (platform.os !== "linux") {
+      throw failure(
+        "invalid",
+        `importing an image for ${platform.os}: operating system is not supported`,
+      );
+    }
+    const id = await this.#make("importing the image", {
+      layer: archive,
+      parent: null,
+      platform,
+      run: applyChanges(emptyRun, options.changes),
+      author: "",
+      comment: options.message,
+      createdBy: "",
+      reference,
+    });
+    this.#listener({ action: "import", imageId: id, name: id });
+    if (reference !== null) {
+      this.#listener({ action: "tag", imageId: id, name: familiar(reference) });
+    }
+    return id;
+  }
+
+  async commit(
+    layer: AsyncIterable<Uint8Array> | null,
+    { parentId, reference: name, ...more }: CommitOptions,
+  ): Promise<string> {
+    const parent = this.#catalog.get(parentId);
+    const reference = newName(name);
+    if (reference?.digest) {
+      throw failure("invalid", "refusing to create a tag with a digest reference");
+    }
+    const { os, architecture, variant } = parent;
+    const platform = { os, architecture, variant };
+    const doing = "making an image of the container";
+    const id = await this.#make(doing, { ...more, layer, parent, platform, reference });
+    this.#listener({ action: "create", imageId: id, name: id });
+    if (reference !== null) {
+      this.#listener({ action: "tag", imageId: id, name: familiar(reference) });
+    }
+    return id;
+  }
+
+  async tag(reference: string, target: string): Promise<void> {
+    const parsed = checkedName(target);
+    if (parsed.digest !== null) {
+      throw failure("invalid", "refusing to create a tag with a digest reference");
+    }
+    await this.#catalog.alone(async () => {
+      const { id } = this.#catalog.get(reference);
+      this.#catalog.names.set(parsed, id, null);
+      await this.#catalog.names.save();
+      this.#listener({ action: "tag", imageId: id, name: familiar(parsed) });
+    });
+  }
+
+  async remove(reference: string, options: RemovalOptions): Promise<readonly RemovedImage[]> {
+    const catalog = this.#catalog;
+    return await catalog.alone(async () => {
+      const { id } = await this.get(reference, options.platform ?? null);
+      const parsed = referenceOrNull(reference);
+      const byName = parsed !== null && catalog.names.lookUp(parsed) === id;
+      // Beside a digest a tag says nothing.
+      const exact = parsed?.digest ? { ...parsed, tag: null } : parsed;
+      const name = byName && exact !== null ? familiar(withDefaultTag(exact)) : null;
+      const removed: RemovedImage[] = [];
+      for (const step of planRemoval(catalog.relations, { id, name, reference, ...options })) {
+        if ("untag" in step) {
+          catalog.names.delete(step.untag);
+          await catalog.names.save();
+          removed.push({ untagged: step.untag });
+          this.#listener({ action: "untag", imageId: step.id, name: step.untag });
+        } else {
+          removed.push({ deleted: step.remove });
+          for (const chain of await catalog.forget(step.remove)) removed.push({ deleted: chain });
+          this.#listener({ action: "delete", imageId: step.remove, name: step.remove });
+        }
+      }
+      return removed;
+    });
+  }
+
+  async prune({ danglingOnly, fits }: PruneOptions) {
+    if (this.#pruning) throw failure("conflict", "a prune operation is already running");
+    this.#pruning = true;
+    try {
+      const before = this.layersBytes();
+      const removed: RemovedImage[] = [];
+      for (const image of this.#catalog.list()) {
+        const { id, tags } = image;
+        if ((danglingOnly && tags.length > 0) || !fits(image)) continue;
+        for (const name of prunedReferences(this.#catalog.relations, id)) {
+          // The name before may have taken it along, or a container has come.
+          if (this.#catalog.find(name)?.id !== id) continue;
+          try {
+            removed.push(...(await this.remove(name, { force: false, prune: true })));
+          } catch (error) {
+            if (!(error instanceof ShoalError && error.code === "conflict")) throw error;
+          }
+        }
+      }
+      return { removed, reclaimedBytes: before - this.layersBytes() };
+    } finally {
+      this.#pruning = false;
+    }
+  }
+
+  /** Removes what was made only for this hold. */
+  #release(hold: Hold): void {
+    const made = hold.digests();
+    hold.release();
+    const { log } = this.#options;
+    this.#catalog
+      .alone(() => this.#catalog.dropUnused(made))
+      .catch((error: unknown) => log.warn({ error: messageOf(error) }, "removing blobs failed"));
+  }
+
+  async #temporaryDirectory(): Promise<string> {
+    const directory = join(this.#temporaryRoot, randomBytes(8).toString("hex"));
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    return directory;
+  }
+
+  async #make(doing: string, image: NewImage): Promise<Digest> {
+    const { unpack, pack, clock } = this.#options;
+    const directory = await this.#temporaryDirectory();
+    try {
+      return await makeImage({ catalog: this.#catalog, unpack, pack, clock, directory }, image);
+    } catch (error) {
+      throw diskError(error, doing);
+    } finally {
+      await removeRecursively(directory);
+    }
+  }
+
+  /** Unpacks what is new, then keeps every image and its names. Nothing counts until its record is there. */
+  async #store(
+    candidates: readonly ArchivedCandidate[],
+  ): Promise<readonly { readonly id: Digest; readonly tags: readonly string[] }[]> {
+    const { content, layers, names, holds } = this.#catalog;
+    const loaded: { id: Digest; tags: readonly string[] }[] = [];
+    const hold = holds.begin();
+    try {
+      const archives = new Map<Digest, string>();
+      for (const candidate of candidates) {
+        for (const [at, diffId] of candidate.config.diffIds.entries()) {
+          hold.add(diffId);
+          archives.set(diffId, candidate.layers[at]?.path ?? "");
+        }
+      }
+      await layers.ensureAll(archives);
+      for (const candidate of candidates) {
+        const { configBytes, config, tags } = candidate;
+        const blobs = candidate.layers.map(({ blob }) => blob);
+        for (const { path, blob } of candidate.layers) {
+          if (blob === null) continue;
+          hold.add(blob.digest);
+          await content.adopt(path, blob.digest);
+        }
+        const manifests: Digest[] = [];
+        for (const manifest of candidate.manifests) manifests.push(await content.put(manifest));
+        for (const digest of manifests) hold.add(digest);
+        const id = await this.#catalog.keep(configBytes, config, {
+          blobs,
+          manifests,
+          parent: null,
+        });
+        for (const tag of tags) names.set(parseReference(tag), id, manifests[0] ?? null, true);
+        loaded.push({ id, tags });
+      }
+      await names.save();
+      return loaded;
+    } catch (error) {
+      throw diskError(error, "loading the image");
+    } finally {
+      hold.release();
+      await this.#catalog.dropUnused(hold.digests());
+    }
+  }
+}
+
+/** The name that a new image gets; without a tag it is `latest`. */
+function newName(text: string | null): Reference | null {
+  return text === null ? null : checkedName(text);
+}
+
+function checkedName(text: string): Reference {
+  const reference = withDefaultTag(parseReference(text));
+  // `sha256:abc` would read as an image ID.
+  if (familiarName(reference) === "sha256") {
+    throw failure("invalid", "refusing to create an ambiguous tag using digest algorithm as name");
+  }
+  return reference;
+}
