@@ -3,7 +3,7 @@ import { mkdtemp } from "node:fs/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { HealthConfig } from "../src/model/task.ts";
 import { aTaskSpec } from "../src/model/testing/rows.ts";
-import { unconnected } from "../src/worker/networks.ts";
+import { unconnected } from "../src/overlay-net/node/networks.ts";
 import { anAssigned } from "../src/worker/testing/fakes.ts";
 import { busyboxArchive, stream } from "./busybox-image.ts";
 import { destroy, type EngineNode, executorOf, missing, open } from "./engine-node.ts";

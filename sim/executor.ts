@@ -2,8 +2,8 @@
 
 import type { InstantMs } from "../src/lib/clock.ts";
 import { failure } from "../src/lib/errors.ts";
+import { unconnected } from "../src/overlay-net/node/networks.ts";
 import type { ExecutedTask, Executor, TaskExit } from "../src/worker/executor.ts";
-import { unconnected } from "../src/worker/networks.ts";
 import type { SimRandom } from "./random.ts";
 import type { Process, World } from "./world.ts";
 

@@ -1,7 +1,11 @@
 /** Simulated container networks of one machine: up after a while, when the assignment names them. */
 import { failure } from "../src/lib/errors.ts";
+import {
+  type NetworkAssignment,
+  type Networks,
+  unconnected,
+} from "../src/overlay-net/node/networks.ts";
 import type { AssignedTask } from "../src/wire/session.ts";
-import { type NetworkAssignment, type Networks, unconnected } from "../src/worker/networks.ts";
 import type { SimRandom } from "./random.ts";
 import type { Process, World } from "./world.ts";
 

@@ -1,8 +1,8 @@
 /** Checks the host's routes and name servers against the subnets that Shoal allocates. */
 import { type Cidr, formatCidr, overlaps, parseCidr } from "../lib/ipv4.ts";
 import { defaultAddressPool } from "../model/defaults.ts";
-import { firstFreeSubnet } from "../overlay-net/addresses.ts";
-import { uplinkPrefix } from "../overlay-net/plan.ts";
+import { firstFreeSubnet } from "../overlay-net/plan/addresses.ts";
+import { uplinkPrefix } from "../overlay-net/plan/plan.ts";
 import type { Finding, HostFacts } from "./types.ts";
 
 /** The ranges from which a replacement pool is proposed. They avoid the default pools of bridge networks. */

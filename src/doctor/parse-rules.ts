@@ -1,5 +1,5 @@
 /** Converts the listings of iptables and nft into rulesets. */
-import { groupBy } from "../overlay-net/group-by.ts";
+import { groupBy } from "../overlay-net/plan/group-by.ts";
 import type { Chain, Condition, Rule, Ruleset } from "./ruleset.ts";
 
 const unevaluated: Condition = { field: "other", values: [], negated: false };

@@ -4,7 +4,6 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { ContainerDefaults } from "../engine/container-defaults.ts";
 import type { ResolvConf } from "../engine/etc-files.ts";
-import type { FirewallSettings } from "../io/firewall/host-firewall.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import { parseCidr } from "../lib/ipv4.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
@@ -14,6 +13,7 @@ import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { ulimitNames } from "../model/validate.ts";
+import type { FirewallSettings } from "../overlay-net/firewall/host-firewall.ts";
 import type { AutoJoinSettings } from "./auto-join.ts";
 import { noticesOf, nvidiaRuntimeOf, warningsOf } from "./dockerd-keys.ts";
 import {

@@ -8,8 +8,8 @@ import { type Daemon, findDaemon, readSockets } from "../io/host-inspection/proc
 import { readCgroups, readClock, readKernel, readStorage } from "../io/host-inspection/system.ts";
 import { messageOf } from "../lib/errors.ts";
 import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
+import { defaultPools } from "../overlay-net/node/default-bridge.ts";
 import { type Config, parseConfig } from "./config.ts";
-import { defaultPools } from "./local-network.ts";
 import { defaultBridgeSettings } from "./network-settings.ts";
 import type { SwarmState } from "./swarm-state.ts";
 

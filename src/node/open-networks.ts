@@ -2,16 +2,20 @@
 import { readFile } from "node:fs/promises";
 import type { NativeCore } from "../engine/native-core.ts";
 import { connectedNetworks, interfaceNames, ipv4Routes } from "../io/host/info.ts";
-import { gatewayNetworkName } from "../overlay-net/gateway-network.ts";
-import { isUplinkName } from "../overlay-net/host-interfaces.ts";
-import { hasDockerdSocket } from "./api-sockets.ts";
 import {
   type BridgeOptions,
   type DefaultBridge,
   defaultPools,
   openLocalNetwork,
-} from "./local-network.ts";
-import { OwnNetworks, type OwnNetworksOptions, readOwnNetworks } from "./own-networks.ts";
+} from "../overlay-net/node/default-bridge.ts";
+import {
+  OwnNetworks,
+  type OwnNetworksOptions,
+  readOwnNetworks,
+} from "../overlay-net/node/local-network-store.ts";
+import { gatewayNetworkName } from "../overlay-net/plan/gateway-network.ts";
+import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
+import { hasDockerdSocket } from "./api-sockets.ts";
 
 /** With no `pools`, Docker's default pools are used. */
 export async function openNetworks(

@@ -7,9 +7,9 @@ import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Network } from "../model/network.ts";
+import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor } from "../worker/engine-executor.ts";
-import type { NodeNetworks } from "../worker/node-networks.ts";
 import type { TaskImages } from "../worker/task-images.ts";
 import type { AgentHandle, AgentOptions } from "./agent-contract.ts";
 

@@ -10,7 +10,8 @@ import type { NetworkSecrets } from "../model/encryption.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
-import { markSuspects } from "../overlay-net/backends.ts";
+import type { HeldPlace, Networks } from "../overlay-net/node/networks.ts";
+import { markSuspects } from "../overlay-net/plan/backends.ts";
 import {
   type AssignedTask,
   sessionVersion,
@@ -28,7 +29,6 @@ import {
 import type { Executor } from "./executor.ts";
 import { HostShutdown } from "./host-shutdown.ts";
 import { describeMs, leaveNetworksMs, removedTasksMax, startsAtOnceMax } from "./limits.ts";
-import type { HeldPlace, Networks } from "./networks.ts";
 import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
 import { Signal } from "./signal.ts";
 import { StatusReports } from "./status-reports.ts";

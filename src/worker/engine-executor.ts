@@ -6,11 +6,11 @@ import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { type ContainerSpec, taskName } from "../model/task.ts";
 import { taskDevicesOf } from "../model/task-devices.ts";
+import { type Networking, unconnected } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import { containerIdOf } from "./container-id.ts";
 import type { Executor } from "./executor.ts";
 import { drainMsMax } from "./limits.ts";
-import { type Networking, unconnected } from "./networks.ts";
 import type { TaskImages } from "./task-images.ts";
 
 const taskIdLabel = "com.docker.swarm.task.id";

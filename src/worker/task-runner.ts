@@ -8,11 +8,11 @@ import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs, nsPerMs } from "../model/defaults.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
+import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import { containerIdOf } from "./container-id.ts";
 import type { Executor, TaskExit } from "./executor.ts";
 import { retryMsMax, retryMsMin } from "./limits.ts";
-import type { Networks } from "./networks.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import type { TaskContent } from "./task-content.ts";
 

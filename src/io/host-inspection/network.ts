@@ -2,7 +2,7 @@
 import { deviceGroup } from "../../doctor/forwarding.ts";
 import type { NetworkFacts } from "../../doctor/types.ts";
 import { parseResolvConf } from "../../engine/etc-files.ts";
-import { uplinkPrefix } from "../../overlay-net/plan.ts";
+import { uplinkPrefix } from "../../overlay-net/plan/plan.ts";
 import { forwardsIpv4, littleEndianAddress } from "../host/info.ts";
 import { readTable, readText, toolOutput } from "./read.ts";
 

@@ -7,7 +7,12 @@ import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { Network } from "../../model/network.ts";
 import type { Attachment, NetworkAttachmentSpec, Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { AddressPool, addressOfMac, isHostAddress, macOf } from "../../overlay-net/addresses.ts";
+import {
+  AddressPool,
+  addressOfMac,
+  isHostAddress,
+  macOf,
+} from "../../overlay-net/plan/addresses.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 

@@ -4,7 +4,7 @@ import { after } from "../../lib/clock.ts";
 import { formatIpv4, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
-import { isHostAddress } from "../../overlay-net/addresses.ts";
+import { isHostAddress } from "../../overlay-net/plan/addresses.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller } from "../controller.ts";

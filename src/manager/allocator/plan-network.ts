@@ -5,9 +5,9 @@ import { overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
 import { defaultAddressPool, defaultSubnetSize } from "../../model/defaults.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { vniOption } from "../../model/network-options.ts";
-import { firstFreeSubnet } from "../../overlay-net/addresses.ts";
-import { type Ipv6Subnet, planIpv6, subnetOfVni } from "../../overlay-net/ipv6.ts";
-import { checkSubnet, planGateway, type UsedSubnet } from "../../overlay-net/subnets.ts";
+import { firstFreeSubnet } from "../../overlay-net/plan/addresses.ts";
+import { type Ipv6Subnet, planIpv6, subnetOfVni } from "../../overlay-net/plan/ipv6.ts";
+import { checkSubnet, planGateway, type UsedSubnet } from "../../overlay-net/plan/subnets.ts";
 import type { View } from "../../store/types.ts";
 
 /** Below are the numbers that Windows keeps for VLANs (moby daemon/libnetwork/drivers/overlay/ovmanager). */

@@ -2,7 +2,7 @@
 import { failure } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { defaultAddressPool } from "../../model/defaults.ts";
-import { defaultGateway, firstFreeSubnet } from "../../overlay-net/addresses.ts";
+import { defaultGateway, firstFreeSubnet } from "../../overlay-net/plan/addresses.ts";
 
 /** Throws ShoalError("invalid") when a pool is malformed, overlaps another, or lies over one of the host's routes. */
 export function validatePools(

@@ -8,7 +8,7 @@ import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { macOf } from "../../overlay-net/addresses.ts";
+import { macOf } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 

@@ -5,10 +5,10 @@ import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import type { LocalNetworkSpec, Network } from "../../model/network.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import type { LocalNetwork as LocalSubnet } from "../../overlay-net/local-network.ts";
+import { localNetworkId } from "../../overlay-net/node/default-bridge.ts";
+import type { OwnNetwork, OwnNetworks } from "../../overlay-net/node/local-network-store.ts";
+import type { LocalNetwork as LocalSubnet } from "../../overlay-net/plan/local-network.ts";
 import type { View } from "../../store/types.ts";
-import { localNetworkId } from "../local-network.ts";
-import type { OwnNetwork, OwnNetworks } from "../own-networks.ts";
 
 /** Digits of a container's id in messages. */
 const shortIdDigits = 12;

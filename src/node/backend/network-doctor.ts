@@ -6,7 +6,7 @@ import { Semaphore } from "../../lib/semaphore.ts";
 import { dataPathOf } from "../../manager/dispatcher/assignments-peers.ts";
 import { ingressNetwork } from "../../manager/ingress.ts";
 import type { Node } from "../../model/node.ts";
-import { type CheckedNode, diagnose } from "../../overlay-net/doctor.ts";
+import { type CheckedNode, diagnose } from "../../overlay-net/plan/doctor.ts";
 import type { View } from "../../store/types.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
 import { dialAddress } from "../own-addresses.ts";

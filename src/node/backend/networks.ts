@@ -9,7 +9,7 @@ import { removedNetworkInTheWay } from "../../manager/allocator/plan-network.ts"
 import { createNetwork, removeNetwork } from "../../manager/control/networks.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
-import { optionWarnings } from "../../overlay-net/plan-local.ts";
+import { optionWarnings } from "../../overlay-net/plan/plan-local.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { SwarmNode } from "../swarm-node.ts";
 import type { LocalNetworks } from "./local-networks.ts";

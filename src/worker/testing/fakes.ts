@@ -5,6 +5,13 @@ import { defaultDataPathPort } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
 import type { TaskStatus } from "../../model/task.ts";
 import { aTaskSpec } from "../../model/testing/rows.ts";
+import {
+  type NetworkAssignment,
+  type Networking,
+  type Networks,
+  unconnected,
+} from "../../overlay-net/node/networks.ts";
+import type { PlaceManagers } from "../../overlay-net/node/overlay-attachments.ts";
 import type {
   AssignedTask,
   NetworkPeer,
@@ -13,14 +20,7 @@ import type {
   ToManager,
 } from "../../wire/session.ts";
 import { containerIdOf } from "../container-id.ts";
-import type { PlaceManagers } from "../container-places.ts";
 import type { ExecutedTask, Executor, TaskExit } from "../executor.ts";
-import {
-  type NetworkAssignment,
-  type Networking,
-  type Networks,
-  unconnected,
-} from "../networks.ts";
 import type { AgentChannel } from "../session.ts";
 import type { WorkerDb, WorkerState } from "../worker-db.ts";
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// Longest name of a sandbox.
 pub const NAME_BYTES_MAX: usize = 64;
-/// Prefix of the sandboxes that the daemon creates (`sandboxPrefix` in src/overlay-net/plan.ts).
+/// Prefix of the sandboxes that the daemon creates (`sandboxPrefix` in src/overlay-net/plan/plan.ts).
 pub const SANDBOX_PREFIX: &str = "ov-";
 
 /// The directory of pins.

@@ -1,0 +1,64 @@
+/** Records what Shoal has changed on the host, so that a restarted daemon can tell its own changes from the operator's. */
+import { readFile, readlink } from "node:fs/promises";
+import { join } from "node:path";
+import { readChecked, writeCheckedQuickly } from "../../io/files/checked-json.ts";
+import { messageOf } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import { SerialQueue } from "../../lib/serial-queue.ts";
+
+/**
+ * `forwarding` and `policy` list address families: Shoal enabled their forwarding, or set their FORWARD policy.
+ * `zoned` lists the interfaces that Shoal added to a firewalld zone.
+ */
+type Kind = "forwarding" | "policy" | "zoned";
+type Changes = Readonly<Partial<Record<Kind, readonly string[]>>>;
+
+export class ChangeRecord {
+  readonly #path: string;
+  /** Identifies the boot and the network namespace. None of the changes outlives either. */
+  readonly #scope: string;
+  readonly #writes = new SerialQueue();
+  readonly #log: Log;
+  #changes: Changes;
+
+  private constructor(path: string, scope: string, changes: Changes, log: Log) {
+    this.#log = log;
+    this.#path = path;
+    this.#scope = scope;
+    this.#changes = changes;
+  }
+
+  static async open(execRoot: string, log: Log): Promise<ChangeRecord> {
+    const path = join(execRoot, "firewall.json");
+    const bootId = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
+    const scope = `${bootId} ${await readlink("/proc/self/ns/net")}`;
+    // Without a readable record, Shoal assumes that the host's settings are the operator's.
+    const saved = (await readChecked(path).catch(() => null)) as {
+      readonly scope: string;
+      readonly changes: Changes;
+    } | null;
+    return new ChangeRecord(path, scope, saved?.scope === scope ? saved.changes : {}, log);
+  }
+
+  list(kind: Kind): readonly string[] {
+    return this.#changes[kind] ?? [];
+  }
+
+  async set(kind: Kind, items: readonly string[]): Promise<void> {
+    const unique = [...new Set(items)];
+    if (unique.join() === this.list(kind).join()) return;
+    this.#changes = { ...this.#changes, [kind]: unique };
+    try {
+      await this.#writes.run(() =>
+        writeCheckedQuickly(this.#path, { scope: this.#scope, changes: this.#changes }),
+      );
+    } catch (error) {
+      // A full disk must not keep containers off the network.
+      this.#log.warn({ error: messageOf(error) }, "could not record the changes to the firewall");
+    }
+  }
+
+  async add(kind: Kind, ...items: readonly string[]): Promise<void> {
+    await this.set(kind, [...this.list(kind), ...items]);
+  }
+}

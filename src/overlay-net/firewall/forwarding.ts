@@ -1,0 +1,44 @@
+/** Reads and enables IP forwarding in the daemon's network namespace. */
+import { readdir, readFile, writeFile } from "node:fs/promises";
+import { readText } from "../../io/host-inspection/read.ts";
+
+export type Family = "IPv4" | "IPv6";
+
+const directories = { IPv4: "/proc/sys/net/ipv4/conf", IPv6: "/proc/sys/net/ipv6/conf" };
+const switches = {
+  IPv4: "/proc/sys/net/ipv4/ip_forward",
+  IPv6: "/proc/sys/net/ipv6/conf/all/forwarding",
+};
+
+/** Returns null if the kernel does not support the family. */
+export function isForwarding(family: Family): boolean | null {
+  const value = readText(switches[family]);
+  return value === null ? null : value.trim() !== "0";
+}
+
+/** Returns the paths of a per-interface setting that have this value. Interfaces can disappear meanwhile. */
+async function settingsWith(family: Family, name: string, value: string): Promise<string[]> {
+  const found: string[] = [];
+  for (const device of await readdir(directories[family])) {
+    const path = `${directories[family]}/${device}/${name}`;
+    if ((await readFile(path, "utf8").catch(() => "")).trim() === value) found.push(path);
+  }
+  return found;
+}
+
+/** Whether the host routes IPv4 for selected interfaces while the global switch is off. */
+export async function forwardsSelectively(family: Family): Promise<boolean> {
+  return family === "IPv4" && (await settingsWith(family, "forwarding", "1")).length > 0;
+}
+
+export async function enableForwarding(family: Family): Promise<void> {
+  if (family === "IPv6") {
+    // With the value 1, the kernel ignores router advertisements once it forwards, and the host loses its default route.
+    for (const path of await settingsWith(family, "accept_ra", "1")) {
+      await writeFile(path, "2").catch((error: NodeJS.ErrnoException) => {
+        if (error.code !== "ENOENT") throw error;
+      });
+    }
+  }
+  await writeFile(switches[family], "1");
+}

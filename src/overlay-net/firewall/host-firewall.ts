@@ -1,0 +1,267 @@
+/** Keeps the host's firewall and IP forwarding as containers need them, and repairs them after other programs change them. */
+import type { NativeCore } from "../../engine/native-core.ts";
+import { after, type Clock } from "../../lib/clock.ts";
+import { messageOf } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { NativeResults } from "../../wire/native.ts";
+import type { HostFirewall } from "../node/host-firewall.ts";
+import { ChangeRecord } from "./change-record.ts";
+import { CoalescedJob } from "./coalesced-job.ts";
+import { Firewalld } from "./firewalld.ts";
+import { enableForwarding, type Family, forwardsSelectively, isForwarding } from "./forwarding.ts";
+import { Iptables } from "./iptables.ts";
+import { type FamilyFacts, familyWarnings, warning } from "./warnings.ts";
+
+/** The interval at which the core is asked for changes. The question starts no program. */
+const pollMs = 1_000;
+/** The delay before a failed update is repeated. It doubles up to the maximum. */
+const retryMsMin = 1_000;
+const retryMsMax = 60_000;
+
+type HostState = NativeResults["firewall-state"];
+
+/** The daemon's settings `iptables`, `ip6tables`, `ip-forward` and `ip-forward-no-drop`. */
+export interface FirewallSettings {
+  readonly iptables: boolean;
+  readonly ip6tables: boolean;
+  readonly ipForward: boolean;
+  readonly ipForwardNoDrop: boolean;
+}
+
+const mayDrop = ({ ipForward, ipForwardNoDrop }: FirewallSettings) => ipForward && !ipForwardNoDrop;
+
+export interface FirewallOptions {
+  readonly settings: FirewallSettings;
+  readonly execRoot: string;
+  readonly native: NativeCore;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Called when Shoal's own nftables table may differ from what the core wrote. */
+  readonly onTableChanged: () => void;
+}
+
+export class ManagedFirewall implements HostFirewall {
+  readonly #options: FirewallOptions;
+  readonly #record: ChangeRecord;
+  readonly #iptables: Readonly<Record<Family, Iptables>>;
+  readonly #firewalld: Firewalld;
+  /** Separate jobs, so that a slow firewall-cmd or nft does not delay the repair of iptables rules. */
+  readonly #rulesJob = new CoalescedJob(() => this.#guarded("rules", () => this.#updateRules()));
+  readonly #zoneJob = new CoalescedJob(() => this.#guarded("zone", () => this.#updateZone()));
+  readonly #warningsJob = new CoalescedJob(() => this.#updateWarnings());
+  /** The families that containers use. */
+  readonly #families = new Set<Family>(["IPv4"]);
+  /** The families whose forwarding has been seen enabled. */
+  readonly #forwarded = new Set<Family>();
+  #state: HostState = { interfaces: [], foreignBridges: [], tables: [] };
+  #facts: readonly FamilyFacts[] = [];
+  /** The interfaces for which all updates have finished. */
+  #allowed: ReadonlySet<string> = new Set();
+  #requested = "";
+  /** The rules must be listed again even if the interfaces are the same. */
+  #stale = true;
+  #zoneStale = true;
+  readonly #errors = new Map<string, string>();
+  #warnings: readonly string[] = [];
+  #retryMs = retryMsMin;
+  #retryInMs = 0;
+  #connections: number;
+  #cancelPoll: () => void = () => {};
+  #stopped = false;
+
+  private constructor(options: FirewallOptions, record: ChangeRecord) {
+    const { execRoot, log, native, settings } = options;
+    const iptables = (family: Family, enabled: boolean) =>
+      new Iptables({ family, enabled, mayDrop: mayDrop(settings), record, log });
+    this.#options = options;
+    this.#record = record;
+    this.#iptables = {
+      IPv4: iptables("IPv4", settings.iptables),
+      IPv6: iptables("IPv6", settings.ip6tables),
+    };
+    this.#firewalld = new Firewalld(execRoot, record, log);
+    this.#connections = native.connections;
+  }
+
+  static async open(options: FirewallOptions): Promise<ManagedFirewall> {
+    return new ManagedFirewall(options, await ChangeRecord.open(options.execRoot, options.log));
+  }
+
+  /** Resolves when DOCKER-USER exists and IPv4 forwarding is enabled, as far as the host and the settings permit. */
+  async start(): Promise<void> {
+    // The first update covers all earlier changes.
+    await this.#options.native.call("firewall-changes", {}).catch(() => {});
+    this.#connections = this.#options.native.connections;
+    void this.#update();
+    await this.#rulesJob.idle();
+    this.#pollLater();
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#cancelPoll();
+  }
+
+  async requireIpv6(): Promise<void> {
+    if (this.#families.has("IPv6")) return;
+    this.#families.add("IPv6");
+    this.#stale = true;
+    await this.#update();
+  }
+
+  async allow(interfaces: readonly string[]): Promise<void> {
+    const changed = interfaces.join() !== this.#requested;
+    this.#requested = interfaces.join();
+    if (interfaces.some((name) => !this.#allowed.has(name))) return await this.#update();
+    if (!changed) return;
+    // The removal does not wait for firewalld, so the interface can return before that has finished.
+    this.#allowed = new Set(interfaces);
+    void this.#update();
+    await this.#rulesJob.idle();
+  }
+
+  /** Returns the warnings for `docker info`. */
+  warnings(): readonly string[] {
+    const disabled = [...this.#families].filter((family) => isForwarding(family) === false);
+    return [
+      ...disabled.map((family) =>
+        warning(
+          `${family} forwarding is disabled`,
+          `Containers cannot reach other hosts. Run sysctl -w ${family === "IPv4" ? "net.ipv4.ip_forward" : "net.ipv6.conf.all.forwarding"}=1 and check /etc/sysctl.d for the setting.`,
+        ),
+      ),
+      ...this.#warnings,
+    ];
+  }
+
+  async #update(): Promise<void> {
+    await this.#rulesJob.run();
+    const { interfaces } = this.#state;
+    await this.#zoneJob.run();
+    const requested = new Set(this.#requested.split(","));
+    this.#allowed = new Set(interfaces.filter((name) => requested.has(name)));
+    void this.#warningsJob.run();
+  }
+
+  async #guarded(job: string, work: () => Promise<void>): Promise<void> {
+    if (this.#stopped) return;
+    try {
+      await work();
+      this.#errors.delete(job);
+    } catch (error) {
+      this.#errors.set(job, messageOf(error));
+    }
+  }
+
+  async #updateRules(): Promise<void> {
+    const state = await this.#options.native.call("firewall-state", {});
+    if (!this.#stale && JSON.stringify(state) === JSON.stringify(this.#state)) return;
+    this.#stale = false;
+    this.#state = state;
+    const families = (["IPv4", "IPv6"] as const).filter((one) => isForwarding(one) !== null);
+    const results = await Promise.allSettled(families.map((one) => this.#updateFamily(one, state)));
+    this.#zoneStale = true;
+    this.#facts = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+
+  #needsForwarding(family: Family): boolean {
+    if (!this.#families.has(family)) return false;
+    const enabled = isForwarding(family);
+    if (enabled) this.#forwarded.add(family);
+    return this.#options.settings.ipForward && enabled === false;
+  }
+
+  /** Sets the policy before it enables forwarding, so that the host is never an open router in between. */
+  async #updateFamily(family: Family, state: HostState): Promise<FamilyFacts> {
+    const { log, settings } = this.#options;
+    const enables = this.#needsForwarding(family);
+    if (enables && !(await forwardsSelectively(family))) {
+      await this.#record.add("forwarding", family);
+      this.#iptables[family].requestDrop();
+    }
+    const result = await this.#iptables[family].apply(state);
+    if (enables) {
+      await enableForwarding(family);
+      if (!this.#forwarded.has(family)) log.info({}, `enabled ${family} forwarding`);
+      else log.warn({}, `enabled ${family} forwarding again after another program disabled it`);
+      this.#forwarded.add(family);
+    }
+    return {
+      ...result,
+      family,
+      managed: family === "IPv4" ? settings.iptables : settings.ip6tables,
+      mustDrop: mayDrop(settings) && this.#record.list("forwarding").includes(family),
+    };
+  }
+
+  async #updateZone(): Promise<void> {
+    if (!this.#zoneStale && !this.#errors.has("zone")) return;
+    this.#zoneStale = false;
+    // firewall-cmd would also reach a firewalld in another network namespace, so its rules must be present in this one.
+    const isActive =
+      this.#state.tables.includes("inet firewalld") ||
+      this.#facts.some(({ listings }) =>
+        listings.some(({ text }) => /^-N INPUT_ZONES$/m.test(text)),
+      );
+    if (!isActive) return;
+    await this.#firewalld.apply(this.#options.settings.iptables ? this.#state.interfaces : []);
+  }
+
+  #factsInUse(): readonly FamilyFacts[] {
+    return this.#facts.filter(({ family }) => this.#families.has(family));
+  }
+
+  async #updateWarnings(): Promise<void> {
+    if (this.#stopped) return;
+    const found = await Promise.all(
+      this.#factsInUse().map((facts) => familyWarnings(facts, this.#state)),
+    );
+    const failures = [...this.#errors.values()].map((error) =>
+      warning(`Shoal cannot update the host's firewall: ${error}`),
+    );
+    const warnings = [...new Set([...failures, ...found.flat()])];
+    for (const text of warnings.filter((one) => !this.#warnings.includes(one))) {
+      this.#options.log.warn({}, text.replace("WARNING: ", "").replace(/\n +/g, " "));
+    }
+    this.#warnings = warnings;
+  }
+
+  #pollLater(): void {
+    const { clock } = this.#options;
+    if (this.#stopped) return;
+    this.#cancelPoll = clock.wakeAt(after(clock.now(), pollMs), () => {
+      void this.#poll().finally(() => this.#pollLater());
+    });
+  }
+
+  async #poll(): Promise<void> {
+    const { log, native, onTableChanged } = this.#options;
+    const changes = await native.call("firewall-changes", {}).catch(() => null);
+    if (this.#stopped || (changes === null && !native.connected)) return;
+    // A new core has missed the changes before its start.
+    const missed = changes?.overflow === true || native.connections !== this.#connections;
+    this.#connections = native.connections;
+    if (changes?.ownTable) {
+      log.warn({}, "another program changed Shoal's nftables table; restoring it");
+    }
+    if (changes?.ownTable || changes?.overflow) onTableChanged();
+    const failed =
+      this.#errors.size > 0 || this.#factsInUse().some(({ errors }) => errors.length > 0);
+    const retries = this.#retryIsDue(failed);
+    const disabled = [...this.#families].some((family) => this.#needsForwarding(family));
+    if (changes?.host || missed || retries || (disabled && !this.#errors.has("rules"))) {
+      this.#stale = true;
+      void this.#update();
+    }
+  }
+
+  #retryIsDue(failed: boolean): boolean {
+    if (!failed) this.#retryMs = retryMsMin;
+    this.#retryInMs = failed ? this.#retryInMs - pollMs : 0;
+    if (!failed || this.#retryInMs > 0) return false;
+    this.#retryMs = Math.min(this.#retryMs * 2, retryMsMax);
+    this.#retryInMs = this.#retryMs;
+    return true;
+  }
+}

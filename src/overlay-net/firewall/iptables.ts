@@ -1,0 +1,141 @@
+/** Keeps Shoal's chains and the FORWARD policy in the iptables filter tables of one address family. */
+
+import { readText } from "../../io/host-inspection/read.ts";
+import { messageOf } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { NativeResults } from "../../wire/native.ts";
+import type { ChangeRecord } from "./change-record.ts";
+import type { Family } from "./forwarding.ts";
+import {
+  bridgedChain,
+  type FilterTable,
+  forwardChain,
+  parseFilterTable,
+  planRemoval,
+  planRules,
+  userChain,
+} from "./iptables-plan.ts";
+import { hasCode, runProgram } from "./programs.ts";
+
+type HostState = NativeResults["firewall-state"];
+
+/** Seconds to wait for the lock of the legacy backend. */
+const waitForLock = ["-w", "5"];
+
+export interface IptablesOptions {
+  readonly family: Family;
+  /** False: Shoal only removes the chains that it added earlier. */
+  readonly enabled: boolean;
+  /** False if `ip-forward-no-drop` is set or `ip-forward` is false. */
+  readonly mayDrop: boolean;
+  readonly record: ChangeRecord;
+  readonly log: Log;
+}
+
+export interface IptablesResult {
+  /** The output of `-S` after the changes, for each backend in use. */
+  readonly listings: readonly {
+    readonly tool: string;
+    readonly backend: "nft" | "legacy";
+    readonly text: string;
+  }[];
+  readonly errors: readonly string[];
+}
+
+export class Iptables {
+  readonly #options: IptablesOptions;
+  /** `ip` or `ip6`: the prefix of the programs, and the nftables family. */
+  readonly #prefix: string;
+  #defaultBackend: "nft" | "legacy" | null = null;
+  #dropPending = false;
+  /** The policy was changed to ACCEPT while Shoal's chain existed, which Shoal takes as the operator's decision. */
+  #operatorAccepts = false;
+  /** The interfaces and bridges for which each tool's rules were last complete. */
+  readonly #applied = new Map<string, string>();
+
+  constructor(options: IptablesOptions) {
+    this.#options = options;
+    this.#prefix = options.family === "IPv4" ? "ip" : "ip6";
+  }
+
+  /** Makes the next successful `apply` set the FORWARD policy to DROP. */
+  requestDrop(): void {
+    this.#dropPending = true;
+  }
+
+  async apply(state: HostState): Promise<IptablesResult> {
+    const listings: IptablesResult["listings"][number][] = [];
+    const errors: string[] = [];
+    const main = `${this.#prefix}tables`;
+    try {
+      this.#defaultBackend ??= (await runProgram(main, ["--version"])).includes("nf_tables")
+        ? "nft"
+        : "legacy";
+    } catch (error) {
+      if (!hasCode(error, "ENOENT")) errors.push(messageOf(error));
+    }
+    const exists = {
+      nft: state.tables.includes(`${this.#prefix} filter`),
+      legacy: /^filter$/m.test(readText(`/proc/net/${this.#prefix}_tables_names`) ?? ""),
+    };
+    for (const backend of ["nft", "legacy"] as const) {
+      const isDefault = backend === this.#defaultBackend;
+      // Listing a legacy table that does not exist would create it.
+      if (!exists[backend] && !(isDefault && this.#options.enabled)) continue;
+      const tool = isDefault ? main : `${main}-${backend}`;
+      try {
+        listings.push({ tool, backend, text: await this.#applyWith(tool, isDefault, state) });
+      } catch (error) {
+        // An nftables table with the name "filter" does not imply that the host uses iptables.
+        if (backend === "legacy" || !hasCode(error, "ENOENT")) errors.push(messageOf(error));
+      }
+    }
+    return { listings, errors };
+  }
+
+  async #applyWith(tool: string, isDefault: boolean, state: HostState): Promise<string> {
+    const { enabled, family, log, record } = this.#options;
+    const list = () => runProgram(tool, [...waitForLock, "-S"]);
+    const listing = await list();
+    const table = parseFilterTable(listing);
+    if (!isDefault && isUnused(table)) return listing;
+    const setsPolicy = enabled && isDefault && this.#needsDrop(table);
+    if (setsPolicy) await record.add("policy", family);
+    // After a reboot, saved rules can contain Shoal's policy together with its exception for bridges.
+    const ownsPolicy =
+      isDefault && (record.list("policy").includes(family) || table.chains.has(bridgedChain));
+    const commands = enabled
+      ? planRules(table, { ...state, setsPolicy, ownsPolicy })
+      : planRemoval(table);
+    const key = JSON.stringify([state.interfaces, state.foreignBridges]);
+    if (commands.length > 0) {
+      const input = ["*filter", ...commands, "COMMIT", ""].join("\n");
+      await runProgram(`${tool}-restore`, [...waitForLock, "--noflush"], input);
+      if (setsPolicy) {
+        log.info(
+          { tool },
+          `set the FORWARD policy to DROP, because Shoal enabled ${family} forwarding`,
+        );
+      } else if (!enabled) log.info({ tool }, "removed Shoal's iptables chains");
+      if (enabled && this.#applied.get(tool) === key && !this.#dropPending) {
+        log.warn({ tool }, "restored Shoal's iptables rules after another program changed them");
+      }
+    }
+    this.#applied.set(tool, key);
+    if (isDefault) this.#dropPending = false;
+    return commands.length > 0 ? await list() : listing;
+  }
+
+  #needsDrop(table: FilterTable): boolean {
+    const { family, mayDrop, record } = this.#options;
+    if (table.dropsByDefault || this.#dropPending) this.#operatorAccepts = false;
+    else if (table.chains.has(forwardChain)) this.#operatorAccepts = true;
+    const isDue = mayDrop && record.list("forwarding").includes(family);
+    return isDue && !table.dropsByDefault && !this.#operatorAccepts;
+  }
+}
+
+/** Whether nothing in the table affects forwarded packets. */
+function isUnused({ chains, dropsByDefault }: FilterTable): boolean {
+  return !dropsByDefault && chains.get("FORWARD")?.length === 0 && !chains.has(userChain);
+}

@@ -1,0 +1,84 @@
+/** Predicts what the host's firewall does with Shoal's traffic, and words the problems for `docker info`. */
+import { forwardingProblems, routesForOthers } from "../../doctor/forwarding.ts";
+import { type NftListing, parseIptables, parseNft } from "../../doctor/parse-rules.ts";
+import type { Ruleset } from "../../doctor/ruleset.ts";
+import { readTable } from "../../io/host-inspection/read.ts";
+import type { NativeResults } from "../../wire/native.ts";
+import type { Family } from "./forwarding.ts";
+import type { IptablesResult } from "./iptables.ts";
+import { runProgram } from "./programs.ts";
+
+export const warning = (message: string, ...remedy: readonly string[]): string =>
+  [`WARNING: ${message}`, ...remedy].join("\n         ");
+
+export interface FamilyFacts extends IptablesResult {
+  readonly family: Family;
+  /** The value of the setting `iptables` or `ip6tables`. */
+  readonly managed: boolean;
+  /** Shoal enabled forwarding, and `ip-forward-no-drop` is not set. */
+  readonly mustDrop: boolean;
+}
+
+export async function familyWarnings(
+  facts: FamilyFacts,
+  { interfaces, tables }: NativeResults["firewall-state"],
+): Promise<readonly string[]> {
+  const { errors, family, listings, managed, mustDrop } = facts;
+  const prefix = family === "IPv4" ? "ip" : "ip6";
+  const key = `${prefix}tables`;
+  const listed = listings.some(({ backend }) => backend === "nft") ? `${prefix} filter` : null;
+  const native = await Promise.all(
+    tables
+      .filter((table) => table.startsWith("inet ") || table.startsWith(`${prefix} `))
+      .map((table) => readNftTable(table, table === listed)),
+  );
+  const rulesets = [
+    ...listings.map(({ text, tool }) => parseIptables(tool, text)),
+    ...native.filter((ruleset) => ruleset !== null),
+  ];
+  const uplink = readTable("/proc/net/route").find((row) => row[1] === "00000000")?.[0] ?? null;
+  const warnings = [
+    ...errors.map((error) =>
+      warning(
+        `Shoal cannot ${managed ? "update" : "read"} the host's firewall: ${error}`,
+        managed
+          ? `Containers can be unreachable, and rules in DOCKER-USER may have no effect. Correct the error, or set "${key}": false.`
+          : "Verify that the FORWARD chain protects published ports, because rules for incoming traffic do not apply to them.",
+      ),
+    ),
+    ...forwardingProblems({ rulesets, interfaces, uplink, managed, key })
+      .filter(({ certain }) => certain)
+      .map(({ advice, commands, message }) => warning(message, advice, ...commands)),
+  ];
+  if (!managed && native.includes(null)) {
+    warnings.push(
+      warning(
+        `"${key}" is false, and the host's nftables rules could not be listed with nft.`,
+        "Verify that a forward chain protects published ports, because rules for incoming traffic do not apply to them.",
+      ),
+    );
+  }
+  if (mustDrop && !native.includes(null) && routesForOthers(rulesets)) {
+    warnings.push(
+      warning(
+        `Shoal enabled ${family} forwarding, and no firewall rule stops this host from routing for other machines.`,
+        managed && listings.length === 0
+          ? `Install ${key} and restart the daemon, or set "ip-forward-no-drop": true if this is intended.`
+          : `Run ${key} -P FORWARD DROP, or set "ip-forward-no-drop": true if this is intended.`,
+      ),
+    );
+  }
+  return warnings;
+}
+
+/** Returns null if the table cannot be listed. `hasIptables`: iptables-nft has listed the table's built-in chains. */
+async function readNftTable(table: string, hasIptables: boolean): Promise<Ruleset | null> {
+  try {
+    const output = await runProgram("nft", ["-j", "-t", "list", "table", ...table.split(" ")]);
+    const ruleset = parseNft(table, JSON.parse(output) as NftListing);
+    const isListed = (name: string) => hasIptables && ["INPUT", "FORWARD"].includes(name);
+    return { ...ruleset, chains: ruleset.chains.filter(({ name }) => !isListed(name)) };
+  } catch {
+    return hasIptables ? { tool: "nft", table, chains: [] } : null;
+  }
+}

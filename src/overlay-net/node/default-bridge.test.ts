@@ -1,0 +1,114 @@
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { silentLog } from "../../lib/log.ts";
+import { defaultBridgeSettings } from "../../node/network-settings.ts";
+import { chooseSubnet, defaultPools, openLocalNetwork } from "./default-bridge.ts";
+
+test.each([
+  ["the first", null, ["192.0.2.0/24"], "172.17.0.0/16"],
+  ["not where the machine has a route", null, ["172.17.5.0/24", "172.18.0.0/15"], "172.20.0.0/16"],
+  ["the one from before", "172.25.0.0/16", [], "172.25.0.0/16"],
+  ["unless something else is there now", "172.25.0.0/16", ["172.25.1.0/24"], "172.17.0.0/16"],
+])("%s", (_, known, routes, want) => {
+  expect(chooseSubnet(known, routes)).toBe(want);
+});
+test("none is left", () => {
+  expect(() => chooseSubnet(null, ["172.16.0.0/12", "192.168.0.0/16"])).toThrow(
+    "no subnet is left",
+  );
+});
+test.each([
+  ["the first of its own pools", null, ["10.20.0.0/24"], "10.20.1.0/24"],
+  ["not the one from before these pools", "172.17.0.0/16", [], "10.20.0.0/24"],
+  ["the next pool when one is full", "10.20.0.0/24", ["10.20.0.0/16"], "10.30.0.0/20"],
+])("%s", (_, known, routes, want) => {
+  const pools = [
+    { base: "10.20.0.0/16", size: 24 },
+    { base: "10.30.0.0/16", size: 20 },
+  ];
+  expect(chooseSubnet(known, routes, pools)).toBe(want);
+});
+
+const pools = [{ base: "10.150.0.0/16", size: 24 }];
+const routes = ["172.17.5.0/24"];
+const ipv4 = { subnet: "10.9.0.0/24", gateway: "10.9.0.254", addressRange: null };
+const settings = { ...defaultBridgeSettings, ipv4 };
+const withServer = (address: string) => ({ routes: [], interfaces: [], nameServers: [address] });
+const inUse = { routes: [], interfaces: ["shoal-local"] };
+test.each([
+  ["stays with other pools until a reboot", { pools }, "172.17.0.0/16"],
+  ["moves into other pools after a reboot", { pools, bootId: "second" }, "10.150.0.0/24"],
+  [
+    "avoids the node's other networks",
+    { pools, bootId: "second", otherSubnets: ["10.150.0.0/24"] },
+    "10.150.1.0/24",
+  ],
+  ["moves away from a new route", { machine: { routes, interfaces: [] } }, "172.18.0.0/16"],
+  [
+    "never moves under containers",
+    { pools, machine: { routes, interfaces: ["shoal-local"] } },
+    "172.17.0.0/16",
+  ],
+  ["moves to the subnet of bip", { settings }, "10.9.0.0/24"],
+  ["does not move to it under containers", { settings, machine: inUse }, "172.17.0.0/16"],
+  [
+    "does not move while its bridge has containers",
+    { settings, busyBridges: ["docker0"] },
+    "172.17.0.0/16",
+  ],
+  [
+    "keeps a subnet that has a name server",
+    { bootId: "second", machine: withServer("172.17.0.1") },
+    "172.17.0.0/16",
+  ],
+  [
+    "avoids a name server when it moves",
+    { pools, bootId: "second", machine: withServer("10.150.0.2") },
+    "10.150.1.0/24",
+  ],
+  [
+    "uses it inside a wider route",
+    { settings, machine: { routes: ["10.0.0.0/8"], interfaces: [] } },
+    "10.9.0.0/24",
+  ],
+])("at a restart the default bridge %s", async (_, change, subnet) => {
+  const first = await firstStart();
+  await openLocalNetwork(first);
+  expect((await openLocalNetwork({ ...first, ...change })).subnet).toBe(subnet);
+});
+
+test("after bip is removed, the bridge returns to the pools once its containers have stopped", async () => {
+  const first = await firstStart();
+  await openLocalNetwork({ ...first, settings });
+  expect(await openLocalNetwork({ ...first, machine: inUse })).toMatchObject({
+    ...ipv4,
+    warnings: [expect.stringContaining("keeps its previous settings")],
+  });
+  expect(await openLocalNetwork(first)).toMatchObject({ subnet: "172.17.0.0/16", warnings: [] });
+});
+
+test.each([
+  [{ otherSubnets: ["10.9.0.0/16"] }, "10.9.0.0/16 of a user-defined network"],
+  [{ machine: { routes: ["10.9.0.0/24"], interfaces: [] } }, "route to 10.9.0.0/24"],
+])("bip is refused with %j", async (change, message) => {
+  await expect(openLocalNetwork({ ...(await firstStart()), settings, ...change })).rejects.toThrow(
+    message,
+  );
+});
+
+async function firstStart() {
+  const dataRoot = await mkdtemp(join(tmpdir(), "shoal-bridge-"));
+  onTestFinished(() => rm(dataRoot, { recursive: true }));
+  const machine = { routes: [], interfaces: [] };
+  return {
+    dataRoot,
+    engineId: "e",
+    machine,
+    bootId: "first",
+    otherSubnets: [],
+    pools: defaultPools,
+    log: silentLog,
+  };
+}

@@ -1,0 +1,317 @@
+import { expect, test } from "vitest";
+import { aNetwork, aTaskSpec } from "../../model/testing/rows.ts";
+import type { NetworkOp } from "../../wire/native.ts";
+import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
+import { containerIdOf } from "../../worker/container-id.ts";
+import { anAssigned } from "../../worker/testing/fakes.ts";
+import { unconnected } from "./networks.ts";
+import { networkWorld } from "./testing/network-world.ts";
+
+const spec = aTaskSpec({ networks: [{ target: "net", aliases: [] }] });
+const task: AssignedTask = anAssigned("t1", {
+  spec,
+  attachments: [
+    {
+      networkId: "net",
+      address: "10.0.1.2",
+      prefixLength: 24,
+      mac: "02:42:0a:00:01:02",
+      aliases: [],
+    },
+  ],
+});
+const id = containerIdOf("t1");
+function peer(digit: number, named = true): NetworkPeer {
+  return {
+    key: `net/p${digit}`,
+    networkId: "net",
+    taskId: `p${digit}`,
+    nodeId: "n2",
+    nodeAddress: "192.0.2.2",
+    address: `10.0.1.${digit}`,
+    mac: `02:42:0a:00:01:0${digit}`,
+    serviceId: "s",
+    serviceName: "web",
+    hostname: "",
+    containerName: `web.${digit}.p${digit}`,
+    aliases: [],
+    named,
+  };
+}
+function assigned(revision: number, peers: readonly NetworkPeer[], networks = [aNetwork("net")]) {
+  const node = { nodeId: "n1", localAddress: "192.0.2.1", dataPathPort: 4789 };
+  return { revision, ...node, networks, peers, endpoints: [] };
+}
+
+test("a task's network is up before it is prepared, its names answer before it starts", async () => {
+  const { node, start, clock, networks, ops, zones, calls, applied } = networkWorld();
+  start();
+  networks.assign(assigned(7, [peer(3)]));
+  await clock.pass(0);
+  expect(ops()).toEqual([]);
+  expect(applied).toEqual([7]);
+  await networks.prepare(task);
+  expect(ops().map((op) => op.op)).toEqual([
+    "sandbox-add",
+    "bridge-add",
+    "vxlan-add",
+    "fdb-put",
+    "neighbour-put",
+  ]);
+  await networks.attach(task, id);
+  expect(ops().at(-1)).toMatchObject({ op: "endpoint-add", containerId: id, name: "eth0" });
+  expect(zones().at(-1)).toMatchObject({ networkId: "net" });
+  expect(calls.at(-1)?.fields["clients"]).toEqual([
+    { containerId: id, networkIds: ["net"], upstreams: ["fd00::53", "192.0.2.53"], inside: false },
+  ]);
+  const before = calls.length;
+  networks.assign(assigned(8, [peer(3)]));
+  await clock.pass(0);
+  expect(calls.length).toBe(before);
+  expect(applied).toEqual([7, 8]);
+  networks.release("t1");
+  await clock.pass(0);
+  expect(ops().at(-1)).toMatchObject({ op: "sandbox-remove" });
+  expect(calls.at(-1)?.fields).toMatchObject({ removeZones: ["net"], removeClients: [id] });
+  node.stop();
+});
+
+test("who runs already keeps its port when the process comes back", async () => {
+  const { node, start, clock, networks, ops, setDump } = networkWorld();
+  networks.adopt(task, { ...unconnected, running: true });
+  networks.assign(assigned(1, []));
+  setDump([
+    {
+      sandbox: "ov-001000",
+      bridge: { address: "10.0.1.1/24", mtu: 1450 },
+      vxlan: { vni: 4096, local: "192.0.2.1", port: 4789, mtu: 1450 },
+      ports: [`v${id.slice(0, 12)}`, "vstale"],
+      fdb: [],
+      neighbours: [],
+      uplink: null,
+      services: [],
+    },
+  ]);
+  start();
+  await clock.pass(0);
+  expect(ops().map((op) => op.op)).toEqual(["uplink-add", "endpoint-remove"]);
+  node.stop();
+});
+
+test("a refused step says why to those it concerns, and is tried again", async () => {
+  const { node, start, clock, networks, applied, setRefuse } = networkWorld();
+  start();
+  networks.assign(assigned(1, []));
+  setRefuse((op) =>
+    op.op === "vxlan-add"
+      ? { code: "system", errno: 17, message: "File exists", doing: "adding vxlan0" }
+      : null,
+  );
+  await expect(networks.prepare(task)).rejects.toMatchObject({
+    code: "unavailable",
+    message: "waiting for the task's networks: network net: adding vxlan0: File exists",
+  });
+  expect(applied).toEqual([]);
+  setRefuse(() => null);
+  await clock.pass(100);
+  expect(applied).toEqual([1]);
+  await networks.prepare(task);
+  node.stop();
+});
+
+test("a network that is not known yet is waited for", async () => {
+  const { node, start, clock, networks } = networkWorld();
+  start();
+  networks.assign(assigned(1, [], []));
+  await expect(networks.prepare(task)).rejects.toThrow("network net is not known here yet");
+  networks.assign(assigned(2, []));
+  await clock.pass(0);
+  await networks.prepare(task);
+  node.stop();
+});
+
+test("after the core was away everything is compared and told anew; and every minute", async () => {
+  const { node, start, clock, networks, calls, zones, reconnect, setAway } = networkWorld();
+  start();
+  networks.assign(assigned(1, [peer(3)]));
+  await networks.prepare(task);
+  setAway(true);
+  await expect(networks.attach(task, id)).rejects.toMatchObject({ code: "unavailable" });
+  setAway(false);
+  reconnect();
+  await networks.attach(task, id);
+  const dumps = () => calls.filter((item) => item.call === "network-dump").length;
+  expect(zones()).toHaveLength(2);
+  const before = dumps();
+  await clock.pass(60_000);
+  expect(dumps()).toBe(before + 1);
+  node.stop();
+});
+
+test("only running endpoints have names, all have paths", async () => {
+  const { node, start, networks, ops, zones } = networkWorld();
+  start();
+  networks.assign(assigned(1, [peer(3), peer(4, false)]));
+  await networks.prepare(task);
+  expect(ops().filter((op) => op.op === "fdb-put")).toHaveLength(2);
+  const names = zones()
+    .at(-1)
+    ?.records.find((record) => record.name === "web");
+  expect(names?.addresses).toEqual(["10.0.1.3"]);
+  node.stop();
+});
+
+const hostPort = (target: number, published: number) =>
+  ({ name: "", protocol: "tcp", target, published, mode: "host" }) as const;
+const taken = (port: number) => (op: NetworkOp) =>
+  op.op === "port-put" && op.port === port
+    ? ({ code: "conflict", errno: 98, message: "port is used", doing: "binding" } as const)
+    : null;
+
+test("a task without networks reaches the world by the node's own, with an address of its own", async () => {
+  const { node, start, networks, ops } = networkWorld();
+  start();
+  networks.assign(assigned(1, []));
+  const plain = (name: string) => anAssigned(name, { spec: aTaskSpec({ networks: [] }) });
+  const [first, second] = [plain("a"), plain("b")];
+  const one = await networks.connect(first);
+  expect(one.networks).toMatchObject([
+    { networkName: "bridge", address: "172.17.0.2", gateway: "172.17.0.1" },
+  ]);
+  expect((await networks.connect(second)).networks[0]?.address).toBe("172.17.0.3");
+  await networks.attach(first, containerIdOf("a"));
+  expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-add", gateway: "172.17.0.1" });
+  node.stop();
+});
+
+test("an address that a container has from before is not given again", async () => {
+  const { node, start, networks } = networkWorld();
+  const before = anAssigned("a", { spec: aTaskSpec({ networks: [] }) });
+  const known = {
+    networkId: "local",
+    networkName: "bridge",
+    address: "172.17.0.2",
+    prefixLength: 16,
+    gateway: "172.17.0.1",
+    mac: "02:42:ac:11:00:02",
+    aliases: [],
+  };
+  networks.adopt(before, { ...unconnected, networks: [known], running: true });
+  start();
+  networks.assign(assigned(1, []));
+  const { networks: given } = await networks.connect(anAssigned("b", { spec: before.spec }));
+  expect(given[0]?.address).toBe("172.17.0.3");
+  expect((await networks.connect(before)).networks).toEqual([{ ...known, interfaceName: "eth0" }]);
+  node.stop();
+});
+
+test("a task in its node's own namespace has neither networks nor ports", async () => {
+  const { node, start, networks, ops } = networkWorld();
+  start();
+  networks.assign(assigned(1, []));
+  const networksOfHost = [{ target: "host", aliases: [] }];
+  const one = anAssigned("a", {
+    spec: aTaskSpec({ networks: networksOfHost }),
+    hostPorts: [hostPort(80, 80)],
+  });
+  await networks.prepare(one);
+  expect(await networks.connect(one)).toEqual({ host: true, networks: [], ports: [] });
+  await networks.attach(one, containerIdOf("a"));
+  expect(ops()).toEqual([]);
+  node.stop();
+});
+
+test("names of a new session replace those of the one before, whose revisions were higher", async () => {
+  const { node, start, clock, networks, zones } = networkWorld();
+  start();
+  networks.assign(assigned(7, [peer(3)]));
+  await networks.prepare(task);
+  networks.assign(assigned(1, [peer(4)]));
+  await clock.pass(0);
+  const [before, after] = zones().map(({ records }) => records);
+  expect(zones()).toHaveLength(2);
+  expect(after).not.toEqual(before);
+  node.stop();
+});
+
+test("a port that a process of the machine has fails its task alone, and holds nobody up", async () => {
+  const { node, start, networks, applied, setRefuse } = networkWorld();
+  start();
+  networks.assign(assigned(1, []));
+  setRefuse(taken(80));
+  await expect(networks.connect({ ...task, hostPorts: [hostPort(80, 80)] })).rejects.toMatchObject({
+    code: "conflict",
+    message: expect.stringMatching(
+      /driver failed programming external connectivity on endpoint web\.1\.t1 \(.*: bind: address already in use$/,
+    ),
+  });
+  expect(applied).toEqual([1]);
+  node.stop();
+});
+
+test("a port without a number gets a free one", async () => {
+  const { node, start, networks, setRefuse } = networkWorld();
+  start();
+  networks.assign(assigned(1, []));
+  setRefuse(taken(32_768));
+  const hostPorts = [hostPort(80, 0), hostPort(81, 8081), hostPort(82, 0)];
+  const { ports } = await networks.connect({ ...task, hostPorts });
+  expect(ports.map((port) => port.published)).toEqual([32_770, 8081, 32_771]);
+  node.stop();
+});
+
+test("a container whose names are refused waits alone", async () => {
+  const { node, start, networks, setBadClient } = networkWorld();
+  start();
+  networks.assign(assigned(1, []));
+  setBadClient(id);
+  await expect(networks.attach(task, id)).rejects.toThrow("telling names: no");
+  const other = { ...task, id: "t2" };
+  await networks.attach(other, containerIdOf("t2"));
+  node.stop();
+});
+
+test("what the kernel has lost since is counted, and put right at once", async () => {
+  const { node, start, clock, networks, ops, setDump, setRefuse } = networkWorld();
+  start();
+  networks.assign(assigned(1, [peer(3)]));
+  await networks.prepare(task);
+  const made = ops().length;
+  const check = async () => {
+    const reply = node.check({ peers: [], networkId: "net" }, async () => true);
+    await clock.pass(1_000);
+    const { missing, stale, problem } = await reply;
+    return { missing, stale, problem };
+  };
+  // The kernel says that it has nothing of the sandbox.
+  setDump([]);
+  expect(await check()).toEqual({ missing: made, stale: 0, problem: null });
+  await clock.pass(0);
+  expect(ops()).toHaveLength(2 * made);
+  setRefuse((op) =>
+    op.op === "fdb-put" ? { code: "invalid", errno: null, message: "no", doing: "x" } : null,
+  );
+  networks.assign(assigned(2, [peer(3), peer(4)]));
+  expect(await check()).toEqual({ missing: 0, stale: 0, problem: "x: no" });
+  node.stop();
+});
+
+test("the doctor tells of entries that are still wrong at a second look only", async () => {
+  const { node, start, clock, setDump } = networkWorld();
+  start();
+  const stale = {
+    ...{ sandbox: "ov-00ffff", bridge: null, vxlan: null, uplink: null },
+    ...{ ports: [], fdb: [], neighbours: [], services: [] },
+  };
+  const examine = async (between: () => void) => {
+    setDump([stale]);
+    const found = node.check({ peers: [], networkId: null }, () => Promise.resolve(true));
+    await clock.pass(0);
+    between();
+    await clock.pass(1_000);
+    return await found;
+  };
+  expect(await examine(() => setDump([]))).toMatchObject({ missing: 0, stale: 0, problem: null });
+  expect(await examine(() => {})).toMatchObject({ missing: 0, stale: 1, problem: null });
+  node.stop();
+});

@@ -1,0 +1,104 @@
+/** `docker_gwbridge`: the bridge network through which containers on overlay networks, and the ingress sandbox, reach the host. */
+import { formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
+import type { LocalNetworkSpec, Network } from "../../model/network.ts";
+import { blockOf, planIpv6, subnetOfNumber } from "./ipv6.ts";
+import { type LocalNetwork, localAttachment } from "./local-network.ts";
+import {
+  gatewaysOf,
+  ipv6GatewaysOf,
+  ipv6WayOut,
+  type UserAttachment,
+  wayOut,
+} from "./network-user.ts";
+
+export const gatewayNetworkName = "docker_gwbridge";
+
+/** The network that a node creates when it joins a swarm, unless the operator has created one of this name. */
+export const gatewayNetworkSpec: LocalNetworkSpec = {
+  name: gatewayNetworkName,
+  driver: "bridge",
+  driverOptions: {
+    "com.docker.network.bridge.enable_icc": "false",
+    "com.docker.network.bridge.enable_ip_masquerade": "true",
+    "com.docker.network.bridge.name": gatewayNetworkName,
+  },
+  labels: {},
+  internal: false,
+  attachable: false,
+  subnet: null,
+  gateway: null,
+  addressRange: null,
+  reservedAddresses: {},
+};
+
+/** Returns the network in its role as the gateway network, or unchanged if it cannot provide egress from the host. */
+export function asGatewayNetwork(network: LocalNetwork): LocalNetwork {
+  if (network.internal || network.macvlan !== undefined || network.overlapsHost) return network;
+  const gateway: LocalNetwork = {
+    ...network,
+    isGateway: true,
+    reservedAddresses: [...network.reservedAddresses, ingressAddressOn(network)],
+  };
+  if (network.ipv6 !== undefined || network.routed) return gateway;
+  const ipv6 = planIpv6(
+    network.name,
+    { subnet: null, gateway: null },
+    { block: blockOf(network.subnet), gateway: network.gateway },
+    subnetOfNumber(network.number),
+    new Map(),
+  );
+  return "subnet" in ipv6 ? { ...gateway, ipv6, ipv6OnDemand: true } : gateway;
+}
+
+/** Returns the address of the ingress sandbox: the first of the subnet that is not the gateway. */
+export function ingressAddressOn({ gateway, subnet }: LocalNetwork): string {
+  const { base } = blockOf(subnet);
+  const first = formatIpv4(base + 1);
+  return first === gateway ? formatIpv4(base + 2) : first;
+}
+
+/** Returns true if a container or sandbox can have interfaces on both networks. */
+export function isDisjoint(gateway: LocalNetwork, { subnet }: Pick<Network, "subnet">): boolean {
+  const block = parseCidr(subnet)?.block;
+  return block === undefined || !overlaps(block, blockOf(gateway.subnet));
+}
+
+export interface GatewayNeed {
+  readonly network: LocalNetwork;
+  /** The container's IPv6 default route belongs there too. */
+  readonly hasIpv6: boolean;
+}
+
+/**
+ * Returns the gateway network if a container with these attachments needs it: its default route would be on an overlay network,
+ * or it has only the ingress network. Null also if the node has no usable gateway network; the overlay's own uplink then serves.
+ */
+export function gatewayNeedOf(
+  attachments: readonly UserAttachment[],
+  networks: readonly Network[],
+  locals: readonly LocalNetwork[],
+): GatewayNeed | null {
+  const network = locals.find(({ isGateway }) => isGateway);
+  const ids = new Set(attachments.map(({ networkId }) => networkId));
+  if (network === undefined || ids.has(network.id)) return null;
+  const overlays = networks.filter(({ id }) => ids.has(id));
+  if (!overlays.every((overlay) => isDisjoint(network, overlay))) return null;
+  const isOverlay = (networkId: string | undefined) => overlays.some(({ id }) => id === networkId);
+  const way = wayOut({ attachments }, gatewaysOf(overlays, locals));
+  const hasOnlyIngress = ids.size === 1 && overlays[0]?.spec.ingress === true;
+  if (!hasOnlyIngress && !isOverlay(way?.attachment.networkId)) return null;
+  const way6 = ipv6WayOut({ attachments }, ipv6GatewaysOf(overlays, locals));
+  return { network, hasIpv6: isOverlay(way6?.attachment.networkId) };
+}
+
+/** Returns a container's attachment to the gateway network. */
+export function gatewayAttachment(
+  { hasIpv6, network }: GatewayNeed,
+  address: string,
+  mac: string,
+): UserAttachment {
+  const { ipv6, ...attachment } = localAttachment(network, address, mac);
+  return hasIpv6 && ipv6 !== undefined
+    ? { ...attachment, ipv6, isGateway: true }
+    : { ...attachment, ipv6Disabled: true, isGateway: true };
+}

@@ -1,0 +1,144 @@
+import { describe, expect, test } from "vitest";
+import { ShoalError } from "../../lib/errors.ts";
+import type { LocalNetworkSpec } from "../../model/network.ts";
+import { localNetworkOf, planLocalNetwork } from "./plan-local.ts";
+import { aLocalNetwork } from "./testing/local-networks.ts";
+
+const bridge = aLocalNetwork();
+const pools = [
+  { base: "172.17.0.0/16", size: 16 },
+  { base: "172.18.0.0/16", size: 16 },
+  { base: "192.168.0.0/16", size: 20 },
+];
+
+function asked(over: Partial<LocalNetworkSpec> = {}): LocalNetworkSpec {
+  return {
+    ...{ name: "net", labels: {}, driver: "bridge", driverOptions: {} },
+    ...{ internal: false, attachable: false, subnet: null, gateway: null },
+    ...{ addressRange: null, reservedAddresses: {} },
+    ...over,
+  };
+}
+function plan(over: Partial<LocalNetworkSpec>, others = [bridge], routes: string[] = []) {
+  const machine = { routes, interfaces: ["lo", "eth0"] };
+  const planned = planLocalNetwork(asked(over), others, machine, pools);
+  return planned instanceof ShoalError ? `${planned.code}: ${planned.message}` : planned;
+}
+const option = (name: string, value: string) => ({
+  driverOptions: { [`com.docker.network.${name}`]: value },
+});
+
+describe("the numbers of a network", () => {
+  const second = aLocalNetwork({ number: 1, name: "a", subnet: "172.18.0.0/16" });
+  test.each([
+    ["the first free pool", [bridge], [], "172.18.0.0/16", 1],
+    ["the next one", [bridge, second], [], "192.168.0.0/20", 2],
+    ["none over a route", [bridge, second], ["192.168.1.0/24"], "192.168.16.0/20", 2],
+    ["a number that is free again", [bridge, { ...second, number: 2 }], [], "192.168.0.0/20", 1],
+  ])("%s", (_, others, routes, subnet, number) => {
+    expect(plan({}, others, routes)).toMatchObject({ subnet, number });
+  });
+  test("none is left", () => {
+    expect(plan({}, [bridge], ["172.18.0.0/16", "192.168.0.0/16"])).toBe(
+      "invalid: all predefined address pools have been fully subnetted",
+    );
+  });
+});
+
+test.each([
+  [{ subnet: "10.1.0.0/24" }, { subnet: "10.1.0.0/24", gateway: "10.1.0.1", number: 1 }],
+  [{ subnet: "10.1.0.0/24", gateway: "10.1.0.9" }, { gateway: "10.1.0.9" }],
+])("%j is as asked for", (over, planned) => {
+  expect(plan(over)).toMatchObject(planned);
+});
+
+test.each([
+  [{ subnet: "172.17.3.0/24" }, /^forbidden: .*Pool overlaps with other one on this address space/],
+  [{ subnet: "10.1.0.1/24" }, /^invalid: .*it should be 10.1.0.0\/24/],
+  [{ subnet: "fd00::/64" }, /^invalid: .*no IPv4 block/],
+  [{ subnet: "10.1.0.0/24", gateway: "10.2.0.1" }, /^invalid: .*invalid gateway 10.2.0.1/],
+  [{ subnet: "10.1.0.0/24", addressRange: "10.0.0.0/8" }, /bigger than its parent subnet/],
+  [option("driver.mtu", "many"), /^invalid: failed to parse com.docker.network.driver.mtu value/],
+  [option("bridge.enable_icc", "maybe"), /^invalid: .*"maybe" \(it is true or false\)/],
+  [
+    { ...option("bridge.enable_ip_masquerade", "false"), ipv6: { subnet: null, gateway: null } },
+    /^not-implemented: .*together with IPv6/,
+  ],
+  [option("bridge.gateway_mode_ipv4", "routed"), /^not-implemented: .*gateway_mode_ipv4=routed/],
+  [option("bridge.name", "a bridge"), /^invalid: .*"a bridge" \(it is the name of an interface/],
+  [option("bridge.name", "shoal-local2"), /^invalid: /],
+  [option("bridge.inhibit_ipv4", "true"), /^not-implemented: .*inhibit_ipv4/],
+])("%j is refused", (over, why) => {
+  expect(plan(over)).toMatch(why);
+});
+
+describe("a network beside an interface of the machine", () => {
+  const macvlan = (options: Record<string, string>) => ({
+    driver: "macvlan" as const,
+    driverOptions: options,
+  });
+  const other = (mode: "bridge" | "passthru") =>
+    aLocalNetwork({
+      ...{ name: "lan", number: 1, subnet: "10.9.0.0/24" },
+      macvlan: { parent: "eth0", mode },
+    });
+  test.each([
+    [{}, /^0$/],
+    [{ parent: "eth0" }, /^0$/],
+    [{ parent: "eth0.50" }, /^0$/],
+    [{ parent: "lo" }, /^invalid: loopback interface is not a valid macvlan parent link/],
+    [{ parent: "eth7" }, /^invalid: invalid subinterface vlan name eth7/],
+    [{ parent: "eth7.50" }, /^invalid: -o parent interface was not found on the host: eth7/],
+    [{ parent: "eth0.5.5" }, /^invalid: invalid subinterface vlan name/],
+    [{ parent: "eth0.x" }, /^invalid: unable to parse a valid vlan id from: x/],
+    [{ parent: "eth0.4095" }, /^invalid: vlan id must be between 1-4094, received: 4095/],
+    [{ macvlan_mode: "l2" }, /^invalid: requested macvlan mode 'l2' is not valid/],
+    [{ "com.docker.network.bridge.name": "br0" }, /^not-implemented: .*bridge.name/],
+  ])("%j", (options, answer) => {
+    const planned = plan(macvlan(options), []);
+    expect(typeof planned === "string" ? planned : "0").toMatch(answer);
+  });
+  test.each([
+    ["bridge", "bridge", /^0$/],
+    ["bridge", "passthru", /^forbidden: cannot use mode passthru, macvlan network lan is already/],
+    ["passthru", "private", /^forbidden: macvlan network lan is already using .* in mode passthru/],
+  ] as const)("%s beside %s", (first, second, answer) => {
+    const planned = plan(macvlan({ parent: "eth0", macvlan_mode: second }), [other(first)]);
+    expect(typeof planned === "string" ? planned : "0").toMatch(answer);
+  });
+  test.each([
+    [{ parent: "eth0" }, { parent: "eth0", mode: "bridge" }, false],
+    [{ macvlan_mode: "private" }, { parent: null, mode: "private" }, true],
+  ])("%j leads out: %j", (options, wanted, internal) => {
+    const numbers = { number: 1, subnet: "10.1.0.0/24", gateway: "10.1.0.1" };
+    const network = localNetworkOf("id", asked(macvlan(options)), numbers);
+    expect(network).toMatchObject({ macvlan: wanted, internal, mtu: 65_535 });
+  });
+});
+
+test("two networks cannot have one device", () => {
+  const first = aLocalNetwork({ name: "a", deviceName: "br-web" });
+  expect(plan(option("bridge.name", "br-web"), [first])).toMatch(
+    /^forbidden: cannot create network net: conflicts with network a: networks have same bridge name/,
+  );
+});
+
+test("a network is made as its options say", () => {
+  const numbers = { number: 1, subnet: "10.1.0.0/24", gateway: "10.1.0.1" };
+  const driverOptions = {
+    "com.docker.network.driver.mtu": "1400",
+    "com.docker.network.bridge.enable_icc": "false",
+    "com.docker.network.bridge.host_binding_ipv4": "127.0.0.1",
+    "com.docker.network.bridge.name": "br-web",
+    "com.docker.network.bridge.enable_ip_masquerade": "false",
+    "of.somebody.else": "kept",
+  };
+  const spec = asked({ driverOptions, internal: true, reservedAddresses: { r: "10.1.0.5" } });
+  expect(localNetworkOf("id", spec, numbers)).toEqual({
+    ...{ id: "id", name: "net", ...numbers, addressRange: null, isStatic: false },
+    ...{ reservedAddresses: ["10.1.0.5"], internal: true },
+    bridgeName: "br-web",
+    ...{ mtu: 1400, isolated: true, portAddress: "127.0.0.1" },
+    ...{ deviceName: "br-web", routed: true },
+  });
+});
