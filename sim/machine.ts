@@ -252,7 +252,7 @@ export class Machine {
     await agent.start();
   }
 
-  /** Becomes what the managers say: manager under this Raft id, or worker. Mirrors node/swarm-membership.ts. */
+  /** Becomes what the managers say: manager under this Raft id, or worker. Mirrors membership/swarm-membership.ts. */
   async #follow(process: Process, membership: AgentMembership): Promise<void> {
     const place = this.#place;
     if (!process.alive || place === null) return;

@@ -5,7 +5,7 @@ import { nodeKeyFile } from "../../src/io/cluster/node-key-file.ts";
 import { openDataKeyCipher } from "../../src/io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../../src/io/raft-log/raft-log.ts";
 import { silentLog } from "../../src/lib/log.ts";
-import { checkRaft } from "../../src/node/raft-offline.ts";
+import { checkRaft } from "../../src/membership/recovery/raft-offline.ts";
 import type { SavedState } from "../../src/raft/types.ts";
 import type { FaultyManager } from "./manager.ts";
 

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 vi.setConfig({ testTimeout: 20_000 });
 
 import { nodeKeyFile } from "../io/cluster/node-key-file.ts";
-import { lockLog, makeLog } from "../node/testing/raft-fixture.ts";
+import { lockLog, makeLog } from "../membership/testing/raft-fixture.ts";
 import { runWords } from "./testing/fixture-engine.ts";
 
 /** The data root of a manager whose log holds five entries. */

@@ -6,6 +6,7 @@ import type { ContainerDefaults } from "../engine/container-defaults.ts";
 import type { ResolvConf } from "../engine/etc-files.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import { parseCidr } from "../lib/ipv4.ts";
+import type { AutoJoinSettings } from "../membership/auto-join.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { parseGenericResources } from "../model/generic-resources.ts";
 import { logDrivers, logOptionsOf } from "../model/log-options.ts";
@@ -14,7 +15,6 @@ import type { GenericResource } from "../model/resources.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { ulimitNames } from "../model/validate.ts";
 import type { FirewallSettings } from "../overlay-net/firewall/host-firewall.ts";
-import type { AutoJoinSettings } from "./auto-join.ts";
 import { noticesOf, nvidiaRuntimeOf, warningsOf } from "./dockerd-keys.ts";
 import {
   type BridgeSettings,

@@ -16,9 +16,11 @@ import { systemRandom } from "../io/host/system-random.ts";
 import { listenForShutdown } from "../io/init-system/shutdown-socket.ts";
 import { messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import { AutoJoin } from "../membership/auto-join.ts";
+import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
+import { copiesAside, swarmFiles } from "../membership/swarm-state.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { openApiSockets } from "./api-sockets.ts";
-import { AutoJoin } from "./auto-join.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
 import { createElsewhereBackend } from "./backend/elsewhere.ts";
 import { createEngineBackend, taskLogLines } from "./backend/engine.ts";
@@ -35,8 +37,6 @@ import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
-import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
-import { copiesAside, swarmFiles } from "./swarm-state.ts";
 
 export interface Daemon {
   stop(): Promise<void>;

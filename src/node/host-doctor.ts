@@ -7,11 +7,11 @@ import { readNetwork } from "../io/host-inspection/network.ts";
 import { type Daemon, findDaemon, readSockets } from "../io/host-inspection/processes.ts";
 import { readCgroups, readClock, readKernel, readStorage } from "../io/host-inspection/system.ts";
 import { messageOf } from "../lib/errors.ts";
+import type { SwarmState } from "../membership/swarm-state.ts";
 import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
 import { defaultPools } from "../overlay-net/node/default-bridge.ts";
 import { type Config, parseConfig } from "./config.ts";
 import { defaultBridgeSettings } from "./network-settings.ts";
-import type { SwarmState } from "./swarm-state.ts";
 
 const defaultClusterPort = 2377;
 /** The default address of the API, which is also that of the package's socket unit. */

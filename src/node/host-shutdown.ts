@@ -6,9 +6,9 @@ import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Manager } from "../manager/manager.ts";
 import { successorOf } from "../manager/raft-membership.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { Container } from "../model/container.ts";
 import { pollUntil } from "../worker/poll.ts";
-import type { SwarmNode } from "./swarm-node.ts";
 
 /** The longest grace period that a container gets. The units' TimeoutStopSec must exceed it. */
 const graceMsMax = 600_000;

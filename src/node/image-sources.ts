@@ -10,10 +10,10 @@ import { findNamed, findPeers } from "../image/store/content/peer-images.ts";
 import { systemClock as clock } from "../io/host/system-clock.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
+import type { AgentOptions } from "../membership/agent-contract.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { TaskImages } from "../worker/task-images.ts";
-import type { AgentOptions } from "./agent-contract.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
-import type { SwarmNode } from "./swarm-node.ts";
 
 export interface ImageSources {
   readonly registry: RegistryBackend;

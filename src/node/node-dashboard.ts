@@ -9,11 +9,11 @@ import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limi
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { Config } from "./config.ts";
 import { ownPrograms } from "./own-programs.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
 import { StackPlanner } from "./stack-planner.ts";
-import type { SwarmNode } from "./swarm-node.ts";
 
 export class NodeDashboard implements DashboardBackend {
   readonly #swarm: SwarmNode;

@@ -15,6 +15,7 @@ import { Semaphore } from "../lib/semaphore.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import { countTasksInSteps } from "../manager/control/task-counts.ts";
 import type { Manager } from "../manager/manager.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
 import { containerFamilies, type MeasuredContainer } from "../metrics/containers.ts";
 import { engineFamilies } from "../metrics/engine.ts";
 import { begin, type ContainerAction, type LongWork, Recorder } from "../metrics/recorder.ts";
@@ -24,7 +25,6 @@ import { writeText } from "../metrics/text.ts";
 import type { Container } from "../model/container.ts";
 import { readPinned } from "../store/pinned-reads.ts";
 import type { Config } from "./config.ts";
-import type { SwarmNode } from "./swarm-node.ts";
 
 /** Containers that are measured at the same time. */
 const measuredAtOnceMax = 16;

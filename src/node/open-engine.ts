@@ -30,6 +30,8 @@ import type { Clock } from "../lib/clock.ts";
 import { ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import type { NodePlace } from "../membership/advertised-addresses.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
 import { defaultAppArmorProfile } from "../model/apparmor.ts";
 import { nsPerSecond } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
@@ -43,9 +45,7 @@ import { apiSocketOf } from "./api-sockets.ts";
 import { type Config, version } from "./config.ts";
 import { surveyDataRoot } from "./data-root-warnings.ts";
 import { openNetworks } from "./open-networks.ts";
-import type { NodePlace } from "./own-addresses.ts";
 import { placeManagers } from "./place-managers.ts";
-import type { SwarmNode } from "./swarm-node.ts";
 
 export interface EngineOptions {
   readonly config: Config;

@@ -6,12 +6,12 @@ import { openWorkerDb } from "../io/worker-db/worker-db.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
 import type { Network } from "../model/network.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor } from "../worker/engine-executor.ts";
 import type { TaskImages } from "../worker/task-images.ts";
-import type { AgentHandle, AgentOptions } from "./agent-contract.ts";
 
 export interface WorkerOpener {
   /** Opens the worker's database. Throws naming it when it is damaged. */

@@ -1,9 +1,9 @@
 /** Managers as this node's containers need them for their places on networks of the cluster. */
 import { requestAttachment } from "../io/cluster/client.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { PlaceManagers } from "../overlay-net/node/overlay-attachments.ts";
 import type { AttachableNetwork, AttachmentRequest, AttachReply } from "../wire/session.ts";
-import type { SwarmNode } from "./swarm-node.ts";
 
 /** `swarm` answers null while the daemon opens its parts: containers that start by themselves may be earlier. */
 export function placeManagers(swarm: () => Pick<SwarmNode, "askManagers"> | null): PlaceManagers {

@@ -6,10 +6,10 @@ import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
 import { theCluster } from "../manager/control/swarm.ts";
 import { clusterOf } from "../manager/dispatcher/node-rows.ts";
 import type { Manager } from "../manager/manager.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../model/feature-level.ts";
 import { noSignIns, withAllSignedOut } from "../model/sign-ins.ts";
 import { updateRow } from "../store/actions.ts";
-import type { SwarmNode } from "./swarm-node.ts";
 
 export function createSignInStore(swarm: SwarmNode): SignInStore {
   const observers = new Set<() => void>();

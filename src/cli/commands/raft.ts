@@ -1,6 +1,11 @@
 /** `shoal raft`: the Raft log of a manager that is not running, looked at and repaired. */
 import { messageOf } from "../../lib/errors.ts";
-import { checkRaft, type LogReport, type RaftFiles, repairRaft } from "../../node/raft-offline.ts";
+import {
+  checkRaft,
+  type LogReport,
+  type RaftFiles,
+  repairRaft,
+} from "../../membership/recovery/raft-offline.ts";
 import { say, sayLines } from "../cli.ts";
 import { type Call, type CommandSpec, Refusal } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";

@@ -108,7 +108,7 @@ export const backup: CommandSpec = {
 
 async function writeBackup({ cli, flags }: Call, path: string): Promise<number> {
   const passphrase = await passphraseOf(flags.text("passphrase-file"));
-  const { saveBackup, summaryOf } = await import("../../node/backup.ts");
+  const { saveBackup, summaryOf } = await import("../../membership/recovery/backup.ts");
   const engine = cli.engine();
   const content = await engine.plainBytes("POST", "/shoal/v1/swarm/backup");
   const bytes = await saveBackup(resolve(path), content, passphrase);
@@ -131,7 +131,7 @@ async function inspectBackup({ cli, flags }: Call, path: string): Promise<number
   if (format !== "text" && format !== "json") {
     throw new Refusal(`unknown format "${format}": text or json`, 1);
   }
-  const { summaryOf } = await import("../../node/backup.ts");
+  const { summaryOf } = await import("../../membership/recovery/backup.ts");
   const summary = summaryOf(await contentOf(path, flags.text("passphrase-file")));
   if (format === "json") sayLines(cli, JSON.stringify(summary, null, 2));
   else cli.out.write(backupText(escapeValues(summary), cli.now()));
@@ -147,7 +147,7 @@ export const restore: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const [path = ""] = args;
     const content = await contentOf(path, flags.text("passphrase-file"));
-    const { summaryOf } = await import("../../node/backup.ts");
+    const { summaryOf } = await import("../../membership/recovery/backup.ts");
     cli.out.write(backupText(escapeValues(summaryOf(content)), cli.now()));
     await restoreHere(cli, content, {
       "listen-addr": flags.text("listen-addr"),
@@ -175,7 +175,7 @@ async function restoreHere(
 }
 
 async function contentOf(path: string, passphraseFile: string | null): Promise<Uint8Array> {
-  const { readBackupFile } = await import("../../node/backup.ts");
+  const { readBackupFile } = await import("../../membership/recovery/backup.ts");
   return await readBackupFile(path, await passphraseOf(passphraseFile));
 }
 

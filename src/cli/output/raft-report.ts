@@ -1,5 +1,5 @@
 /** The report that `shoal raft check` prints of a log. */
-import type { LogReport, Range } from "../../node/raft-offline.ts";
+import type { LogReport, Range } from "../../membership/recovery/raft-offline.ts";
 import { renderColumns, renderTable } from "./table.ts";
 import { humanSize } from "./units.ts";
 

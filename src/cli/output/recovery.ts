@@ -1,5 +1,5 @@
 /** Text of `swarm recover`: the rows that a swarm keeps, and the managers that it loses. */
-import type { BackupSummary } from "../../node/backup.ts";
+import type { BackupSummary } from "../../membership/recovery/backup.ts";
 import type { RecoveryJson } from "../../specs/engine-types.ts";
 import { renderColumns, renderTable } from "./table.ts";
 import { ago } from "./units.ts";

@@ -2,8 +2,8 @@
 
 import { systemClock } from "../../io/host/system-clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
-import type { SwarmNode } from "../../node/swarm-node.ts";
 import type { FindImage } from "../store/content/image-names.ts";
 import type { PeerBlobs } from "../store/content/peer-blobs.ts";
 import { findNamed, newestOf, type PeerOptions } from "../store/content/peer-images.ts";

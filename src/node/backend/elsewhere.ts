@@ -7,10 +7,10 @@ import { openEngine } from "../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../io/cluster/listener.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import { taskOfContainer } from "../../manager/control/task-containers.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { taskName } from "../../model/task.ts";
-import type { SwarmNode } from "../swarm-node.ts";
 
 export function createElsewhereBackend(
   swarm: Pick<SwarmNode, "managerOrNull" | "state" | "identity">,

@@ -6,7 +6,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
-import type { SwarmNode } from "../swarm-node.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 
 /** `info` is asked anew for each `docker info`. */
 export function createEngineBackend(parts: {

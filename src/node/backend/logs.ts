@@ -5,10 +5,10 @@ import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Manager } from "../../manager/manager.ts";
+import { dialAddress } from "../../membership/advertised-addresses.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
-import { dialAddress } from "../own-addresses.ts";
-import type { SwarmNode } from "../swarm-node.ts";
 
 /** Lines that may wait for a reader that is slower than the nodes. */
 const linesWaitingMax = 4_096;

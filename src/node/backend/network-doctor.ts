@@ -5,12 +5,12 @@ import { messageOf } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { dataPathOf } from "../../manager/dispatcher/assignments-peers.ts";
 import { ingressNetwork } from "../../manager/ingress.ts";
+import { dialAddress } from "../../membership/advertised-addresses.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
 import { type CheckedNode, diagnose } from "../../overlay-net/plan/doctor.ts";
 import type { View } from "../../store/types.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
-import { dialAddress } from "../own-addresses.ts";
-import type { SwarmNode } from "../swarm-node.ts";
 
 /** Nodes that are asked at once. */
 const asksMax = 32;

@@ -7,11 +7,11 @@ import type { Random } from "../../lib/random.ts";
 import { usedAddresses } from "../../manager/allocator/network-addresses.ts";
 import { removedNetworkInTheWay } from "../../manager/allocator/plan-network.ts";
 import { createNetwork, removeNetwork } from "../../manager/control/networks.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { optionWarnings } from "../../overlay-net/plan/plan-local.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import type { SwarmNode } from "../swarm-node.ts";
 import type { LocalNetworks } from "./local-networks.ts";
 import { examineNetworks } from "./network-doctor.ts";
 

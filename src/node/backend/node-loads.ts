@@ -4,8 +4,8 @@ import type { Duplex } from "node:stream";
 import { nodeLoadsPath } from "../../api/task-requests.ts";
 import { openEngine } from "../../io/cluster/client.ts";
 import { failure } from "../../lib/errors.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { NodeLoad } from "../../model/node.ts";
-import type { SwarmNode } from "../swarm-node.ts";
 
 const answerMsMax = 5_000;
 

@@ -12,7 +12,7 @@ import {
   backupBytesMax,
   decodeBackup,
   encodeBackup,
-} from "../backup-content.ts";
+} from "../../membership/recovery/backup-content.ts";
 import { version } from "../config.ts";
 
 /** Reads this manager's own rows: without a leader nobody can say more. */

@@ -16,13 +16,13 @@ import {
 import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import type { SwarmNode } from "../swarm-node.ts";
 import { type LocalNetworks, refuseLocalNetworks } from "./local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
 

@@ -18,7 +18,7 @@ import {
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
-import { askedOf, isHere, type NodePlace, thisHost } from "./own-addresses.ts";
+import { askedOf, isHere, type NodePlace, thisHost } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 export interface FoundedCluster {

@@ -1,7 +1,7 @@
 /** Goal: a node's addresses follow its machine, unless its user fixed them. How: machines before and after as lists of interfaces. */
 import { expect, test } from "vitest";
 import type { HostInterface } from "../io/host/info.ts";
-import { ownAddresses } from "./own-addresses.ts";
+import { ownAddresses } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 const state: SwarmState = {

@@ -13,7 +13,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import type { NodeRole } from "../model/node.ts";
 import type { RightsSummary } from "../wire/node-rights.ts";
-import type { AskedAddresses } from "./own-addresses.ts";
+import type { AskedAddresses } from "./advertised-addresses.ts";
 
 export interface SwarmState {
   readonly version: 1;

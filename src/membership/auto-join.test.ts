@@ -7,8 +7,8 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
 import { createTestClock } from "../manager/testing/clock.ts";
+import { parseConfig } from "../node/config.ts";
 import { AutoJoin } from "./auto-join.ts";
-import { parseConfig } from "./config.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 const tokenOf = (letter: string) => `SWMTKN-1-${"a".repeat(50)}-${letter.repeat(25)}`;

@@ -22,8 +22,7 @@ import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
 import { mtuWarnings } from "../manager/network-mtu.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
-import { addressesAlone } from "./addresses-alone.ts";
-import type { BackupContent } from "./backup-content.ts";
+import { thisHost } from "./advertised-addresses.ts";
 import { clusterHandlers } from "./cluster-handlers.ts";
 import {
   alreadyText,
@@ -33,10 +32,11 @@ import {
   notManagerText,
   workerText,
 } from "./docker-messages.ts";
-import { foundCluster, foundingState } from "./found-cluster.ts";
+import { foundCluster, foundingState } from "./init-cluster.ts";
 import { firstManager, joinCluster } from "./join.ts";
-import { beginAlone, readManagerLog } from "./manager-log.ts";
-import { thisHost } from "./own-addresses.ts";
+import type { BackupContent } from "./recovery/backup-content.ts";
+import { beginAlone, readManagerLog } from "./recovery/manager-log.ts";
+import { addressesAlone } from "./single-manager-addresses.ts";
 import { type MembershipOptions, SwarmMembership } from "./swarm-membership.ts";
 import type { SwarmState } from "./swarm-state.ts";
 

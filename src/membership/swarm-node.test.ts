@@ -11,9 +11,9 @@ import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { silentLog } from "../lib/log.ts";
 import type { NodeDescription } from "../model/node.ts";
+import { takeBackup } from "../node/backend/recovery.ts";
 import type { AgentOptions } from "./agent-contract.ts";
-import { takeBackup } from "./backend/recovery.ts";
-import { decodeBackup, summaryOf } from "./backup-content.ts";
+import { decodeBackup, summaryOf } from "./recovery/backup-content.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
 import { copiesAside, swarmFiles } from "./swarm-state.ts";
 

@@ -5,7 +5,7 @@
 import { createCipheriv, createDecipheriv, createHash, randomBytes, scrypt } from "node:crypto";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
+import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
 import { backupBytesMax } from "./backup-content.ts";
 
 const magic = "shoal swarm backup, format ";

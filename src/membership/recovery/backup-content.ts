@@ -1,13 +1,13 @@
 /** The content of a swarm's backup: all rows, which hold its root certificate, keys, secrets and tokens, and who took it. */
 
-import { failure } from "../lib/errors.ts";
-import type { Steps } from "../lib/steps.ts";
-import { otherManagers } from "../manager/control/one-manager.ts";
-import { theCluster } from "../manager/control/swarm.ts";
-import { saveInSteps } from "../store/pinned-reads.ts";
-import { createStore } from "../store/store.ts";
-import type { Store } from "../store/types.ts";
-import { decode, decodeStore, encode, encodingStore } from "../wire/codec.ts";
+import { failure } from "../../lib/errors.ts";
+import type { Steps } from "../../lib/steps.ts";
+import { otherManagers } from "../../manager/control/one-manager.ts";
+import { theCluster } from "../../manager/control/swarm.ts";
+import { saveInSteps } from "../../store/pinned-reads.ts";
+import { createStore } from "../../store/store.ts";
+import type { Store } from "../../store/types.ts";
+import { decode, decodeStore, encode, encodingStore } from "../../wire/codec.ts";
 
 /** Most bytes of a content, as of a snapshot that managers send each other. */
 export const backupBytesMax: number = 512 * 1024 * 1024;

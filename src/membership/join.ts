@@ -11,7 +11,7 @@ import { defaultDataPathPort } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { JoinReply, JoinRequest } from "../wire/session.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
-import { askedOf, isHere, thisHost } from "./own-addresses.ts";
+import { askedOf, isHere, thisHost } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 export interface JoinedCluster {

@@ -7,7 +7,7 @@ import {
   resolveDataPath,
   resolveListen,
 } from "./addresses.ts";
-import { askedOf, isHere } from "./own-addresses.ts";
+import { askedOf, isHere } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 /** `before` with the addresses that `request` asks for. Throws as `swarm init` does when one cannot be found out. */

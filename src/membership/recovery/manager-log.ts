@@ -1,24 +1,24 @@
 /** The Raft log of a manager that does not run: read into a store, and begun anew for a cluster of one manager. */
-import { createNodeKey } from "../io/cluster/certificates.ts";
-import { authorityWith } from "../io/cluster/external-authority.ts";
-import type { LogCipher } from "../io/raft-log/cipher.ts";
-import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
-import { openRaftLog, type RaftLog } from "../io/raft-log/raft-log.ts";
-import { assert, present } from "../lib/assert.ts";
-import type { Clock } from "../lib/clock.ts";
-import { messageOf } from "../lib/errors.ts";
-import type { Log } from "../lib/log.ts";
-import type { Random } from "../lib/random.ts";
-import { certifyNode } from "../manager/admission.ts";
-import { withOneManager } from "../manager/control/one-manager.ts";
-import { theCluster, updateCluster } from "../manager/control/swarm.ts";
-import { loadSnapshot } from "../manager/raft-node.ts";
-import type { ClusterSpec } from "../model/cluster.ts";
-import { createStore } from "../store/store.ts";
-import type { ActionGroup, Store } from "../store/types.ts";
-import { decodeBody, encodeStore } from "../wire/codec.ts";
-import { refuseLostLog } from "./open-manager.ts";
-import type { SwarmFiles, SwarmState } from "./swarm-state.ts";
+import { createNodeKey } from "../../io/cluster/certificates.ts";
+import { authorityWith } from "../../io/cluster/external-authority.ts";
+import type { LogCipher } from "../../io/raft-log/cipher.ts";
+import { openDataKeyCipher } from "../../io/raft-log/data-key-cipher.ts";
+import { openRaftLog, type RaftLog } from "../../io/raft-log/raft-log.ts";
+import { assert, present } from "../../lib/assert.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { messageOf } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { Random } from "../../lib/random.ts";
+import { certifyNode } from "../../manager/admission.ts";
+import { withOneManager } from "../../manager/control/one-manager.ts";
+import { theCluster, updateCluster } from "../../manager/control/swarm.ts";
+import { loadSnapshot } from "../../manager/raft-node.ts";
+import type { ClusterSpec } from "../../model/cluster.ts";
+import { createStore } from "../../store/store.ts";
+import type { ActionGroup, Store } from "../../store/types.ts";
+import { decodeBody, encodeStore } from "../../wire/codec.ts";
+import { refuseLostLog } from "../open-manager.ts";
+import type { SwarmFiles, SwarmState } from "../swarm-state.ts";
 
 /** A cluster's rows and the Raft term that they are of. */
 export interface KeptCluster {

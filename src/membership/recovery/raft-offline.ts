@@ -1,18 +1,23 @@
 /** Finds the Raft log of a node that is not running, and looks at it or repairs it: what `shoal raft` does. */
 import { readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { nodeKeyFile } from "../io/cluster/node-key-file.ts";
-import { lockDirectory, refuseIfLocked } from "../io/files/directory-lock.ts";
-import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
-import { type OpenLogDisk, openLogDisk } from "../io/raft-log/log-disk.ts";
-import { type Checked, checkLog, type LogReport } from "../io/raft-log/offline/check.ts";
-import { planRepair, type RepairStep, repairLog } from "../io/raft-log/offline/repair.ts";
-import { failure, messageOf } from "../lib/errors.ts";
-import { readUnlockKey } from "../manager/ca/unlock-key.ts";
-import { defaultDataRoot } from "../model/defaults.ts";
+import { nodeKeyFile } from "../../io/cluster/node-key-file.ts";
+import { lockDirectory, refuseIfLocked } from "../../io/files/directory-lock.ts";
+import { openDataKeyCipher } from "../../io/raft-log/data-key-cipher.ts";
+import { type OpenLogDisk, openLogDisk } from "../../io/raft-log/log-disk.ts";
+import { type Checked, checkLog, type LogReport } from "../../io/raft-log/offline/check.ts";
+import { planRepair, type RepairStep, repairLog } from "../../io/raft-log/offline/repair.ts";
+import { failure, messageOf } from "../../lib/errors.ts";
+import { readUnlockKey } from "../../manager/ca/unlock-key.ts";
+import { defaultDataRoot } from "../../model/defaults.ts";
 
-export type { LogProblem, LogReport, Range, SegmentReport } from "../io/raft-log/offline/check.ts";
-export type { RepairStep } from "../io/raft-log/offline/repair.ts";
+export type {
+  LogProblem,
+  LogReport,
+  Range,
+  SegmentReport,
+} from "../../io/raft-log/offline/check.ts";
+export type { RepairStep } from "../../io/raft-log/offline/repair.ts";
 
 export interface RaftFiles {
   /** A log's directory, or the data root of a node; null: defaultDataRoot. */

@@ -1,7 +1,7 @@
 /** Backups as files of this machine: what `shoal swarm backup` and `restore` do. */
 import { readFile } from "node:fs/promises";
-import { writeFileAtomic } from "../io/files/atomic-files.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { writeFileAtomic } from "../../io/files/atomic-files.ts";
+import { failure, messageOf } from "../../lib/errors.ts";
 import { packBackup, unpackBackup } from "./backup-file.ts";
 
 export { type BackupSummary, summaryOf } from "./backup-content.ts";
