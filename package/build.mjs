@@ -125,11 +125,11 @@ writeFileSync(join(target, "package.json"), `${JSON.stringify(manifest, null, 2)
 const packages = [
   // Of Node's own modules the command needs few at a time, and those for TLS take as long to load as the command itself.
   ...(await bundle("src/cli/main.ts", join(lib, "shoal.cjs"), { modules: (id) => id.startsWith("node:") })),
-  ...(await bundle("src/node/main.ts", join(lib, "shoald.cjs"), {
+  ...(await bundle("src/daemon/main.ts", join(lib, "shoald.cjs"), {
     external: [...Object.keys(seldom), ...unused],
     modules: (id) => id in seldom,
   })),
-  ...(await bundle("src/node/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
+  ...(await bundle("src/daemon/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
     external: ["yaml"],
     modules: (id) => id in seldom,
   })),

@@ -27,7 +27,7 @@ const syncWaitMs = 3_000;
 const settleMs = 8_000;
 /** How long a kill waits for a write to be acknowledged just before it. */
 const writeWaitMs = 1_500;
-/** Exit code of a manager whose log cannot be written any more (src/node/main.ts: EX_IOERR). */
+/** Exit code of a manager whose log cannot be written any more (src/daemon/main.ts: EX_IOERR). */
 const failStopCode = 74;
 /** Exit code of a daemon that found a bug in itself. */
 const bugCode = 70;

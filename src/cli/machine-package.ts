@@ -2,8 +2,8 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { ownPrograms } from "../daemon/program-paths.ts";
 import { failure } from "../lib/errors.ts";
-import { ownPrograms } from "../node/own-programs.ts";
 
 /**
  * The file that `given` names; else one made from this checkout, in `cache`, again when the code is newer. An installed Shoal has no

@@ -1,6 +1,7 @@
 /** The programs that a netns machine runs. */
+
+import { ownPrograms } from "../daemon/program-paths.ts";
 import type { NetnsPrograms } from "../machine/netns/driver.ts";
-import { ownPrograms } from "../node/own-programs.ts";
 
 /** This project's own; SHOAL_CORE and SHOALD name others. */
 export function netnsPrograms(env: Readonly<Record<string, string | undefined>>): NetnsPrograms {

@@ -4,10 +4,10 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { parseConfig } from "../daemon/config/config.ts";
 import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
 import { createTestClock } from "../manager/testing/clock.ts";
-import { parseConfig } from "../node/config.ts";
 import { AutoJoin } from "./auto-join.ts";
 import type { SwarmState } from "./swarm-state.ts";
 

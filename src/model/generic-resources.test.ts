@@ -1,4 +1,4 @@
-/** Goal: a node's generic resources are claimed once and given back. How: tables; what is refused is in node/config.test.ts. */
+/** Goal: a node's generic resources are claimed once and given back. How: tables; what is refused is in daemon/config/config.test.ts. */
 import { expect, test } from "vitest";
 import {
   claim,

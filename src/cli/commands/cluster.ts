@@ -96,7 +96,7 @@ async function fromFile(
     throw failure("invalid", `${what} belongs into ${file}, which describes the whole cluster`);
   }
   const text = decodeYaml(readUserFile(file), file);
-  const { readLocatedYaml } = await import("../../node/yaml.ts");
+  const { readLocatedYaml } = await import("../../daemon/yaml.ts");
   return requestOf(readClusterPlan(readLocatedYaml(text, file), file), dirname(resolve(file)));
 }
 

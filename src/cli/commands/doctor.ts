@@ -36,7 +36,7 @@ export const doctor: CommandSpec = {
       );
     }
     // These modules are loaded here, so that other commands start without them.
-    const { gatherHostFacts } = await import("../../node/host-doctor.ts");
+    const { gatherHostFacts } = await import("../../daemon/host-doctor.ts");
     const { diagnoseHost } = await import("../../doctor/diagnose.ts");
     const findings = diagnoseHost(
       await gatherHostFacts({

@@ -2,10 +2,10 @@
 
 import { dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
+import { readYaml } from "../../daemon/yaml.ts";
 import { failure } from "../../lib/errors.ts";
 import { decodeYaml } from "../../lib/yaml-text.ts";
 import { nsPerMs } from "../../model/defaults.ts";
-import { readYaml } from "../../node/yaml.ts";
 import { type Stack, stackLabel, stackOf } from "../../specs/stack/stack.ts";
 import { readStack } from "../../specs/stack/stack-file.ts";
 import { type Cli, say, warn } from "../cli.ts";

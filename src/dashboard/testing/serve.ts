@@ -5,6 +5,7 @@ import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aWorld, ids, type World } from "../../api/testing/fake-world.ts";
 import type { Backend } from "../../backend/backend.ts";
+import { ownPrograms } from "../../daemon/program-paths.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { readYaml } from "../../io/files/yaml.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
@@ -19,7 +20,6 @@ import {
   aTask,
   aTaskSpec,
 } from "../../model/testing/rows.ts";
-import { ownPrograms } from "../../node/own-programs.ts";
 import { type Dashboard, openDashboard } from "../server.ts";
 import { planJson } from "../stack-plan.ts";
 import { type FakeSignInStore, fakeSignInStore } from "./sign-in-store.ts";

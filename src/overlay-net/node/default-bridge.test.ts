@@ -2,8 +2,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { defaultBridgeSettings } from "../../daemon/config/network-settings.ts";
 import { silentLog } from "../../lib/log.ts";
-import { defaultBridgeSettings } from "../../node/network-settings.ts";
 import { chooseSubnet, defaultPools, openLocalNetwork } from "./default-bridge.ts";
 
 test.each([

@@ -2,12 +2,15 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import type { AddressPool } from "../../daemon/config/config.ts";
+import {
+  type BridgeSettings,
+  defaultBridgeSettings,
+} from "../../daemon/config/network-settings.ts";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { Log } from "../../lib/log.ts";
-import type { AddressPool } from "../../node/config.ts";
-import { type BridgeSettings, defaultBridgeSettings } from "../../node/network-settings.ts";
 import { defaultGateway, firstFreeSubnet } from "../plan/addresses.ts";
 import { bridgeNameOf, freeBridgeName, overlapsHost } from "../plan/host-bridges.ts";
 import { blockOf, planIpv6, subnetOfNumber } from "../plan/ipv6.ts";

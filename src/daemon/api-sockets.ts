@@ -7,7 +7,7 @@ import type { ApiServer } from "../api/server.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { failure, messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import type { Config } from "./config.ts";
+import type { Config } from "./config/config.ts";
 
 /** Traefik, Portainer and others mount it into their containers. */
 const dockerSocket = "/var/run/docker.sock";

@@ -2,19 +2,20 @@
 
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { ContainerDefaults } from "../engine/container-defaults.ts";
-import type { ResolvConf } from "../engine/etc-files.ts";
-import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
-import { parseCidr } from "../lib/ipv4.ts";
-import type { AutoJoinSettings } from "../membership/auto-join.ts";
-import { defaultDataRoot } from "../model/defaults.ts";
-import { parseGenericResources } from "../model/generic-resources.ts";
-import { logDrivers, logOptionsOf } from "../model/log-options.ts";
-import type { Proxies } from "../model/proxies.ts";
-import type { GenericResource } from "../model/resources.ts";
-import type { TaskSpec } from "../model/task.ts";
-import { ulimitNames } from "../model/validate.ts";
-import type { FirewallSettings } from "../overlay-net/firewall/host-firewall.ts";
+import type { ContainerDefaults } from "../../engine/container-defaults.ts";
+import type { ResolvConf } from "../../engine/etc-files.ts";
+import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
+import { parseCidr } from "../../lib/ipv4.ts";
+import type { AutoJoinSettings } from "../../membership/auto-join.ts";
+import { defaultDataRoot } from "../../model/defaults.ts";
+import { parseGenericResources } from "../../model/generic-resources.ts";
+import { logDrivers, logOptionsOf } from "../../model/log-options.ts";
+import type { Proxies } from "../../model/proxies.ts";
+import type { GenericResource } from "../../model/resources.ts";
+import type { TaskSpec } from "../../model/task.ts";
+import { ulimitNames } from "../../model/validate.ts";
+import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
+import { ownPrograms } from "../program-paths.ts";
 import { noticesOf, nvidiaRuntimeOf, warningsOf } from "./dockerd-keys.ts";
 import {
   type BridgeSettings,
@@ -25,7 +26,6 @@ import {
   hostGatewayIpsOf,
   networkNoticesOf,
 } from "./network-settings.ts";
-import { ownPrograms } from "./own-programs.ts";
 import { proxiesOf } from "./proxy-settings.ts";
 import {
   type Arguments,

@@ -23,7 +23,7 @@ import { commit } from "../manager/control/commit.ts";
 import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
-import type { Config, RegistryConfig } from "./config.ts";
+import type { Config, RegistryConfig } from "./config/config.ts";
 
 export interface NodeRegistryOptions {
   readonly config: Pick<Config, "registry" | "dataRoot">;

@@ -1,15 +1,15 @@
 /** Reads dockerd's settings for the default bridge network, for DNS, for the firewall and for new networks. */
 import { isIP } from "node:net";
-import type { ResolvConf } from "../engine/etc-files.ts";
-import { failure, type ShoalError } from "../lib/errors.ts";
-import { contains, formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
-import { formatCidr6, parseCidr6 } from "../lib/ipv6.ts";
-import type { LocalNetworkSpec } from "../model/network.ts";
-import { enableIpv4Option, enableIpv6Option, parseBoolean } from "../model/network-options.ts";
-import type { FirewallSettings } from "../overlay-net/firewall/host-firewall.ts";
-import { defaultGateway, isHostAddress } from "../overlay-net/plan/addresses.ts";
-import { driverOptionsProblem } from "../overlay-net/plan/plan-local.ts";
-import { prefixLengthMin } from "../overlay-net/plan/subnets.ts";
+import type { ResolvConf } from "../../engine/etc-files.ts";
+import { failure, type ShoalError } from "../../lib/errors.ts";
+import { contains, formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
+import { formatCidr6, parseCidr6 } from "../../lib/ipv6.ts";
+import type { LocalNetworkSpec } from "../../model/network.ts";
+import { enableIpv4Option, enableIpv6Option, parseBoolean } from "../../model/network-options.ts";
+import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
+import { defaultGateway, isHostAddress } from "../../overlay-net/plan/addresses.ts";
+import { driverOptionsProblem } from "../../overlay-net/plan/plan-local.ts";
+import { prefixLengthMin } from "../../overlay-net/plan/subnets.ts";
 import type { Settings } from "./settings.ts";
 
 export interface BridgeSettings {

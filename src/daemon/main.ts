@@ -4,7 +4,7 @@ import { createLog } from "../io/host/pino-log.ts";
 import { takeReadyNotifier } from "../io/init-system/systemd-notify.ts";
 import { messageOf, ShoalError } from "../lib/errors.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
-import { hostShutdownConfig, parseConfig, usage, version } from "./config.ts";
+import { hostShutdownConfig, parseConfig, usage, version } from "./config/config.ts";
 import { startDaemon } from "./daemon.ts";
 import { shutDownHost } from "./host-shutdown-command.ts";
 

@@ -4,7 +4,7 @@ import type { SystemInfo } from "../../backend/backend.ts";
 
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
-import { type Config, version } from "../config.ts";
+import { type Config, version } from "../config/config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
 export interface SystemInfoParts {

@@ -10,8 +10,8 @@ import { messageOf } from "../lib/errors.ts";
 import type { SwarmState } from "../membership/swarm-state.ts";
 import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
 import { defaultPools } from "../overlay-net/node/default-bridge.ts";
-import { type Config, parseConfig } from "./config.ts";
-import { defaultBridgeSettings } from "./network-settings.ts";
+import { type Config, parseConfig } from "./config/config.ts";
+import { defaultBridgeSettings } from "./config/network-settings.ts";
 
 const defaultClusterPort = 2377;
 /** The default address of the API, which is also that of the package's socket unit. */

@@ -13,7 +13,7 @@ import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
 import type { NativeContainer } from "../wire/native.ts";
 import { pollUntil } from "../worker/poll.ts";
-import type { Config } from "./config.ts";
+import type { Config } from "./config/config.ts";
 import { shutdownGraceMs } from "./host-shutdown.ts";
 
 /** How long the native core may take to answer, and a container to exit after SIGKILL. */

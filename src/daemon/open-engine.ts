@@ -42,10 +42,10 @@ import { createNodeNetworks, type NodeNetworks } from "../overlay-net/node/node-
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
 import { apiSocketOf } from "./api-sockets.ts";
-import { type Config, version } from "./config.ts";
+import { placeManagers } from "./attachment-managers.ts";
+import { type Config, version } from "./config/config.ts";
 import { surveyDataRoot } from "./data-root-warnings.ts";
 import { openNetworks } from "./open-networks.ts";
-import { placeManagers } from "./place-managers.ts";
 
 export interface EngineOptions {
   readonly config: Config;

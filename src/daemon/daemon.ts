@@ -28,7 +28,7 @@ import { createLocalNetworks } from "./backend/local-networks.ts";
 import { createSwarmLogs } from "./backend/logs.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
-import { type Config, version } from "./config.ts";
+import { type Config, version } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
 import { imageSources } from "./image-sources.ts";

@@ -1,6 +1,6 @@
 /** Goal: the daemon reads its proxies as dockerd does and never prints their passwords. How: flags, files and environments as values. */
 import { expect, test } from "vitest";
-import { maskCredentials } from "../lib/url-credentials.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
 import { proxiesOf } from "./proxy-settings.ts";
 import { mergeSettings, readArguments, readSettingsFile } from "./settings.ts";
 

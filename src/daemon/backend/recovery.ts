@@ -13,7 +13,7 @@ import {
   decodeBackup,
   encodeBackup,
 } from "../../membership/recovery/backup-content.ts";
-import { version } from "../config.ts";
+import { version } from "../config/config.ts";
 
 /** Reads this manager's own rows: without a leader nobody can say more. */
 export async function recoveryPreview(

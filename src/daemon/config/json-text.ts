@@ -1,5 +1,5 @@
 /** JSON files as people save them: in any Unicode encoding that is marked, and with the line named where they are broken. */
-import { failure } from "../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
 
 /** The value that the bytes say; undefined when there is nothing but white space. Throws ShoalError("invalid") with line and reason. */
 export function parseJsonText(bytes: Uint8Array): unknown {

@@ -10,8 +10,8 @@ import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
-import type { Config } from "./config.ts";
-import { ownPrograms } from "./own-programs.ts";
+import type { Config } from "./config/config.ts";
+import { ownPrograms } from "./program-paths.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
 import { StackPlanner } from "./stack-planner.ts";
 

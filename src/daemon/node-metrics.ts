@@ -24,7 +24,7 @@ import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/sw
 import { writeText } from "../metrics/text.ts";
 import type { Container } from "../model/container.ts";
 import { readPinned } from "../store/pinned-reads.ts";
-import type { Config } from "./config.ts";
+import type { Config } from "./config/config.ts";
 
 /** Containers that are measured at the same time. */
 const measuredAtOnceMax = 16;

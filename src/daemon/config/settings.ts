@@ -1,7 +1,7 @@
 /** The daemon's settings by name: from its command line and from its JSON file, with dockerd's flags and keys. */
 import { parseArgs } from "node:util";
-import { failure, type ShoalError } from "../lib/errors.ts";
-import { maskCredentials } from "../lib/url-credentials.ts";
+import { failure, type ShoalError } from "../../lib/errors.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
 import { dockerdKeys, refuseUnsupported } from "./dockerd-keys.ts";
 import { parseJsonText } from "./json-text.ts";
 import { withFlatProxies } from "./proxy-settings.ts";

@@ -1,8 +1,8 @@
 /** The settings of dockerd 28 that Shoal does not implement: the values it accepts, and what to do about the others. */
 
-import type { ContainerDefaults } from "../engine/container-defaults.ts";
-import { failure } from "../lib/errors.ts";
-import { cdiSpecDirectories } from "../model/defaults.ts";
+import type { ContainerDefaults } from "../../engine/container-defaults.ts";
+import { failure } from "../../lib/errors.ts";
+import { cdiSpecDirectories } from "../../model/defaults.ts";
 
 export interface DockerdKey {
   readonly key: string;

@@ -1,7 +1,7 @@
 /** Reads the daemon's proxies from its settings and its environment. */
-import { failure } from "../lib/errors.ts";
-import { maskCredentials } from "../lib/url-credentials.ts";
-import type { Proxies } from "../model/proxies.ts";
+import { failure } from "../../lib/errors.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
+import type { Proxies } from "../../model/proxies.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
