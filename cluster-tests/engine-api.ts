@@ -6,11 +6,11 @@ import { createApiServer } from "../src/api/server.ts";
 import { fakeBackend } from "../src/api/testing/fake-backend.ts";
 import { aWorld } from "../src/api/testing/fake-world.ts";
 import { createEngineBackend } from "../src/daemon/backend/engine.ts";
+import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
 import { acceptWebSocket } from "../src/io/connections/web-socket.ts";
 import { silentLog } from "../src/lib/log.ts";
 import type { ContainerSpec } from "../src/model/task.ts";
 import { aTaskSpec } from "../src/model/testing/rows.ts";
-import { containerIdOf } from "../src/worker/container-id.ts";
 import { busyboxArchive, stream } from "./busybox-image.ts";
 import { destroy, type EngineNode, open } from "./engine-node.ts";
 

@@ -5,7 +5,7 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerBackend, ContainerFiles } from "../src/backend/containers.ts";
 import { createEngine, type Engine } from "../src/engine/engine.ts";
-import { noNetworks } from "../src/engine/no-networks.ts";
+import { noNetworks } from "../src/engine/testing/no-networks.ts";
 import type { ImageStore } from "../src/image/format/image-store.ts";
 import { openImageStore } from "../src/image/store/store.ts";
 import { createCommit } from "../src/io/containers/commit.ts";

@@ -15,11 +15,11 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
 import { createVolumeStore } from "../src/io/containers/volume-store.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 import type { Mount, VolumeOptions } from "../src/model/task.ts";
 import { aMount, aTaskSpec } from "../src/model/testing/rows.ts";
-import { containerIdOf } from "../src/worker/container-id.ts";
 import { busyboxArchive, stream } from "./busybox-image.ts";
 import { destroy, type EngineNode, leave, missing, open } from "./engine-node.ts";
 

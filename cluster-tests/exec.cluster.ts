@@ -1,6 +1,6 @@
 /** The docker command looks into a real container. Needs root, the built core and docker. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { containerIdOf } from "../src/worker/container-id.ts";
+import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
 import { type EngineApi, openEngineApi } from "./engine-api.ts";
 import { missing } from "./engine-node.ts";
 

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { HttpEngineApi } from "../src/cli/machine-api.ts";
 import { createCluster, listClusters, removeCluster } from "../src/machine/cluster.ts";
-import { driverChecks } from "../src/machine/driver-suite.ts";
 import { parseFault } from "../src/machine/faults/fault.ts";
 import { NetnsDriver } from "../src/machine/netns/driver.ts";
 import { exitCode } from "../src/machine/process.ts";
@@ -13,6 +12,7 @@ import { AlreadyInState, type CreateRequest, Machines } from "../src/machine/pro
 import type { MachineRecord } from "../src/machine/record.ts";
 import { scp } from "../src/machine/scp.ts";
 import { MachineStore } from "../src/machine/store.ts";
+import { driverChecks } from "../src/machine/testing/driver-suite.ts";
 import { checkout, must } from "./lib/command.ts";
 import { type StandIn, writeStandIn } from "./support/stand-in.ts";
 

@@ -57,7 +57,8 @@ const constants: Readonly<Record<string, string>> = {
   Mounts: "model/spec-limits.ts#mountsMax",
   "Exposed ports": "api/limits.ts#containerPortsMax",
   "Name of a volume": "model/volume.ts#nameLengthMax",
-  "Tag, labels and variables on a log line": "engine/native-create.ts#logAttributesLengthMax",
+  "Tag, labels and variables on a log line":
+    "engine/containers/native-create.ts#logAttributesLengthMax",
   "Past events that a node keeps": "engine/event-log.ts#eventsMax",
 
   "Name of an image": "image/format/reference.ts#nameLengthMax",

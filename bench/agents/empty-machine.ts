@@ -1,8 +1,9 @@
 /** The parts of a machine without kernel or disk: containers start at once and run until they are stopped. */
+
+import { containerIdOf } from "../../src/engine/containers/task-container-id.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { defaultDataPathPort } from "../../src/model/defaults.ts";
 import { type Networks, unconnected } from "../../src/overlay-net/node/networks.ts";
-import { containerIdOf } from "../../src/worker/container-id.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 import type { WorkerDb } from "../../src/worker/worker-db.ts";
 

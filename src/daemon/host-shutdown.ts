@@ -1,5 +1,5 @@
 /** The steps that a running daemon takes when its host shuts down. See docs/failures.md. */
-import { ownGraceMs } from "../engine/container-stopper.ts";
+import { ownGraceMs } from "../engine/containers/stopper.ts";
 import type { Engine } from "../engine/engine.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { failure, messageOf } from "../lib/errors.ts";

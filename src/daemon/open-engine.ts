@@ -3,12 +3,12 @@
 import { arch, hostname as systemHostname } from "node:os";
 import { join } from "node:path";
 import type { ContainerBackend, ContainerFiles } from "../backend/containers.ts";
-import type { ContainerRecords } from "../engine/container-records.ts";
+import { mergeResolvConf } from "../engine/containers/etc-files.ts";
+import type { ContainerRecords } from "../engine/containers/records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
-import { mergeResolvConf } from "../engine/etc-files.ts";
 import type { EventLog } from "../engine/event-log.ts";
 import type { NativeCore } from "../engine/native-core.ts";
-import { patientCore } from "../engine/patient-core.ts";
+import { patientCore } from "../engine/retrying-core.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import { Repositories } from "../image/registry-server/repositories.ts";
 import { openImageStore } from "../image/store/store.ts";

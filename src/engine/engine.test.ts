@@ -5,13 +5,18 @@ import type { ImageConfig } from "../model/image.ts";
 import { withDefaultLog } from "../model/log-options.ts";
 import type { ContainerSpec, HealthConfig } from "../model/task.ts";
 import { aMount, aTaskSpec } from "../model/testing/rows.ts";
-import { capabilitiesOf, defaultCapabilities } from "./capabilities.ts";
-import { hostsFile, mergeResolvConf, parseResolvConf, resolvConfFile } from "./etc-files.ts";
-import { healthcheckOf, nativeHealthcheck } from "./health.ts";
-import { argumentsOf, environmentOf, ociSpec } from "./oci-spec.ts";
+import {
+  hostsFile,
+  mergeResolvConf,
+  parseResolvConf,
+  resolvConfFile,
+} from "./containers/etc-files.ts";
+import { healthcheckOf, nativeHealthcheck } from "./containers/health.ts";
+import { parsePs } from "./containers/top.ts";
+import { capabilitiesOf, defaultCapabilities } from "./oci/capabilities.ts";
+import { argumentsOf, environmentOf, ociSpec } from "./oci/spec.ts";
+import { findUser } from "./oci/user.ts";
 import { instantNs } from "./rfc3339.ts";
-import { parsePs } from "./top.ts";
-import { findUser } from "./user.ts";
 
 const spec = (over: Partial<ContainerSpec> = {}) => ({ ...aTaskSpec().container, ...over });
 const image = (over: Partial<ImageConfig> = {}) => ({ ...emptyRun, command: ["sh"], ...over });

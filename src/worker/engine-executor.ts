@@ -1,6 +1,7 @@
 /** Tasks as containers of this machine's engine. */
-import type { ContainerFile } from "../engine/container-records.ts";
-import type { ContainerRequest } from "../engine/container-request.ts";
+import type { ContainerFile } from "../engine/containers/records.ts";
+import type { ContainerRequest } from "../engine/containers/request.ts";
+import { containerIdOf } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
@@ -8,7 +9,6 @@ import { type ContainerSpec, taskName } from "../model/task.ts";
 import { taskDevicesOf } from "../model/task-devices.ts";
 import { type Networking, unconnected } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
-import { containerIdOf } from "./container-id.ts";
 import type { Executor } from "./executor.ts";
 import { drainMsMax } from "./limits.ts";
 import type { TaskImages } from "./task-images.ts";

@@ -1,5 +1,5 @@
 /** The contract that runs a worker's tasks: engine-executor.ts with real containers, the simulator in memory. */
-import type { ContainerFile } from "../engine/container-records.ts";
+import type { ContainerFile } from "../engine/containers/records.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Networking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";

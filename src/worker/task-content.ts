@@ -1,5 +1,5 @@
 /** The content of a task's container beside its image: its spec with templates expanded, its secrets and its configs. */
-import type { ContainerFile } from "../engine/container-records.ts";
+import type { ContainerFile } from "../engine/containers/records.ts";
 import { failure } from "../lib/errors.ts";
 import { Mistake, templateBudget } from "../lib/go-template-limits.ts";
 import { type ExpandedNode, expandContainerSpec, expandFile } from "../model/expand.ts";

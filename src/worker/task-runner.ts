@@ -1,5 +1,6 @@
 /** Takes one task through its life, one step at a time: it survives a crash between any two, and says why it waits. */
 
+import { containerIdOf } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
@@ -10,7 +11,6 @@ import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
-import { containerIdOf } from "./container-id.ts";
 import type { Executor, TaskExit } from "./executor.ts";
 import { retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";

@@ -2,8 +2,8 @@
 
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { ContainerDefaults } from "../../engine/container-defaults.ts";
-import type { ResolvConf } from "../../engine/etc-files.ts";
+import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
+import type { ResolvConf } from "../../engine/containers/etc-files.ts";
 import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
 import { parseCidr } from "../../lib/ipv4.ts";
 import type { AutoJoinSettings } from "../../membership/auto-join.ts";

@@ -1,6 +1,6 @@
 /** The settings of dockerd 28 that Shoal does not implement: the values it accepts, and what to do about the others. */
 
-import type { ContainerDefaults } from "../../engine/container-defaults.ts";
+import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import { failure } from "../../lib/errors.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 

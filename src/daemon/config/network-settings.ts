@@ -1,6 +1,6 @@
 /** Reads dockerd's settings for the default bridge network, for DNS, for the firewall and for new networks. */
 import { isIP } from "node:net";
-import type { ResolvConf } from "../../engine/etc-files.ts";
+import type { ResolvConf } from "../../engine/containers/etc-files.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { contains, formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import { formatCidr6, parseCidr6 } from "../../lib/ipv6.ts";

@@ -14,12 +14,12 @@ import { aHostConfig } from "../../model/testing/host-config.ts";
 import { aTaskSpec } from "../../model/testing/rows.ts";
 import type { Volume } from "../../model/volume.ts";
 import { FakeClock, settle } from "../../worker/testing/fake-clock.ts";
-import type { ContainerNetworks } from "../container-networks.ts";
-import type { ContainerRecords, HostFacts } from "../container-records.ts";
+import type { ContainerNetworks } from "../containers/networks.ts";
+import type { ContainerRecords, HostFacts } from "../containers/records.ts";
 import { createEngine, type Engine } from "../engine.ts";
-import { noNetworks } from "../no-networks.ts";
-import type { VolumeStore } from "../volume-store.ts";
+import type { VolumeStore } from "../volumes/volume-store.ts";
 import { FakeCore } from "./fake-core.ts";
+import { noNetworks } from "./no-networks.ts";
 
 export class EngineWorld {
   readonly clock: FakeClock = new FakeClock();

@@ -1,7 +1,7 @@
 /** Files in memory, for containers' secrets and configs: on a file system of their own below EXEC_ROOT, which no disk holds. */
 import { chmod, chown, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { ContainerFile } from "../../engine/container-records.ts";
+import type { ContainerFile } from "../../engine/containers/records.ts";
 import { mountAt, mountFileSystem } from "../files/mount.ts";
 import { ownEntries } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";

@@ -2,7 +2,7 @@
 
 import { lstat, mkdir, open, rename, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { ContainerRecords } from "../../engine/container-records.ts";
+import type { ContainerRecords } from "../../engine/containers/records.ts";
 import { linkMountIds, mountIdFile, writeMountId } from "../../image/store/layers/mount-ids.ts";
 import { failure } from "../../lib/errors.ts";
 import { completeContainer } from "../../model/complete.ts";

@@ -1,7 +1,7 @@
 /** Copies the files that an image has at a mount's target into an empty volume. */
 import { mkdir, mkdtemp, readdir, stat, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import type { FillRequest } from "../../engine/volume-store.ts";
+import type { FillRequest } from "../../engine/volumes/volume-store.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
 import { mountFileSystem, runProgram, unmountAllBelow } from "../files/mount.ts";
 import { isPresent } from "../files/own-files.ts";

@@ -1,7 +1,7 @@
 /** Volumes under DATA_ROOT/volumes/NAME: the record `volume.json`, and the content in `_data`. */
 import { chmod, lstat, mkdir, realpath, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import type { VolumeStore } from "../../engine/volume-store.ts";
+import type { VolumeStore } from "../../engine/volumes/volume-store.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { isVolumeName, type Volume } from "../../model/volume.ts";

@@ -1,7 +1,7 @@
 /** Reads the routes, interfaces and name servers of this network namespace. */
 import { deviceGroup } from "../../doctor/forwarding.ts";
 import type { NetworkFacts } from "../../doctor/types.ts";
-import { parseResolvConf } from "../../engine/etc-files.ts";
+import { parseResolvConf } from "../../engine/containers/etc-files.ts";
 import { uplinkPrefix } from "../../overlay-net/plan/plan.ts";
 import { forwardsIpv4, littleEndianAddress } from "../host/info.ts";
 import { readTable, readText, toolOutput } from "./read.ts";

@@ -2,7 +2,7 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parse } from "yaml";
-import type { DeviceFile } from "../../engine/cdi.ts";
+import type { DeviceFile } from "../../engine/oci/cdi.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 

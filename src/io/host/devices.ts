@@ -1,7 +1,7 @@
 /** Device nodes of this machine, with their numbers and owners. */
 import type { Stats } from "node:fs";
 import { lstat, readdir, realpath } from "node:fs/promises";
-import type { HostDevice } from "../../engine/container-records.ts";
+import type { HostDevice } from "../../engine/containers/records.ts";
 
 /** Names below /dev that are no devices of the machine but a container's own: terminals, shared memory, queues. */
 const passedOver = new Set([

@@ -1,5 +1,5 @@
 /** Networks of the containers that users make. */
-import type { Connection, ContainerNetworks } from "../../engine/container-networks.ts";
+import type { Connection, ContainerNetworks } from "../../engine/containers/networks.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { contains, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
+import { containerIdOf } from "../../engine/containers/task-container-id.ts";
 import { aNetwork, aTaskSpec } from "../../model/testing/rows.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
-import { containerIdOf } from "../../worker/container-id.ts";
 import { anAssigned } from "../../worker/testing/fakes.ts";
 import { unconnected } from "./networks.ts";
 import { networkWorld } from "./testing/network-world.ts";

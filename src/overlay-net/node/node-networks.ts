@@ -1,5 +1,5 @@
 /** All networks of one node, for as long as its daemon lives: those of its tasks, and those of the containers that users make. */
-import type { ContainerNetworks } from "../../engine/container-networks.ts";
+import type { ContainerNetworks } from "../../engine/containers/networks.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";

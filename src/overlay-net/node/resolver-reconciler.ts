@@ -1,10 +1,11 @@
 /** Keeps the containers' resolver as assigned: the names of each network in use, and who may ask for them. */
+
+import { containerIdOf } from "../../engine/containers/task-container-id.ts";
 import type { NativeArguments, NativeCore } from "../../engine/native-core.ts";
 import { messageOf, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
 import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
-import { containerIdOf } from "../../worker/container-id.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { linkZoneOf, localZoneOf, zoneOf } from "../plan/names.ts";
 import { gatewaysOf, wayOut } from "../plan/network-user.ts";

@@ -1,9 +1,10 @@
 /** Networks of a node's tasks: the attachments that the managers gave, and those that the node adds. */
+
+import { containerIdOf } from "../../engine/containers/task-container-id.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import { planInterfaces } from "../../model/endpoint-options.ts";
 import { taskName } from "../../model/task.ts";
 import type { AssignedTask } from "../../wire/session.ts";
-import { containerIdOf } from "../../worker/container-id.ts";
 import { gatewayAttachment, gatewayNeedOf } from "../plan/gateway-network.ts";
 import { ipv6On } from "../plan/ipv6.ts";
 import { defaultBridgeOf, type LocalNetwork, localAttachment } from "../plan/local-network.ts";

@@ -1,4 +1,6 @@
 /** An executor, networks and a database in memory, which a test can make fail. */
+
+import { containerIdOf } from "../../engine/containers/task-container-id.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { defaultDataPathPort } from "../../model/defaults.ts";
@@ -19,7 +21,6 @@ import type {
   ToAgent,
   ToManager,
 } from "../../wire/session.ts";
-import { containerIdOf } from "../container-id.ts";
 import type { ExecutedTask, Executor, TaskExit } from "../executor.ts";
 import type { AgentChannel } from "../session.ts";
 import type { WorkerDb, WorkerState } from "../worker-db.ts";

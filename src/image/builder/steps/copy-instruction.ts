@@ -1,6 +1,6 @@
 /** Instructions that put files into a stage: COPY, ADD, and the directories of WORKDIR and VOLUME. */
 
-import { findUser } from "../../../engine/user.ts";
+import { findUser } from "../../../engine/oci/user.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { expandWord } from "../../dockerfile/expand.ts";
 import { parseMode } from "../../dockerfile/file-mode.ts";

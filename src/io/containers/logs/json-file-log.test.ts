@@ -3,7 +3,7 @@ import { appendFile, mkdtemp, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { ContainerLogQuery } from "../../../engine/container-logs.ts";
+import type { ContainerLogQuery } from "../../../engine/containers/logs.ts";
 import { readJsonFileLog } from "./json-file-log.ts";
 
 let directory: string;

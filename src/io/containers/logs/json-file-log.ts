@@ -9,7 +9,7 @@ import type {
   ContainerLogLine,
   ContainerLogQuery,
   ContainerLogs,
-} from "../../../engine/container-logs.ts";
+} from "../../../engine/containers/logs.ts";
 import { instantNs } from "../../../engine/rfc3339.ts";
 import { failure } from "../../../lib/errors.ts";
 import { startOfLog } from "./log-start.ts";

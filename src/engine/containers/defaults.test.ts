@@ -1,0 +1,22 @@
+/** Goal: a node's settings reach the containers that say nothing of them. How: a spec before and after. */
+import { expect, test } from "vitest";
+import { aTaskSpec } from "../../model/testing/rows.ts";
+import { withDefaults } from "./defaults.ts";
+
+const limit = (name: string, hard: number) => ({ name, soft: hard, hard });
+const defaults = { ulimits: [limit("nofile", 9), limit("core", 0)], init: true };
+
+test("a container's own settings stand over the node's", () => {
+  const { container } = aTaskSpec();
+  expect(withDefaults(container, defaults)).toMatchObject({
+    ...defaults,
+    init: null,
+    defaultInit: true,
+  });
+  const own = { ...container, ulimits: [limit("nofile", 5)], init: false };
+  expect(withDefaults(own, defaults)).toMatchObject({
+    ulimits: [limit("nofile", 5), limit("core", 0)],
+    init: false,
+  });
+  expect(withDefaults(container, { ulimits: [], init: false })).toEqual(container);
+});

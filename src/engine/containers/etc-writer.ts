@@ -1,0 +1,108 @@
+/** Writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and updates them while it runs. */
+import type { Container } from "../../model/container.ts";
+import { uplinkHostAddress } from "../../model/defaults.ts";
+import { disablesIpv6 } from "../../model/endpoint-options.ts";
+import { legacyLinks } from "../../model/links.ts";
+import type { OciInput } from "../oci/spec.ts";
+import { type ContainerDefaults, withHostGateways } from "./defaults.ts";
+import {
+  canAskItself,
+  hostNames,
+  hostnameFile,
+  hostsFile,
+  mergeLines,
+  mergeResolvConf,
+  resolvConfFile,
+} from "./etc-files.ts";
+import type { ContainerRecords, HostFacts } from "./records.ts";
+import { joinedId } from "./shared-namespaces.ts";
+
+interface EtcContext {
+  readonly host: HostFacts;
+  readonly records: ContainerRecords;
+  readonly defaults?: ContainerDefaults;
+}
+
+/** Makes the container's own hosts, hostname and resolv.conf. In the network of another it has the other's. */
+export async function writeEtcFiles(
+  context: EtcContext,
+  container: Container,
+): Promise<OciInput["etc"]> {
+  const { records } = context;
+  const owner = joinedId(container.host?.networkMode ?? "");
+  if (owner !== null) {
+    const pathOf = (name: string) => `${records.directoryOf(owner)}/${name}`;
+    return {
+      hosts: pathOf("hosts"),
+      hostname: pathOf("hostname"),
+      resolvConf: pathOf("resolv.conf"),
+    };
+  }
+  const paths = await records.writeFiles(container.id, await render(context, container));
+  return { hosts: paths.hosts, hostname: paths.hostname, resolvConf: paths["resolv.conf"] };
+}
+
+/** Applies a change of a running container's networks to its files. Lines that the container wrote itself are kept. */
+export async function updateEtcFiles(
+  context: EtcContext,
+  before: Container,
+  after: Container,
+): Promise<void> {
+  const { records } = context;
+  const [old, next] = await Promise.all([render(context, before), render(context, after)]);
+  const aliases = (container: Container) => legacyLinks(container).map(({ alias }) => alias);
+  const unlinked = aliases(before).filter((alias) => !aliases(after).includes(alias));
+  // The line of a link is found by its alias, because the linked container may have another address by now.
+  const isUnlinked = (line: string) => unlinked.includes(line.split(/\s+/)[1] ?? "");
+  if (old.hosts !== next.hosts || unlinked.length > 0) {
+    await records.editFile(after.id, "hosts", (text) => {
+      const linked = text
+        .split("\n")
+        .filter((line) => !isUnlinked(line))
+        .join("\n");
+      return mergeLines(linked, old.hosts, next.hosts, "append");
+    });
+  }
+  if (old["resolv.conf"] !== next["resolv.conf"]) {
+    await records.editFile(after.id, "resolv.conf", (text) =>
+      mergeLines(text, old["resolv.conf"], next["resolv.conf"], "prepend"),
+    );
+  }
+}
+
+async function render(
+  { defaults, host }: EtcContext,
+  container: Container,
+): Promise<Record<"hosts" | "hostname" | "resolv.conf", string>> {
+  const { hostname, networks, spec, hostNetwork = false } = container;
+  const dns = mergeResolvConf(spec.dns, await host.resolvConf());
+  // As docker: a container in the node's own namespace has the node's files, where nothing else is asked for.
+  const isHosts = hostNetwork && spec.hosts.length === 0;
+  const own = networks.filter(({ ingress, isGateway }) => !ingress && !isGateway);
+  const named = own.length > 0 ? own : networks.filter(({ isGateway }) => isGateway);
+  const addresses = named.flatMap(({ address, ipv6 }) => [
+    address,
+    ...(ipv6 ? [ipv6.address] : []),
+  ]);
+  const gateway = host.gateway?.() ?? uplinkHostAddress;
+  const hasIpv6 = !disablesIpv6(spec.sysctls);
+  const isOnlyLocal = networks.every(({ networkName }) => networkName === "bridge");
+  const names = hostNames(hostname, container.host?.domainname ?? "");
+  const extra = withHostGateways(spec.hosts, defaults);
+  return {
+    hosts: isHosts
+      ? await host.hostsFile()
+      : hostsFile(
+          names,
+          addresses,
+          extra,
+          hostNetwork && gateway === uplinkHostAddress ? "127.0.0.1" : gateway,
+          hasIpv6,
+        ),
+    hostname: hostnameFile(hostname),
+    "resolv.conf": resolvConfFile(
+      networks.length > 0 && !(isOnlyLocal && canAskItself(dns.nameservers)),
+      dns,
+    ),
+  };
+}

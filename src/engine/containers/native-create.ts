@@ -1,0 +1,198 @@
+/** The core's request for a new container: its record turned into files, mounts and an OCI configuration. */
+
+import type { ImageStore } from "../../image/format/image-store.ts";
+import { failure } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { Container, MountPoint } from "../../model/container.ts";
+import { withoutInterfaceSysctls } from "../../model/endpoint-options.ts";
+import { type HostConfig, plainHostConfig } from "../../model/host-config.ts";
+import type { Image } from "../../model/image.ts";
+import { journalFieldsOf, logOptionsOf } from "../../model/log-options.ts";
+import type { Mount } from "../../model/task.ts";
+import { logDetails } from "../../patterns/log-patterns.ts";
+import type { NativeCreate, NativeLog } from "../../wire/native.ts";
+import { findHostParts } from "../oci/host-resources.ts";
+import { shmBytes } from "../oci/mounts.ts";
+import type { Joins } from "../oci/namespaces.ts";
+import { nvidiaDeviceRequest } from "../oci/nvidia-runtime.ts";
+import { type OciInput, ociSpec } from "../oci/spec.ts";
+import type { ContainerUser } from "../oci/user.ts";
+import type { Volumes } from "../volumes/volumes.ts";
+import type { ContainerDefaults } from "./defaults.ts";
+import { writeEtcFiles } from "./etc-writer.ts";
+import { nativeHealthcheck } from "./health.ts";
+import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
+import { joinedId } from "./shared-namespaces.ts";
+import { supportedLimits } from "./unsupported-limits.ts";
+
+/** The longest `attrs` of a log record, as JSON. */
+const logAttributesLengthMax: number = 16 * 1024;
+const journalSocket = "/run/systemd/journal/socket";
+
+/** The engine's options that this needs, and its volumes. */
+export interface CreateContext {
+  readonly images: ImageStore;
+  readonly records: ContainerRecords;
+  readonly host: HostFacts;
+  readonly volumes: Volumes;
+  readonly initPath: string;
+  readonly cgroupParent: string;
+  readonly log: Log;
+  readonly defaults?: ContainerDefaults;
+}
+/** Parts of a container that its record does not hold. */
+export interface CreateParts {
+  readonly image: Image;
+  readonly user: ContainerUser;
+  /** Secrets and configs. */
+  readonly files: readonly ContainerFile[];
+  /** Namespaces of others that it enters. */
+  readonly joins: Joins;
+}
+
+/** Writes the container's files, opens its mounts, and answers what the core has to be told. */
+export async function prepareCreate(
+  context: CreateContext,
+  container: Container,
+  { image, user, files, joins }: CreateParts,
+): Promise<NativeCreate> {
+  const { images, records, host } = context;
+  const { id, spec, hostname, hostNetwork = false, devices } = container;
+  const { limits, host: options } = enforceableLimits(context, container);
+  const own = options ?? (devices && { ...plainHostConfig, ...devices });
+  const asked = withRuntimeDevices(own, container.env, context.defaults);
+  const log = await nativeLogOf(container, host);
+  const etc = await writeEtcFiles(context, container);
+  const filePaths = await records.writeInMemory(id, files);
+  const layers = images.layerDirectories(image);
+  const mounts = await openMounts(context, container, layers);
+  const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
+  return {
+    containerId: id,
+    spec: ociSpec({
+      containerId: id,
+      image: image.config,
+      spec: {
+        ...spec,
+        mounts: mounts.map(withEffectivePropagation),
+        sysctls: withoutInterfaceSysctls(spec.sysctls, interfaces),
+      },
+      limits,
+      user,
+      hostname,
+      initPath: context.initPath,
+      openFilesMax: await host.openFilesMax(),
+      appArmorProfile: container.appArmorProfile,
+      heatPaths: await host.heatPaths(),
+      hostNetwork,
+      cgroupParent: context.cgroupParent,
+      etc,
+      files: files.map(({ target }, index) => ({ target, path: filePaths[index] ?? "" })),
+      joins,
+      ...(await sharedMemoryOf(records, container)),
+      ...(asked !== undefined && {
+        host: asked,
+        hostParts: await findHostParts(asked, mounts, host),
+      }),
+    }),
+    rootfs: {
+      layers: [records.baseLayer, ...layers],
+      directory: `${records.directoryOf(id)}/rootfs`,
+      ...(options !== undefined && { keep: true }),
+    },
+    log,
+    stdin: !spec.openStdin ? "closed" : options?.stdinOnce === true ? "once" : "open",
+    consoleSize: (spec.tty && options?.terminalSize) || null,
+    seccomp: spec.seccomp ?? "default",
+    health: nativeHealthcheck(container.healthcheck, spec.shell),
+  };
+}
+
+/** The container starts without the limits that this host cannot enforce. A task has no client to warn, so the warnings are logged. */
+function enforceableLimits(
+  context: CreateContext,
+  { id, name, limits: requested, host }: Container,
+): { readonly limits: Container["limits"]; readonly host: Container["host"] } {
+  const support = context.host.cgroupSupport();
+  const { limits, resources, warnings } = supportedLimits(
+    requested,
+    host?.resources ?? null,
+    support,
+  );
+  for (const warning of warnings) context.log.warn({ id, name }, warning);
+  return { limits, host: host && resources ? { ...host, resources } : host };
+}
+
+/** Adds the GPUs of the nvidia runtime, unless the container requests devices itself. */
+function withRuntimeDevices(
+  host: HostConfig | undefined,
+  env: readonly string[],
+  defaults: ContainerDefaults | undefined,
+): HostConfig | undefined {
+  const request = nvidiaDeviceRequest(host?.runtime ?? "", env, defaults);
+  if (request === null || (host?.deviceRequests.length ?? 0) > 0) return host;
+  return { ...(host ?? plainHostConfig), deviceRequests: [request] };
+}
+
+async function nativeLogOf(container: Container, host: HostFacts): Promise<NativeLog | null> {
+  const options = logOptionsOf(container.logDriver);
+  if (options === null) return null;
+  const log = { path: container.logPath, ...options, ...(await logAttributesOf(container)) };
+  if (container.logDriver.name !== "journald") return log;
+  if (!(await host.exists(journalSocket))) {
+    throw failure(
+      "invalid",
+      "failed to initialize logging driver: journald is not enabled on this host",
+    );
+  }
+  const fields = journalFieldsOf(container, log.attributes ?? {});
+  return { ...log, journal: { socket: journalSocket, fields } };
+}
+
+/** Log shippers read the tag, labels and variables from each line of the file. */
+async function logAttributesOf(container: Container): Promise<Pick<NativeLog, "attributes">> {
+  const attributes = await logDetails(container.logDriver, container);
+  if (Object.keys(attributes).length === 0) return {};
+  if (JSON.stringify(attributes).length <= logAttributesLengthMax) return { attributes };
+  throw failure(
+    "invalid",
+    `the log options tag, labels and env add more than ${logAttributesLengthMax} characters to each line; select fewer or shorter ones`,
+  );
+}
+
+/** Unlike a requested propagation, the default needs no shared mount on the host; without one the bind is private. */
+function withEffectivePropagation(mount: MountPoint): Mount {
+  return { ...mount, propagation: mount.propagation ?? mount.defaultPropagation ?? null };
+}
+
+/** The mounts as the core takes them: every source is a path of the host that is there. */
+async function openMounts(
+  { host, volumes }: Pick<CreateContext, "host" | "volumes">,
+  container: Pick<Container, "id" | "host" | "mounts">,
+  layers: readonly string[],
+): Promise<readonly MountPoint[]> {
+  const opened: MountPoint[] = [];
+  for (const mount of container.mounts) {
+    if (mount.kind === "volume") {
+      opened.push({ ...mount, source: await volumes.attach(container, mount, layers) });
+    } else if (mount.kind === "bind") {
+      const source = await host.bindSource(mount.source ?? "");
+      if (mount.createSource) await host.createBindSource(source);
+      opened.push({ ...mount, source });
+    } else {
+      opened.push(mount);
+    }
+  }
+  return opened;
+}
+
+/** A container whose ipc namespace others may join shares its /dev/shm with them. */
+async function sharedMemoryOf(
+  records: ContainerRecords,
+  { id, host }: Container,
+): Promise<Pick<OciInput, "sharedMemory">> {
+  const owner = joinedId(host?.ipcMode ?? "");
+  if (owner !== null) return { sharedMemory: await records.sharedMemory(owner, null) };
+  if (host?.ipcMode !== "shareable") return {};
+  return { sharedMemory: await records.sharedMemory(id, host.shmBytes || shmBytes) };
+}

@@ -1,0 +1,472 @@
+/** Goal: a container that a user makes lives as docker's do. How: an engine over a fake core, whose daemon ends and begins again. */
+import { text } from "node:stream/consumers";
+import { describe, expect, test } from "vitest";
+import { failure } from "../../lib/errors.ts";
+import type { Container } from "../../model/container.ts";
+import type { HostConfig } from "../../model/host-config.ts";
+import { aMount, aTaskSpec } from "../../model/testing/rows.ts";
+import { settle } from "../../worker/testing/fake-clock.ts";
+import { EngineWorld } from "../testing/engine-world.ts";
+
+const anEndpoint = { aliases: [], address: null, mac: null, links: [], driverOptions: {} };
+const never = new AbortController().signal;
+const streams = { stdin: true, stdout: true, stderr: true };
+const restart = (name: "always" | "unless-stopped" | "on-failure", most = 0) => ({
+  restart: { name, maximumRetryCount: most },
+});
+
+test("docker run: create, attach, wait, start; what was written before the start arrives", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create({ stdinOnce: true });
+  expect(world.core.calls).toEqual([]);
+  const { stream } = await control.attach(id, streams);
+  stream.write("early ");
+  const ended = control.wait(id, "next-exit", never);
+  expect(await control.start(id)).toBe(true);
+  expect(await control.start(id)).toBe(false);
+  const request = world.core.containers.get(id)?.request;
+  expect(request).toMatchObject({ stdin: "once", rootfs: { keep: true } });
+  stream.write("late");
+  const output = text(stream);
+  await settle();
+  world.core.end(id, 3);
+  expect(await output).toBe("early late");
+  expect(await ended).toEqual({ exitCode: 3, error: "" });
+  expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 3, pid: 0 });
+  expect(world.core.containers.size).toBe(0);
+  expect(world.events).toEqual(["create", "attach", "start", "die"]);
+  expect(world.networkCalls).toEqual(["connect web", "attach", "release"]);
+});
+
+test.each<[Partial<HostConfig>, string]>([
+  [{}, "docker-default"],
+  [{ privileged: true }, "unconfined"],
+  [{ securityOptions: ["apparmor:unconfined"] }, "unconfined"],
+  [{ securityOptions: ["apparmor=mine"], privileged: true }, "mine"],
+])("with %j, it runs under the AppArmor profile %s", async (host, profile) => {
+  const world = await EngineWorld.open();
+  const id = await world.create(host);
+  await world.engine.control.start(id);
+  expect(world.core.containers.get(id)?.request.spec.process.apparmorProfile).toBe(profile);
+  expect((await world.container(id))?.appArmorProfile).toBe(profile);
+});
+
+test("it starts again, and is removed with its anonymous volume", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const mount = aMount({ kind: "volume", source: null, target: "/data" });
+  const spec = { ...aTaskSpec().container, image: "busybox", mounts: [mount] };
+  const id = await world.create({}, { spec });
+  expect(world.volumes.size).toBe(1);
+  await control.start(id);
+  world.core.end(id, 0);
+  await settle();
+  expect(await control.start(id)).toBe(true);
+  await expect(control.remove(id, { force: false, volumes: true })).rejects.toThrow("is running");
+  await control.remove(id, { force: true, volumes: true });
+  expect(await world.container(id)).toBeUndefined();
+  expect([world.volumes.size, world.records.size, world.core.containers.size]).toEqual([0, 0, 0]);
+  expect(world.events.slice(-4)).toEqual(["start", "kill", "die", "destroy"]);
+});
+
+test.each([
+  ['exec: "x": executable file not found in $PATH', 127, "invalid"],
+  ["exec: /etc/passwd: permission denied", 126, "invalid"],
+  ["no more processes", 128, "internal"],
+])("a start that fails with %j leaves it created", async (message, exitCode, code) => {
+  const world = await EngineWorld.open();
+  const id = await world.create();
+  const { stream } = await world.engine.control.attach(id, streams);
+  world.core.refused.set("start", { code: "system", message });
+  await expect(world.engine.control.start(id)).rejects.toMatchObject({ code });
+  const container = await world.container(id);
+  expect(container).toMatchObject({ state: "created", exitCode });
+  expect(container?.error).toContain(message);
+  expect(await text(stream)).toBe("");
+  expect(world.core.containers.size).toBe(0);
+  expect(world.networkCalls.at(-1)).toBe("release");
+});
+
+test("--rm: who waits for the removal hears the exit code", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create({ autoRemove: true });
+  const removed = control.wait(id, "removed", never);
+  await control.start(id);
+  world.core.end(id, 9);
+  expect(await removed).toEqual({ exitCode: 9, error: "" });
+  expect(world.records.size).toBe(0);
+  const other = await world.create({ autoRemove: true });
+  const gone = control.wait(other, "removed", never);
+  world.core.refused.set("create", { code: "system", message: "no" });
+  await expect(control.start(other)).rejects.toThrow("no");
+  expect(await gone).toMatchObject({ exitCode: 128 });
+});
+
+test("variables are shown and inherited as they were set, HOME and HOSTNAME too", async () => {
+  const world = await EngineWorld.open();
+  const env = ["A=1", "HOME=/data", "HOSTNAME=x", "A=2=3", "PATH"];
+  const spec = { ...aTaskSpec().container, image: "busybox", env, tty: true };
+  const id = await world.create({}, { spec });
+  expect((await world.container(id))?.env).toEqual(env);
+});
+
+test("docker rm --link takes away one name of another container", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  for (const name of ["db1", "db2"]) await world.create({}, { name });
+  const links = ["db1:db", "db2:other"];
+  const bridge = { networkId: "b", networkName: "bridge", aliases: [], driverOptions: {} };
+  const endpoints = [{ ...bridge, links, address: null, mac: null }] as HostConfig["endpoints"];
+  const id = await world.create({ endpoints });
+  await control.unlink("/web/db");
+  expect((await world.container(id))?.host?.endpoints[0]?.links).toEqual(["db2:other"]);
+  expect(world.records.get(id)?.host?.endpoints[0]?.links).toEqual(["db2:other"]);
+  await expect(control.unlink("web/db")).rejects.toThrow("No such container: web/db");
+  await expect(control.unlink("x/db")).rejects.toThrow("No such container: x/db");
+  await expect(control.unlink("web")).rejects.toThrow("cannot remove the default link name");
+});
+
+test("names are docker's, and each belongs to one container", async () => {
+  const world = await EngineWorld.open();
+  const id = await world.create();
+  await expect(world.create()).rejects.toThrow(
+    `Conflict. The container name "/web" is already in use by container "${id}". You have to remove (or rename) that container to be able to reuse that name.`,
+  );
+  await expect(world.create({}, { name: "a b" })).rejects.toThrow("Invalid container name (a b)");
+  const other = await world.container(await world.create({}, { name: "" }));
+  expect(other?.name).toMatch(/^[a-z]+_[a-z]+$/);
+  const missing = world.create({ volumesFrom: ["nobody"] }, { name: "x" });
+  await expect(missing).rejects.toMatchObject({ code: "invalid" });
+});
+
+test("what a container's state forbids is refused in docker's words", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create();
+  await world.create({}, { name: "db" });
+  const force = { force: false, volumes: false };
+  await expect(control.kill("web", "")).rejects.toThrow(
+    `cannot kill container: web: container ${id} is not running`,
+  );
+  await expect(control.kill("x", "")).rejects.toThrow(
+    "cannot kill container: x: No such container: x",
+  );
+  await expect(control.rename("web", "db")).rejects.toThrow(
+    'Error when allocating new name: Conflict. The container name "/db" is already in use',
+  );
+  await control.start(id);
+  await expect(control.remove(id, force)).rejects.toThrow(
+    'cannot remove container "/web": container is running: stop the container before removing or force remove',
+  );
+  await control.pause(id);
+  await expect(control.remove("web", force)).rejects.toThrow(
+    'cannot remove container "/web": container is paused and must be unpaused first',
+  );
+});
+
+test("docker kill ends a container, and nobody is told that it was stopped", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create();
+  await control.start(id);
+  await control.kill(id, "");
+  expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 137 });
+  expect(world.events.slice(-3)).toEqual(["start", "kill", "die"]);
+});
+
+test("volumes of other containers take the place of anonymous ones, and of no others", async () => {
+  const world = await EngineWorld.open();
+  const volume = (source: string | null, target: string) =>
+    aMount({ kind: "volume", source, target });
+  const withMounts = (mounts: readonly ReturnType<typeof volume>[]) => ({
+    spec: { ...aTaskSpec().container, image: "busybox", mounts },
+  });
+  await world.create({}, { name: "src", ...withMounts([volume("a", "/a"), volume("b", "/b")]) });
+  const own = [volume(null, "/a"), volume("mine", "/b"), volume(null, "/c")];
+  const id = await world.create({ volumesFrom: ["src"] }, { name: "dst", ...withMounts(own) });
+  const { mounts = [] } = (await world.container(id)) ?? {};
+  const found = mounts.map(({ isAnonymous, source, target }) => [
+    target,
+    isAnonymous ? "anonymous" : source,
+  ]);
+  expect(found.toSorted()).toEqual([
+    ["/a", "a"],
+    ["/b", "mine"],
+    ["/c", "anonymous"],
+  ]);
+});
+
+test.each([
+  ["host", "host", "cannot disconnect container from host network - container was created in"],
+  ["host", "lan", /^container \w+ is not connected to the network lan$/],
+  ["none", "lan", /^container \w+ is not connected to the network lan$/],
+])("a container on %s does not leave %s", async (networkMode, name, message) => {
+  const world = await EngineWorld.open();
+  await world.create({ networkMode });
+  const left = world.engine.control.disconnect("web", { id: `id-${name}`, name }, false);
+  await expect(left).rejects.toThrow(message);
+});
+
+test("a container without a network leaves none, as scripts do before they connect it", async () => {
+  const world = await EngineWorld.open();
+  await world.create();
+  const { control } = world.engine;
+  await expect(control.disconnect("web", { id: "0", name: "none" }, false)).resolves.toBe(
+    undefined,
+  );
+});
+
+test("a network with a higher gateway priority comes before those that a container has", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const id = await world.create({ networkMode: "lan" });
+  for (const [networkName, gatewayPriority] of [
+    ["lan", 0],
+    ["slow", 0],
+    ["fast", 1],
+  ] as const) {
+    await control.connect("web", {
+      ...anEndpoint,
+      networkId: networkName,
+      networkName,
+      gatewayPriority,
+    });
+  }
+  const endpoints = (await world.container(id))?.host?.endpoints ?? [];
+  expect(endpoints.map(({ networkName }) => networkName)).toEqual(["fast", "lan", "slow"]);
+});
+
+test("a start that the networks prevent says so in docker's words", async () => {
+  const world = await EngineWorld.open();
+  const id = await world.create();
+  world.networkProblem = failure(
+    "internal",
+    "Bind for 0.0.0.0:80 failed: port is already allocated",
+  );
+  const message = `failed to set up container networking: ${world.networkProblem.message}`;
+  await expect(world.engine.control.start(id)).rejects.toThrow(message);
+  expect(await world.container(id)).toMatchObject({ state: "created", error: message });
+});
+
+describe("restart policies", () => {
+  test("on-failure:2 runs three times", async () => {
+    const world = await EngineWorld.open();
+    const id = await world.create(restart("on-failure", 2));
+    await world.engine.control.start(id);
+    for (const waitMs of [100, 200]) {
+      world.core.end(id, 1);
+      expect(await world.container(id)).toMatchObject({ state: "exited", restarting: true });
+      await world.clock.pass(waitMs - 1);
+      expect(await world.container(id)).toMatchObject({ state: "exited" });
+      await world.clock.pass(1);
+      expect(await world.container(id)).toMatchObject({ state: "running", restarting: false });
+    }
+    world.core.end(id, 1);
+    await world.clock.pass(60_000);
+    expect(await world.container(id)).toMatchObject({
+      ...{ state: "exited", restarting: false, restartCount: 2, exitCode: 1 },
+    });
+  });
+
+  test("a container that waits for its next start can be stopped, and then stays so", async () => {
+    const world = await EngineWorld.open();
+    const { control } = world.engine;
+    const id = await world.create(restart("always"));
+    await control.start(id);
+    world.core.end(id, 1);
+    await settle();
+    const ended = control.wait(id, "not-running", never);
+    expect(await control.stop(id, { signal: null, timeoutSeconds: null })).toBe(true);
+    expect(await ended).toMatchObject({ exitCode: 1 });
+    await world.clock.pass(60_000);
+    expect(await world.container(id)).toMatchObject({ state: "exited", restarting: false });
+  });
+
+  test("docker stop and docker restart", async () => {
+    const world = await EngineWorld.open();
+    const { control } = world.engine;
+    const how = { signal: null, timeoutSeconds: null };
+    const id = await world.create({ ...restart("always") });
+    await control.start(id);
+    await control.restart(id, how);
+    expect(await world.container(id)).toMatchObject({ state: "running", restartCount: 0 });
+    expect(world.events.slice(-5)).toEqual(["kill", "die", "stop", "start", "restart"]);
+    await control.stop(id, how);
+    await world.clock.pass(60_000);
+    expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 143 });
+  });
+
+  test("a negative stop timeout sends the stop signal instead of killing at once", async () => {
+    const world = await EngineWorld.open();
+    const spec = { ...aTaskSpec().container, image: "busybox", stopGraceNs: -1e9 };
+    const id = await world.create({}, { spec });
+    await world.engine.control.start(id);
+    await world.engine.control.stop(id, { signal: null, timeoutSeconds: null });
+    expect(await world.container(id)).toMatchObject({ exitCode: 143 });
+  });
+
+  test("a core that is away does not end it", async () => {
+    const world = await EngineWorld.open();
+    const id = await world.create(restart("always"));
+    await world.engine.control.start(id);
+    world.core.end(id, 1);
+    await settle();
+    world.core.goAway();
+    await world.clock.pass(100 + 5_000);
+    expect(await world.container(id)).toMatchObject({ state: "exited", restarting: true });
+    await world.clock.pass(200);
+    world.core.comeBack();
+    expect(await world.container(id)).toMatchObject({ state: "running" });
+  });
+});
+
+test.each(["create", "start"])("a core that dies under %s costs no start", async (call) => {
+  const world = await EngineWorld.open();
+  const id = await world.create();
+  world.core.deaths.add(call);
+  expect(await world.engine.control.start(id)).toBe(true);
+  expect(await world.container(id)).toMatchObject({ state: "running", error: "" });
+  expect(world.core.calls.filter((one) => one === "start")).toHaveLength(1);
+  world.core.end(id, 3);
+  expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 3 });
+});
+
+test("on a full disk nothing new begins, and what runs can be stopped and removed", async () => {
+  const world = await EngineWorld.open();
+  const { control } = world.engine;
+  const [ends, goes, waits] = [
+    await world.create(restart("always"), { name: "ends" }),
+    await world.create({}, { name: "goes" }),
+    await world.create({}, { name: "waits" }),
+  ];
+  for (const id of [ends, goes]) await control.start(id);
+  world.diskFull = true;
+  await expect(world.create({}, { name: "new" })).rejects.toThrow("no space left on device");
+  await expect(control.start(waits)).rejects.toThrow("no space left on device");
+  await expect(control.rename(goes, "other")).rejects.toThrow("no space left on device");
+  expect(await world.container(goes)).toMatchObject({ state: "running", name: "goes" });
+  await control.stop(ends, { signal: null, timeoutSeconds: null });
+  await control.remove(goes, { force: true, volumes: false });
+  const left = (await world.engine.list()).map(({ name, state }) => `${name} ${state}`);
+  expect(left).toEqual(["ends exited", "waits created"]);
+  expect([...world.core.containers.keys()]).toEqual([ends]);
+});
+
+test("an end that a full disk did not take is told to the next daemon by the core", async () => {
+  const world = await EngineWorld.open();
+  const ended = await world.create({}, { name: "ended" });
+  const again = await world.create(restart("on-failure"), { name: "again" });
+  for (const id of [ended, again]) await world.engine.control.start(id);
+  world.diskFull = true;
+  for (const id of [ended, again]) world.core.end(id, 7);
+  expect(await world.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
+  // Its next start finds no room either, and is tried again.
+  await world.clock.pass(100);
+  expect(await world.container(again)).toMatchObject({ state: "exited", restarting: true });
+  world.leave();
+  world.diskFull = false;
+  await world.begin();
+  expect(await world.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
+  expect(world.records.get(ended)).toMatchObject({ state: "exited", exitCode: 7 });
+  await world.clock.pass(100);
+  expect(await world.container(again)).toMatchObject({ state: "running", restartCount: 1 });
+});
+
+describe("a new daemon", () => {
+  test("knows what the last one started, and had not noted yet", async () => {
+    const world = await EngineWorld.open();
+    const runs = await world.create(restart("always"), { name: "runs" });
+    const ended = await world.create({}, { name: "ended" });
+    const fails = await world.create(restart("on-failure"), { name: "fails" });
+    const gone = await world.create({ autoRemove: true }, { name: "gone" });
+    const before = new Map(world.records);
+    for (const id of [runs, ended, fails, gone]) await world.engine.control.start(id);
+    world.leave();
+    for (const [id, record] of before) world.records.set(id, record);
+    for (const id of [ended, fails, gone]) world.core.end(id, 5);
+    await world.begin();
+    expect(await world.container(runs)).toMatchObject({ state: "running", restarting: false });
+    expect(world.networkCalls.filter((call) => call.startsWith("adopt"))).toEqual(["adopt runs"]);
+    expect(world.records.get(runs)?.startedAt).not.toBe(null);
+    expect(await world.container(ended)).toMatchObject({ state: "exited", exitCode: 5 });
+    expect(await world.container(fails)).toMatchObject({ restarting: true, restartCount: 1 });
+    expect(await world.container(gone)).toBeUndefined();
+  });
+
+  test("ends a container whose start had failed for its user", async () => {
+    const world = await EngineWorld.open();
+    const id = await world.create();
+    await world.engine.control.start(id);
+    world.leave();
+    const record = world.records.get(id) as Container;
+    world.records.set(id, { ...record, state: "created", error: "the core was away" });
+    await world.begin();
+    expect(await world.container(id)).toMatchObject({ state: "created" });
+    expect(world.core.containers.size).toBe(0);
+  });
+
+  test("takes over what runs, and hears what ended meanwhile", async () => {
+    const world = await EngineWorld.open();
+    const ids = await Promise.all([
+      world.create({}, { name: "runs" }),
+      world.create({}, { name: "ended" }),
+      world.create(restart("on-failure"), { name: "fails" }),
+      world.create({ autoRemove: true }, { name: "gone" }),
+    ]);
+    for (const id of ids) await world.engine.control.start(id);
+    world.leave();
+    const [runs = "", ended = "", fails = "", gone = ""] = ids;
+    for (const id of [ended, fails, gone]) world.core.end(id, 5);
+    await world.begin();
+    expect(world.networkCalls.filter((call) => call.startsWith("adopt"))).toEqual(["adopt runs"]);
+    expect(await world.container(runs)).toMatchObject({ state: "running" });
+    expect(await world.container(ended)).toMatchObject({ state: "exited", exitCode: 5 });
+    expect(await world.container(gone)).toBeUndefined();
+    await world.clock.pass(100);
+    expect(await world.container(fails)).toMatchObject({ state: "running", restartCount: 1 });
+    world.core.end(runs, 6);
+    expect(await world.container(runs)).toMatchObject({ state: "exited", exitCode: 6 });
+  });
+
+  test("after a restart of the machine starts who shares a network after its owner", async () => {
+    const world = await EngineWorld.open();
+    const policy = restart("always");
+    const owner = await world.create(policy, { name: "owner" });
+    const networkMode = `container:${owner}`;
+    const guest = await world.create({ ...policy, networkMode }, { name: "guest" });
+    for (const id of [owner, guest]) await world.engine.control.start(id);
+    // The record of the guest is read first.
+    world.records.delete(owner);
+    world.records.set(owner, (await world.container(owner)) as Container);
+    world.leave();
+    world.core.containers.clear();
+    await world.begin();
+    await world.clock.pass(400);
+    const containers = await Promise.all([owner, guest].map((id) => world.container(id)));
+    expect(containers.map((container) => container?.state)).toEqual(["running", "running"]);
+  });
+
+  test("after a restart of the machine starts what is to run always", async () => {
+    const world = await EngineWorld.open();
+    const names = ["always", "unless-stopped", "stopped", "once"] as const;
+    const ids = new Map<string, string>();
+    for (const name of names) {
+      const policy = name === "always" || name === "unless-stopped" ? restart(name) : {};
+      const host = name === "stopped" ? restart("unless-stopped") : policy;
+      const id = await world.create(host, { name });
+      ids.set(name, id);
+      await world.engine.control.start(id);
+    }
+    await world.engine.control.kill(ids.get("stopped") ?? "", "");
+    world.leave();
+    world.core.containers.clear();
+    await world.begin();
+    await world.clock.pass(100);
+    const states = (await world.engine.list()).map(({ name, state }) => `${name} ${state}`);
+    expect(states).toEqual([
+      ...["always running", "unless-stopped running", "stopped exited", "once exited"],
+    ]);
+  });
+});

@@ -1,0 +1,28 @@
+/** The `nvidia` runtime of daemon.json. Shoal does not run it, but gives a container the GPUs that it would. */
+import { failure } from "../../lib/errors.ts";
+import type { DeviceRequest } from "../../model/host-config.ts";
+import type { ContainerDefaults } from "../containers/defaults.ts";
+
+export const nvidiaRuntime = "nvidia";
+
+/** Throws dockerd's error if a container names the runtime and the daemon's settings do not. */
+export function checkRuntime(runtime: string, defaults?: ContainerDefaults): void {
+  if (runtime === nvidiaRuntime && defaults?.nvidiaRuntime === undefined) {
+    throw failure("invalid", `unknown or invalid runtime name: ${runtime}`);
+  }
+}
+
+/** Returns the request for the GPUs in NVIDIA_VISIBLE_DEVICES, or null if the runtime would add none. */
+export function nvidiaDeviceRequest(
+  runtime: string,
+  env: readonly string[],
+  defaults?: ContainerDefaults,
+): DeviceRequest | null {
+  const isUsed = runtime === "" ? defaults?.nvidiaRuntime === "default" : runtime === nvidiaRuntime;
+  const prefix = "NVIDIA_VISIBLE_DEVICES=";
+  const visible = env.findLast((entry) => entry.startsWith(prefix))?.slice(prefix.length) ?? "";
+  if (!isUsed || ["", "void", "none"].includes(visible)) return null;
+  const chosen =
+    visible === "all" ? { count: -1, deviceIds: [] } : { count: 0, deviceIds: visible.split(",") };
+  return { driver: nvidiaRuntime, capabilities: [["gpu"]], options: {}, ...chosen };
+}

@@ -1,0 +1,150 @@
+/** From an image and a container's spec to the OCI configuration that docker would make of them. */
+import { failure } from "../../lib/errors.ts";
+import { hiddenPathsOf } from "../../model/hidden-paths.ts";
+import type { HostConfig } from "../../model/host-config.ts";
+import type { ImageConfig } from "../../model/image.ts";
+import type { Limits } from "../../model/resources.ts";
+import type { ContainerSpec } from "../../model/task.ts";
+import type { OciHook, OciSpec } from "../../wire/oci.ts";
+import { containerCapabilities } from "./capabilities.ts";
+import type { CdiHook } from "./cdi.ts";
+import { devicesOf } from "./devices.ts";
+import type { HostParts } from "./host-resources.ts";
+import { rootPropagationOf } from "./mount-propagation.ts";
+import { initTarget, mountsOf } from "./mounts.ts";
+import { isHosts, type Joins, namespacesOf, sysctlsOf } from "./namespaces.ts";
+import { mergedEnvironment, ociProcess } from "./process.ts";
+import { startResourcesOf } from "./resources.ts";
+import type { ContainerUser } from "./user.ts";
+
+export interface OciInput {
+  readonly containerId: string;
+  readonly image: ImageConfig;
+  readonly spec: ContainerSpec;
+  readonly limits: Limits | null;
+  readonly user: ContainerUser;
+  readonly hostname: string;
+  /** The most open files that this machine gives a process. */
+  readonly openFilesMax: number;
+  /** Absent or empty: none. */
+  readonly appArmorProfile?: string | undefined;
+  /** Hidden, because programs could tell by them what others on this machine compute (GHSA-6fw5-f8r9-fgfm). */
+  readonly heatPaths: readonly string[];
+  /** A program of this machine that is process 1 where one is wanted: it takes care of orphans. */
+  readonly initPath: string;
+  /** True: no network namespace of its own. */
+  readonly hostNetwork: boolean;
+  /** `/NAME` under each cgroup hierarchy. */
+  readonly cgroupParent: string;
+  /** Where /etc/hosts, /etc/hostname and /etc/resolv.conf lie on the host. */
+  readonly etc: {
+    readonly hosts: string;
+    readonly hostname: string;
+    readonly resolvConf: string;
+  };
+  /** Options of a container that a user made; absent: a task's. */
+  readonly host?: HostConfig;
+  /** Parts of this machine that its options name (`findHostParts`). */
+  readonly hostParts?: HostParts;
+  /** Where its /dev/shm lies on the host, if it shares one; absent: its own. */
+  readonly sharedMemory?: string;
+  /** Namespaces of other containers that it joins. Absent: none. */
+  readonly joins?: Joins;
+  /** Secrets and configs: where they are mounted, and where they lie on the host. */
+  readonly files: readonly { readonly target: string; readonly path: string }[];
+}
+
+const initCommand = [initTarget, "init", "--"];
+
+/** The command line: entrypoint and command of spec and image, as docker merges them. Throws invalid when it is empty. */
+export function argumentsOf(
+  image: ImageConfig,
+  spec: Pick<ContainerSpec, "command" | "ignoresEntrypoint" | "args">,
+): { readonly entrypoint: readonly string[]; readonly args: readonly string[] } {
+  // A given entrypoint makes the image's command void.
+  const entrypoint =
+    spec.command.length > 0 || spec.ignoresEntrypoint === true ? spec.command : image.entrypoint;
+  const args = spec.args.length > 0 ? spec.args : spec.command.length > 0 ? [] : image.command;
+  if (entrypoint.length + args.length === 0) {
+    throw failure("invalid", "no command specified");
+  }
+  return { entrypoint, args };
+}
+
+/** The environment: PATH and HOSTNAME, then the image's, then the spec's; `NAME` alone takes a variable away. */
+export function environmentOf(
+  image: ImageConfig,
+  spec: Pick<ContainerSpec, "env" | "tty">,
+  hostname: string,
+  home: string,
+): readonly string[] {
+  return mergedEnvironment([image.env, spec.env], { hostname, home, terminal: spec.tty });
+}
+
+/** The configuration for the core. Throws ShoalError("invalid") in docker's words. */
+export function ociSpec(input: OciInput): OciSpec {
+  const { image, spec, user, host } = input;
+  const parts = input.hostParts ?? null;
+  const { entrypoint, args } = argumentsOf(image, spec);
+  // Where others' processes are, somebody takes care of orphans already.
+  const hasInit =
+    (spec.init ?? spec.defaultInit) === true &&
+    !isHosts(input, "pid") &&
+    input.joins?.pid === undefined;
+  const propagation = rootPropagationOf(spec.mounts);
+  const requested = parts?.requested ?? null;
+  const hidden = hiddenPathsOf(host, input.heatPaths);
+  const devices = host === undefined || parts === null ? null : devicesOf(host, parts);
+  return {
+    ociVersion: "1.2.0",
+    process: ociProcess({
+      spec,
+      user:
+        requested === null
+          ? user
+          : { ...user, additionalGids: [...user.additionalGids, ...requested.groups] },
+      args: [...(hasInit ? initCommand : []), ...entrypoint, ...args],
+      env: [...environmentOf(image, spec, input.hostname, user.home), ...(requested?.env ?? [])],
+      cwd: spec.dir || image.workingDir,
+      terminal: spec.tty,
+      capabilities: containerCapabilities(spec, host),
+      openFilesMax: input.openFilesMax,
+      appArmorProfile: input.appArmorProfile,
+    }),
+    root: { path: "rootfs", readonly: spec.readOnly },
+    // The host's name is not the container's to set.
+    hostname: isHosts(input, "uts") ? "" : input.hostname,
+    ...(host?.domainname && !isHosts(input, "uts") ? { domainname: host.domainname } : {}),
+    mounts: mountsOf(input, hasInit),
+    annotations: host?.annotations ?? {},
+    ...(requested === null || requested.hooks.length === 0
+      ? {}
+      : { hooks: hooksOf(requested.hooks) }),
+    linux: {
+      namespaces: namespacesOf(input),
+      resources: {
+        ...startResourcesOf(input.limits, host?.resources ?? null, parts),
+        ...(devices === null || devices.rules.length === 0 ? {} : { devices: devices.rules }),
+      },
+      cgroupsPath: cgroupsPathOf(input),
+      maskedPaths: hidden.masked,
+      readonlyPaths: hidden.readonly,
+      sysctl: sysctlsOf(input, spec.sysctls),
+      ...(devices === null || devices.nodes.length === 0 ? {} : { devices: devices.nodes }),
+      ...(propagation === null ? {} : { rootfsPropagation: propagation }),
+    },
+  };
+}
+
+function hooksOf(hooks: readonly CdiHook[]): Readonly<Record<string, readonly OciHook[]>> {
+  const names = [...new Set(hooks.map(({ hookName }) => hookName))];
+  const of = (name: string) => hooks.filter(({ hookName }) => hookName === name);
+  return Object.fromEntries(
+    names.map((name) => [name, of(name).map(({ path, args, env }) => ({ path, args, env }))]),
+  );
+}
+
+function cgroupsPathOf({ host, cgroupParent, containerId }: OciInput): string {
+  const parent = (host?.cgroupParent || cgroupParent).split("/").filter((part) => part !== "");
+  return `/${[...parent, containerId].join("/")}`;
+}
