@@ -6,9 +6,9 @@ use shoal_logs::record::{self, Stream, Timestamp};
 use std::hint::black_box;
 use std::time::Instant;
 
-/// Output of each kind that is turned into records, in bytes.
+/// The number of bytes to convert for each kind of output.
 const TOTAL_BYTES: usize = 512 * 1024 * 1024;
-/// As the monitor reads.
+/// The size of one read, the same as in the monitor.
 const READ_BYTES: usize = 64 * 1024;
 
 fn main() {

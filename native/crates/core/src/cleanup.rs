@@ -1,4 +1,5 @@
-//! Removes what deleted containers leave on disk, off the path of any caller.
+//! Removes the directories of deleted containers in a background thread, so that callers do not
+//! wait for it.
 
 use std::fs;
 use std::io;
@@ -7,14 +8,16 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Most removals that wait; a caller beyond that waits too.
-const WAITING_MAX: usize = 4096;
-/// While no more than these wait, each is put off as long as containers are started, by at most `DELAYS_MAX` times `DELAY`.
+/// The capacity of the removal queue. Callers block while it is full.
+const PENDING_MAX: usize = 4096;
+/// While at most this many removals are queued, each one is delayed as long as containers are
+/// starting, by up to `DELAYS_MAX` times `DELAY`.
 const DELAYED_MAX: usize = 16;
 const DELAYS_MAX: u32 = 25;
 const DELAY: Duration = Duration::from_millis(8);
-/// Time without a start before removals go on: longer than the pause between two starts of a batch.
-const QUIET: Duration = Duration::from_millis(10);
+/// How long after the last container start removals resume. This is longer than the gap between two
+/// starts in a batch.
+const QUIET_PERIOD: Duration = Duration::from_millis(10);
 
 /// A thread that removes directory trees in order.
 pub struct Cleanup {
@@ -31,18 +34,21 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// Removals that have been asked for and not been done.
-    waiting: usize,
-    /// `Start`s that live.
+    /// The number of removals that are queued or in progress.
+    pending: usize,
+    /// The number of live `StartGuard`s.
     starts: usize,
     last_start: Option<Instant>,
 }
 
 impl State {
-    /// Removing competes with starting for processors and for the disk.
-    fn gives_way(&self) -> bool {
-        let is_quiet = self.last_start.is_none_or(|at| at.elapsed() >= QUIET);
-        self.waiting <= DELAYED_MAX && (self.starts > 0 || !is_quiet)
+    /// Returns whether to delay the next removal, which would compete with container starts for CPU
+    /// and disk.
+    fn should_delay(&self) -> bool {
+        let is_quiet = self
+            .last_start
+            .is_none_or(|at| at.elapsed() >= QUIET_PERIOD);
+        self.pending <= DELAYED_MAX && (self.starts > 0 || !is_quiet)
     }
 }
 
@@ -52,7 +58,7 @@ impl Shared {
     }
 }
 
-/// A container is being started as long as this lives.
+/// Marks a container start as in progress until it is dropped.
 pub struct Start<'a>(&'a Shared);
 
 impl Drop for Start<'_> {
@@ -66,55 +72,57 @@ impl Drop for Start<'_> {
 impl Cleanup {
     /// Starts the thread.
     pub fn spawn() -> io::Result<Self> {
-        let (queue, jobs) = sync_channel::<Vec<PathBuf>>(WAITING_MAX);
+        let (queue, jobs) = sync_channel::<Vec<PathBuf>>(PENDING_MAX);
         let shared = Arc::<Shared>::default();
-        let theirs = Arc::clone(&shared);
+        let thread_shared = Arc::clone(&shared);
         std::thread::Builder::new()
             .name("cleanup".into())
             .spawn(move || {
                 for job in jobs {
                     for _ in 0..DELAYS_MAX {
-                        if !theirs.lock().gives_way() {
+                        if !thread_shared.lock().should_delay() {
                             break;
                         }
                         std::thread::sleep(DELAY);
                     }
                     for path in job {
-                        // Leftovers are found again when the next core starts.
+                        // Ignore errors: the core finds leftovers again at its next startup.
                         drop(remove(&path));
                     }
-                    theirs.lock().waiting -= 1;
-                    theirs.done.notify_all();
+                    thread_shared.lock().pending -= 1;
+                    thread_shared.done.notify_all();
                 }
             })?;
         Ok(Self { queue, shared })
     }
 
-    /// Puts removals off until a container has been started.
-    pub fn put_off(&self) -> Start<'_> {
+    /// Delays removals until the returned guard is dropped. Hold the guard while starting a
+    /// container.
+    pub fn delay_removals(&self) -> Start<'_> {
         self.shared.lock().starts += 1;
         Start(&self.shared)
     }
 
-    /// Removes these trees in this order, some time soon. The last one is the journal that finds the others again.
+    /// Queues these directory trees for removal, in order. The last path is the journal, which is
+    /// needed to find the others after a crash.
     pub fn remove(&self, paths: Vec<PathBuf>) {
-        self.shared.lock().waiting += 1;
-        // The thread lives as long as the process.
+        self.shared.lock().pending += 1;
+        // Sending cannot fail, because the thread runs as long as the process.
         drop(self.queue.send(paths));
     }
 
-    /// Waits until all has been removed that was asked for, at most this long; whether it has.
-    pub fn finish(&self, limit: Duration) -> bool {
+    /// Waits up to `timeout` for all queued removals, and returns whether they have finished.
+    pub fn finish(&self, timeout: Duration) -> bool {
         let (state, _) = self
             .shared
             .done
-            .wait_timeout_while(self.shared.lock(), limit, |state| state.waiting > 0)
+            .wait_timeout_while(self.shared.lock(), timeout, |state| state.pending > 0)
             .unwrap_or_else(PoisonError::into_inner);
-        state.waiting == 0
+        state.pending == 0
     }
 }
 
-/// Removes a tree that may be gone already.
+/// Removes a directory tree. A missing directory is not an error.
 pub fn remove(path: &std::path::Path) -> io::Result<()> {
     shoal_protocol::ignore_missing(fs::remove_dir_all(path))
 }

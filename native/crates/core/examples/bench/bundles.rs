@@ -1,4 +1,5 @@
-//! OCI bundles for the peers and ours alike: what `runc spec` writes, with Docker's options where the name says so.
+//! Creates the OCI bundles that all benchmarked runtimes share. They are based on the output of
+//! `runc spec`; the `dockerlike` bundles add Docker's default options.
 
 use serde_json::{Map, Value, json};
 use std::fs;
@@ -7,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const BUSYBOX: &str = "/usr/bin/busybox";
-/// Docker's default profile in Docker's own form, from Debian's golang-github-containers-common.
+/// Docker's default seccomp profile, from the Debian package golang-github-containers-common.
 const SECCOMP: &str = "/usr/share/containers/seccomp.json";
 
-/// Docker's 14.
+/// Docker's default capabilities.
 pub const CAPS: [&str; 14] = [
     "CAP_AUDIT_WRITE",
     "CAP_CHOWN",
@@ -28,12 +29,12 @@ pub const CAPS: [&str; 14] = [
     "CAP_SYS_CHROOT",
 ];
 
-/// Where `make_rootfs` puts it.
+/// Returns the path of the root file system that `make_rootfs` creates.
 pub fn rootfs(dir: &Path) -> PathBuf {
     dir.join("rootfs")
 }
 
-/// A root of one static busybox.
+/// Creates a root file system that contains only a static busybox.
 pub fn make_rootfs(dir: &Path) -> Result<(), String> {
     let root = rootfs(dir);
     let make = || -> std::io::Result<()> {
@@ -46,10 +47,10 @@ pub fn make_rootfs(dir: &Path) -> Result<(), String> {
         }
         Ok(())
     };
-    make().map_err(|error| format!("making {}: {error}", root.display()))
+    make().map_err(|error| format!("creating {}: {error}", root.display()))
 }
 
-/// Writes the bundles `base`, `dockerlike`, `sleep` and `dockerlike-sleep` below `dir` and gives the directory of one by name.
+/// Writes the bundles `base`, `dockerlike`, `sleep` and `dockerlike-sleep` under `dir`.
 pub fn make(dir: &Path) -> Result<(), String> {
     let base = base_spec(dir)?;
     let docker = dockerlike(base.clone())?;
@@ -69,21 +70,25 @@ pub fn make(dir: &Path) -> Result<(), String> {
 
 fn write(dir: &Path, name: &str, spec: &Value) -> Result<(), String> {
     let bundle = dir.join(name);
-    let act = || -> std::io::Result<()> {
+    let write_config = || -> std::io::Result<()> {
         fs::create_dir_all(&bundle)?;
         fs::write(bundle.join("config.json"), serde_json::to_vec_pretty(spec)?)
     };
-    act().map_err(|error| format!("writing the bundle {}: {error}", bundle.display()))
+    write_config().map_err(|error| format!("writing the bundle {}: {error}", bundle.display()))
 }
 
 fn base_spec(dir: &Path) -> Result<Value, String> {
-    let at = dir.join("spec");
-    fs::create_dir_all(&at).map_err(|error| format!("{}: {error}", at.display()))?;
-    let done = Command::new("runc").arg("spec").arg("-b").arg(&at).status();
-    if !done.is_ok_and(|status| status.success()) {
+    let spec_dir = dir.join("spec");
+    fs::create_dir_all(&spec_dir).map_err(|error| format!("{}: {error}", spec_dir.display()))?;
+    let result = Command::new("runc")
+        .arg("spec")
+        .arg("-b")
+        .arg(&spec_dir)
+        .status();
+    if !result.is_ok_and(|status| status.success()) {
         return Err("`runc spec` failed: is Debian's runc installed?".into());
     }
-    let mut spec = read(&at.join("config.json"))?;
+    let mut spec = read(&spec_dir.join("config.json"))?;
     spec["process"]["terminal"] = json!(false);
     spec["process"]["args"] = json!(["/bin/true"]);
     spec["root"]["path"] = json!(rootfs(dir));
@@ -113,7 +118,8 @@ fn dockerlike(mut spec: Value) -> Result<Value, String> {
     Ok(spec)
 }
 
-/// Docker's profile for its default capabilities on this architecture, as dockerd writes it into a config.json.
+/// Resolves Docker's seccomp profile for the default capabilities and this architecture, as dockerd
+/// does for config.json.
 fn seccomp() -> Result<Value, String> {
     let profile = read(Path::new(SECCOMP))?;
     let mut out = Map::new();
@@ -123,12 +129,12 @@ fn seccomp() -> Result<Value, String> {
     }
     out.insert("architectures".into(), architectures());
     let rules = profile["syscalls"].as_array().cloned().unwrap_or_default();
-    let kept: Vec<Value> = rules
+    let applicable: Vec<Value> = rules
         .iter()
         .filter(|rule| applies(rule))
-        .map(plain)
+        .map(to_oci_rule)
         .collect();
-    out.insert("syscalls".into(), Value::Array(kept));
+    out.insert("syscalls".into(), Value::Array(applicable));
     Ok(Value::Object(out))
 }
 
@@ -146,23 +152,23 @@ fn applies(rule: &Value) -> bool {
     } else {
         "arm64"
     };
-    let names = |of: &str, list: &str| -> Vec<String> {
-        let found = rule[of][list].as_array().cloned().unwrap_or_default();
+    let names = |section: &str, list: &str| -> Vec<String> {
+        let found = rule[section][list].as_array().cloned().unwrap_or_default();
         found
             .iter()
             .filter_map(|name| Some(name.as_str()?.to_owned()))
             .collect()
     };
-    let has = |cap: &String| CAPS.contains(&cap.as_str());
+    let has_capability = |cap: &String| CAPS.contains(&cap.as_str());
     let included = names("includes", "arches");
     (included.is_empty() || included.iter().any(|name| name == arch))
-        && names("includes", "caps").iter().all(has)
+        && names("includes", "caps").iter().all(has_capability)
         && !names("excludes", "arches").iter().any(|name| name == arch)
-        && !names("excludes", "caps").iter().any(has)
+        && !names("excludes", "caps").iter().any(has_capability)
 }
 
-/// A rule in the runtime-spec's words.
-fn plain(rule: &Value) -> Value {
+/// Converts a rule from Docker's profile format to the runtime-spec format.
+fn to_oci_rule(rule: &Value) -> Value {
     let mut out = Map::new();
     for key in ["names", "action", "args"] {
         if let Some(value) = rule.get(key).filter(|value| !value.is_null()) {

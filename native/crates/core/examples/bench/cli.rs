@@ -1,35 +1,36 @@
-//! The OCI command line beside crun and runc, every round through all of them, so that drift hits all alike.
+//! Benchmarks the OCI command line against crun and runc. Every round runs all three runtimes, so
+//! that changes in host load affect them equally.
 
-use crate::report::{Report, Samples, print_head, print_row};
-use crate::timing::{self, Took};
+use crate::report::{Report, Samples, print_header, print_row};
+use crate::timing::{self, Timing};
 use crate::{Options, bundles};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Between two starts of the isolated runs.
-const APART: Duration = Duration::from_millis(100);
-/// Rounds before the timed ones.
+/// The pause between two starts in the "100 ms apart" mode.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The number of untimed warm-up rounds.
 const WARM_ROUNDS: usize = 2;
 const BUNDLES: [&str; 2] = ["base", "dockerlike"];
 
-struct Engine {
+struct Runtime {
     name: &'static str,
     command: String,
     root: PathBuf,
-    /// Why it is left out from now on.
-    broken: Option<String>,
+    /// The error that excluded this runtime from further measurements.
+    failure: Option<String>,
 }
 
-/// Both modes, then the bars.
+/// Runs the benchmark back to back ("hot") and with pauses, and adds the results to the report.
 pub fn run(options: &Options, report: &mut Report) -> Result<(), String> {
     bundles::make(&options.dir)?;
     let roots = options.dir.join("roots");
-    private_view(&roots)?;
-    let mut engines: Vec<Engine> = ["shoal-core", "crun", "runc"]
+    enter_private_mounts(&roots)?;
+    let mut runtimes: Vec<Runtime> = ["shoal-core", "crun", "runc"]
         .iter()
-        .map(|name| Engine {
+        .map(|name| Runtime {
             name,
             command: if *name == "shoal-core" {
                 options.core.display().to_string()
@@ -37,144 +38,154 @@ pub fn run(options: &Options, report: &mut Report) -> Result<(), String> {
                 (*name).to_owned()
             },
             root: roots.join(name),
-            broken: None,
+            failure: None,
         })
         .collect();
     for mode in ["hot", "100 ms apart"] {
         let mut table = Table::default();
-        let mut work = Work {
+        let mut runner = Runner {
             dir: &options.dir,
-            apart: mode != "hot",
-            number: 0,
+            with_pauses: mode != "hot",
+            id_counter: 0,
         };
-        for engine in &mut engines {
+        for runtime in &mut runtimes {
             for bundle in ["sleep", "dockerlike-sleep"] {
-                work.attempt(engine, |work, engine| work.background(engine, bundle));
+                runner.attempt(runtime, |runner, runtime| {
+                    runner.start_detached(runtime, bundle)
+                });
             }
         }
         for round in 0..options.rounds + WARM_ROUNDS {
-            for step in 0..engines.len() {
-                // Each is first, second and last equally often.
-                let at = (step + round) % engines.len();
-                let samples = work.round(&mut engines[at]);
+            for step in 0..runtimes.len() {
+                // Rotate the order, so that each runtime runs first, second and last equally often.
+                let index = (step + round) % runtimes.len();
+                let samples = runner.round(&mut runtimes[index]);
                 if round >= WARM_ROUNDS {
-                    table.add(engines[at].name, samples);
+                    table.add(runtimes[index].name, samples);
                 }
             }
         }
-        for engine in &engines {
+        for runtime in &runtimes {
             for bundle in ["sleep", "dockerlike-sleep"] {
-                // One that did not come up has nothing to delete.
-                drop(engine.run(&["delete", "-f", &format!("bench-{bundle}")]));
+                // Ignore errors: the container may have failed to start.
+                drop(runtime.run(&["delete", "-f", &format!("bench-{bundle}")]));
             }
         }
         table.print(mode);
         table.compare(mode, report);
     }
-    for engine in &engines {
-        if let Some(why) = &engine.broken {
-            println!("left out: {}: {why}", engine.name);
+    for runtime in &runtimes {
+        if let Some(reason) = &runtime.failure {
+            println!("skipped {}: {reason}", runtime.name);
         }
     }
-    // SAFETY: the path is a C string; the tmpfs is this namespace's own.
+    // SAFETY: the path is a C string; the tmpfs is private to this mount namespace.
     unsafe { libc::umount2(c_path(&roots).as_ptr(), libc::MNT_DETACH) };
     Ok(())
 }
 
-impl Engine {
-    fn run(&self, words: &[&str]) -> Result<Took, String> {
+impl Runtime {
+    fn run(&self, args: &[&str]) -> Result<Timing, String> {
         let root = self.root.display().to_string();
-        let mut all = vec![self.command.as_str(), "--root", &root];
-        all.extend(words);
-        timing::command(&all)
+        let mut command_line = vec![self.command.as_str(), "--root", &root];
+        command_line.extend(args);
+        timing::command(&command_line)
     }
 }
 
-struct Work<'a> {
+struct Runner<'a> {
     dir: &'a Path,
-    apart: bool,
-    number: usize,
+    with_pauses: bool,
+    id_counter: usize,
 }
 
-impl Work<'_> {
-    /// One that fails once is left out: a peer that cannot run here must not end the measurements of the others.
+impl Runner<'_> {
+    /// Runs `action`, and excludes the runtime if it fails. A runtime that cannot run on this host
+    /// must not prevent measuring the others.
     fn attempt<T>(
         &mut self,
-        engine: &mut Engine,
-        act: impl FnOnce(&mut Self, &Engine) -> Result<T, String>,
+        runtime: &mut Runtime,
+        action: impl FnOnce(&mut Self, &Runtime) -> Result<T, String>,
     ) -> Option<T> {
-        if engine.broken.is_some() {
+        if runtime.failure.is_some() {
             return None;
         }
-        match act(self, engine) {
+        match action(self, runtime) {
             Ok(value) => Some(value),
-            Err(why) => {
-                engine.broken = Some(why);
+            Err(reason) => {
+                runtime.failure = Some(reason);
                 None
             }
         }
     }
 
-    fn round(&mut self, engine: &mut Engine) -> Vec<(String, Took)> {
+    fn round(&mut self, runtime: &mut Runtime) -> Vec<(String, Timing)> {
         let mut samples = Vec::new();
         for bundle in BUNDLES {
-            let took = self.looped(engine, |work, engine| work.once(engine, bundle));
-            samples.extend(took.map(|took| (format!("run {bundle}"), took)));
+            let timing = self.sample(runtime, |runner, runtime| runner.time_run(runtime, bundle));
+            samples.extend(timing.map(|timing| (format!("run {bundle}"), timing)));
         }
         for bundle in BUNDLES {
-            let took = self.looped(engine, |work, engine| work.three_steps(engine, bundle));
-            samples.extend(took.map(|took| (format!("create+start+delete {bundle}"), took)));
+            let timing = self.sample(runtime, |runner, runtime| {
+                runner.time_create_start_delete(runtime, bundle)
+            });
+            samples.extend(timing.map(|timing| (format!("create+start+delete {bundle}"), timing)));
         }
         for (bundle, name) in [("sleep", "base"), ("dockerlike-sleep", "dockerlike")] {
-            let took = self.looped(engine, |work, engine| {
-                work.pause();
-                engine.run(&["exec", &format!("bench-{bundle}"), "/bin/true"])
+            let timing = self.sample(runtime, |runner, runtime| {
+                runner.pause();
+                runtime.run(&["exec", &format!("bench-{bundle}"), "/bin/true"])
             });
-            samples.extend(took.map(|took| (format!("exec {name}"), took)));
+            samples.extend(timing.map(|timing| (format!("exec {name}"), timing)));
         }
         samples
     }
 
-    /// One sample. In a hot loop it follows one of the same that is not counted: the first to enter a v1 group after a while waits some
-    /// 10 ms for the kernel, whichever engine's turn it is.
-    fn looped(
+    /// Takes one sample. In hot mode, an untimed run comes first, because the first process to
+    /// enter a v1 cgroup after a pause waits about 10 ms for the kernel, regardless of the runtime.
+    fn sample(
         &mut self,
-        engine: &mut Engine,
-        act: impl Fn(&mut Self, &Engine) -> Result<Took, String>,
-    ) -> Option<Took> {
-        if !self.apart {
-            self.attempt(engine, &act)?;
+        runtime: &mut Runtime,
+        action: impl Fn(&mut Self, &Runtime) -> Result<Timing, String>,
+    ) -> Option<Timing> {
+        if !self.with_pauses {
+            self.attempt(runtime, &action)?;
         }
-        self.attempt(engine, &act)
+        self.attempt(runtime, &action)
     }
 
     fn pause(&mut self) {
-        if self.apart {
-            std::thread::sleep(APART);
+        if self.with_pauses {
+            std::thread::sleep(PAUSE);
         }
     }
 
     fn id(&mut self) -> String {
-        self.number += 1;
-        format!("bench-{}-{}", std::process::id(), self.number)
+        self.id_counter += 1;
+        format!("bench-{}-{}", std::process::id(), self.id_counter)
     }
 
     fn bundle(&self, name: &str) -> String {
         self.dir.join(name).display().to_string()
     }
 
-    fn once(&mut self, engine: &Engine, bundle: &str) -> Result<Took, String> {
+    fn time_run(&mut self, runtime: &Runtime, bundle: &str) -> Result<Timing, String> {
         let id = self.id();
         self.pause();
-        engine.run(&["run", "-b", &self.bundle(bundle), &id])
+        runtime.run(&["run", "-b", &self.bundle(bundle), &id])
     }
 
-    /// Three processes of the runtime; that the program has ended is waited for between start and delete, and not counted.
-    fn three_steps(&mut self, engine: &Engine, bundle: &str) -> Result<Took, String> {
+    /// Times `create`, `start` and `delete` as three runtime invocations. The wait for the
+    /// container to exit before `delete` is not counted.
+    fn time_create_start_delete(
+        &mut self,
+        runtime: &Runtime,
+        bundle: &str,
+    ) -> Result<Timing, String> {
         let id = self.id();
         let pid_file = self.dir.join("pid").display().to_string();
         self.pause();
-        let created = engine.run(&[
+        let created = runtime.run(&[
             "create",
             "-b",
             &self.bundle(bundle),
@@ -182,19 +193,19 @@ impl Work<'_> {
             &pid_file,
             &id,
         ])?;
-        let started = engine.run(&["start", &id])?;
+        let started = runtime.run(&["start", &id])?;
         let pid = fs::read_to_string(&pid_file)
             .ok()
             .and_then(|text| text.trim().parse().ok());
         let _status =
-            timing::reap(pid.ok_or_else(|| format!("{}: no pid in {pid_file}", engine.name))?);
-        let deleted = engine.run(&["delete", &id])?;
+            timing::reap(pid.ok_or_else(|| format!("{}: no pid in {pid_file}", runtime.name))?);
+        let deleted = runtime.run(&["delete", &id])?;
         Ok(created.and(started).and(deleted))
     }
 
-    fn background(&mut self, engine: &Engine, bundle: &str) -> Result<(), String> {
+    fn start_detached(&mut self, runtime: &Runtime, bundle: &str) -> Result<(), String> {
         let id = format!("bench-{bundle}");
-        engine
+        runtime
             .run(&["run", "-d", "-b", &self.bundle(bundle), &id])
             .map(drop)
     }
@@ -207,42 +218,45 @@ struct Table {
 }
 
 impl Table {
-    fn add(&mut self, engine: &'static str, samples: Vec<(String, Took)>) {
-        for (what, took) in samples {
-            if !self.order.contains(&what) {
-                self.order.push(what.clone());
+    fn add(&mut self, runtime: &'static str, samples: Vec<(String, Timing)>) {
+        for (operation, timing) in samples {
+            if !self.order.contains(&operation) {
+                self.order.push(operation.clone());
             }
-            self.rows.entry((what, engine)).or_default().add(took);
+            self.rows
+                .entry((operation, runtime))
+                .or_default()
+                .add(timing);
         }
     }
 
     fn print(&self, mode: &str) {
-        print_head(&format!("command line, {mode}"));
-        for what in &self.order {
-            for engine in ["shoal-core", "crun", "runc"] {
-                if let Some(samples) = self.rows.get(&(what.clone(), engine)) {
-                    print_row(&format!("{what:<24} {engine}"), samples);
+        print_header(&format!("command line, {mode}"));
+        for operation in &self.order {
+            for runtime in ["shoal-core", "crun", "runc"] {
+                if let Some(samples) = self.rows.get(&(operation.clone(), runtime)) {
+                    print_row(&format!("{operation:<24} {runtime}"), samples);
                 }
             }
             let ratio = |peer| {
-                self.ratio(what, peer)
+                self.ratio(operation, peer)
                     .map_or("-".to_owned(), |ratio| format!("{ratio:.2}"))
             };
             println!(
-                "{what:<24} ours/crun {} ours/runc {}",
+                "{operation:<24} ours/crun {} ours/runc {}",
                 ratio("crun"),
                 ratio("runc")
             );
         }
     }
 
-    fn ratio(&self, what: &str, peer: &'static str) -> Option<f64> {
-        let of = |engine| self.rows.get(&(what.to_owned(), engine))?.median_ms();
-        Some(of("shoal-core")? / of(peer)?)
+    fn ratio(&self, operation: &str, peer: &'static str) -> Option<f64> {
+        let median = |runtime| self.rows.get(&(operation.to_owned(), runtime))?.median_ms();
+        Some(median("shoal-core")? / median(peer)?)
     }
 
     fn compare(&self, mode: &str, report: &mut Report) {
-        for (what, limit) in [
+        for (operation, limit) in [
             ("run base", 0.7),
             ("run dockerlike", 0.35),
             ("create+start+delete base", 0.6),
@@ -251,8 +265,8 @@ impl Table {
             ("exec dockerlike", 0.35),
         ] {
             report.at_most(
-                format!("{what}, {mode}: ours/crun"),
-                self.ratio(what, "crun"),
+                format!("{operation}, {mode}: ours/crun"),
+                self.ratio(operation, "crun"),
                 limit,
                 "x",
             );
@@ -261,29 +275,32 @@ impl Table {
 }
 
 fn c_path(path: &Path) -> std::ffi::CString {
-    std::ffi::CString::new(path.as_os_str().as_encoded_bytes()).expect("no NUL in a path of ours")
+    std::ffi::CString::new(path.as_os_str().as_encoded_bytes())
+        .expect("benchmark paths contain no NUL byte")
 }
 
-/// A mount namespace without the cgroup2 mount, which crun 1.8 refuses beside v1, and with the runtimes' records in memory, as /run is.
-fn private_view(roots: &Path) -> Result<(), String> {
-    let failed = |what: &str| format!("{what}: {}", std::io::Error::last_os_error());
+/// Enters a private mount namespace and mounts a tmpfs for the runtimes' state, as on /run. On a
+/// hybrid host it also hides the cgroup2 mount, which crun 1.8 rejects next to cgroup v1.
+fn enter_private_mounts(roots: &Path) -> Result<(), String> {
+    let failed = |operation: &str| format!("{operation}: {}", std::io::Error::last_os_error());
     fs::create_dir_all(roots).map_err(|error| format!("{}: {error}", roots.display()))?;
-    // SAFETY: no pointers but static C strings and nulls; this process has one thread here.
+    // SAFETY: the only pointers are static C strings and nulls; the process is single-threaded
+    // here.
     unsafe {
         if libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) < 0 {
             return Err(failed("becoming a subreaper"));
         }
         if libc::unshare(libc::CLONE_NEWNS) < 0 {
-            return Err(failed("making a mount namespace"));
+            return Err(failed("creating a mount namespace"));
         }
         let private = libc::MS_REC | libc::MS_PRIVATE;
         let (none, root) = (std::ptr::null(), c"/".as_ptr());
         if libc::mount(none, root, none, private, none.cast()) < 0 {
-            return Err(failed("making it private"));
+            return Err(failed("making the mounts private"));
         }
     }
     let roots = c_path(roots);
-    // SAFETY: all strings are NUL-terminated and live over the call.
+    // SAFETY: all strings are NUL-terminated and outlive the call.
     let mounted = unsafe {
         libc::mount(
             c"tmpfs".as_ptr(),
@@ -294,7 +311,7 @@ fn private_view(roots: &Path) -> Result<(), String> {
         )
     };
     if mounted < 0 {
-        return Err(failed("mounting a tmpfs for the runtimes' records"));
+        return Err(failed("mounting a tmpfs for the runtimes' state"));
     }
     let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(|error| error.to_string())?;
     let v1 = mounts.lines().any(|line| line.contains(" - cgroup "));
@@ -302,15 +319,15 @@ fn private_view(roots: &Path) -> Result<(), String> {
         .lines()
         .filter(|line| v1 && line.contains(" - cgroup2 "))
     {
-        let Some(at) = line.split(' ').nth(4) else {
+        let Some(mount_point) = line.split(' ').nth(4) else {
             continue;
         };
         // SAFETY: the path is NUL-terminated.
-        if unsafe { libc::umount2(c_path(Path::new(at)).as_ptr(), libc::MNT_DETACH) } < 0 {
+        if unsafe { libc::umount2(c_path(Path::new(mount_point)).as_ptr(), libc::MNT_DETACH) } < 0 {
             return Err(failed("hiding the cgroup2 mount from crun"));
         }
         println!(
-            "unlike a plain machine: {at} is hidden for the command line part (crun 1.8 refuses it beside v1)"
+            "note: {mount_point} is hidden during the command line benchmark (crun 1.8 rejects it next to cgroup v1)"
         );
     }
     Ok(())

@@ -1,8 +1,10 @@
-//! Speed of the machine, on which the results depend besides the code: its processor, and the time of nearly empty work.
+//! Describes the speed of the host, which affects all results: its CPU model, and the cost of a
+//! system call and of a thread wakeup.
 //!
-//! A start is some hundred system calls of several processes that wake each other, so these two say more of a run than the processor's name:
-//! where page tables are kept apart and buffers are cleared at each call (Meltdown, MDS) a call takes ten times as long, and an idle virtual
-//! processor is woken by the hypervisor, which may take milliseconds.
+//! A container start is a few hundred system calls in several processes that wake each other, so
+//! these two costs matter more than the CPU model. With Meltdown and MDS mitigations, a system call
+//! takes ten times as long. An idle virtual CPU has to be woken by the hypervisor, which can take
+//! milliseconds.
 
 use crate::report::quantile;
 use crate::timing::micros;
@@ -14,33 +16,38 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const CALLS: u32 = 100_000;
-const WAKES: usize = 60;
-/// Long enough for a processor to be put to sleep.
+const WAKEUPS: usize = 60;
+/// Long enough for a CPU to enter an idle state.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Prints the machine, its load, and the binary that is measured.
+/// Prints the host's CPU, kernel and load, and the binary under test.
 pub fn print(core: &Path) {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let processors = std::thread::available_parallelism().map_or(0, usize::from);
+    let cpus = std::thread::available_parallelism().map_or(0, usize::from);
     let cpuinfo = read("/proc/cpuinfo");
     let model = cpuinfo
         .lines()
         .find_map(|line| line.strip_prefix("model name")?.split_once(": "))
-        .map_or("of a kind that is not told", |(_, model)| model);
+        .map_or("unknown model", |(_, model)| model);
     println!(
-        "{processors} processors ({model}), Linux {}, load average {}, binary {} of {} kB; times in ms",
+        "{cpus} CPUs ({model}), Linux {}, load average {}, binary {} of {} kB; times in ms",
         read("/proc/sys/kernel/osrelease").trim(),
         load(),
         core.display(),
         fs::metadata(core).map_or(0, |data| data.len() / 1000)
     );
-    let wakes = if processors > 1 { wakes() } else { Vec::new() };
-    let of = |part| quantile(&wakes, part).map_or("-".to_owned(), |us| format!("{us:.0}"));
+    let wakeups = if cpus > 1 {
+        measure_wakeups()
+    } else {
+        Vec::new()
+    };
+    let format_quantile =
+        |fraction| quantile(&wakeups, fraction).map_or("-".to_owned(), |us| format!("{us:.0}"));
     println!(
-        "a system call takes {:.2} us; waking a thread on an idle processor and hearing from it {} us (median), {} us (p95)",
-        call(),
-        of(0.5),
-        of(0.95)
+        "a system call takes {:.2} us; a round trip to a thread on an idle CPU takes {} us (median), {} us (p95)",
+        measure_syscall(),
+        format_quantile(0.5),
+        format_quantile(0.95)
     );
 }
 
@@ -50,8 +57,8 @@ pub fn load() -> String {
     text.split(' ').take(3).collect::<Vec<_>>().join(" ")
 }
 
-/// The shortest system call there is, in microseconds.
-fn call() -> f64 {
+/// Measures the duration of a trivial system call, in microseconds.
+fn measure_syscall() -> f64 {
     let began = Instant::now();
     for _ in 0..CALLS {
         // SAFETY: no arguments, and it cannot fail.
@@ -60,9 +67,10 @@ fn call() -> f64 {
     micros(began.elapsed()) / f64::from(CALLS)
 }
 
-/// How long two threads on the first two processors take to say a byte to each other after a pause, in microseconds. Empty where it cannot be told.
-fn wakes() -> Vec<f64> {
-    let Ok((mut near, mut far)) = UnixStream::pair() else {
+/// Measures one-byte round trips between threads on CPUs 0 and 1 after a pause, in microseconds.
+/// Returns an empty list if the measurement fails.
+fn measure_wakeups() -> Vec<f64> {
+    let Ok((mut client, mut server)) = UnixStream::pair() else {
         return Vec::new();
     };
     std::thread::scope(|scope| {
@@ -71,20 +79,22 @@ fn wakes() -> Vec<f64> {
                 return;
             }
             let mut byte = [0];
-            while far.read_exact(&mut byte).is_ok() && far.write_all(&byte).is_ok() {}
+            while server.read_exact(&mut byte).is_ok() && server.write_all(&byte).is_ok() {}
         });
-        let asks = scope.spawn(move || {
+        let client_thread = scope.spawn(move || {
             let mut byte = [0];
             let mut wake = || {
                 std::thread::sleep(PAUSE);
                 let began = Instant::now();
-                near.write_all(&byte)?;
-                near.read_exact(&mut byte)?;
+                client.write_all(&byte)?;
+                client.read_exact(&mut byte)?;
                 std::io::Result::Ok(micros(began.elapsed()))
             };
             affinity::set(&[0]).ok()?;
-            (0..WAKES).map(|_| wake().ok()).collect::<Option<Vec<_>>>()
+            (0..WAKEUPS)
+                .map(|_| wake().ok())
+                .collect::<Option<Vec<_>>>()
         });
-        asks.join().ok().flatten().unwrap_or_default()
+        client_thread.join().ok().flatten().unwrap_or_default()
     })
 }

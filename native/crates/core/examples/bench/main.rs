@@ -1,7 +1,9 @@
-//! The measurements of the container core: `script/bench runtime` builds and runs this, and its output is what docs and bars quote.
+//! Benchmarks the container core. `script/bench runtime` builds and runs this program, and the
+//! documentation quotes its output.
 //!
-//! Two parts: the OCI command line beside crun and runc, interleaved in one run, and the resident core over its socket.
-//! A program of its own as Node's jitter would be larger than what is measured.
+//! It has two parts: the OCI command line, interleaved with crun and runc, and the resident core,
+//! called over its socket. It is written in Rust because the timing jitter of Node.js would exceed
+//! the measured durations.
 
 mod bundles;
 mod cli;
@@ -16,12 +18,13 @@ use report::Report;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: bench --core PATH [--rounds 30] [--only cli,resident,rate,memory] [--dir DIR]
+const USAGE: &str =
+    "usage: bench --core PATH [--rounds 30] [--only cli,resident,rate,memory] [--dir DIR]
   --rounds  timed repetitions of each command (hot and 100 ms apart)
-  --only    some of the parts, by commas
-  --dir     where bundles, layers and the core's records lie; a directory of its own below it is removed at the end";
+  --only    comma-separated list of the benchmarks to run
+  --dir     parent of the temporary directory for bundles, layers and core state";
 
-/// Options of the command line.
+/// The command line options.
 pub struct Options {
     pub core: PathBuf,
     pub rounds: usize,
@@ -38,42 +41,42 @@ impl Options {
 fn main() -> ExitCode {
     let options = match parse(std::env::args().skip(1)) {
         Ok(options) => options,
-        Err(complaint) => {
-            eprintln!("bench: {complaint}\n{USAGE}");
+        Err(message) => {
+            eprintln!("bench: {message}\n{USAGE}");
             return ExitCode::from(2);
         }
     };
     match run(&options) {
         Ok(report) => {
-            report.print_bars();
+            report.print_targets();
             ExitCode::SUCCESS
         }
-        Err(complaint) => {
-            eprintln!("bench: {complaint}");
+        Err(message) => {
+            eprintln!("bench: {message}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn parse(mut words: impl Iterator<Item = String>) -> Result<Options, String> {
+fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
     let (mut core, mut rounds, mut only, mut dir) =
         (None, 30, Vec::new(), PathBuf::from("/var/tmp"));
-    while let Some(word) = words.next() {
-        let value = words
+    while let Some(option) = args.next() {
+        let value = args
             .next()
-            .ok_or_else(|| format!("option {word} needs a value"))?;
-        match word.as_str() {
+            .ok_or_else(|| format!("option {option} needs a value"))?;
+        match option.as_str() {
             "--core" => core = Some(PathBuf::from(value)),
             "--rounds" => {
                 rounds = value
                     .parse()
                     .ok()
                     .filter(|rounds| *rounds > 0)
-                    .ok_or_else(|| format!("--rounds {value:?} is not a number from 1 on"))?;
+                    .ok_or_else(|| format!("--rounds {value:?} is not a positive integer"))?;
             }
             "--only" => only = value.split(',').map(str::to_owned).collect(),
             "--dir" => dir = PathBuf::from(value),
-            _ => return Err(format!("unknown option {word:?}")),
+            _ => return Err(format!("unknown option {option:?}")),
         }
     }
     Ok(Options {
@@ -87,7 +90,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Options, String> {
 fn run(options: &Options) -> Result<Report, String> {
     std::fs::create_dir_all(&options.dir)
         .map_err(|error| format!("{}: {error}", options.dir.display()))?;
-    let _remover = Remover(&options.dir);
+    let _guard = DirGuard(&options.dir);
     let mut report = Report::default();
     machine::print(&options.core);
     bundles::make_rootfs(&options.dir)?;
@@ -98,19 +101,19 @@ fn run(options: &Options) -> Result<Report, String> {
         resident::run(options, &mut report)?;
     }
     if options.wants("cli") {
-        // Last, as it changes this process's view of the mounts.
+        // This part runs last, because it changes the mount namespace of this process.
         cli::run(options, &mut report)?;
     }
     Ok(report)
 }
 
-/// Takes the bench's directory away, also when a part fails.
-struct Remover<'a>(&'a Path);
+/// Removes the benchmark directory when dropped, even if a benchmark fails.
+struct DirGuard<'a>(&'a Path);
 
-impl Drop for Remover<'_> {
+impl Drop for DirGuard<'_> {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(self.0) {
-            eprintln!("bench: {} stays: {error}", self.0.display());
+            eprintln!("bench: cannot remove {}: {error}", self.0.display());
         }
     }
 }

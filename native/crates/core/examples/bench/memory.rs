@@ -1,8 +1,8 @@
-//! Memory of processes.
+//! Reads the memory usage of a process from /proc.
 
 use std::fs;
 
-/// Proportional set size in kB; None when the process is gone.
+/// Returns the proportional set size in kB, or `None` if the process has exited.
 pub fn pss_kb(pid: i32) -> Option<u64> {
     field(
         &fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?,

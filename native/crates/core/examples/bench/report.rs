@@ -1,9 +1,9 @@
-//! Medians, tables and bars, printed as they come.
+//! Computes quantiles, and prints result tables and performance targets.
 
 use crate::machine;
-use crate::timing::Took;
+use crate::timing::Timing;
 
-/// The times of one row.
+/// The samples for one table row.
 #[derive(Debug, Clone, Default)]
 pub struct Samples {
     wall_us: Vec<f64>,
@@ -11,13 +11,13 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// One more.
-    pub fn add(&mut self, took: Took) {
-        self.wall_us.push(took.wall_us);
-        self.cpu_us.push(took.cpu_us);
+    /// Adds a sample.
+    pub fn add(&mut self, timing: Timing) {
+        self.wall_us.push(timing.wall_us);
+        self.cpu_us.push(timing.cpu_us);
     }
 
-    /// One more, of which only the time is known.
+    /// Adds a sample that has a wall time but no CPU time.
     pub fn add_wall(&mut self, wall_us: f64) {
         self.wall_us.push(wall_us);
     }
@@ -27,22 +27,24 @@ impl Samples {
         quantile(&self.wall_us, 0.5).map(|value| value / 1e3)
     }
 
-    /// Median to median; None without samples of either.
+    /// Returns the ratio of the two medians, or `None` if either has no samples.
     pub fn ratio_to(&self, other: &Self) -> Option<f64> {
         Some(self.median_ms()? / other.median_ms()?)
     }
 }
 
-/// The value below which such a part of them lies; None without values.
-pub fn quantile(values: &[f64], part: f64) -> Option<f64> {
+/// Returns the quantile at `fraction` (0 to 1), or `None` if there are no values.
+pub fn quantile(values: &[f64], fraction: f64) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let last = sorted.len().checked_sub(1)?;
-    sorted.get((last as f64 * part).round() as usize).copied()
+    sorted
+        .get((last as f64 * fraction).round() as usize)
+        .copied()
 }
 
-/// One promise of the issue and what was measured.
-struct Bar {
+/// A performance target and its measured value.
+struct Target {
     name: String,
     measured: Option<f64>,
     limit: f64,
@@ -50,14 +52,14 @@ struct Bar {
     at_least: bool,
 }
 
-/// Report at the end of a run.
+/// The summary that is printed at the end of a run.
 #[derive(Default)]
 pub struct Report {
-    bars: Vec<Bar>,
+    targets: Vec<Target>,
 }
 
 impl Report {
-    /// `measured` must not be over `limit`; None when it could not be measured.
+    /// Adds a target with an upper limit. `measured` is `None` if the measurement failed.
     pub fn at_most(
         &mut self,
         name: impl Into<String>,
@@ -65,7 +67,7 @@ impl Report {
         limit: f64,
         unit: &'static str,
     ) {
-        self.bars.push(Bar {
+        self.targets.push(Target {
             name: name.into(),
             measured,
             limit,
@@ -74,7 +76,7 @@ impl Report {
         });
     }
 
-    /// `measured` must not be under `limit`.
+    /// Adds a target with a lower limit.
     pub fn at_least(
         &mut self,
         name: impl Into<String>,
@@ -82,7 +84,7 @@ impl Report {
         limit: f64,
         unit: &'static str,
     ) {
-        self.bars.push(Bar {
+        self.targets.push(Target {
             name: name.into(),
             measured,
             limit,
@@ -91,37 +93,37 @@ impl Report {
         });
     }
 
-    /// The bars, each met or not, and the load they were measured under.
-    pub fn print_bars(&self) {
-        println!("\n{:<64} {:>10} {:>12}", "bar", "measured", "limit");
-        for bar in &self.bars {
-            let sign = if bar.at_least { ">=" } else { "<=" };
-            let limit = format!("{sign} {} {}", bar.limit, bar.unit);
-            let (value, verdict) = match bar.measured {
+    /// Prints whether each target was met, followed by the load average.
+    pub fn print_targets(&self) {
+        println!("\n{:<64} {:>10} {:>12}", "target", "measured", "limit");
+        for target in &self.targets {
+            let sign = if target.at_least { ">=" } else { "<=" };
+            let limit = format!("{sign} {} {}", target.limit, target.unit);
+            let (value, verdict) = match target.measured {
                 None => ("-".to_owned(), "NOT MEASURED"),
                 Some(value)
-                    if (bar.at_least && value >= bar.limit)
-                        || (!bar.at_least && value <= bar.limit) =>
+                    if (target.at_least && value >= target.limit)
+                        || (!target.at_least && value <= target.limit) =>
                 {
                     (format!("{value:.2}"), "met")
                 }
                 Some(value) => (format!("{value:.2}"), "NOT MET"),
             };
-            println!("{:<64} {value:>10} {limit:>12}  {verdict}", bar.name);
+            println!("{:<64} {value:>10} {limit:>12}  {verdict}", target.name);
         }
         println!("\nload average at the end: {}", machine::load());
     }
 }
 
-/// The head of a table.
-pub fn print_head(title: &str) {
+/// Prints a table header.
+pub fn print_header(title: &str) {
     println!(
         "\n{title}\n{:<34} {:>9} {:>9} {:>9} {:>9} {:>9}",
         "", "median", "p95", "min", "CPU", "n"
     );
 }
 
-/// One row: milliseconds.
+/// Prints a table row, with times in milliseconds.
 pub fn print_row(name: &str, samples: &Samples) {
     let cell =
         |value: Option<f64>| value.map_or("-".to_owned(), |value| format!("{:.2}", value / 1e3));

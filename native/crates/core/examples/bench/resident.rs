@@ -1,6 +1,7 @@
-//! The resident core over its socket: from request to exec, full lives a second, memory.
+//! Benchmarks the resident core over its socket: start latency, container lifecycles per second,
+//! and memory usage.
 
-use crate::report::{Report, Samples, print_head, print_row};
+use crate::report::{Report, Samples, print_header, print_row};
 use crate::timing::{self, micros};
 use crate::{Options, bundles, memory, steps};
 use serde_json::{Value, json};
@@ -12,31 +13,33 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Between two isolated starts.
-const APART: Duration = Duration::from_millis(100);
-/// Lives before the timed ones: they start threads.
-const WARM_LIVES: usize = 12;
-/// Lives without a pause.
-const BLOCK_LIVES: usize = 8;
-/// Containers at once in the measurement of rates: what keeps two processors busy without queueing for long.
+/// The pause between two isolated starts.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The number of untimed lifecycles that let the core start its threads.
+const WARMUP_LIFECYCLES: usize = 12;
+/// The number of consecutive lifecycles in one block.
+const BLOCK_LIFECYCLES: usize = 8;
+/// The number of concurrent containers in the throughput benchmark. It keeps two CPUs busy without
+/// long queues.
 const IN_FLIGHT: usize = 8;
-/// How long the rates are measured, in lives.
-const RATE_LIVES: usize = 600;
+/// The number of lifecycles in the throughput benchmark.
+const RATE_LIFECYCLES: usize = 600;
 const IDLE_CONTAINERS: usize = 50;
-/// A file system in memory, which every Linux has.
-const MEMORY: &str = "/dev/shm";
+/// A tmpfs that exists on every Linux host.
+const TMPFS_DIR: &str = "/dev/shm";
 const BURSTS: usize = 20;
 
-/// The bar of 2.2 ms in times of the kernel's part, where the bars were set: its steps took 1.56 ms there, and the exec
-/// about 0.1. Unlike milliseconds it says the same of the code on every machine.
-const COLD_TO_STEPS: f64 = 1.3;
+/// The 2.2 ms latency target as a multiple of the kernel baseline (see `steps`). On the host where
+/// the targets were set, the baseline took 1.56 ms and the exec about 0.1 ms. Unlike a duration,
+/// the ratio is comparable across hosts.
+const BASELINE_RATIO_MAX: f64 = 1.3;
 
-/// All parts that `--only` wants.
+/// Runs the benchmarks that `--only` selects.
 pub fn run(options: &Options, report: &mut Report) -> Result<(), String> {
     let mut core = Core::start(options)?;
     if options.wants("resident") {
-        for apart in [false, true] {
-            latencies(options, report, &mut core, apart)?;
+        for with_pauses in [false, true] {
+            latencies(options, report, &mut core, with_pauses)?;
         }
     }
     if options.wants("rate") {
@@ -52,77 +55,81 @@ fn latencies(
     options: &Options,
     report: &mut Report,
     core: &mut Core,
-    apart: bool,
+    with_pauses: bool,
 ) -> Result<(), String> {
-    let mode = if apart { "100 ms apart" } else { "hot" };
-    print_head(&format!(
+    let mode = if with_pauses { "100 ms apart" } else { "hot" };
+    print_header(&format!(
         "resident core, {mode}: from the request to the answer that the program runs"
     ));
     let program = bundles::rootfs(&options.dir).join("bin/busybox");
     let program = program.to_string_lossy().into_owned();
-    // The same program without a container: how fast the machine is in this run.
-    let (mut alone, mut stepwise) = (Samples::default(), Samples::default());
-    let mut lives: [Life; 2] = Default::default();
-    // In blocks, by turns, so that all have met the same machine.
+    // Running the same executable without a container shows how fast the host is during this run.
+    let (mut uncontained, mut baseline) = (Samples::default(), Samples::default());
+    let mut lifecycles: [LifecycleSamples; 2] = Default::default();
+    // Alternate the variants in blocks, so that changes in host load affect them equally.
     let mut done = 0;
     while done < options.rounds {
-        let block = BLOCK_LIVES.min(options.rounds - done);
+        let block = BLOCK_LIFECYCLES.min(options.rounds - done);
         if done == 0 {
-            for _ in 0..WARM_LIVES {
-                core.life(How::CreateThenStart)?;
+            for _ in 0..WARMUP_LIFECYCLES {
+                core.run_lifecycle(StartMode::CreateThenStart)?;
             }
         }
-        for (how, life) in [How::Run, How::CreateThenStart].into_iter().zip(&mut lives) {
+        for (start_mode, lifecycle) in [StartMode::Run, StartMode::CreateThenStart]
+            .into_iter()
+            .zip(&mut lifecycles)
+        {
             // Pause, so that removals of earlier containers do not slow the next ones.
-            std::thread::sleep(APART);
+            std::thread::sleep(PAUSE);
             for _ in 0..block {
-                if apart {
-                    std::thread::sleep(APART);
+                if with_pauses {
+                    std::thread::sleep(PAUSE);
                 }
-                life.add(&core.life(how)?);
+                lifecycle.add(&core.run_lifecycle(start_mode)?);
             }
         }
         for _ in 0..block {
-            alone.add(timing::command(&[&program, "true"])?);
+            uncontained.add(timing::command(&[&program, "true"])?);
         }
         let root = bundles::rootfs(&options.dir);
-        if !apart {
-            // After a pause the first one that enters v1 groups waits for the kernel, for all that come after it at once.
+        if !with_pauses {
+            // Warm up: after a pause, the first process to enter v1 cgroups waits for the kernel,
+            // but those that follow immediately do not.
             steps::start(&options.dir, &root)?;
         }
         for _ in 0..block {
-            if apart {
-                std::thread::sleep(APART);
+            if with_pauses {
+                std::thread::sleep(PAUSE);
             }
-            stepwise.add_wall(steps::start(&options.dir, &root)?);
+            baseline.add_wall(steps::start(&options.dir, &root)?);
         }
         done += block;
     }
-    print_row("the program without a container", &alone);
-    print_row("the kernel's part, step by step", &stepwise);
-    let [at_once, in_two] = &lives;
+    print_row("the process without a container", &uncontained);
+    print_row("kernel baseline", &baseline);
+    let [single_request, two_requests] = &lifecycles;
     for (part, samples) in [
-        ("run (request to exec'd)", &at_once.both),
-        ("create, then start", &in_two.both),
-        ("  create", &in_two.create),
-        ("  start", &in_two.start),
-        ("exec'd to exit heard", &in_two.exit),
-        ("delete", &in_two.delete),
+        ("run (request to exec)", &single_request.create_and_start),
+        ("create, then start", &two_requests.create_and_start),
+        ("  create", &two_requests.create),
+        ("  start", &two_requests.start),
+        ("exec to exit event", &two_requests.exit),
+        ("delete", &two_requests.delete),
     ] {
         print_row(part, samples);
     }
-    // Isolated starts are printed without a limit.
-    if !apart {
+    // Isolated starts are printed but have no target.
+    if !with_pauses {
         report.at_most(
-            format!("request to exec'd, {mode}"),
-            at_once.both.median_ms(),
+            format!("request to exec, {mode}"),
+            single_request.create_and_start.median_ms(),
             2.2,
             "ms",
         );
         report.at_most(
-            "  the same, in times of the kernel's part step by step",
-            at_once.both.ratio_to(&stepwise),
-            COLD_TO_STEPS,
+            "  the same, as a multiple of the kernel baseline",
+            single_request.create_and_start.ratio_to(&baseline),
+            BASELINE_RATIO_MAX,
             "x",
         );
     }
@@ -132,10 +139,10 @@ fn latencies(
 fn rates(report: &mut Report, core: &mut Core) -> Result<(), String> {
     let (steady, burst) = (rate(core)?, burst(core)?);
     println!(
-        "\n{steady:.0} full lives a second (create, start, exit, delete) with {IN_FLIGHT} in flight; {burst:.0} from create to exit a second in bursts of {IN_FLIGHT}"
+        "\n{steady:.0} lifecycles per second (create, start, exit, delete) with {IN_FLIGHT} in flight; {burst:.0} per second from create to exit in bursts of {IN_FLIGHT}"
     );
     report.at_least(
-        format!("full starts a second, {IN_FLIGHT} in flight"),
+        format!("lifecycles per second, {IN_FLIGHT} in flight"),
         Some(steady),
         280.0,
         "/s",
@@ -143,65 +150,65 @@ fn rates(report: &mut Report, core: &mut Core) -> Result<(), String> {
     Ok(())
 }
 
-/// How a container is asked for.
+/// The requests that are used to start a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum How {
-    /// `run`: one request.
+enum StartMode {
+    /// A single `run` request.
     Run,
-    /// `create`, then `start`, with time for networks in between.
+    /// `create` followed by `start`, which allows networks to be attached in between.
     CreateThenStart,
 }
 
-/// The parts of one life, in microseconds, and of many.
+/// The samples for each phase of the container lifecycle.
 #[derive(Default)]
-struct Life {
+struct LifecycleSamples {
     create: Samples,
     start: Samples,
-    both: Samples,
+    create_and_start: Samples,
     exit: Samples,
     delete: Samples,
 }
 
-struct LifeTook {
+struct LifecycleTiming {
     create: f64,
     start: f64,
     exit: f64,
     delete: f64,
 }
 
-impl Life {
-    fn add(&mut self, took: &LifeTook) {
-        self.create.add_wall(took.create);
-        self.start.add_wall(took.start);
-        self.both.add_wall(took.create + took.start);
-        self.exit.add_wall(took.exit);
-        self.delete.add_wall(took.delete);
+impl LifecycleSamples {
+    fn add(&mut self, timing: &LifecycleTiming) {
+        self.create.add_wall(timing.create);
+        self.start.add_wall(timing.start);
+        self.create_and_start.add_wall(timing.create + timing.start);
+        self.exit.add_wall(timing.exit);
+        self.delete.add_wall(timing.delete);
     }
 }
 
-/// Lives with `IN_FLIGHT` at once over one connection, in lives a second.
+/// Measures lifecycles per second with `IN_FLIGHT` concurrent containers over one connection.
 fn rate(core: &mut Core) -> Result<f64, String> {
-    for _ in 0..WARM_LIVES {
-        core.life(How::CreateThenStart)?;
+    for _ in 0..WARMUP_LIFECYCLES {
+        core.run_lifecycle(StartMode::CreateThenStart)?;
     }
     let began = Instant::now();
-    let (mut begun, mut done) = (0, 0);
-    let mut asked: HashMap<u64, (String, &str)> = HashMap::new();
-    while done < RATE_LIVES {
-        while begun < RATE_LIVES && begun - done < IN_FLIGHT {
+    let (mut submitted, mut done) = (0, 0);
+    let mut pending: HashMap<u64, (String, &str)> = HashMap::new();
+    while done < RATE_LIFECYCLES {
+        while submitted < RATE_LIFECYCLES && submitted - done < IN_FLIGHT {
             let id = core.next_id();
             let request = core.create(&id, &["/bin/true"]);
-            asked.insert(core.client.send(request)?, (id, "create"));
-            begun += 1;
+            pending.insert(core.client.send(request)?, (id, "create"));
+            submitted += 1;
         }
         let frame = core.client.receive()?;
         if frame["event"] == "exit" {
             let id = frame["containerId"].as_str().unwrap_or_default().to_owned();
             let request = json!({"call": "delete", "containerId": id, "force": false});
-            asked.insert(core.client.send(request)?, (id, "delete"));
+            pending.insert(core.client.send(request)?, (id, "delete"));
             continue;
         }
-        let Some((id, call)) = frame["id"].as_u64().and_then(|id| asked.remove(&id)) else {
+        let Some((id, call)) = frame["id"].as_u64().and_then(|id| pending.remove(&id)) else {
             continue;
         };
         if frame["ok"] != true {
@@ -210,33 +217,34 @@ fn rate(core: &mut Core) -> Result<f64, String> {
         match call {
             "create" => {
                 let request = json!({"call": "start", "containerId": id});
-                asked.insert(core.client.send(request)?, (id, "start"));
+                pending.insert(core.client.send(request)?, (id, "start"));
             }
             "delete" => done += 1,
             _ => {}
         }
     }
-    Ok(RATE_LIVES as f64 / began.elapsed().as_secs_f64())
+    Ok(RATE_LIFECYCLES as f64 / began.elapsed().as_secs_f64())
 }
 
-/// `IN_FLIGHT` lives at once, from create to the exit heard, with a pause between batches: a scheduler's batch.
+/// Measures containers per second, from `create` to the exit event, in batches of `IN_FLIGHT` with
+/// pauses in between. This resembles the load from a scheduler.
 fn burst(core: &mut Core) -> Result<f64, String> {
     let mut spent = Duration::ZERO;
     for _ in 0..BURSTS {
-        std::thread::sleep(APART);
+        std::thread::sleep(PAUSE);
         let ids: Vec<String> = (0..IN_FLIGHT).map(|_| core.next_id()).collect();
         let requests: Vec<Value> = ids
             .iter()
             .map(|id| core.create(id, &["/bin/true"]))
             .collect();
         let began = Instant::now();
-        let mut asked = HashMap::new();
+        let mut pending = HashMap::new();
         for (id, request) in ids.iter().zip(requests) {
-            asked.insert(core.client.send(request)?, (id.clone(), "create"));
+            pending.insert(core.client.send(request)?, (id.clone(), "create"));
         }
-        while !asked.is_empty() {
+        while !pending.is_empty() {
             let frame = core.client.receive()?;
-            let Some((id, call)) = frame["id"].as_u64().and_then(|id| asked.remove(&id)) else {
+            let Some((id, call)) = frame["id"].as_u64().and_then(|id| pending.remove(&id)) else {
                 core.client.events.push(frame);
                 continue;
             };
@@ -245,7 +253,7 @@ fn burst(core: &mut Core) -> Result<f64, String> {
             }
             if call == "create" {
                 let request = json!({"call": "start", "containerId": id});
-                asked.insert(core.client.send(request)?, (id, "start"));
+                pending.insert(core.client.send(request)?, (id, "start"));
             }
         }
         for id in &ids {
@@ -268,8 +276,8 @@ fn idle_memory(report: &mut Report, core: &mut Core) -> Result<(), String> {
         core.client
             .ok(json!({"call": "start", "containerId": id}))?;
     }
-    // Those made last are not idle yet.
-    std::thread::sleep(APART);
+    // Wait for the most recently started containers to become idle.
+    std::thread::sleep(PAUSE);
     let monitors: Vec<i32> = ids.iter().filter_map(|id| core.monitor(id)).collect();
     let mut pss: Vec<u64> = monitors
         .iter()
@@ -287,7 +295,7 @@ fn idle_memory(report: &mut Report, core: &mut Core) -> Result<(), String> {
         memory::pss_kb(core_pid).unwrap_or(0)
     );
     report.at_most(
-        "monitor PSS a container, mean of 50",
+        "monitor PSS per container, mean of 50",
         (pss.len() == IDLE_CONTAINERS).then_some(mean / 1000.0),
         0.2,
         "MB",
@@ -305,15 +313,16 @@ fn idle_memory(report: &mut Report, core: &mut Core) -> Result<(), String> {
     Ok(())
 }
 
-/// A core of the bench's own; it goes with all that it made.
+/// A core process started for the benchmark. Dropping it stops the core and removes its containers
+/// and mounts.
 struct Core {
     child: Child,
     dir: PathBuf,
-    records: PathBuf,
+    state_dir: PathBuf,
     rootfs: PathBuf,
     parent: String,
     client: Client,
-    number: usize,
+    id_counter: usize,
 }
 
 impl Core {
@@ -321,28 +330,28 @@ impl Core {
         let dir = options.dir.join("resident");
         fs::create_dir_all(dir.join("containers")).map_err(|error| error.to_string())?;
         let parent = format!("/shoal-bench-{}", std::process::id());
-        // Where shoald has them is memory on most machines (/run); the containers' own directories are on disk.
-        // The core has its pinned namespaces beside them.
-        let records = Path::new(MEMORY)
+        // On most hosts, shoald keeps the core's state on a tmpfs (/run) and the container
+        // directories on disk. The core pins namespaces next to its state directory.
+        let state_dir = Path::new(TMPFS_DIR)
             .join(format!("shoal-bench-{}", std::process::id()))
             .join("core");
         let socket = dir.join("core.sock");
         let mut child = Command::new(&options.core)
             .args(["serve", "--cgroup-parent", &parent])
             .arg("--root")
-            .arg(&records)
+            .arg(&state_dir)
             .arg("--socket")
             .arg(&socket)
             .stdin(Stdio::null())
             .spawn()
             .map_err(|error| format!("{}: {error}", options.core.display()))?;
-        let limit = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_secs(20);
         let stream = loop {
             if let Ok(stream) = UnixStream::connect(&socket) {
                 break stream;
             }
-            if Instant::now() > limit || child.try_wait().is_ok_and(|ended| ended.is_some()) {
-                return Err("the core does not listen".into());
+            if Instant::now() > deadline || child.try_wait().is_ok_and(|ended| ended.is_some()) {
+                return Err("the core is not listening on its socket".into());
             }
             std::thread::sleep(Duration::from_millis(5));
         };
@@ -355,30 +364,30 @@ impl Core {
         Ok(Self {
             child,
             dir,
-            records,
+            state_dir,
             rootfs: bundles::rootfs(&options.dir),
             parent,
             client,
-            number: 0,
+            id_counter: 0,
         })
     }
 
     fn next_id(&mut self) -> String {
-        self.number += 1;
-        format!("bench{}", self.number)
+        self.id_counter += 1;
+        format!("bench{}", self.id_counter)
     }
 
-    fn life(&mut self, how: How) -> Result<LifeTook, String> {
+    fn run_lifecycle(&mut self, start_mode: StartMode) -> Result<LifecycleTiming, String> {
         let id = self.next_id();
         let mut request = self.create(&id, &["/bin/true"]);
-        let at_once = how == How::Run;
-        if at_once {
+        let single_request = start_mode == StartMode::Run;
+        if single_request {
             request["call"] = json!("run");
         }
         let began = Instant::now();
         self.client.ok(request)?;
         let created = Instant::now();
-        if !at_once {
+        if !single_request {
             self.client
                 .ok(json!({"call": "start", "containerId": id}))?;
         }
@@ -387,7 +396,7 @@ impl Core {
         let ended = Instant::now();
         self.client
             .ok(json!({"call": "delete", "containerId": id, "force": false}))?;
-        Ok(LifeTook {
+        Ok(LifecycleTiming {
             create: micros(created - began),
             start: micros(started - created),
             exit: micros(ended - started),
@@ -396,15 +405,16 @@ impl Core {
     }
 
     fn monitor(&self, id: &str) -> Option<i32> {
-        let text = fs::read(self.records.join(id).join("state.json")).ok()?;
+        let text = fs::read(self.state_dir.join(id).join("state.json")).ok()?;
         let state: Value = serde_json::from_slice(&text).ok()?;
         i32::try_from(state["monitorPid"].as_i64()?).ok()
     }
 
-    /// The call of shoald for a service without options: Docker's capabilities, mounts, masks and log.
+    /// Builds the `create` request that shoald sends for a service without options: Docker's
+    /// default capabilities, mounts, masked paths and log.
     fn create(&self, id: &str, args: &[&str]) -> Value {
         let safe = ["nosuid", "noexec", "nodev"];
-        let mount = |at: &str, kind: &str, source: &str, options: &[&str]| json!({"destination": at, "type": kind, "source": source, "options": options});
+        let mount = |mount_point: &str, kind: &str, source: &str, options: &[&str]| json!({"destination": mount_point, "type": kind, "source": source, "options": options});
         let containers = self.dir.join("containers");
         json!({
             "call": "create",
@@ -453,31 +463,34 @@ impl Drop for Core {
     fn drop(&mut self) {
         let listed = self.client.ok(json!({"call": "list"})).unwrap_or_default();
         for container in listed["containers"].as_array().cloned().unwrap_or_default() {
-            // One that cannot be deleted is seen as a leftover.
+            // Ignore errors: a container that cannot be deleted remains visible as a leftover.
             drop(self.client.ok(
                 json!({"call": "delete", "containerId": container["containerId"], "force": true}),
             ));
         }
-        // Its answer may be cut off by its end.
+        // The core may exit before it has sent the response.
         drop(self.client.ok(json!({"call": "shutdown"})));
         drop(self.child.wait());
-        let memory = self.records.parent().unwrap_or(&self.records);
+        let tmpfs_dir = self.state_dir.parent().unwrap_or(&self.state_dir);
         for line in fs::read_to_string("/proc/self/mountinfo")
             .unwrap_or_default()
             .lines()
         {
-            let at = line.split(' ').nth(4).unwrap_or_default();
-            if Path::new(at).starts_with(&self.dir) || Path::new(at).starts_with(memory) {
-                let path = std::ffi::CString::new(at).expect("no NUL in mountinfo");
-                // SAFETY: the path is NUL-terminated; the mount is below the bench's own directories.
+            let mount_point = line.split(' ').nth(4).unwrap_or_default();
+            if Path::new(mount_point).starts_with(&self.dir)
+                || Path::new(mount_point).starts_with(tmpfs_dir)
+            {
+                let path = std::ffi::CString::new(mount_point).expect("no NUL in mountinfo");
+                // SAFETY: the path is NUL-terminated; the mount is under the benchmark's
+                // directories.
                 unsafe { libc::umount2(path.as_ptr(), libc::MNT_DETACH) };
             }
         }
-        drop(fs::remove_dir_all(memory));
+        drop(fs::remove_dir_all(tmpfs_dir));
     }
 }
 
-/// One connection; exit events are kept until they are asked for.
+/// A connection to the core. It buffers exit events until the caller waits for them.
 struct Client {
     stream: UnixStream,
     next: u64,
@@ -495,7 +508,8 @@ impl Client {
 
     fn receive(&mut self) -> Result<Value, String> {
         let body = read_frame(&mut self.stream).map_err(|error| error.to_string())?;
-        serde_json::from_slice(&body.ok_or("the core has gone")?).map_err(|error| error.to_string())
+        serde_json::from_slice(&body.ok_or("the core closed the connection")?)
+            .map_err(|error| error.to_string())
     }
 
     fn ok(&mut self, request: Value) -> Result<Value, String> {
@@ -514,13 +528,13 @@ impl Client {
     }
 
     fn exit(&mut self, id: &str) -> Result<Value, String> {
-        let wanted = |frame: &Value| frame["event"] == "exit" && frame["containerId"] == id;
-        if let Some(at) = self.events.iter().position(wanted) {
-            return Ok(self.events.swap_remove(at));
+        let is_exit_event = |frame: &Value| frame["event"] == "exit" && frame["containerId"] == id;
+        if let Some(index) = self.events.iter().position(is_exit_event) {
+            return Ok(self.events.swap_remove(index));
         }
         loop {
             let frame = self.receive()?;
-            if wanted(&frame) {
+            if is_exit_event(&frame) {
                 return Ok(frame);
             }
             self.events.push(frame);

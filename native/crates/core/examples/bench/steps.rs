@@ -1,5 +1,6 @@
-//! The kernel's part of a cold start, made by one process call after call, with nothing to read, to record or to tell anybody: what a start would
-//! take that has no more work than it must, and does none of it at once. It tells how fast the machine is in this very run.
+//! Measures the kernel baseline of a cold start: a single process makes only the required system
+//! calls, sequentially, without parsing a spec, writing state or sending messages. The result shows
+//! how fast the host is during this run.
 
 use crate::timing::{self, micros};
 use shoal_runtime::sys::{FsContext, Kernel, MountAttr, Syscall, file, process};
@@ -10,8 +11,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-const GROUPS: &str = "/sys/fs/cgroup";
-/// The v1 controllers whose groups the core makes for a container.
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+/// The v1 controllers in which the core creates cgroups for a container.
 const CONTROLLERS: [&str; 7] = [
     "blkio", "cpu", "cpuacct", "devices", "freezer", "memory", "pids",
 ];
@@ -49,23 +50,25 @@ const NAMESPACES: i32 = libc::CLONE_NEWNS
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWIPC;
 
-/// Starts `/bin/true` of the root in `layer` that way below `dir`, and gives the microseconds until it was executed.
+/// Starts `/bin/true` from `layer` in a minimal container under `dir`. Returns the microseconds
+/// until the exec.
 pub fn start(dir: &Path, layer: &Path) -> Result<f64, String> {
-    let at = dir.join("steps");
-    let groups = groups();
-    let outcome = timed(&at, layer, &groups);
-    for group in &groups {
-        drop(fs::remove_dir(group));
+    let work_dir = dir.join("steps");
+    let cgroups = cgroup_paths();
+    let outcome = time_start(&work_dir, layer, &cgroups);
+    for cgroup_dir in &cgroups {
+        drop(fs::remove_dir(cgroup_dir));
     }
-    drop(fs::remove_dir_all(&at));
-    outcome.map_err(|error| format!("a start step by step: {error}"))
+    drop(fs::remove_dir_all(&work_dir));
+    outcome.map_err(|error| format!("kernel baseline start: {error}"))
 }
 
-/// Where a group of its own goes in each hierarchy; several controllers may share one.
-fn groups() -> Vec<PathBuf> {
+/// Returns the path of the benchmark's cgroup in each hierarchy. Several controllers may share a
+/// hierarchy.
+fn cgroup_paths() -> Vec<PathBuf> {
     let mut hierarchies: Vec<PathBuf> = CONTROLLERS
         .iter()
-        .filter_map(|name| fs::canonicalize(Path::new(GROUPS).join(name)).ok())
+        .filter_map(|name| fs::canonicalize(Path::new(CGROUP_ROOT).join(name)).ok())
         .collect();
     hierarchies.sort();
     hierarchies.dedup();
@@ -73,61 +76,61 @@ fn groups() -> Vec<PathBuf> {
     hierarchies.iter().map(|path| path.join(&name)).collect()
 }
 
-fn timed(at: &Path, layer: &Path, groups: &[PathBuf]) -> io::Result<f64> {
-    let (mut executed, tells) = io::pipe()?;
+fn time_start(work_dir: &Path, layer: &Path, cgroups: &[PathBuf]) -> io::Result<f64> {
+    let (mut exec_reader, exec_writer) = io::pipe()?;
     let began = Instant::now();
     for name in ["", "upper", "work", "root"] {
-        fs::create_dir(at.join(name))?;
+        fs::create_dir(work_dir.join(name))?;
     }
-    for group in groups {
-        fs::create_dir(group)?;
-        if group.join("devices.deny").exists() {
-            fs::write(group.join("devices.deny"), "a")?;
+    for cgroup_dir in cgroups {
+        fs::create_dir(cgroup_dir)?;
+        if cgroup_dir.join("devices.deny").exists() {
+            fs::write(cgroup_dir.join("devices.deny"), "a")?;
             for rule in DEVICES {
-                fs::write(group.join("devices.allow"), rule)?;
+                fs::write(cgroup_dir.join("devices.allow"), rule)?;
             }
         }
     }
-    let how = process::Clone {
+    let clone_options = process::Clone {
         namespaces: NAMESPACES,
         cgroup: None,
         sibling: false,
     };
-    let process::Side::Parent(pid) = process::clone(&how)? else {
-        let Err(error) = become_program(at, layer, groups);
-        eprintln!("bench: a start step by step: {error}");
+    let process::Side::Parent(pid) = process::clone(&clone_options)? else {
+        let Err(error) = set_up_and_exec(work_dir, layer, cgroups);
+        eprintln!("bench: kernel baseline start: {error}");
         process::exit_now(1);
     };
-    drop(tells);
-    // It closes the pipe by becoming the program.
-    executed.read_to_end(&mut Vec::new())?;
-    let took = micros(began.elapsed());
+    drop(exec_writer);
+    // The pipe closes when the child calls exec.
+    exec_reader.read_to_end(&mut Vec::new())?;
+    let elapsed_us = micros(began.elapsed());
     match timing::reap(pid) {
-        Some(0) => Ok(took),
-        _ => Err(io::Error::other("it failed")),
+        Some(0) => Ok(elapsed_us),
+        _ => Err(io::Error::other("the child process failed")),
     }
 }
 
-fn become_program(
-    at: &Path,
+fn set_up_and_exec(
+    work_dir: &Path,
     layer: &Path,
-    groups: &[PathBuf],
+    cgroups: &[PathBuf],
 ) -> io::Result<std::convert::Infallible> {
-    for group in groups {
-        fs::write(group.join("cgroup.procs"), "0")?;
+    for cgroup_dir in cgroups {
+        fs::write(cgroup_dir.join("cgroup.procs"), "0")?;
     }
     process::unshare(libc::CLONE_NEWCGROUP)?;
     process::loopback_up()?;
     Kernel.mount("", "/", "", libc::MS_PRIVATE | libc::MS_REC, "")?;
-    let (path, layer) = (at.display(), layer.display());
+    let (path, layer) = (work_dir.display(), layer.display());
     let data = format!("lowerdir={layer},upperdir={path}/upper,workdir={path}/work");
-    let root = at.join("root");
+    let root = work_dir.join("root");
     Kernel.mount("overlay", &root.to_string_lossy(), "overlay", 0, &data)?;
     let root = Kernel.open(&root.to_string_lossy(), libc::O_PATH | libc::O_DIRECTORY)?;
     let root = root.as_fd();
-    put(root, "proc", "proc", &[])?;
-    put(root, "dev", "tmpfs", &[("mode", "755")])?;
-    let dev = within(root, "dev")?;
+    mount_fs(root, "proc", "proc", &[])?;
+    mount_fs(root, "dev", "tmpfs", &[("mode", "755")])?;
+    let dev = open_in_root(root, "dev")?;
     for (name, major, minor) in NODES {
         Kernel.mknodat(dev.as_fd(), name, libc::S_IFCHR | 0o666, (major, minor))?;
     }
@@ -142,15 +145,15 @@ fn become_program(
         } else {
             &[("mode", mode)]
         };
-        put(dev.as_fd(), name, kind, options)?;
+        mount_fs(dev.as_fd(), name, kind, options)?;
     }
-    put(root, "sys", "sysfs", &[])?;
+    mount_fs(root, "sys", "sysfs", &[])?;
     let readonly = MountAttr {
         set: libc::MOUNT_ATTR_RDONLY,
         ..MountAttr::default()
     };
     for path in READONLY {
-        let Ok(target) = within(root, path) else {
+        let Ok(target) = open_in_root(root, path) else {
             continue;
         };
         let tree = Kernel.open_tree(target.as_fd(), true)?;
@@ -158,11 +161,11 @@ fn become_program(
         Kernel.move_mount(tree.as_fd(), target.as_fd())?;
     }
     for path in MASKED {
-        let Ok(target) = within(root, path) else {
+        let Ok(target) = open_in_root(root, path) else {
             continue;
         };
         if Kernel.stat(target.as_fd())?.is_dir() {
-            put(root, path, "tmpfs", &[])?;
+            mount_fs(root, path, "tmpfs", &[])?;
         } else {
             let null = Kernel.open_tree_path("/dev/null", false)?;
             Kernel.move_mount(null.as_fd(), target.as_fd())?;
@@ -173,11 +176,15 @@ fn become_program(
     Kernel.unmount(c".", libc::MNT_DETACH)?;
     rustix::system::sethostname(b"steps")?;
     rustix::thread::set_no_new_privs(true)?;
-    let word = |text: &str| CString::new(text).expect("no NUL byte");
-    Err(process::exec(&word("/bin/true"), &[word("true")], &[]))
+    let c_string = |text: &str| CString::new(text).expect("no NUL byte");
+    Err(process::exec(
+        &c_string("/bin/true"),
+        &[c_string("true")],
+        &[],
+    ))
 }
 
-fn within(dir: BorrowedFd<'_>, path: &str) -> io::Result<std::os::fd::OwnedFd> {
+fn open_in_root(dir: BorrowedFd<'_>, path: &str) -> io::Result<std::os::fd::OwnedFd> {
     Kernel.openat2(
         dir,
         path,
@@ -186,11 +193,16 @@ fn within(dir: BorrowedFd<'_>, path: &str) -> io::Result<std::os::fd::OwnedFd> {
     )
 }
 
-fn put(dir: BorrowedFd<'_>, path: &str, kind: &str, options: &[(&str, &str)]) -> io::Result<()> {
-    let draft = FsContext::new(&Kernel, kind)?;
+fn mount_fs(
+    dir: BorrowedFd<'_>,
+    path: &str,
+    kind: &str,
+    options: &[(&str, &str)],
+) -> io::Result<()> {
+    let context = FsContext::new(&Kernel, kind)?;
     for (key, value) in options {
-        draft.set(key, value)?;
+        context.set(key, value)?;
     }
-    let tree = draft.mount(libc::MOUNT_ATTR_NOSUID)?;
-    Kernel.move_mount(tree.as_fd(), within(dir, path)?.as_fd())
+    let tree = context.mount(libc::MOUNT_ATTR_NOSUID)?;
+    Kernel.move_mount(tree.as_fd(), open_in_root(dir, path)?.as_fd())
 }

@@ -1,19 +1,19 @@
-//! Running one command and knowing exactly how long it took and what it cost.
+//! Runs a command and measures its wall time and CPU time.
 
 use std::ffi::CString;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// One timed command, or a sequence of them.
+/// The duration of a command, or of a sequence of commands.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Took {
+pub struct Timing {
     pub wall_us: f64,
-    /// User and system time of the process and of what it has waited for.
+    /// The user and system time of the process and of the children that it waited for.
     pub cpu_us: f64,
 }
 
-impl Took {
-    /// One after the other.
+impl Timing {
+    /// Returns the sum of both timings.
     pub fn and(self, next: Self) -> Self {
         Self {
             wall_us: self.wall_us + next.wall_us,
@@ -22,35 +22,37 @@ impl Took {
     }
 }
 
-/// Spawns a command (found by PATH) with /dev/null as its streams, waits for it, and refuses a code other than 0.
-pub fn command(words: &[&str]) -> Result<Took, String> {
-    let failed = |why: String| format!("{}: {why}", words.join(" "));
-    let args: Vec<CString> = words
+/// Runs a command from PATH with its standard streams on /dev/null. Fails if the exit code is not 0.
+pub fn command(command_line: &[&str]) -> Result<Timing, String> {
+    let failed = |reason: String| format!("{}: {reason}", command_line.join(" "));
+    let args: Vec<CString> = command_line
         .iter()
-        .map(|word| CString::new(*word).map_err(|_| failed("a NUL byte".into())))
+        .map(|argument| {
+            CString::new(*argument).map_err(|_| failed("an argument contains a NUL byte".into()))
+        })
         .collect::<Result<_, _>>()?;
     let began = Instant::now();
     let pid = spawn(&args).map_err(|error| failed(error.to_string()))?;
     let (status, cpu_us) = wait(pid).map_err(|error| failed(error.to_string()))?;
     let wall_us = micros(began.elapsed());
     if libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 0 {
-        return Ok(Took { wall_us, cpu_us });
+        return Ok(Timing { wall_us, cpu_us });
     }
-    Err(failed(complaint(words, status)))
+    Err(failed(describe_failure(command_line, status)))
 }
 
-/// Output of a failing command, which is run once more for it.
-fn complaint(words: &[&str], status: i32) -> String {
-    let again = std::process::Command::new(words[0])
-        .args(&words[1..])
+/// Runs a failed command again to capture its stderr, and returns an error message.
+fn describe_failure(command_line: &[&str], status: i32) -> String {
+    let rerun = std::process::Command::new(command_line[0])
+        .args(&command_line[1..])
         .stdin(std::process::Stdio::null())
         .stdout(std::process::Stdio::null())
         .output();
-    let said = again.map_or_else(
+    let error_output = rerun.map_or_else(
         |error| error.to_string(),
         |output| String::from_utf8_lossy(&output.stderr).trim().to_owned(),
     );
-    format!("ended with status {status:#x}; again it says: {said}")
+    format!("exited with status {status:#x}; stderr of a second run: {error_output}")
 }
 
 fn spawn(args: &[CString]) -> io::Result<i32> {
@@ -63,8 +65,9 @@ fn spawn(args: &[CString]) -> io::Result<i32> {
     let mut pid = 0;
     // SAFETY: plain data, initialised by posix_spawn_file_actions_init right below.
     let mut actions: libc::posix_spawn_file_actions_t = unsafe { std::mem::zeroed() };
-    // SAFETY: actions are initialised before use and destroyed after it; path, arguments and environment are NUL-terminated and
-    // live over the call; the bench has one thread when it spawns, so that nobody changes the environment meanwhile.
+    // SAFETY: `actions` is initialized before use and destroyed afterwards. The path, arguments and
+    // environment are NUL-terminated and outlive the call. The benchmark is single-threaded here,
+    // so the environment cannot change concurrently.
     let error = unsafe {
         libc::posix_spawn_file_actions_init(&raw mut actions);
         for number in 0..3 {
@@ -99,7 +102,7 @@ fn wait(pid: i32) -> io::Result<(i32, f64)> {
     // SAFETY: rusage is plain data.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
     loop {
-        // SAFETY: both out-pointers are ours.
+        // SAFETY: both output pointers refer to local variables.
         if unsafe { libc::wait4(pid, &raw mut status, 0, &raw mut usage) } == pid {
             break;
         }
@@ -108,16 +111,20 @@ fn wait(pid: i32) -> io::Result<(i32, f64)> {
             return Err(error);
         }
     }
-    let of = |time: libc::timeval| time.tv_sec as f64 * 1e6 + time.tv_usec as f64;
-    Ok((status, of(usage.ru_utime) + of(usage.ru_stime)))
+    let to_micros = |time: libc::timeval| time.tv_sec as f64 * 1e6 + time.tv_usec as f64;
+    Ok((
+        status,
+        to_micros(usage.ru_utime) + to_micros(usage.ru_stime),
+    ))
 }
 
-/// Waits, unmeasured, until a process has ended, and gives its status. None for one that is not ours (any more): others may have taken it already.
+/// Waits for a process to exit, without timing it, and returns its status. Returns `None` if the
+/// process is not a child or has already been reaped.
 pub fn reap(pid: i32) -> Option<i32> {
     wait(pid).ok().map(|(status, _)| status)
 }
 
-/// Microseconds.
+/// Converts a duration to microseconds.
 pub fn micros(time: Duration) -> f64 {
     time.as_secs_f64() * 1e6
 }

@@ -1,4 +1,5 @@
-//! The core's side of `create` and `run`: the reserved id, the journal, and as many attempts as dying helpers cost.
+//! Implements `create` and `run` in the core: reserves the ID, writes the journal, and retries if
+//! the zygote or the monitor is killed.
 
 use super::{ANSWER_TIMEOUT_MS, Containers, Entry, Phase, receive};
 use crate::monitor::CreateHandoff;
@@ -12,7 +13,8 @@ use shoal_runtime::sys::{Kernel, affinity, file, process, socket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// How often a creation is begun again when zygote or monitor died under it.
+/// The maximum number of attempts to create a container when the zygote or the monitor dies during
+/// creation.
 const CREATE_ATTEMPTS_MAX: u32 = 3;
 
 /// A container that its monitor has reported as created.
@@ -20,13 +22,14 @@ struct Created {
     state: State,
     /// Connection to the monitor.
     control: OwnedFd,
-    /// Read end of a pipe that closes when the program runs. Only for `run`.
+    /// The read end of a pipe that closes when init executes the container process. Set only for
+    /// `run`.
     exec: Option<OwnedFd>,
 }
 
 /// Why an attempt to create a container has failed.
 enum CreateError {
-    /// Zygote or monitor was killed: worth another attempt.
+    /// The zygote or the monitor was killed. The attempt can be retried.
     MonitorKilled,
     Failed(Failure),
 }
@@ -38,56 +41,59 @@ impl From<Failure> for CreateError {
 }
 
 impl Containers {
-    /// Creates a container, whose init waits for the start; gives its pid.
+    /// Creates a container and returns the PID of its init, which waits for `start`.
     pub fn create(&self, call: &[u8]) -> Result<i32, Failure> {
-        let checked = validate::read("create", call, &self.cgroup_parent)?;
-        let id = &checked.create.container_id;
-        let (token, created) = self.create_and_register(&checked, false)?;
-        self.listen_to(id, token, created.control)?;
+        let validated = validate::read("create", call, &self.cgroup_parent)?;
+        let id = &validated.create.container_id;
+        let (token, created) = self.create_and_register(&validated, false)?;
+        self.watch_monitor(id, token, created.control)?;
         Ok(created.state.pid)
     }
 
-    /// Creates and starts a container; gives its pid and when it was started. When it cannot be started nothing of it is left, though
-    /// its end may have been told.
+    /// Creates and starts a container, and returns its PID and start time. If the start fails, the
+    /// container is deleted, although an exit event may already have been sent.
     pub fn run(&self, call: &[u8]) -> Result<(i32, u64), Failure> {
-        let checked = validate::read("run", call, &self.cgroup_parent)?;
-        let id = &checked.create.container_id;
-        let (token, created) = self.create_and_register(&checked, true)?;
+        let validated = validate::read("run", call, &self.cgroup_parent)?;
+        let id = &validated.create.container_id;
+        let (token, created) = self.create_and_register(&validated, true)?;
         let exec = created.exec.as_ref();
         let started = if exec.is_some_and(|exec| await_exec(exec, &created.control)) {
             let now = process::now_ms();
-            self.note_start(id, now);
+            self.record_start(id, now);
             Ok(now)
         } else {
             self.await_start(id, token, &created.control)
         };
         self.net().container_started(id);
-        let listening = self.listen_to(id, token, created.control);
-        match started.and_then(|at| listening.map(|()| at)) {
+        let listening = self.watch_monitor(id, token, created.control);
+        match started.and_then(|time_ms| listening.map(|()| time_ms)) {
             Ok(started_at_ms) => Ok((created.state.pid, started_at_ms)),
             Err(failure) => {
-                // The reason is what matters; a container that resists is listed, and can be deleted again.
+                // Return the start error rather than a delete error. A container that cannot be
+                // deleted stays listed, so the caller can retry.
                 drop(self.delete(id, true));
                 Err(failure)
             }
         }
     }
 
-    /// Hears from the monitor why the program of `run` does not run, or that it has run already.
+    /// Waits for the monitor to report the result of `run`. Returns the start time, or the reason
+    /// why the process could not start.
     fn await_start(&self, id: &str, token: Token, control: &OwnedFd) -> Result<u64, Failure> {
         loop {
             match receive(control) {
                 Ok(Message::Started { started_at_ms }) => {
-                    self.note_start(id, started_at_ms);
+                    self.record_start(id, started_at_ms);
                     return Ok(started_at_ms);
                 }
                 Ok(Message::Failed { failure }) => return Err(failure),
-                // It comes before the reason of a failure. Without one the program has come and gone.
+                // After a failed start, `Exit` arrives before `Failed`. If the record has a start
+                // time, the process ran and has already exited.
                 Ok(Message::Exit { record, .. }) => {
                     let started = record.started_at_ms;
                     self.exited(id, token, record);
-                    if let Some(at) = started {
-                        return Ok(at);
+                    if let Some(time_ms) = started {
+                        return Ok(time_ms);
                     }
                 }
                 Ok(_) => {}
@@ -101,15 +107,15 @@ impl Containers {
         }
     }
 
-    pub(super) fn note_start(&self, id: &str, started_at_ms: u64) {
-        // Its end may have been noted first.
+    pub(super) fn record_start(&self, id: &str, started_at_ms: u64) {
+        // The exit may already have been recorded.
         let mut table = self.lock();
         if let Some(entry) = table.get_mut(id).filter(|entry| entry.exit.is_none()) {
             (entry.status, entry.started_at_ms) = (Status::Running, Some(started_at_ms));
         }
     }
 
-    pub(super) fn listen_to(
+    pub(super) fn watch_monitor(
         &self,
         id: &str,
         token: Token,
@@ -120,17 +126,18 @@ impl Containers {
             .doing(format_args!("watching container {id}"))
     }
 
-    /// Creates a container and notes it in the table. With `start` its program is being started.
+    /// Creates a container and adds it to the table. If `start` is set, the monitor also starts its
+    /// process.
     fn create_and_register(
         &self,
-        checked: &ValidatedCreate<'_>,
+        validated: &ValidatedCreate<'_>,
         start: bool,
     ) -> Result<(Token, Created), Failure> {
-        let id = &checked.create.container_id;
-        self.reserve(id, &checked.create, &checked.cgroup)?;
+        let id = &validated.create.container_id;
+        self.reserve(id, &validated.create, &validated.cgroup)?;
         let mut attempt = 1;
         let created = loop {
-            match self.attempt(checked, start) {
+            match self.attempt(validated, start) {
                 Err(CreateError::MonitorKilled) if attempt < CREATE_ATTEMPTS_MAX => attempt += 1,
                 Err(CreateError::MonitorKilled) => {
                     break Err(Failure::system(
@@ -153,13 +160,13 @@ impl Containers {
     }
 
     fn reserve(&self, id: &str, create: &Create, cgroup: &str) -> Result<(), Failure> {
-        let doing = format!("creating container {id}");
+        let operation = format!("creating container {id}");
         let mut table = self.lock();
         if table.contains_key(id) {
             return Err(Failure::new(
                 FailureCode::AlreadyExists,
-                doing,
-                "the id is taken until that container is deleted",
+                operation,
+                "a container with this ID already exists; delete it first",
             ));
         }
         let directory = PathBuf::from(&create.rootfs.directory);
@@ -169,9 +176,9 @@ impl Containers {
             .find(|(_, entry)| entry.directory == directory || entry.cgroup == cgroup)
         {
             return Err(Failure::conflict(
-                doing,
+                operation,
                 format!(
-                    "rootfs.directory or linux.cgroupsPath is already used by container {other}; give each its own"
+                    "rootfs.directory or linux.cgroupsPath is already used by container {other}; both must be unique per container"
                 ),
             ));
         }
@@ -188,17 +195,23 @@ impl Containers {
         Ok(())
     }
 
-    /// One attempt, which leaves nothing when it fails.
-    fn attempt(&self, checked: &ValidatedCreate<'_>, start: bool) -> Result<Created, CreateError> {
-        let id = &checked.create.container_id;
-        clear_stale_root(&checked.create.rootfs).doing(format_args!("creating container {id}"))?;
+    /// Makes one attempt to create the container, and rolls back on failure.
+    fn attempt(
+        &self,
+        validated: &ValidatedCreate<'_>,
+        start: bool,
+    ) -> Result<Created, CreateError> {
+        let id = &validated.create.container_id;
+        clear_stale_root(&validated.create.rootfs)
+            .doing(format_args!("creating container {id}"))?;
         let roll_back = || {
             let creating = self.store.creating(id);
             self.store.roll_back(self.driver.as_ref(), &creating)
         };
-        match self.ask_monitor(checked, start) {
+        match self.create_with_monitor(validated, start) {
             Ok(created) => Ok(created),
-            // The reason is told even when cleaning up fails: what stays is rolled back by the next attempt or start.
+            // Report the original error even if the rollback fails. The next attempt or the next
+            // core startup removes any leftovers.
             Err(CreateError::Failed(failure)) => {
                 drop(roll_back());
                 Err(CreateError::Failed(failure))
@@ -208,45 +221,53 @@ impl Containers {
                 if !self.store.container(id).exists() {
                     return Err(CreateError::MonitorKilled);
                 }
-                // It died after the commit: the container is there, and dead.
-                self.discard(checked)?;
+                // The monitor died after the commit, so the container exists but is dead.
+                self.discard(validated)?;
                 if start {
-                    // The program may have run: once is enough.
-                    let task = format!("starting container {id}");
-                    return Err(Failure::system(task, "its monitor was killed").into());
+                    // Do not retry, because the process may already have run.
+                    let operation = format!("starting container {id}");
+                    return Err(Failure::system(operation, "its monitor was killed").into());
                 }
                 Err(CreateError::MonitorKilled)
             }
         }
     }
 
-    /// Has a new monitor create the container, and makes the journal and the root meanwhile.
-    fn ask_monitor(
+    /// Asks a new monitor to create the container. Writes the journal and prepares the root file
+    /// system in parallel.
+    fn create_with_monitor(
         &self,
-        checked: &ValidatedCreate<'_>,
+        validated: &ValidatedCreate<'_>,
         start: bool,
     ) -> Result<Created, CreateError> {
-        let create = &checked.create;
-        let task = format!("creating container {}", create.container_id);
-        let kinds = &checked.namespaces;
-        // A user namespace must own network and root, so init makes both there.
-        let ours = !kinds.has(libc::CLONE_NEWUSER);
-        let (control, theirs) = socket::pair().doing(&task)?;
-        self.zygote
-            .monitor(theirs.as_fd(), ours && kinds.makes(libc::CLONE_NEWNET))?;
-        drop(theirs);
+        let create = &validated.create;
+        let operation = format!("creating container {}", create.container_id);
+        let namespaces = &validated.namespaces;
+        // A user namespace must own the network namespace and the root file system, so in that case
+        // init creates both.
+        let no_user_namespace = !namespaces.has(libc::CLONE_NEWUSER);
+        let (control, monitor_end) = socket::pair().doing(&operation)?;
+        self.zygote.monitor(
+            monitor_end.as_fd(),
+            no_user_namespace && namespaces.makes(libc::CLONE_NEWNET),
+        )?;
+        drop(monitor_end);
         let dir = self
             .store
-            .begin(self.driver.as_ref(), create, &checked.journal)?;
-        let (exec, closes) = start.then(file::pipe).transpose().doing(task)?.unzip();
-        // From here the monitor alone holds the lock.
-        let handoff = CreateHandoff { dir, exec: closes };
+            .begin(self.driver.as_ref(), create, &validated.journal)?;
+        let (exec, exec_writer) = start.then(file::pipe).transpose().doing(operation)?.unzip();
+        // After the handoff, only the monitor holds the lock.
+        let handoff = CreateHandoff {
+            dir,
+            exec: exec_writer,
+        };
         if handoff.send(control.as_fd()).is_err() {
             return Err(CreateError::MonitorKilled);
         }
-        let wanted = ours && kinds.makes(libc::CLONE_NEWNS);
-        // A monitor that has failed already has said why, which is read right below.
-        drop(give_root(
+        let wanted = no_user_namespace && namespaces.makes(libc::CLONE_NEWNS);
+        // Ignore send errors: a monitor that has already failed has sent the reason, which is read
+        // next.
+        drop(send_root(
             control.as_fd(),
             &create.rootfs,
             wanted,
@@ -255,19 +276,20 @@ impl Containers {
         await_created(control, exec)
     }
 
-    /// Removes a container that was committed, and whose monitor is dead.
-    fn discard(&self, checked: &ValidatedCreate<'_>) -> Result<(), Failure> {
-        let create = &checked.create;
-        self.driver.remove(&checked.cgroup)?;
+    /// Removes a committed container whose monitor has died.
+    fn discard(&self, validated: &ValidatedCreate<'_>) -> Result<(), Failure> {
+        let create = &validated.create;
+        self.driver.remove(&validated.cgroup)?;
         let disposable = root::disposable(&create.rootfs);
-        let left = self.store.retire(&create.container_id, &disposable)?;
-        self.cleanup.remove(left);
+        let leftovers = self.store.retire(&create.container_id, &disposable)?;
+        self.cleanup.remove(leftovers);
         Ok(())
     }
 }
 
-/// Removes the root of a former container: one that no container here uses can only be from before the core's own directory was lost (a
-/// reboot). A root that is kept is the caller's.
+/// Removes a root file system left by an earlier container. An unused one can only date from before
+/// the core's state directory was lost, as in a reboot. A root with `keep` set belongs to the
+/// caller and is not removed.
 fn clear_stale_root(rootfs: &Rootfs) -> std::io::Result<()> {
     let directory = Path::new(&rootfs.directory);
     if !rootfs.keep && directory.join(root::UPPER).exists() {
@@ -276,26 +298,28 @@ fn clear_stale_root(rootfs: &Rootfs) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Waits until init, which has been told to start, runs the program: that closes its end of `exec`. False when it says that it cannot, or
-/// when its monitor has ended: with a monitor that was killed init ends too, maybe without having run anything.
+/// Waits until init executes the container process, which closes its end of `exec`. Returns false
+/// if init reports an error or the monitor has exited. Killing the monitor also kills init,
+/// possibly before the exec.
 fn await_exec(exec: &OwnedFd, monitor: &OwnedFd) -> bool {
     let watch = |fd: &OwnedFd, events| process::watch(&fd, events);
-    // Messages of the monitor are no reason to wake up.
+    // Wake up only if the monitor hangs up, not when it sends a message.
     let mut fds = [watch(exec, libc::POLLIN), watch(monitor, 0)];
     affinity::pin();
     let woken = process::poll(&mut fds, ANSWER_TIMEOUT_MS.cast_signed());
     affinity::restore();
-    woken.is_ok() && fds[0].revents == libc::POLLHUP && !has_ended(monitor)
+    woken.is_ok() && fds[0].revents == libc::POLLHUP && !has_disconnected(monitor)
 }
 
-/// Whether the monitor at the other end has.
-fn has_ended(monitor: &OwnedFd) -> bool {
+/// Returns whether the monitor has closed its end of the connection.
+fn has_disconnected(monitor: &OwnedFd) -> bool {
     let mut fds = [process::watch(&monitor, 0)];
     !process::poll(&mut fds, 0).is_ok_and(|ended| ended == 0)
 }
 
-/// Makes the root of a container, if it is `wanted`, and gives it to the monitor. One who gets none makes it itself, or finds out why nobody can.
-fn give_root(
+/// Creates the container's root file system, if `wanted`, and sends it to the monitor. A monitor
+/// that receives none creates the root itself, or reports why that fails.
+fn send_root(
     control: BorrowedFd<'_>,
     rootfs: &Rootfs,
     wanted: bool,
@@ -308,7 +332,7 @@ fn give_root(
     Handoff::Root.send(control, &fds)
 }
 
-/// Waits for the monitor's word on the creation.
+/// Waits for the monitor to report the result of the creation.
 fn await_created(control: OwnedFd, exec: Option<OwnedFd>) -> Result<Created, CreateError> {
     match receive(&control) {
         Ok(Message::Ready(state)) => Ok(Created {

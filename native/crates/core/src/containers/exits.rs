@@ -1,4 +1,5 @@
-//! How the ends of containers become known: from a monitor, from its record, or by ending what a dead monitor left.
+//! Handles messages from monitors and detects container exits. An exit is learned from a message or
+//! from the exit record. If the monitor has died, the core kills the container itself.
 
 use super::{Containers, KILL_TIMEOUT_MS, complain};
 use crate::monitor::HEALTH_RESULTS_MAX;
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 const UNKNOWN_EXIT_CODE: i32 = 137;
 
 impl Containers {
-    /// Handles a message of a monitor, or the end of its connection.
+    /// Handles a message from a monitor, or the closing of its connection.
     pub fn heard(self: &Arc<Self>, token: Token, heard: Heard) {
         let id = self
             .lock()
@@ -33,14 +34,14 @@ impl Containers {
             Some(Message::Rotated) => self.pack_log(&id),
             Some(Message::Changed { status }) => {
                 let mut table = self.lock();
-                // Its end may have been noted first.
+                // The exit may already have been recorded.
                 let entry = table.get_mut(&id).filter(|entry| entry.exit.is_none());
                 if let Some(entry) = entry {
                     entry.status = status;
                 }
             }
-            // It was being started when the core before this one died.
-            Some(Message::Started { started_at_ms }) => self.note_start(&id, started_at_ms),
+            // The container was starting when the previous core died.
+            Some(Message::Started { started_at_ms }) => self.record_start(&id, started_at_ms),
             Some(Message::ExecExit { exec_id, exit }) => self.events.send(&Event::ExecExit {
                 container_id: id,
                 exec_id,
@@ -50,14 +51,14 @@ impl Containers {
                 status,
                 failing_streak,
                 result,
-            }) => self.checked(id, status, failing_streak, result),
+            }) => self.record_health(id, status, failing_streak, result),
             Some(_) => {}
             None => self.lost_monitor(&id, token),
         }
     }
 
-    /// Notes what a health check has found, and tells a change of the status.
-    fn checked(
+    /// Records a health check result, and sends an event if the status has changed.
+    fn record_health(
         &self,
         id: String,
         status: HealthStatus,
@@ -69,7 +70,7 @@ impl Containers {
             return;
         };
         let before = entry.health.take();
-        let told = before.as_ref().map(|health| health.status);
+        let previous_status = before.as_ref().map(|health| health.status);
         let mut results = before.map_or_else(Vec::new, |health| health.results);
         results.extend(result);
         results.drain(..results.len().saturating_sub(HEALTH_RESULTS_MAX));
@@ -79,8 +80,9 @@ impl Containers {
             results,
         });
         drop(table);
-        // A core that has just adopted the container repeats what is known; nothing has changed by that.
-        if told.is_some_and(|told| told != status) {
+        // After the core adopts a container, the first report only repeats the current status and
+        // is not a change.
+        if previous_status.is_some_and(|previous_status| previous_status != status) {
             self.events.send(&Event::Health {
                 container_id: id,
                 status,
@@ -88,7 +90,7 @@ impl Containers {
         }
     }
 
-    /// Notes an exit once and tells it.
+    /// Records an exit and sends the event, unless the exit is already recorded.
     pub(super) fn exited(&self, id: &str, token: Token, record: ExitRecord) {
         let mut table = self.lock();
         let Some(entry) = table
@@ -109,10 +111,11 @@ impl Containers {
         });
     }
 
-    /// The connection to a monitor closed: it has finished, or it was killed and the container is ended in its place.
+    /// Handles a closed monitor connection. If the monitor was killed before it recorded an exit,
+    /// the core kills the container.
     fn lost_monitor(self: &Arc<Self>, id: &str, token: Token) {
-        let known = self.lock().get(id).is_none_or(|entry| entry.exit.is_some());
-        if known {
+        let already_handled = self.lock().get(id).is_none_or(|entry| entry.exit.is_some());
+        if already_handled {
             return;
         }
         if let Some(record) = store::read_exit(&self.store.container(id)) {
@@ -120,15 +123,16 @@ impl Containers {
             return;
         }
         let (this, name) = (Arc::clone(self), id.to_owned());
-        let taken = std::thread::Builder::new()
+        let spawned = std::thread::Builder::new()
             .name("takeover".into())
             .spawn(move || this.take_over(&name, token));
-        if taken.is_err() {
+        if spawned.is_err() {
             self.take_over(id, token);
         }
     }
 
-    /// Nobody can know the exit code of a container whose monitor died; it is ended and said to be unknown.
+    /// Kills a container whose monitor has died. Only the monitor could read the exit code, so it
+    /// is reported as unknown.
     pub(super) fn take_over(&self, id: &str, token: Token) {
         let Ok((pid, pid_start_time, cgroup)) = self.with(id, |entry| {
             (entry.pid, entry.pid_start_time, entry.cgroup.clone())
@@ -136,9 +140,10 @@ impl Containers {
             return;
         };
         self.kill_orphan(pid, pid_start_time, &cgroup);
-        // The kernel counts only its own kills, not ours.
+        // The counter includes only the kernel's OOM kills, not the SIGKILL sent above.
         let record = unknown_exit(self.driver.oom_kills(&cgroup) > 0);
-        // A record that cannot be written is still reported; a restart finds the container without monitor and comes here again.
+        // Report the exit even if the record cannot be written. After a restart, the core finds the
+        // container without a monitor and repeats this step.
         let written = store::write_exit(&self.store.container(id), &record);
         complain(written.doing(format_args!("writing the exit record of container {id}")));
         self.exited(id, token, record);
@@ -146,12 +151,13 @@ impl Containers {
 
     fn kill_orphan(&self, pid: i32, pid_start_time: u64, cgroup: &str) {
         let deadline = Instant::now() + Duration::from_millis(KILL_TIMEOUT_MS);
-        // Frozen processes do not die. A group that is gone or cannot be thawed shows below.
+        // Thaw first, because frozen processes cannot be killed. The loop below also handles a
+        // cgroup that is missing or cannot be thawed.
         drop(self.driver.thaw(cgroup));
         while Instant::now() < deadline {
             let alive = pid > 0 && proc::is_alive(pid, pid_start_time);
             if alive {
-                // It may end by itself at any moment.
+                // Ignore errors: the process may have just exited.
                 drop(process::signal(pid, libc::SIGKILL));
             }
             cgroup::signal_all(self.driver.as_ref(), cgroup, libc::SIGKILL);

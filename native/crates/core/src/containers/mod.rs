@@ -121,7 +121,7 @@ impl Containers {
 
     /// Postpones removals for as long as the guard lives, because a client waits for its container.
     pub fn put_off_cleanup(&self) -> cleanup::Start<'_> {
-        self.cleanup.put_off()
+        self.cleanup.delay_removals()
     }
 
     /// The network half, made after the containers it asks about.

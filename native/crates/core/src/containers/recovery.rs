@@ -72,7 +72,7 @@ impl Containers {
                 if let Some(entry) = self.lock().get_mut(id) {
                     (entry.status, entry.started_at_ms) = (status, started_at_ms);
                 }
-                self.listen_to(id, token, monitor)
+                self.watch_monitor(id, token, monitor)
             }
             // Ended meanwhile, or the monitor is dead.
             None => {
