@@ -1,4 +1,7 @@
-/** Images that a build begins with or copies from: those that are here, or their registry's. */
+/**
+ * Resolves the images named by FROM and COPY --from, using the local store or pulling from a
+ * registry.
+ */
 import type { BuildRequest } from "../../backend/builds.ts";
 import type { RegistryBackend } from "../../backend/registry.ts";
 import type { Image } from "../../model/image.ts";
@@ -14,45 +17,51 @@ import {
 } from "../format/reference.ts";
 import type { BuildReport } from "./report.ts";
 
-export interface BaseImageParts {
+export interface BaseImageDependencies {
   readonly images: ImageStore;
   readonly pull: RegistryBackend["pull"];
-  /** This node's. */
+  /** The platform of this node. */
   readonly platform: Platform;
 }
 
-/** Finds the image, or pulls it. `platform`: `linux/arm64`; null: this node's. */
-export async function baseImage(
-  { images, pull, platform: own }: BaseImageParts,
+/**
+ * Returns the local image, or pulls it. `platform` is a name such as `linux/arm64`, or null for
+ * this node's platform.
+ */
+export async function resolveBaseImage(
+  { images, pull, platform: nodePlatform }: BaseImageDependencies,
   name: string,
   platform: string | null,
   request: BuildRequest,
   report: BuildReport,
 ): Promise<Image> {
   const found = images.find(name);
-  const wanted = parsePlatform(platform ?? "", own);
-  const fits = found !== null && platformProblem(found, name, wanted) === null;
-  const { tag, digest } = parsed(name);
+  const wanted = parsePlatform(platform ?? "", nodePlatform);
+  const matchesPlatform = found !== null && platformProblem(found, name, wanted) === null;
+  const { tag, digest } = parseNameOrId(name);
   const isId =
     found !== null &&
     digest === null &&
     tag === null &&
-    !found.tags.includes(familiar(withDefaultTag(parsed(name))));
-  const isPinned = digest !== null && (fits || digest === found?.id);
-  if (found !== null && (isId || isPinned || (fits && !request.pulls))) return found;
+    !found.tags.includes(familiar(withDefaultTag(parseNameOrId(name))));
+  const isPinned = digest !== null && (matchesPlatform || digest === found?.id);
+  if (found !== null && (isId || isPinned || (matchesPlatform && !request.pulls))) return found;
   const reference = withDefaultTag(parseReference(name));
-  const given = [...request.credentials].find(
+  const credentialsEntry = [...request.credentials].find(
     ([address]) => domainOfAddress(address) === reference.domain,
   );
-  const credentials = given?.[1] ?? (await request.client?.credentials(reference.domain)) ?? null;
-  // An image for another platform must not take the name from the image that this node runs.
-  const isForeign = request.client !== null && platformName(wanted) !== platformName(own);
+  const credentials =
+    credentialsEntry?.[1] ?? (await request.client?.credentials(reference.domain)) ?? null;
+  // An image for another platform is pulled untagged, so that it does not replace the image that
+  // this node runs under the same tag.
+  const isOtherPlatform =
+    request.client !== null && platformName(wanted) !== platformName(nodePlatform);
   let pulled = name;
   const withoutName = (id: string) => {
     pulled = id;
   };
   const lines = pull({
-    ...(isForeign && { withoutName }),
+    ...(isOtherPlatform && { withoutName }),
     name: familiarName(reference),
     tag: reference.digest ?? reference.tag,
     platform,
@@ -63,8 +72,8 @@ export async function baseImage(
   return await images.get(pulled);
 }
 
-/** An id is no reference, and stands for nothing but itself. */
-function parsed(name: string) {
+/** Parses an image name. An image ID is not a reference, so it gets no domain, tag or digest. */
+function parseNameOrId(name: string) {
   return /^(sha256:)?[0-9a-f]{12,64}$/.test(name)
     ? { domain: "", path: name, tag: null, digest: null }
     : parseReference(name);

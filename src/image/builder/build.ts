@@ -1,4 +1,7 @@
-/** One build: a Dockerfile carried out stage by stage, told in the words of docker's classic builder. */
+/**
+ * Executes one Dockerfile stage by stage, and reports progress in the format of Docker's classic
+ * builder.
+ */
 
 import { join } from "node:path";
 import type { BuildLine, BuildOutcome, BuildPlace, BuildRequest } from "../../backend/builds.ts";
@@ -44,21 +47,26 @@ import { emptyRun } from "../format/config.ts";
 import type { ImageWork } from "../format/image-store.ts";
 import { type Platform, parsePlatform, platformName } from "../format/platform.ts";
 import { canonicalName, familiar, parseReference, withDefaultTag } from "../format/reference.ts";
-import { type BaseImageParts, baseImage } from "./base-image.ts";
-import { builtImage } from "./built-image.ts";
+import { type BaseImageDependencies, resolveBaseImage } from "./base-image.ts";
+import { createBuiltImage } from "./built-image.ts";
 import type { BuildCache } from "./cache.ts";
 import type { BuildContext } from "./context.ts";
 import { BuildReport } from "./report.ts";
-import { StepRecorder, withSteps } from "./shared-steps.ts";
-import { type BuildSource, namedFiles, openSource, type SourceParts } from "./source.ts";
-import { copyFiles, makeDirectories } from "./steps/copy-instruction.ts";
+import { StepRecorder, withInlineCache } from "./shared-steps.ts";
+import {
+  type BuildSource,
+  loadNamedContext,
+  openSource,
+  type SourceDependencies,
+} from "./source.ts";
+import { copyFiles, createDirectories } from "./steps/copy-instruction.ts";
 import { type BuilderParts, LayerMaker } from "./steps/layer-maker.ts";
 import { runInstruction } from "./steps/run-instruction.ts";
 import type { CacheMounts } from "./steps/run-mounts.ts";
 import { configStepKey, idOf, shownId } from "./steps/step-ids.ts";
 import { withStoredImage } from "./stored-image.ts";
 
-export interface BuilderOptions extends BuilderParts, BaseImageParts {
+export interface BuilderOptions extends BuilderParts, BaseImageDependencies {
   readonly dataRoot: string;
   readonly containers: () => Promise<readonly Container[]>;
   readonly log: Log;
@@ -67,33 +75,33 @@ export interface BuilderOptions extends BuilderParts, BaseImageParts {
 export class Build {
   readonly #options: BuilderOptions;
   readonly #request: BuildRequest;
-  /** The platform that the image is for. */
+  /** The target platform of the image. */
   readonly #target: Platform;
-  readonly #tell: (line: BuildLine) => Promise<void>;
+  readonly #emit: (line: BuildLine) => Promise<void>;
   readonly #work: ImageWork;
   readonly #cache: StepRecorder;
   readonly #cacheMounts: CacheMounts;
-  readonly #done = new Map<number, StageState>();
-  /** Instructions that ran, triggers of base images among them. */
-  readonly #ran: Instruction[] = [];
+  readonly #builtStages = new Map<number, StageState>();
+  /** The instructions executed so far, including the ONBUILD triggers of base images. */
+  readonly #executed: Instruction[] = [];
   readonly #report: BuildReport;
   readonly #slices: TimeSlices;
-  readonly #parts: SourceParts;
-  /** The instruction that is carried out. */
-  #place: BuildPlace = { file: "", text: "", first: 0, last: 0 };
-  /** Directories of named contexts that are here. */
+  readonly #sourceDependencies: SourceDependencies;
+  /** The Dockerfile location of the current instruction. */
+  #location: BuildPlace = { file: "", text: "", first: 0, last: 0 };
+  /** The local directory of each named context that has been loaded. */
   readonly #contexts = new Map<string, string>();
-  #names: ReadonlyMap<Stage | Instruction, string> = new Map();
+  #stepNames: ReadonlyMap<Stage | Instruction, string> = new Map();
   #usesCache = true;
-  /** A trigger of a base image is carried out. */
-  #isTriggered = false;
-  #maker = 0;
-  #stepsMax = 0;
+  /** True while the ONBUILD triggers of a base image are running. */
+  #isRunningTriggers = false;
+  #stepNumber = 0;
+  #stepCount = 0;
 
   constructor(
     options: BuilderOptions,
     request: BuildRequest,
-    tell: (line: BuildLine) => Promise<void>,
+    emit: (line: BuildLine) => Promise<void>,
     work: ImageWork,
     cache: BuildCache,
     cacheMounts: CacheMounts,
@@ -102,156 +110,179 @@ export class Build {
     this.#request = request;
     this.#target = parsePlatform(request.platform ?? "", options.platform);
     if (this.#target.os !== "linux") {
-      const why = `building for ${platformName(this.#target)}: operating system is not supported`;
-      throw failure("invalid", why);
+      const message = `building for ${platformName(this.#target)}: operating system is not supported`;
+      throw failure("invalid", message);
     }
-    this.#tell = tell;
+    this.#emit = emit;
     this.#slices = new TimeSlices(request.signal);
-    this.#report = new BuildReport(tell, () => options.clock.now());
-    let places = 0;
-    const place = () => join(work.directory, `files-${places++}`);
+    this.#report = new BuildReport(emit, () => options.clock.now());
+    let directoryCount = 0;
+    const place = () => join(work.directory, `files-${directoryCount++}`);
     const { native, downloader } = options;
-    this.#parts = { native, downloader, place, report: this.#report };
+    this.#sourceDependencies = { native, downloader, place, report: this.#report };
     this.#work = work;
     this.#cache = new StepRecorder(cache);
     this.#cacheMounts = cacheMounts;
   }
 
-  /** Rejects with CommandFailure when a command does. */
+  /** Runs the build. Rejects with CommandFailure if a RUN command fails. */
   async run(): Promise<BuildOutcome> {
     const { dockerfile, tags, take, tellsSteps } = this.#request;
-    // Before any work: a name that is none would throw the image away.
+    // Validate the tags first, so that an invalid tag does not waste a whole build.
     const names = tags.map((tag) => familiar(withDefaultTag(parseReference(tag))));
-    const source = await openSource(this.#request, this.#parts);
+    const source = await openSource(this.#request, this.#sourceDependencies);
     if (source.dockerfile === "") {
       throw failure("invalid", `the Dockerfile (${dockerfile || "Dockerfile"}) cannot be empty`);
     }
-    this.#place = { file: dockerfile || "Dockerfile", text: source.dockerfile, first: 0, last: 0 };
+    this.#location = {
+      file: dockerfile || "Dockerfile",
+      text: source.dockerfile,
+      first: 0,
+      last: 0,
+    };
     let state: StageState;
     try {
-      state = await this.#result(source);
+      state = await this.#buildStages(source);
     } catch (error) {
-      if (error instanceof ParseFailure) await this.#report.place(this.#at(error.line, error.line));
-      else if (this.#place.first > 0) await this.#report.place(this.#place);
+      if (error instanceof ParseFailure)
+        await this.#report.place(this.#setLocation(error.line, error.line));
+      else if (this.#location.first > 0) await this.#report.place(this.#location);
       throw error;
     }
     await this.#betweenSteps();
     if (this.#request.client !== null && this.#request.platform !== null) {
-      state = forPlatform(state, this.#target);
+      state = withPlatform(state, this.#target);
     }
-    if (tellsSteps) state = withSteps(state, this.#cache.steps());
+    if (tellsSteps) state = withInlineCache(state, this.#cache.steps());
     if (take !== null) {
-      const imageId = state.imageId ?? (await this.#work.keep(state.file, passing(state)));
+      const imageId =
+        state.imageId ?? (await this.#work.keep(state.file, temporaryImageOptions(state)));
       const { native, images } = this.#options;
-      await take(builtImage(state, imageId, { ...this.#parts, native, images, work: this.#work }));
+      await take(
+        createBuiltImage(state, imageId, {
+          ...this.#sourceDependencies,
+          native,
+          images,
+          work: this.#work,
+        }),
+      );
       return { imageId };
     }
-    const imageId = await this.#kept(state);
-    await this.#tell({ imageId });
-    const unused = unusedArguments(this.#request.args, this.#ran);
+    const imageId = await this.#storeImage(state);
+    await this.#emit({ imageId });
+    const unused = unusedArguments(this.#request.args, this.#executed);
     if (unused.length > 0) {
       const list = unused.join(" ");
-      await this.#say(`[Warning] One or more build-args [${list}] were not consumed\n`);
+      await this.#print(`[Warning] One or more build-args [${list}] were not consumed\n`);
     }
-    await this.#say(`Successfully built ${imageId.slice(7, 19)}\n`);
+    await this.#print(`Successfully built ${imageId.slice(7, 19)}\n`);
     for (const name of names) {
       await this.#options.images.tag(imageId, name);
-      await this.#say(`Successfully tagged ${name}\n`);
+      await this.#print(`Successfully tagged ${name}\n`);
     }
     return { imageId };
   }
 
-  /** Carries out the stages that the target needs. */
-  async #result(source: BuildSource): Promise<StageState> {
+  /** Builds the stages that the target needs and returns the final state. */
+  async #buildStages(source: BuildSource): Promise<StageState> {
     const { args, client, labels, target } = this.#request;
     const file = readDockerfile(source.dockerfile);
     if (client !== null) requireBuiltInFrontend(args.get("BUILDKIT_SYNTAX") ?? file.syntax);
     await this.#betweenSteps();
     const known = platformArguments(this.#options.platform, target, this.#target);
-    const global = variablesOfFrom(file, args, known);
-    const needed = stagesFor(file, target, global);
-    // The classic builder builds every stage up to the target, BuildKit only those that it needs.
+    const globalArgs = variablesOfFrom(file, args, known);
+    const needed = stagesFor(file, target, globalArgs);
+    // The classic builder builds every stage up to the target. BuildKit builds only the stages that
+    // the target depends on.
     const stages = client === null ? file.stages.slice(0, (needed.at(-1)?.index ?? 0) + 1) : needed;
-    const added = Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1));
-    this.#stepsMax =
+    const extraLabels = Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1));
+    this.#stepCount =
       file.args.length +
-      added.length +
+      extraLabels.length +
       stages.reduce((sum, stage) => sum + 1 + stage.instructions.length, 0);
-    for (const warning of file.warnings) await this.#say(`[WARNING]: ${warning}\n`);
-    for (const arg of file.args) await this.#step(arg.text);
-    this.#ran.push(...file.args);
-    this.#names = stepNames(stages, file.stages.length === 1, (stage) =>
-      this.#imageOf(stage, file, global),
+    for (const warning of file.warnings) await this.#print(`[WARNING]: ${warning}\n`);
+    for (const arg of file.args) await this.#printStep(arg.text);
+    this.#executed.push(...file.args);
+    this.#stepNames = stepNames(stages, file.stages.length === 1, (stage) =>
+      this.#baseImageName(stage, file, globalArgs),
     );
     const paths = contextPaths(stages.flatMap(({ instructions }) => instructions));
     if (paths === null || paths.length > 0) await source.files(paths);
-    await this.#report.plan(this.#names.values());
-    if (this.#request.usesCache) await this.#takeSteps();
-    // Triggers of base images may want more of them.
-    const files = () => source.files(this.#isTriggered ? null : paths);
-    const maker = this.#layerMaker(files, file, global);
+    await this.#report.plan(this.#stepNames.values());
+    if (this.#request.usesCache) await this.#importCaches();
+    // ONBUILD triggers may need any file, so they get the whole context.
+    const files = () => source.files(this.#isRunningTriggers ? null : paths);
+    const layerBuilder = this.#createLayerBuilder(files, file, globalArgs);
     let state: StageState | null = null;
     for (const stage of stages) {
-      state = await this.#stage(stage, file, global, maker);
-      // The next build needs the layers of every stage.
-      if (stage !== stages.at(-1)) state = await this.#remembered(state);
-      if (client === null && stage !== stages.at(-1)) await this.#tell({ imageId: idOf(state) });
-      this.#done.set(stage.index, state);
+      state = await this.#buildStage(stage, file, globalArgs, layerBuilder);
+      // Keep the layers of intermediate stages as cache for the next build.
+      if (stage !== stages.at(-1)) state = await this.#keepForCache(state);
+      if (client === null && stage !== stages.at(-1)) await this.#emit({ imageId: idOf(state) });
+      this.#builtStages.set(stage.index, state);
     }
-    if (state === null) throw failure("internal", "a build without a stage");
-    for (const [name, value] of added) {
+    if (state === null) throw failure("internal", "the build has no stages");
+    for (const [name, value] of extraLabels) {
       const text = `LABEL ${name}=${value}`;
-      await this.#step(text);
+      await this.#printStep(text);
       const { config } = state.file;
       const labels = { ...config.labels, [name]: value };
-      state = await this.#configured(state, text, { ...config, labels });
-      await this.#say(` ---> ${idOf(state).slice(7, 19)}\n`);
+      state = await this.#applyConfigStep(state, text, { ...config, labels });
+      await this.#print(` ---> ${idOf(state).slice(7, 19)}\n`);
     }
     return state;
   }
 
-  /** Learns steps from the images that the client names; one that cannot be had only costs time. */
-  async #takeSteps(): Promise<void> {
+  /**
+   * Imports cached steps from the `--cache-from` sources. An unavailable source only causes cache
+   * misses.
+   */
+  async #importCaches(): Promise<void> {
     const { client, cacheImages, cacheDirectories = [], unsupportedCaches = [] } = this.#request;
     const { images } = this.#options;
     for (const type of unsupportedCaches) {
       const refusal = failure("not-implemented", `--cache-from type=${type} is not supported`);
-      await this.#takeFrom(type, () => Promise.reject(refusal));
+      await this.#importCache(type, () => Promise.reject(refusal));
     }
     for (const { digest, blobs } of cacheDirectories) {
-      const learn = () =>
-        withStoredImage(images, digest, blobs, this.#request.signal, (image) => this.#learn(image));
-      await this.#takeFrom("client directory", learn);
+      const importSteps = () =>
+        withStoredImage(images, digest, blobs, this.#request.signal, (image) =>
+          this.#importSteps(image),
+        );
+      await this.#importCache("client directory", importSteps);
     }
     for (const name of cacheImages) {
       const known = this.#options.images.find(name);
-      const learn = async () => {
-        this.#learn(known ?? (await this.#image(name)));
+      const importSteps = async () => {
+        this.#importSteps(known ?? (await this.#resolveImage(name)));
       };
-      // The classic builder knows only images that are here.
+      // The classic builder does not pull cache images.
       if (client === null && known === null) continue;
-      await this.#takeFrom(name, learn);
+      await this.#importCache(name, importSteps);
     }
   }
 
-  async #takeFrom(name: string, learn: () => Promise<void>): Promise<void> {
-    await this.#report.step(`importing cache manifest from ${name}`, learn).catch(() => {
+  async #importCache(name: string, importSteps: () => Promise<void>): Promise<void> {
+    await this.#report.step(`importing cache manifest from ${name}`, importSteps).catch(() => {
       this.#request.signal.throwIfAborted();
     });
   }
 
-  #learn({ buildSteps = [] }: Image): void {
-    this.#cache.learn(buildSteps, (diffId) => this.#work.layerBytes(diffId));
+  #importSteps({ buildSteps = [] }: Image): void {
+    this.#cache.importSteps(buildSteps, (diffId) => this.#work.layerBytes(diffId));
   }
 
-  #at(first: number, last: number): BuildPlace {
-    this.#place = { ...this.#place, first, last };
-    return this.#place;
+  #setLocation(first: number, last: number): BuildPlace {
+    this.#location = { ...this.#location, first, last };
+    return this.#location;
   }
 
-  /** The image that a stage begins with, by its full name; null: none, or another stage. */
-  #imageOf(stage: Stage, file: Dockerfile, global: Variables): string | null {
-    const base = onLine(stage.line, () => expandWord(stage.base, global, file.escape));
+  /**
+   * Returns the full name of a stage's base image, or null if the base is `scratch` or another
+   * stage.
+   */
+  #baseImageName(stage: Stage, file: Dockerfile, globalArgs: Variables): string | null {
+    const base = onLine(stage.line, () => expandWord(stage.base, globalArgs, file.escape));
     const earlier = findStage(file.stages, base, stage.index);
     if (base === "scratch" || earlier?.name === base.toLowerCase()) return null;
     try {
@@ -259,12 +290,16 @@ export class Build {
       const { tag, digest } = reference;
       return `${canonicalName(reference)}${tag ? `:${tag}` : ""}${digest ? `@${digest}` : ""}`;
     } catch {
-      // An id, or a name that is refused when its turn comes.
+      // The base is an image ID, or an invalid name that is rejected when the stage is built.
       return base;
     }
   }
 
-  #layerMaker(files: () => Promise<BuildContext>, file: Dockerfile, global: Variables): LayerMaker {
+  #createLayerBuilder(
+    files: () => Promise<BuildContext>,
+    file: Dockerfile,
+    globalArgs: Variables,
+  ): LayerMaker {
     const { signal, container, args, client } = this.#request;
     return new LayerMaker({
       ...this.#options,
@@ -286,65 +321,70 @@ export class Build {
       files,
       client,
       layersOf: async (from) => {
-        const named = this.#request.contexts.get(from);
-        if (named !== undefined && !isImage(named)) return [await this.#namedFiles(from, named)];
-        const stage = named === undefined ? findStage(file.stages, from, file.stages.length) : null;
-        const state = stage === null ? null : (this.#done.get(stage.index) ?? null);
+        const namedContext = this.#request.contexts.get(from);
+        if (namedContext !== undefined && !isImage(namedContext))
+          return [await this.#namedContextDirectory(from, namedContext)];
+        const stage =
+          namedContext === undefined ? findStage(file.stages, from, file.stages.length) : null;
+        const state = stage === null ? null : (this.#builtStages.get(stage.index) ?? null);
         if (state !== null) return this.#work.layerDirectories(state.file.diffIds);
         if (stage !== null) {
           throw failure("invalid", `stage ${from} is not built before it is copied from`);
         }
-        const image = await this.#image(onLine(0, () => expandWord(from, global, file.escape)));
+        const image = await this.#resolveImage(
+          onLine(0, () => expandWord(from, globalArgs, file.escape)),
+        );
         return this.#options.images.layerDirectories(image);
       },
     });
   }
 
-  async #stage(
+  async #buildStage(
     stage: Stage,
     file: Dockerfile,
-    global: Variables,
-    maker: LayerMaker,
+    globalArgs: Variables,
+    layerBuilder: LayerMaker,
   ): Promise<StageState> {
-    await this.#step(stage.text);
-    this.#at(stage.line, stage.lastLine);
+    await this.#printStep(stage.text);
+    this.#setLocation(stage.line, stage.lastLine);
     const { usesCache, uncachedStages } = this.#request;
     this.#usesCache = usesCache && !uncachedStages.includes(stage.name);
-    let state = await this.#named(stage, () => this.#from(stage, file, global));
-    const triggers = triggersOf(state.file.config.onBuild, stage.line);
+    let state = await this.#reportAsStep(stage, () => this.#initialState(stage, file, globalArgs));
+    const triggers = parseTriggers(state.file.config.onBuild, stage.line);
     if (triggers.length > 0) {
-      const s = triggers.length === 1 ? "" : "s";
-      await this.#say(`# Executing ${triggers.length} build trigger${s}\n`);
+      const pluralSuffix = triggers.length === 1 ? "" : "s";
+      await this.#print(`# Executing ${triggers.length} build trigger${pluralSuffix}\n`);
       const config = { ...state.file.config, onBuild: [] };
       state = { ...state, imageId: null, file: { ...state.file, config } };
     }
     try {
-      this.#isTriggered = triggers.length > 0;
+      this.#isRunningTriggers = triggers.length > 0;
       for (const trigger of triggers) {
         await this.#betweenSteps();
         const before = state;
-        const run = () => this.#instruction(before, trigger, file, global, maker);
+        const run = () => this.#executeInstruction(before, trigger, file, globalArgs, layerBuilder);
         state = await this.#report.step(`[ONBUILD] ${trigger.text}`, run);
       }
-      this.#isTriggered = false;
-      await this.#say(` ---> ${state.key === "scratch" ? "" : idOf(state).slice(7, 19)}\n`);
-      for (const [at, instruction] of stage.instructions.entries()) {
-        await this.#step(instruction.text);
-        this.#at(instruction.line, instruction.lastLine);
+      this.#isRunningTriggers = false;
+      await this.#print(` ---> ${state.key === "scratch" ? "" : idOf(state).slice(7, 19)}\n`);
+      for (const [index, instruction] of stage.instructions.entries()) {
+        await this.#printStep(instruction.text);
+        this.#setLocation(instruction.line, instruction.lastLine);
         const before = state;
-        const run = () => this.#instruction(before, instruction, file, global, maker);
-        state = await this.#named(instruction, run);
+        const run = () =>
+          this.#executeInstruction(before, instruction, file, globalArgs, layerBuilder);
+        state = await this.#reportAsStep(instruction, run);
         // Only the classic builder prints IDs.
         if (this.#request.client !== null) continue;
         await this.#betweenSteps();
-        await this.#say(` ---> ${shownId(state, stage.instructions[at + 1])}\n`);
+        await this.#print(` ---> ${shownId(state, stage.instructions[index + 1])}\n`);
       }
     } catch (error) {
-      // For the next build, and for a look at it: `docker run -it ID sh`.
+      // Keep the completed steps as cache, and for debugging with `docker run -it ID sh`.
       if (state.file.diffIds.length > 0) {
-        await this.#remembered(state).catch((problem: unknown) => {
+        await this.#keepForCache(state).catch((problem: unknown) => {
           const { log } = this.#options;
-          log.warn({ error: messageOf(problem) }, "keeping the steps of a failed build failed");
+          log.warn({ error: messageOf(problem) }, "could not cache the steps of a failed build");
         });
       }
       throw error;
@@ -352,36 +392,39 @@ export class Build {
     return state;
   }
 
-  /** Tells of the work as a step where clients show it as one. */
-  async #named(of: Stage | Instruction, work: () => Promise<StageState>): Promise<StageState> {
-    const name = this.#names.get(of);
+  /** Runs `work`, and reports it as a step if the stage or instruction has a step name. */
+  async #reportAsStep(
+    source: Stage | Instruction,
+    work: () => Promise<StageState>,
+  ): Promise<StageState> {
+    const name = this.#stepNames.get(source);
     return await (name === undefined ? work() : this.#report.step(name, work));
   }
 
-  async #from(stage: Stage, file: Dockerfile, global: Variables): Promise<StageState> {
+  async #initialState(stage: Stage, file: Dockerfile, globalArgs: Variables): Promise<StageState> {
     const expand = (word: string) =>
-      onLine(stage.line, () => expandWord(word, global, file.escape));
+      onLine(stage.line, () => expandWord(word, globalArgs, file.escape));
     const base = expand(stage.base);
     if (base === "") throw parseError(stage.line, `base name (${stage.base}) should not be blank`);
     const fresh = { hasCommand: false, args: new Map() };
-    const named = this.#request.contexts.get(base);
-    if (named !== undefined && !isImage(named)) {
+    const namedContext = this.#request.contexts.get(base);
+    if (namedContext !== undefined && !isImage(namedContext)) {
       throw failure(
         "not-implemented",
-        `FROM ${base}: a stage cannot begin with the files of a build context; copy them: COPY --from=${base} / /`,
+        `FROM ${base}: a build context cannot be the base of a stage; copy its files instead: COPY --from=${base} / /`,
       );
     }
     const earlier = findStage(file.stages, base, stage.index);
-    const isStage = named === undefined && earlier?.name === base.toLowerCase();
-    const built = isStage ? this.#done.get(earlier.index) : undefined;
+    const isStage = namedContext === undefined && earlier?.name === base.toLowerCase();
+    const built = isStage ? this.#builtStages.get(earlier.index) : undefined;
     if (built !== undefined) return { ...built, ...fresh, parentId: built.imageId };
     const platform = expand(stage.platform ?? "") || this.#request.platform;
     if (base === "scratch") {
       return scratch(emptyRun, parsePlatform(platform ?? "", this.#options.platform));
     }
     const known = this.#options.images.find(base)?.id;
-    const image = await this.#image(base, platform);
-    if (image.id === known || named !== undefined) this.#report.found();
+    const image = await this.#resolveImage(base, platform);
+    if (image.id === known || namedContext !== undefined) this.#report.markCached();
     const {
       id,
       tags: _tags,
@@ -390,57 +433,66 @@ export class Build {
       buildSteps: _steps,
       parentId: _parent,
       container: _container,
-      ...own
+      ...imageFile
     } = image;
-    const config = withPath(own.config);
-    // The classic builder makes no image of a FROM alone.
-    const isOwn = config === own.config || this.#request.client === null;
-    const imageId = isOwn ? id : null;
+    const config = withPath(imageFile.config);
+    // The classic builder does not create a new image for a FROM instruction.
+    const reusesBaseImage = config === imageFile.config || this.#request.client === null;
+    const imageId = reusesBaseImage ? id : null;
     const key = image.diffIds.join(" ");
-    return { file: { ...own, config }, imageId, parentId: id, key, ...fresh };
+    return { file: { ...imageFile, config }, imageId, parentId: id, key, ...fresh };
   }
 
-  async #instruction(
+  async #executeInstruction(
     state: StageState,
     instruction: Instruction,
     file: Dockerfile,
-    global: Variables,
-    maker: LayerMaker,
+    globalArgs: Variables,
+    layerBuilder: LayerMaker,
   ): Promise<StageState> {
-    this.#ran.push(instruction);
+    this.#executed.push(instruction);
     const { config } = state.file;
     const { kind, text, line } = instruction;
-    if (kind === "run") return await runInstruction(maker, state, instruction);
-    if (kind === "copy" || kind === "add") return await copyFiles(maker, state, instruction);
+    if (kind === "run") return await runInstruction(layerBuilder, state, instruction);
+    if (kind === "copy" || kind === "add") return await copyFiles(layerBuilder, state, instruction);
     const variables = variablesOf(state);
     if (kind === "arg") {
-      const found = declared(instruction, this.#request.args, global, variables, file.escape);
+      const found = declared(instruction, this.#request.args, globalArgs, variables, file.escape);
       const args = withArguments(state.args, found);
-      const after = await this.#configured(state, text, config, [...found]);
+      const after = await this.#applyConfigStep(state, text, config, [...found]);
       return { ...after, args };
     }
     const { hasCommand } = state;
     const next = configured(config, instruction, { variables, escape: file.escape, hasCommand });
     if (kind === "stopsignal") onLine(line, () => signalName(next.stopSignal ?? ""));
     if (kind === "workdir") {
-      const moved = { ...state, file: { ...state.file, config: next } };
+      const updated = { ...state, file: { ...state.file, config: next } };
       const directory = next.workingDir;
-      return await makeDirectories(maker, moved, `WORKDIR ${directory}`, [directory], next.user);
+      return await createDirectories(
+        layerBuilder,
+        updated,
+        `WORKDIR ${directory}`,
+        [directory],
+        next.user,
+      );
     }
     if (kind === "volume") {
-      // Commands that follow may write there.
-      const moved = { ...state, file: { ...state.file, config: next } };
-      return await makeDirectories(maker, moved, text, next.volumes, "");
+      // Create the directories, because later commands may write to them.
+      const updated = { ...state, file: { ...state.file, config: next } };
+      return await createDirectories(layerBuilder, updated, text, next.volumes, "");
     }
-    const after = await this.#configured(state, text, next);
+    const after = await this.#applyConfigStep(state, text, next);
     if (kind === "maintainer") {
       return { ...after, file: { ...after.file, author: instruction.value } };
     }
     return kind === "cmd" ? { ...after, hasCommand: true } : after;
   }
 
-  /** A step that changes no file. It has the time at which it was first done after the same maker. */
-  async #configured(
+  /**
+   * Applies a step that changes only the configuration. A cached step keeps its original creation
+   * time.
+   */
+  async #applyConfigStep(
     state: StageState,
     text: string,
     config: ImageConfig,
@@ -457,14 +509,17 @@ export class Build {
       this.#cache.add(id, { diffId: null, bytes: 0, createdAt: step.createdAt, description: text });
       return { ...after, ...chain };
     }
-    await this.#report.cached();
+    await this.#report.reportCacheHit();
     const createdAt = epoch ?? known.createdAt;
     return { ...afterStep(state, text, config, { ...step, createdAt }), ...chain };
   }
 
-  /** Keeps the layers of a state for later builds: as an image to look into, as the classic builder has it, or as none to be seen. */
-  async #remembered(state: StageState): Promise<StageState> {
-    if (this.#request.client === null) return { ...state, imageId: await this.#kept(state) };
+  /**
+   * Keeps the layers of a state for later builds. The classic builder stores a visible image; a
+   * BuildKit build stores a hidden one.
+   */
+  async #keepForCache(state: StageState): Promise<StageState> {
+    if (this.#request.client === null) return { ...state, imageId: await this.#storeImage(state) };
     const { file, imageId } = state;
     if (imageId === null && file.diffIds.length > 0) {
       const hidden = { ...file, comment: buildCacheComment };
@@ -473,42 +528,56 @@ export class Build {
     return state;
   }
 
-  /** The id of the state's image, which is kept. */
-  async #kept({ file, imageId, parentId }: StageState): Promise<string> {
+  /** Stores the state as an image if necessary, and returns the image ID. */
+  async #storeImage({ file, imageId, parentId }: StageState): Promise<string> {
     return imageId ?? (await this.#work.keep(file, { parentId, isPassing: false }));
   }
 
-  /** The directory of a context that has a name; it is loaded once. */
-  async #namedFiles(name: string, value: string): Promise<string> {
+  /** Returns the directory of a named context, loading it on first use. */
+  async #namedContextDirectory(name: string, value: string): Promise<string> {
     const known = this.#contexts.get(name);
     if (known !== undefined) return known;
-    const { directory } = await namedFiles(this.#request, name, value, this.#parts);
+    const { directory } = await loadNamedContext(
+      this.#request,
+      name,
+      value,
+      this.#sourceDependencies,
+    );
     this.#contexts.set(name, directory);
     return directory;
   }
 
-  async #image(name: string, platform: string | null = this.#request.platform) {
-    const meant = this.#request.contexts.get(name)?.replace(imageContext, "") ?? name;
-    return await baseImage(this.#options, meant, platform, this.#request, this.#report);
+  async #resolveImage(name: string, platform: string | null = this.#request.platform) {
+    const resolvedName = this.#request.contexts.get(name)?.replace(imageContext, "") ?? name;
+    return await resolveBaseImage(
+      this.#options,
+      resolvedName,
+      platform,
+      this.#request,
+      this.#report,
+    );
   }
 
-  /** Lets the daemon serve other requests, and stops the build if its client has gone. */
+  /**
+   * Yields to the event loop when the time slice is over, and stops the build if the client has
+   * disconnected.
+   */
   async #betweenSteps(): Promise<void> {
     if (this.#slices.isOver()) await this.#slices.next();
     this.#request.signal.throwIfAborted();
   }
 
-  async #step(text: string): Promise<void> {
+  async #printStep(text: string): Promise<void> {
     await this.#betweenSteps();
-    await this.#say(`Step ${++this.#maker}/${this.#stepsMax} : ${text}\n`);
+    await this.#print(`Step ${++this.#stepNumber}/${this.#stepCount} : ${text}\n`);
   }
 
-  async #say(text: string): Promise<void> {
-    await this.#report.say(text);
+  async #print(text: string): Promise<void> {
+    await this.#report.print(text);
   }
 }
 
-/** Named contexts that are images: of a name, or made by another build. */
+/** Matches named contexts that are images, either a reference or the result of another build. */
 const imageContext = /^(docker-image:\/\/|image:)/;
 
 function isImage(context: string): boolean {
@@ -516,30 +585,31 @@ function isImage(context: string): boolean {
 }
 
 /** BuildKit labels the result with the requested platform, whatever the last stage is based on. */
-function forPlatform(state: StageState, target: Platform): StageState {
+function withPlatform(state: StageState, target: Platform): StageState {
   const { file } = state;
   const isSame = file.os === target.os && file.architecture === target.architecture;
   if (isSame && (target.variant === "" || target.variant === file.variant)) return state;
   return { ...state, imageId: null, file: { ...file, ...target } };
 }
 
-function passing({ parentId }: StageState) {
+function temporaryImageOptions({ parentId }: StageState) {
   return { parentId, isPassing: true } as const;
 }
 
-/** Parses the ONBUILD triggers of a base image, which have the limits of a Dockerfile. */
-function triggersOf(texts: readonly string[], line: number): readonly Instruction[] {
+/** Parses the ONBUILD triggers of a base image. The size limits of a Dockerfile apply. */
+function parseTriggers(texts: readonly string[], line: number): readonly Instruction[] {
   const characters = texts.reduce((sum, { length }) => sum + length, 0);
   if (texts.length > instructionsMax || characters > instructionCharactersMax) {
     const limit = `${instructionsMax} instructions or ${instructionCharactersMax} characters`;
     throw parseError(line, `the ONBUILD triggers of the base image exceed ${limit}`);
   }
-  return texts.map((text) => triggerOf(text, line));
+  return texts.map((text) => parseTrigger(text, line));
 }
 
-/** An instruction that a base image has for those that are built on it. */
-function triggerOf(text: string, line: number): Instruction {
+/** Parses one ONBUILD trigger into an instruction. */
+function parseTrigger(text: string, line: number): Instruction {
   const [node] = parseFile(text).nodes;
-  if (node === undefined) throw parseError(line, `the trigger ${text} is no instruction`);
+  if (node === undefined)
+    throw parseError(line, `the ONBUILD trigger ${text} is not an instruction`);
   return readInstruction({ ...node, line });
 }

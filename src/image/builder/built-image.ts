@@ -1,4 +1,4 @@
-/** The image that a build made, for the exports that its client asked for. */
+/** Exposes the result of a build to the exporters that the client requested. */
 import { createReadStream } from "node:fs";
 import { lstat, readdir, readlink } from "node:fs/promises";
 import { join } from "node:path";
@@ -12,17 +12,17 @@ import type { ImageContents, ImageStore, ImageWork } from "../format/image-store
 import { canonicalName, familiar, parseReference, withDefaultTag } from "../format/reference.ts";
 import { digestOf } from "../store/content/content-store.ts";
 
-export function builtImage(
+export function createBuiltImage(
   { file, parentId }: StageState,
   id: string,
-  parts: {
+  dependencies: {
     readonly native: NativeCore;
     readonly images: ImageStore;
     readonly work: ImageWork;
     readonly place: () => string;
   },
 ): BuiltImage {
-  const { native, images, work, place } = parts;
+  const { native, images, work, place } = dependencies;
   const layers = () => work.layerDirectories(file.diffIds);
   const keep = async () => {
     await work.keep(file, { parentId, isPassing: false });
@@ -39,7 +39,7 @@ export function builtImage(
     async withFiles(use) {
       const root = await mountLayers(layers(), place());
       try {
-        await use(filesBelow(root.path, ""));
+        await use(walkFiles(root.path, ""));
       } finally {
         await root.close();
       }
@@ -55,7 +55,7 @@ export function builtImage(
         for (const blob of [config, ...layers.map((layer) => layer.blob)]) {
           await directory.write(blob, await images.openBlob(blob.digest, 0));
         }
-        const { descriptor, bytes } = ociManifestOf(contents);
+        const { descriptor, bytes } = getOrCreateManifest(contents);
         await directory.write(descriptor, Readable.from([bytes]));
         return descriptor;
       } finally {
@@ -71,17 +71,17 @@ export function builtImage(
   };
 }
 
-/** The manifest that the image came with, else an OCI one that names its blobs as they are here. */
-function ociManifestOf({ manifest, config, layers }: ImageContents) {
+/** Returns the image's original manifest, or generates an OCI manifest for its local blobs. */
+function getOrCreateManifest({ manifest, config, layers }: ImageContents) {
   if (manifest !== null) return manifest;
   const mediaType = "application/vnd.oci.image.manifest.v1+json";
-  const made = {
+  const generated = {
     schemaVersion: 2,
     mediaType,
     config: { ...config, mediaType: "application/vnd.oci.image.config.v1+json" },
     layers: layers.map(({ blob }) => ({ ...blob, mediaType: ociLayerType(blob.mediaType) })),
   };
-  const bytes = new TextEncoder().encode(JSON.stringify(made));
+  const bytes = new TextEncoder().encode(JSON.stringify(generated));
   return { descriptor: { mediaType, digest: digestOf(bytes), size: bytes.byteLength }, bytes };
 }
 
@@ -91,15 +91,17 @@ function ociLayerType(mediaType: string): string {
   return mediaType.replace(`${docker}.gzip`, `${oci}+gzip`).replace(docker, oci);
 }
 
-/** In the order of their names, each directory before its files. */
-async function* filesBelow(root: string, below: string): AsyncGenerator<BuildFile> {
-  const names = (await readdir(join(root, below))).sort((a, b) =>
+/**
+ * Walks a directory tree in byte order of the names, yielding each directory before its contents.
+ */
+async function* walkFiles(root: string, relativeDirectory: string): AsyncGenerator<BuildFile> {
+  const names = (await readdir(join(root, relativeDirectory))).sort((a, b) =>
     Buffer.compare(Buffer.from(a), Buffer.from(b)),
   );
   for (const name of names) {
-    const path = below === "" ? name : `${below}/${name}`;
-    const own = join(root, path);
-    const { mode, uid, gid, size, mtimeMs, rdev } = await lstat(own);
+    const path = relativeDirectory === "" ? name : `${relativeDirectory}/${name}`;
+    const absolutePath = join(root, path);
+    const { mode, uid, gid, size, mtimeMs, rdev } = await lstat(absolutePath);
     const kind = mode & 0o170000;
     yield {
       path,
@@ -108,10 +110,10 @@ async function* filesBelow(root: string, below: string): AsyncGenerator<BuildFil
       gid,
       sizeBytes: kind === 0o100000 ? size : 0,
       modifiedMs: Math.floor(mtimeMs),
-      link: kind === 0o120000 ? await readlink(own) : "",
+      link: kind === 0o120000 ? await readlink(absolutePath) : "",
       device: [(rdev >> 8) & 0xfff, (rdev & 0xff) | ((rdev >> 12) & 0xfff00)],
-      content: () => createReadStream(own),
+      content: () => createReadStream(absolutePath),
     };
-    if (kind === 0o040000) yield* filesBelow(root, path);
+    if (kind === 0o040000) yield* walkFiles(root, path);
   }
 }

@@ -1,4 +1,7 @@
-/** Steps of earlier builds by all that they depended on: DATA_ROOT/images/build-cache.json. */
+/**
+ * The build cache: results of earlier steps, keyed by a hash of their inputs. It is stored in
+ * DATA_ROOT/images/build-cache.json.
+ */
 
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
@@ -7,13 +10,16 @@ import { messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Digest } from "../format/content-store.ts";
 
-/** Steps that are remembered; then the one that was used longest ago goes. */
+/** Maximum number of cached steps. Beyond that, the least recently used step is evicted. */
 const stepsMax = 10_000;
-/** Longest description that is kept for a step, in characters. The whole cache is written after each build. */
+/**
+ * Maximum length of a stored step description, in characters. It is limited because the whole cache
+ * is written after each build.
+ */
 const descriptionLengthMax = 1_024;
 
 export interface CacheEntry {
-  /** The layer that the step made; null: it changed no file. */
+  /** The layer that the step created, or null if it changed no files. */
   readonly diffId: Digest | null;
   readonly bytes: number;
   readonly createdAt: InstantMs;
@@ -25,9 +31,9 @@ export interface CacheEntry {
 export class BuildCache {
   readonly #path: string;
   readonly #clock: Pick<Clock, "now">;
-  /** By key, the one used longest ago first. */
+  /** The entries by cache key, least recently used first. */
   #entries = new Map<string, CacheEntry>();
-  #last: Promise<void> = Promise.resolve();
+  #lastWrite: Promise<void> = Promise.resolve();
 
   constructor(path: string, clock: Pick<Clock, "now">) {
     this.#path = path;
@@ -39,8 +45,11 @@ export class BuildCache {
       const saved = await readChecked(this.#path);
       if (Array.isArray(saved)) this.#entries = new Map(saved as [string, CacheEntry][]);
     } catch (error) {
-      // Without it builds take longer, and are right.
-      log.warn({ error: messageOf(error) }, "the build cache begins anew");
+      // Losing the cache makes builds slower but does not affect their results.
+      log.warn(
+        { error: messageOf(error) },
+        "could not read the build cache; starting with an empty cache",
+      );
     }
   }
 
@@ -48,7 +57,7 @@ export class BuildCache {
     return this.#entries;
   }
 
-  /** The step's result, which counts as used; null: it is not known. */
+  /** Returns the cached result of a step and marks it as used. Returns null on a cache miss. */
   use(key: string): CacheEntry | null {
     const found = this.#entries.get(key);
     if (found === undefined) return null;
@@ -67,11 +76,11 @@ export class BuildCache {
     this.#entries.delete(key);
   }
 
-  /** Writes the steps; one writing at a time. */
+  /** Writes the cache to disk. Concurrent calls are serialized. */
   async save(): Promise<void> {
     const write = () => writeChecked(this.#path, [...this.#entries]);
-    this.#last = this.#last.then(write, write);
-    await this.#last;
+    this.#lastWrite = this.#lastWrite.then(write, write);
+    await this.#lastWrite;
   }
 
   #put(key: string, entry: CacheEntry): void {

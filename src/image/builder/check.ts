@@ -1,4 +1,4 @@
-/** Answers about a Dockerfile without a build, for `docker build --call`. */
+/** Checks or describes a Dockerfile without building it, for `docker build --call`. */
 
 import type { BuildRequest, CheckedDockerfile, DescribedDockerfile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
@@ -7,11 +7,11 @@ import { adviceOn } from "../dockerfile/lint.ts";
 import { outlineOf, targetsOf } from "../dockerfile/outline.ts";
 import { ParseFailure } from "../dockerfile/parse-error.ts";
 import { type Platform, parsePlatform } from "../format/platform.ts";
-import { openSource, type SourceParts } from "./source.ts";
+import { openSource, type SourceDependencies } from "./source.ts";
 
 export async function checkDockerfile(
   request: BuildRequest,
-  parts: SourceParts,
+  dependencies: SourceDependencies,
 ): Promise<CheckedDockerfile> {
   if (request.args.has("BUILDKIT_DOCKERFILE_CHECK")) {
     throw failure(
@@ -19,7 +19,7 @@ export async function checkDockerfile(
       "the build argument BUILDKIT_DOCKERFILE_CHECK is not supported",
     );
   }
-  const { dockerfile: text } = await openSource(request, parts);
+  const { dockerfile: text } = await openSource(request, dependencies);
   const file = request.dockerfile || "Dockerfile";
   try {
     return { file, text, advice: adviceOn(text), error: null };
@@ -32,15 +32,15 @@ export async function checkDockerfile(
 
 export async function describeDockerfile(
   request: BuildRequest,
-  parts: SourceParts,
+  dependencies: SourceDependencies,
   platform: Platform,
 ): Promise<DescribedDockerfile> {
-  const { dockerfile: text } = await openSource(request, parts);
+  const { dockerfile: text } = await openSource(request, dependencies);
   const { args, target } = request;
-  const known = platformArguments(
+  const platformArgs = platformArguments(
     platform,
     target,
     parsePlatform(request.platform ?? "", platform),
   );
-  return { text, targets: targetsOf(text), outline: outlineOf(text, target, args, known) };
+  return { text, targets: targetsOf(text), outline: outlineOf(text, target, args, platformArgs) };
 }

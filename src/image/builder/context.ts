@@ -1,4 +1,7 @@
-/** The files of a build: its client sends them, or they are fetched for it. */
+/**
+ * The build context: unpacks the files of a build, finds its Dockerfile and applies
+ * `.dockerignore`.
+ */
 
 import { lstat, mkdir, opendir, readFile, unlink } from "node:fs/promises";
 import { join, posix } from "node:path";
@@ -14,15 +17,19 @@ import { sourceText } from "../dockerfile/source-text.ts";
 import { compressionOf } from "../format/compression.ts";
 import { peeked } from "../store/content/archive-spool.ts";
 
-/** Largest Dockerfile or `.dockerignore`, in bytes. */
+/** Maximum size of a Dockerfile or `.dockerignore` file, in bytes. */
 export const textBytesMax: number = 4 * 1024 * 1024;
 
-/** Most files whose digests are kept in memory. COPY reads the files of a larger context again. */
+/**
+ * Maximum number of file digests kept in memory. For a larger context, COPY reads the files again.
+ */
 const digestsMax = 200_000;
 
 export interface BuildContext {
   readonly directory: string;
-  /** Of each file by its path, `a/b`; null: not known. */
+  /**
+   * The digest of each file by relative path, such as `a/b`. Null if the digests are not available.
+   */
   readonly digests: ReadonlyMap<string, string> | null;
 }
 
@@ -34,64 +41,70 @@ export async function unpackFiles(
 ): Promise<BuildContext> {
   await mkdir(directory, { mode: 0o755 });
   const merge = { owner: null, replacesOtherTypes: false, confinesPaths: true };
-  const place = { destination: directory, into: "/", merge };
-  const fields = { digest: null, diffId: null, devices: "skip", ...place } as const;
+  const location = { destination: directory, into: "/", merge };
+  const fields = { digest: null, diffId: null, devices: "skip", ...location } as const;
   const { head, all } = await peeked(archive);
   const digests = compressionOf(head) === "none" ? new Map<string, string>() : null;
-  let isWhole = digests !== null;
-  const tell = (path: string, digest: string | null) => {
-    isWhole &&= digest !== null && digests !== null && digests.size < digestsMax;
-    if (isWhole && digest !== null) digests?.set(plainPath(path), digest);
+  let isComplete = digests !== null;
+  const recordDigest = (path: string, digest: string | null) => {
+    isComplete &&= digest !== null && digests !== null && digests.size < digestsMax;
+    if (isComplete && digest !== null) digests?.set(normalizePath(path), digest);
   };
-  await unpackStream(native, fields, digests === null ? all : indexedArchive(all, tell));
-  return { directory, digests: isWhole ? digests : null };
+  await unpackStream(native, fields, digests === null ? all : indexedArchive(all, recordDigest));
+  return { directory, digests: isComplete ? digests : null };
 }
 
-/** The text of the Dockerfile in a context. */
-export async function dockerfileOf(directory: string, dockerfile: string): Promise<string> {
+/** Reads the Dockerfile from a context directory. */
+export async function readContextDockerfile(
+  directory: string,
+  dockerfile: string,
+): Promise<string> {
   const wanted = dockerfile || "Dockerfile";
   const text =
-    (await textAt(directory, wanted)) ??
-    // As docker: some editors and systems change the case.
-    (wanted === "Dockerfile" ? await textAt(directory, "dockerfile") : null);
+    (await readTextFile(directory, wanted)) ??
+    // Like Docker, accept the lowercase name, because some editors and systems change the case.
+    (wanted === "Dockerfile" ? await readTextFile(directory, "dockerfile") : null);
   if (text !== null) return text;
   throw failure("invalid", `Cannot locate specified Dockerfile: ${wanted}`);
 }
 
-/** The context without the files that it ignores; they are removed. */
-export async function withoutIgnored(
+/** Deletes the files that `.dockerignore` excludes, and returns the remaining context. */
+export async function applyDockerignore(
   { directory, digests }: BuildContext,
   dockerfile: string,
   signal: AbortSignal,
 ): Promise<BuildContext> {
   const ignore =
-    (await textAt(directory, `${dockerfile || "Dockerfile"}.dockerignore`)) ??
-    (await textAt(directory, ".dockerignore"));
+    (await readTextFile(directory, `${dockerfile || "Dockerfile"}.dockerignore`)) ??
+    (await readTextFile(directory, ".dockerignore"));
   if (ignore === null) return { directory, digests };
   const isIgnored = parseIgnore(ignore);
   const slices = new TimeSlices(signal);
   const ignored = new Set<string>();
   await removeIgnored({ root: directory, isIgnored, slices, ignored }, "");
   if (digests === null || ignored.size === 0) return { directory, digests };
-  const left = new Map<string, string>();
+  const remaining = new Map<string, string>();
   for (const [path, digest] of digests) {
     if (slices.isOver()) await slices.next();
-    if (!ignored.has(path)) left.set(path, digest);
+    if (!ignored.has(path)) remaining.set(path, digest);
   }
-  return { directory, digests: left };
+  return { directory, digests: remaining };
 }
 
-/** `./a/b/` and `../a/b` as `a/b`. */
-function plainPath(path: string): string {
+/** Normalizes a path, so that `./a/b/` and `../a/b` both become `a/b`. */
+function normalizePath(path: string): string {
   return posix.resolve("/", path).slice(1);
 }
 
-async function textAt(directory: string, path: string): Promise<string | null> {
+async function readTextFile(directory: string, path: string): Promise<string | null> {
   const found = await resolveWithin(directory, path);
   if (found === null) return null;
   const { size } = await lstat(found);
   if (size > textBytesMax) {
-    throw failure("invalid", `${path} has ${size} bytes, more than ${textBytesMax}`);
+    throw failure(
+      "invalid",
+      `${path} is ${size} bytes, which exceeds the limit of ${textBytesMax} bytes`,
+    );
   }
   return sourceText(await readFile(found));
 }
@@ -104,12 +117,12 @@ interface Removal {
   readonly ignored: Set<string>;
 }
 
-async function removeIgnored(removal: Removal, below: string): Promise<void> {
+async function removeIgnored(removal: Removal, relativeDirectory: string): Promise<void> {
   const { root, isIgnored, slices, ignored } = removal;
   const directories: string[] = [];
-  for await (const entry of await opendir(join(root, below), { bufferSize: 256 })) {
+  for await (const entry of await opendir(join(root, relativeDirectory), { bufferSize: 256 })) {
     if (slices.isOver()) await slices.next();
-    const path = below === "" ? entry.name : `${below}/${entry.name}`;
+    const path = relativeDirectory === "" ? entry.name : `${relativeDirectory}/${entry.name}`;
     if (entry.isDirectory()) directories.push(path);
     else if (isIgnored(path)) {
       ignored.add(path);
@@ -117,7 +130,7 @@ async function removeIgnored(removal: Removal, below: string): Promise<void> {
     }
   }
   for (const path of directories) {
-    // A later rule may bring back something below an ignored directory.
+    // A later rule may re-include a file inside an ignored directory.
     await removeIgnored(removal, path);
     if (!isIgnored(path)) continue;
     ignored.add(path);

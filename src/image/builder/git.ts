@@ -1,4 +1,4 @@
-/** Git repositories as build contexts and sources of ADD, fetched by the node's `git`. */
+/** Fetches Git repositories for build contexts and ADD sources, using the node's `git` binary. */
 
 import { execFile } from "node:child_process";
 import { lstat, mkdir } from "node:fs/promises";
@@ -11,56 +11,59 @@ import { maskCredentials } from "../../lib/url-credentials.ts";
 import type { Downloader } from "../registry-client/http/download.ts";
 
 const run = promisify(execFile);
-/** Longest output of git that is read, in bytes. */
+/** Maximum size of the output read from `git`, in bytes. */
 const outputBytesMax: number = 1024 * 1024;
 
 interface GitAddress {
   readonly repository: string;
   /** A branch, a tag or a commit. */
   readonly reference: string;
-  /** A directory in it; empty: all. */
+  /** A subdirectory of the repository, or empty for the whole repository. */
   readonly directory: string;
 }
 
-/** Reads `https://host/repo.git#REF:DIRECTORY`, also `github.com/owner/repo`. */
-function readAddress(address: string): GitAddress {
-  const [whole = "", fragment = ""] = address.split("#", 2);
-  if (/^git@|^ssh:/i.test(whole)) {
+/** Parses `https://host/repo.git#REF:DIRECTORY` or the short form `github.com/owner/repo`. */
+function parseGitAddress(address: string): GitAddress {
+  const [url = "", fragment = ""] = address.split("#", 2);
+  if (/^git@|^ssh:/i.test(url)) {
     throw failure("not-implemented", `${address}: git over SSH is not supported; use https`);
   }
-  const repository = whole.startsWith("github.com/") ? `https://${whole}` : whole;
+  const repository = url.startsWith("github.com/") ? `https://${url}` : url;
   const [reference = "", directory = ""] = fragment.split(":", 2);
   if (reference.startsWith("-")) {
     throw failure(
       "invalid",
-      `${maskCredentials(address)}: ${reference} is no branch, tag or commit`,
+      `${maskCredentials(address)}: ${reference} is not a valid branch, tag or commit`,
     );
   }
   return { repository, reference: reference || "HEAD", directory };
 }
 
-/** Fetches one commit into the new directory `into`, with its submodules; answers where its files are. */
+/**
+ * Fetches one commit and its submodules into the new directory `destination`. Returns the path of
+ * the requested subdirectory.
+ */
 export async function fetchRepository(
   downloader: Downloader,
   address: string,
-  into: string,
+  destination: string,
   keepsHistory: boolean,
   signal: AbortSignal,
 ): Promise<string> {
-  const { repository, reference, directory } = readAddress(address);
-  // The node's own settings and keys are nothing for those who build on it.
+  const { repository, reference, directory } = parseGitAddress(address);
+  // Builds must not have access to the node's own Git configuration and keys.
   const env = {
     ...downloader.gitEnvironment(),
     PATH: process.env["PATH"],
-    HOME: into,
+    HOME: destination,
     GIT_ALLOW_PROTOCOL: "https:http:git",
     GIT_CONFIG_NOSYSTEM: "1",
     GIT_TERMINAL_PROMPT: "0",
   };
   const git = async (...args: readonly string[]) => {
-    await run("git", ["-C", into, ...args], { env, signal, maxBuffer: outputBytesMax });
+    await run("git", ["-C", destination, ...args], { env, signal, maxBuffer: outputBytesMax });
   };
-  await mkdir(into, { mode: 0o755 });
+  await mkdir(destination, { mode: 0o755 });
   try {
     await git("init", "--quiet", "--template=");
     await git("fetch", "--quiet", "--depth", "1", "--", repository, reference);
@@ -69,11 +72,11 @@ export async function fetchRepository(
   } catch (error) {
     if (signal.aborted) throw error;
     const { code, stderr } = error as { readonly code?: unknown; readonly stderr?: string };
-    const why = code === "ENOENT" ? "git is not installed on this node" : stderr?.trim();
-    throw failure("invalid", `fetching ${maskCredentials(address)}: ${why}`, error);
+    const reason = code === "ENOENT" ? "git is not installed on this node" : stderr?.trim();
+    throw failure("invalid", `fetching ${maskCredentials(address)}: ${reason}`, error);
   }
-  if (!keepsHistory) await removeRecursively(join(into, ".git"));
-  const found = await resolveWithin(into, directory);
+  if (!keepsHistory) await removeRecursively(join(destination, ".git"));
+  const found = await resolveWithin(destination, directory);
   if (found !== null && (await lstat(found)).isDirectory()) return found;
   throw failure(
     "invalid",

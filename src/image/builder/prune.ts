@@ -1,18 +1,18 @@
-/** Steps that builds left: listed for `docker system df`, forgotten by `docker builder prune`. */
+/** Lists the build cache for `docker system df`, and prunes it for `docker builder prune`. */
 import type { BuildBackend, CachedStep } from "../../backend/builds.ts";
 import { isBuildCache } from "../../model/image.ts";
 import type { ImageStore } from "../format/image-store.ts";
 import type { BuildCache } from "./cache.ts";
 
-/** The steps whose results are still here. */
-export async function stepsOf(
+/** Returns the cached steps whose layers still exist. */
+export async function listCachedSteps(
   images: ImageStore,
   cache: BuildCache,
 ): Promise<readonly CachedStep[]> {
   const all = await images.list();
-  const named = all.filter(({ tags }) => tags.length > 0);
+  const tagged = all.filter(({ tags }) => tags.length > 0);
   const layers = new Set(all.flatMap(({ diffIds }) => diffIds));
-  const used = new Set(named.flatMap(({ diffIds }) => diffIds));
+  const used = new Set(tagged.flatMap(({ diffIds }) => diffIds));
   return [...cache.entries()].flatMap(([id, step]) => {
     const { diffId, bytes, createdAt, lastUsedAt, uses, description } = step;
     if (diffId !== null && !layers.has(diffId)) return [];
@@ -28,16 +28,19 @@ export async function stepsOf(
   });
 }
 
-/** Forgets steps, and removes the hidden images that kept their layers. A user's untagged images stay. */
+/**
+ * Removes cached steps and the hidden images that held their layers. A user's untagged images are
+ * kept.
+ */
 export async function pruneBuilds(
   images: ImageStore,
   cache: BuildCache,
   { all, fits }: Parameters<BuildBackend["prune"]>[0],
 ): ReturnType<BuildBackend["prune"]> {
-  const steps = await stepsOf(images, cache);
-  const known = new Set(steps.map(({ id }) => id));
-  // Records whose layers went with their images.
-  for (const id of cache.entries().keys()) if (!known.has(id)) cache.delete(id);
+  const steps = await listCachedSteps(images, cache);
+  const liveIds = new Set(steps.map(({ id }) => id));
+  // Drop entries whose layers were deleted together with their images.
+  for (const id of cache.entries().keys()) if (!liveIds.has(id)) cache.delete(id);
   const removed = steps.filter((step) => (all || !step.inUse) && fits(step)).map(({ id }) => id);
   for (const id of removed) cache.delete(id);
   const kept = new Set([...cache.entries().values()].map(({ diffId }) => diffId));

@@ -1,24 +1,27 @@
-/** Files that a build fetches by their address: its context, and sources of ADD. */
+/** Downloads remote build contexts and ADD sources. */
 import { createHash } from "node:crypto";
 import { chmod, open, utimes } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import type { Downloader } from "../registry-client/http/download.ts";
 
-/** Largest file that is fetched, in bytes. */
+/** Maximum size of a downloaded file, in bytes. */
 const fileBytesMax: number = 16 * 1024 ** 3;
 
-/** Whether a source is an address and no path. */
-export function isAddress(text: string): boolean {
+/** Returns true if a source is an HTTP or HTTPS URL rather than a path. */
+export function isHttpUrl(text: string): boolean {
   return /^https?:\/\//i.test(text);
 }
 
-/** Whether an address means a git repository (moby builder/remotecontext/urlutil). */
+/** Returns true if a URL refers to a Git repository (moby builder/remotecontext/urlutil). */
 export function isGitAddress(text: string): boolean {
   return /^(git:\/\/|git@|github\.com\/)|\.git(?:#.*)?$/i.test(text);
 }
 
-/** Fetches a file to `path` as ADD has it: for its owner alone, and as old as the server says. */
+/**
+ * Downloads a file to `path` with the semantics of ADD: mode 0600, and the modification time
+ * reported by the server.
+ */
 export async function download(
   downloader: Downloader,
   address: string,
@@ -27,14 +30,18 @@ export async function download(
   signal: AbortSignal,
 ): Promise<void> {
   const { body, modified } = await downloader.open(address, signal);
-  const shown = maskCredentials(address);
+  const maskedUrl = maskCredentials(address);
   const hash = createHash("sha256");
   const file = await open(path, "wx", 0o600);
   try {
     let bytes = 0;
     for await (const chunk of body) {
       bytes += chunk.byteLength;
-      if (bytes > fileBytesMax) throw failure("invalid", `fetching ${shown}: it is too large`);
+      if (bytes > fileBytesMax)
+        throw failure(
+          "invalid",
+          `fetching ${maskedUrl}: the download exceeds the limit of ${fileBytesMax} bytes`,
+        );
       hash.update(chunk);
       await file.writeFile(chunk);
     }
@@ -43,9 +50,9 @@ export async function download(
   }
   const digest = `sha256:${hash.digest("hex")}`;
   if (checksum !== null && checksum !== digest) {
-    throw failure("invalid", `digest mismatch for ${shown}: ${digest} instead of ${checksum}`);
+    throw failure("invalid", `digest mismatch for ${maskedUrl}: ${digest} instead of ${checksum}`);
   }
   await chmod(path, 0o600);
-  // A file without a time of its own is the same at every build.
+  // If the server reports no time, use the epoch so that the file is identical in every build.
   await utimes(path, modified ?? new Date(0), modified ?? new Date(0));
 }

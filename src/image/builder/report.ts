@@ -1,16 +1,19 @@
-/** Tells how a build goes, in the words of the classic builder and as the steps that BuildKit's clients draw. */
+/**
+ * Reports build progress, both as classic builder output and as the steps that BuildKit clients
+ * display.
+ */
 
 import type { BuildLine, BuildPlace, BuildStep } from "../../backend/builds.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 
-/** Shortest time between two reports of one transfer, in milliseconds. */
-const reportEveryMs = 100;
+/** Minimum interval between progress reports for one transfer, in milliseconds. */
+const reportIntervalMs = 100;
 
-/** A command ended with another code than 0. */
+/** A RUN command exited with a non-zero code. */
 export class CommandFailure extends ShoalError {
   readonly exitCode: number;
-  /** BuildKit's words for it, which its clients show. */
+  /** The message in BuildKit's wording, which BuildKit clients display. */
   readonly reason: string;
   constructor(command: string, exitCode: number) {
     super("invalid", `The command '${command}' returned a non-zero code: ${exitCode}`);
@@ -20,106 +23,111 @@ export class CommandFailure extends ShoalError {
 }
 
 export class BuildReport {
-  readonly #tell: (line: BuildLine) => Promise<void>;
+  readonly #emit: (line: BuildLine) => Promise<void>;
   readonly #now: () => number;
-  #steps = 0;
+  #stepCount = 0;
   readonly #planned = new Map<string, string>();
-  #current: string | null = null;
+  #currentStep: string | null = null;
   #isCached = false;
 
-  constructor(tell: (line: BuildLine) => Promise<void>, now: () => number) {
-    this.#tell = tell;
+  constructor(emit: (line: BuildLine) => Promise<void>, now: () => number) {
+    this.#emit = emit;
     this.#now = now;
   }
 
-  /** Text of the classic builder alone. */
-  async say(text: string): Promise<void> {
-    await this.#tell({ text });
+  /** Emits text that only classic builder clients display. */
+  async print(text: string): Promise<void> {
+    await this.#emit({ text });
   }
 
   async line(line: BuildLine): Promise<void> {
-    if (!("status" in line) || this.#current === null) return await this.#tell(line);
-    await this.#tell(line);
+    if (!("status" in line) || this.#currentStep === null) return await this.#emit(line);
+    await this.#emit(line);
     if (line.id === "" || line.current === null) return;
     const { id, status, current, total } = line;
     const part = `${id} ${status.toLowerCase()}`;
-    await this.#part(part, current, total ?? 0, current === total);
+    await this.#reportProgress(part, current, total ?? 0, current === total);
   }
 
   async output(text: string, stream: "stdout" | "stderr"): Promise<void> {
-    await this.#tell({ by: this.#current ?? "", text, stream });
+    await this.#emit({ by: this.#currentStep ?? "", text, stream });
   }
 
-  /** The lines that the failure which follows is about. */
-  async place(place: BuildPlace): Promise<void> {
-    await this.#tell({ place });
+  /** Reports the Dockerfile lines that the next error refers to. */
+  async place(reportLocation: BuildPlace): Promise<void> {
+    await this.#emit({ place: reportLocation });
   }
 
-  /** Names steps that are to come. */
+  /** Announces upcoming steps. */
   async plan(names: Iterable<string>): Promise<void> {
     for (const name of names) {
-      const step = String(this.#steps++);
+      const step = String(this.#stepCount++);
       this.#planned.set(name, step);
-      await this.#tell({ step, name, state: "planned", error: "" });
+      await this.#emit({ step, name, state: "planned", error: "" });
     }
   }
 
-  /** Tells of `work` from its begin to its end. */
+  /** Runs `work` as a step, reporting its start and its outcome. */
   async step<T>(name: string, work: () => Promise<T>): Promise<T> {
-    const step = this.#planned.get(name) ?? String(this.#steps++);
-    const tell = (state: BuildStep["state"], error = "") =>
-      this.#tell({ step, name, state, error });
-    const before = this.#current;
-    this.#current = step;
+    const step = this.#planned.get(name) ?? String(this.#stepCount++);
+    const emit = (state: BuildStep["state"], error = "") =>
+      this.#emit({ step, name, state, error });
+    const parentStep = this.#currentStep;
+    this.#currentStep = step;
     this.#isCached = false;
-    await tell("running");
+    await emit("running");
     try {
       const result = await work();
-      await tell(this.#isCached ? "cached" : "done");
+      await emit(this.#isCached ? "cached" : "done");
       return result;
     } catch (error) {
-      await tell("failed", error instanceof CommandFailure ? error.reason : clientMessage(error));
+      await emit("failed", error instanceof CommandFailure ? error.reason : clientMessage(error));
       throw error;
     } finally {
-      this.#current = before;
+      this.#currentStep = parentStep;
     }
   }
 
-  /** The result of the step was there. */
-  async cached(): Promise<void> {
+  /** Marks the current step as a cache hit and prints "Using cache". */
+  async reportCacheHit(): Promise<void> {
     this.#isCached = true;
-    await this.say(" ---> Using cache\n");
+    await this.print(" ---> Using cache\n");
   }
 
-  /** As `cached`, for a step that the classic builder says nothing of. */
-  found(): void {
+  /** Marks the current step as a cache hit without printing anything. */
+  markCached(): void {
     this.#isCached = true;
   }
 
-  /** Passes on what is transferred, and tells how much that is. */
+  /** Passes a byte stream through and reports the number of bytes transferred. */
   async *transfer(part: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    let told = this.#now();
-    let sum = 0;
+    let lastReportAt = this.#now();
+    let totalBytes = 0;
     for await (const chunk of bytes) {
-      sum += chunk.byteLength;
+      totalBytes += chunk.byteLength;
       yield chunk;
-      if (this.#now() - told < reportEveryMs) continue;
-      told = this.#now();
-      await this.#part(part, sum, 0, false);
+      if (this.#now() - lastReportAt < reportIntervalMs) continue;
+      lastReportAt = this.#now();
+      await this.#reportProgress(part, totalBytes, 0, false);
     }
-    await this.#part(part, sum, 0, true);
+    await this.#reportProgress(part, totalBytes, 0, true);
   }
 
-  /** Tells of a part of the current step. */
+  /** Runs `work` and reports it as a subtask of the current step. */
   async part<T>(part: string, work: () => Promise<T>): Promise<T> {
-    await this.#part(part, 0, 0, false);
+    await this.#reportProgress(part, 0, 0, false);
     const result = await work();
-    await this.#part(part, 0, 0, true);
+    await this.#reportProgress(part, 0, 0, true);
     return result;
   }
 
-  async #part(part: string, current: number, total: number, isDone: boolean): Promise<void> {
-    const of = this.#current;
-    if (of !== null) await this.#tell({ of, part, current, total, isDone });
+  async #reportProgress(
+    part: string,
+    current: number,
+    total: number,
+    isDone: boolean,
+  ): Promise<void> {
+    const of = this.#currentStep;
+    if (of !== null) await this.#emit({ of, part, current, total, isDone });
   }
 }

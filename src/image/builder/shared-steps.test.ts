@@ -1,9 +1,9 @@
-/** Goal: an image's configuration carries the steps that its layers came from, and no others. */
+/** Verifies that an image's configuration records only the steps that produced its layers. */
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { scratch } from "../dockerfile/stage-state.ts";
 import { emptyRun, parseConfig, writeConfig } from "../format/config.ts";
-import { withSteps } from "./shared-steps.ts";
+import { withInlineCache } from "./shared-steps.ts";
 
 const digest = (letter: string) => `sha256:${letter.repeat(64)}`;
 const step = (key: string, diffId: string | null) => ({
@@ -13,19 +13,19 @@ const step = (key: string, diffId: string | null) => ({
   description: `RUN ${key}`,
 });
 
-test("steps of layers that the image has not stay behind, and the rest come back as they were", () => {
+test("omits steps whose layers are not in the image and round-trips the rest", () => {
   const platform = { os: "linux", architecture: "amd64", variant: "" };
   const empty = scratch(emptyRun, platform);
   const state = { ...empty, file: { ...empty.file, diffIds: [digest("a")] } };
   const steps = [step("a", digest("a")), step("b", digest("b")), step("c", null)];
-  const { file, imageId } = withSteps(state, steps);
+  const { file, imageId } = withInlineCache(state, steps);
   expect(imageId).toBeNull();
   const read = parseConfig(writeConfig(file), "test");
   expect(read.buildSteps).toEqual([steps[0], steps[2]]);
   expect(parseConfig(writeConfig(state.file), "test")).not.toHaveProperty("buildSteps");
 });
 
-test("steps that cannot be read are passed over", () => {
+test("skips malformed steps", () => {
   const rootfs = { type: "layers", diff_ids: [] };
   for (const [value, read] of [
     [[{ key: 1 }, null, "x", step("a", null)], [step("a", null)]],

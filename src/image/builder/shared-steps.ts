@@ -1,10 +1,13 @@
-/** Steps that images carry from node to node: `--cache-to type=inline` writes them, `--cache-from` reads them. */
+/**
+ * The inline build cache, which is stored in images. `--cache-to type=inline` writes it and
+ * `--cache-from` reads it.
+ */
 
 import type { SharedStep } from "../../model/image.ts";
 import type { StageState } from "../dockerfile/stage-state.ts";
 import type { BuildCache, CacheEntry } from "./cache.ts";
 
-/** The cache of a build, which keeps in mind what the build took from it and gave to it. */
+/** Wraps the build cache and records the steps that one build reads or adds. */
 export class StepRecorder {
   readonly #cache: BuildCache;
   readonly #steps = new Map<string, SharedStep>();
@@ -28,8 +31,11 @@ export class StepRecorder {
     return [...this.#steps.values()];
   }
 
-  /** Takes over steps of another node whose layers are here. */
-  learn(steps: readonly SharedStep[], layerBytes: (diffId: string) => number | null): void {
+  /**
+   * Imports steps from an image's inline cache, skipping those whose layers are not available
+   * locally.
+   */
+  importSteps(steps: readonly SharedStep[], layerBytes: (diffId: string) => number | null): void {
     for (const { key, diffId, createdAt, description } of steps) {
       const bytes = diffId === null ? 0 : layerBytes(diffId);
       if (bytes === null || this.#cache.entries().has(key)) continue;
@@ -42,9 +48,12 @@ export class StepRecorder {
   }
 }
 
-/** The state as an image that tells of those of `steps` whose layers it has. */
-export function withSteps(state: StageState, steps: readonly SharedStep[]): StageState {
+/**
+ * Adds `steps` to the state's inline cache, except those whose layers are not part of the image.
+ */
+export function withInlineCache(state: StageState, steps: readonly SharedStep[]): StageState {
   const { file } = state;
-  const has = ({ diffId }: SharedStep) => diffId === null || file.diffIds.includes(diffId);
-  return { ...state, imageId: null, file: { ...file, buildSteps: steps.filter(has) } };
+  const belongsToImage = ({ diffId }: SharedStep) =>
+    diffId === null || file.diffIds.includes(diffId);
+  return { ...state, imageId: null, file: { ...file, buildSteps: steps.filter(belongsToImage) } };
 }

@@ -1,4 +1,7 @@
-/** The source of a build: the text of its Dockerfile at once, its files when a step needs them. */
+/**
+ * The source of a build. The Dockerfile is loaded immediately, and the context files when a step
+ * needs them.
+ */
 
 import { mkdir } from "node:fs/promises";
 import type { BuildClient, BuildRequest } from "../../backend/builds.ts";
@@ -11,66 +14,78 @@ import { compressionOf } from "../format/compression.ts";
 import type { Downloader } from "../registry-client/http/download.ts";
 import { peeked } from "../store/content/archive-spool.ts";
 import {
+  applyDockerignore,
   type BuildContext,
-  dockerfileOf,
+  readContextDockerfile,
   textBytesMax,
   unpackFiles,
-  withoutIgnored,
 } from "./context.ts";
 import { fetchRepository } from "./git.ts";
-import { isAddress, isGitAddress } from "./remote.ts";
+import { isGitAddress, isHttpUrl } from "./remote.ts";
 import type { BuildReport } from "./report.ts";
 
 const tarHeadBytes = 512;
 
 export interface BuildSource {
   readonly dockerfile: string;
-  /** The context; of a client's directory only what `paths` name, or all of it for null. */
+  /**
+   * Loads the context. From a client directory, only `paths` are transferred, or all files if
+   * `paths` is null.
+   */
   files(paths: readonly string[] | null): Promise<BuildContext>;
 }
-export interface SourceParts {
+export interface SourceDependencies {
   readonly native: NativeCore;
   readonly downloader: Downloader;
-  /** A new directory of the build's own. */
+  /** Returns the path for a new temporary directory of this build. */
   readonly place: () => string;
   readonly report: BuildReport;
 }
 
-/** Finds the Dockerfile of a build. */
-export async function openSource(request: BuildRequest, parts: SourceParts): Promise<BuildSource> {
+/** Opens the source of a build and loads its Dockerfile. */
+export async function openSource(
+  request: BuildRequest,
+  dependencies: SourceDependencies,
+): Promise<BuildSource> {
   const { client, remote, dockerfile, sendsDockerfile } = request;
   const sent =
-    client !== null && sendsDockerfile ? await sentDockerfile(client, dockerfile, parts) : null;
+    client !== null && sendsDockerfile
+      ? await loadClientDockerfile(client, dockerfile, dependencies)
+      : null;
   if (client !== null && remote === "") {
-    if (sent === null) throw failure("invalid", "the client sends no Dockerfile");
-    return clientSource(client, sent, parts);
+    if (sent === null) throw failure("invalid", "the client did not send a Dockerfile");
+    return clientSource(client, sent, dependencies);
   }
-  const { text, context } = await fetchedContext(request, parts);
+  const { text, context } = await fetchContext(request, dependencies);
   if (text !== null) return { dockerfile: text, files: async () => context };
-  const own = sent?.text ?? (await dockerfileOf(context.directory, dockerfile));
-  // Docker's command has left these files out already, but for the two that the builder itself reads.
-  const left = await withoutIgnored(context, dockerfile, request.signal);
-  return { dockerfile: own, files: async () => left };
+  const dockerfileText = sent?.text ?? (await readContextDockerfile(context.directory, dockerfile));
+  // The Docker CLI has already excluded the ignored files, except for the Dockerfile and
+  // `.dockerignore`.
+  const filtered = await applyDockerignore(context, dockerfile, request.signal);
+  return { dockerfile: dockerfileText, files: async () => filtered };
 }
 
-/** The files that came with the request or from an address; `text` when that is a Dockerfile alone. */
-async function fetchedContext(
+/**
+ * Loads the context from the request body or a URL. `text` is set if the URL serves a plain
+ * Dockerfile.
+ */
+async function fetchContext(
   { args, client, remote, context, signal }: BuildRequest,
-  { native, downloader, place, report }: SourceParts,
+  { native, downloader, place, report }: SourceDependencies,
 ): Promise<{ readonly text: string | null; readonly context: BuildContext }> {
   const directory = place();
-  const unpacked = async (archive: AsyncIterable<Uint8Array>) => {
+  const unpack = async (archive: AsyncIterable<Uint8Array>) => {
     return { text: null, context: await unpackFiles(native, archive, directory) };
   };
-  if (remote === "") return await unpacked(context);
+  if (remote === "") return await unpack(context);
   if (client !== null && remote.startsWith("http://buildkit-session/")) {
     return await report.step("[internal] load remote build context", () =>
-      unpacked(report.transfer("transferring context:", client.upload(remote))),
+      unpack(report.transfer("transferring context:", client.upload(remote))),
     );
   }
   if (isGitAddress(remote)) {
-    const shown = isAddress(remote) ? maskCredentials(remote) : remote;
-    return await report.step(`[internal] load git source ${shown}`, async () => {
+    const maskedUrl = isHttpUrl(remote) ? maskCredentials(remote) : remote;
+    return await report.step(`[internal] load git source ${maskedUrl}`, async () => {
       const keepsHistory = /^(1|t|true)$/i.test(args.get("BUILDKIT_CONTEXT_KEEP_GIT_DIR") ?? "");
       const files = await fetchRepository(downloader, remote, directory, keepsHistory, signal);
       return { text: null, context: { directory: files, digests: null } };
@@ -83,36 +98,42 @@ async function fetchedContext(
       report.transfer("transferring context:", body),
       tarHeadBytes,
     );
-    if (isArchive(head)) return await unpacked(all);
+    if (isArchive(head)) return await unpack(all);
     await mkdir(directory, { mode: 0o755 });
-    const text = sourceText(await whole(all));
+    const text = sourceText(await readAll(all));
     return { text, context: { directory, digests: null } };
   });
 }
 
 function isArchive(head: Uint8Array): boolean {
   if (compressionOf(head) !== "none") return true;
-  // Every tar header has NUL bytes, and no Dockerfile has.
+  // Every tar header contains NUL bytes, and a Dockerfile never does.
   return head.byteLength >= tarHeadBytes && head.subarray(0, tarHeadBytes).includes(0);
 }
 
-interface SentDockerfile {
+interface ClientDockerfile {
   readonly text: string;
-  /** Its own ignore file; null: there is none. */
+  /** The content of the Dockerfile-specific ignore file, or null if there is none. */
   readonly ignore: string | null;
 }
 
-async function sentDockerfile(
+async function loadClientDockerfile(
   client: BuildClient,
   dockerfile: string,
-  { report }: SourceParts,
-): Promise<SentDockerfile> {
+  { report }: SourceDependencies,
+): Promise<ClientDockerfile> {
   const name = dockerfile || "Dockerfile";
   return await report.step(`[internal] load build definition from ${name}`, async () => {
     const paths = [name, `${name}.dockerignore`];
-    // As docker: some editors and systems change the case.
+    // Like Docker, accept the lowercase name, because some editors and systems change the case.
     if (name === "Dockerfile") paths.push("dockerfile");
-    const found = await sentTexts(client, "dockerfile", paths, report, "transferring dockerfile:");
+    const found = await loadClientTextFiles(
+      client,
+      "dockerfile",
+      paths,
+      report,
+      "transferring dockerfile:",
+    );
     const text = found.get(name) ?? found.get("dockerfile");
     if (text === undefined) {
       throw failure(
@@ -124,70 +145,80 @@ async function sentDockerfile(
   });
 }
 
-async function sentTexts(
+async function loadClientTextFiles(
   client: BuildClient,
   directory: string,
   paths: readonly string[],
   report: BuildReport,
-  part: string,
+  progressLabel: string,
 ): Promise<ReadonlyMap<string, string>> {
   const found = new Map<string, string>();
   for await (const file of client.files(directory, { paths, ignored: [] })) {
     if (!paths.includes(file.path)) continue;
     if (file.sizeBytes > textBytesMax) {
-      throw failure("invalid", `${file.path} has more than ${textBytesMax} bytes`);
+      throw failure("invalid", `${file.path} exceeds the limit of ${textBytesMax} bytes`);
     }
-    found.set(file.path, sourceText(await whole(report.transfer(part, file.content()))));
+    found.set(file.path, sourceText(await readAll(report.transfer(progressLabel, file.content()))));
   }
   return found;
 }
 
-function clientSource(client: BuildClient, sent: SentDockerfile, parts: SourceParts): BuildSource {
-  const { native, place, report } = parts;
+function clientSource(
+  client: BuildClient,
+  sent: ClientDockerfile,
+  dependencies: SourceDependencies,
+): BuildSource {
+  const { native, place, report } = dependencies;
   let ignored: readonly string[] | null = null;
-  const patterns = async () => {
+  const loadIgnorePatterns = async () => {
     const text =
       sent.ignore ??
       (await report.step("[internal] load .dockerignore", async () => {
         const name = ".dockerignore";
-        const found = await sentTexts(client, "context", [name], report, "transferring context:");
+        const found = await loadClientTextFiles(
+          client,
+          "context",
+          [name],
+          report,
+          "transferring context:",
+        );
         return found.get(name) ?? "";
       }));
     const lines = text.split("\n").filter((line) => !line.startsWith("#"));
     return lines.map((line) => line.trim()).filter((line) => line !== "");
   };
-  let known: { readonly paths: readonly string[] | null; readonly context: BuildContext } | null =
+  let loaded: { readonly paths: readonly string[] | null; readonly context: BuildContext } | null =
     null;
   return {
     dockerfile: sent.text,
     async files(paths) {
-      // A build asks for one list of paths, or for everything.
-      const isThere = known?.paths === null || known?.paths === paths;
-      if (known !== null && isThere) return known.context;
-      ignored ??= await patterns();
+      // A build requests either one fixed list of paths or the whole context.
+      const isLoaded = loaded?.paths === null || loaded?.paths === paths;
+      if (loaded !== null && isLoaded) return loaded.context;
+      ignored ??= await loadIgnorePatterns();
       const wanted = { paths: paths ?? [], ignored };
       const context = await report.step("[internal] load build context", async () => {
         const archive = fileArchive(client.files("context", wanted));
         const bytes = report.transfer("transferring context:", archive);
         return await unpackFiles(native, bytes, place());
       });
-      known = { paths, context };
+      loaded = { paths, context };
       return context;
     },
   };
 }
 
-/** The files of one of the contexts that a build has besides its own: `local:NAME`, or an address. */
-export async function namedFiles(
+/** Loads a named build context. `value` is `local:NAME` or a URL. */
+export async function loadNamedContext(
   request: BuildRequest,
   name: string,
   value: string,
-  parts: SourceParts,
+  dependencies: SourceDependencies,
 ): Promise<BuildContext> {
   const { client } = request;
-  const { native, place, report } = parts;
+  const { native, place, report } = dependencies;
   if (client === null || !value.startsWith("local:")) {
-    return (await fetchedContext({ ...request, remote: value }, parts)).context;
+    return (await fetchContext({ ...request, remote: value }, dependencies)).context;
   }
   const directory = value.slice("local:".length);
   return await report.step(`[context ${name}] load from client`, async () => {
@@ -196,7 +227,7 @@ export async function namedFiles(
   });
 }
 
-async function whole(bytes: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+async function readAll(bytes: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of bytes) {
@@ -204,7 +235,7 @@ async function whole(bytes: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
     if (size > textBytesMax) {
       throw failure(
         "invalid",
-        `the file is not an archive, and a Dockerfile has at most ${textBytesMax} bytes`,
+        `the file is not an archive and exceeds the Dockerfile size limit of ${textBytesMax} bytes`,
       );
     }
     chunks.push(chunk);

@@ -1,4 +1,7 @@
-/** Sources of COPY and ADD: paths, patterns, texts, addresses and archives as files below a root. */
+/**
+ * Resolves the sources of COPY and ADD (paths, patterns, heredocs, URLs and archives) to files
+ * under a root directory.
+ */
 
 import { lstat, mkdir, open, readdir, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
@@ -18,26 +21,29 @@ import type { Downloader } from "../../registry-client/http/download.ts";
 import { download } from "../remote.ts";
 
 export interface CopySource {
-  /** Links are followed below this directory only. */
+  /** The directory that symlink resolution is confined to. */
   readonly root: string;
-  /** From the root, free of links. */
+  /** The path from the root, with symlinks resolved. */
   readonly path: string;
-  /** The name that it has in the target. */
+  /** The file name at the destination. */
   readonly name: string;
   readonly isDirectory: boolean;
-  /** False: it gets the owner of the copy. */
+  /** If false, the copied files are owned by the `--chown` owner or by root. */
   readonly keepsOwner: boolean;
-  /** An archive's content keeps its owners and modes, also where the instruction names others. */
+  /**
+   * True for the contents of an archive, which keep their owners and modes despite `--chown` and
+   * `--chmod`.
+   */
   readonly isUnpacked?: true;
-  /** The directory that it came from, for `--parents`. */
+  /** The parent directory of the source, used by `--parents`. */
   readonly parent: string;
-  /** Digests of all files below the root, by path; null: not known. */
+  /** The digests of all files under the root by path, or null if they are not available. */
   readonly digests: ReadonlyMap<string, string> | null;
 }
-/** A tree that sources are looked for in. */
+/** A directory tree in which sources are looked up. */
 export type SourceTree = Pick<CopySource, "root" | "keepsOwner" | "digests">;
 
-/** The files that a source of the instruction means; patterns may mean several, in order. */
+/** Returns the files that a source argument refers to. The matches of a pattern are sorted. */
 export async function findSources(
   tree: SourceTree,
   source: string,
@@ -47,7 +53,7 @@ export async function findSources(
     throw failure("invalid", `forbidden path outside the build context: ${source} ()`);
   }
   const wanted = pathFrom("/", source);
-  const paths = isPathPattern(wanted) ? await matching(root, wanted) : [wanted];
+  const paths = isPathPattern(wanted) ? await expandPattern(root, wanted) : [wanted];
   const found: CopySource[] = [];
   for (const path of paths) {
     const real = await resolveWithin(root, path);
@@ -58,13 +64,13 @@ export async function findSources(
       );
     }
     const isDirectory = (await lstat(real)).isDirectory();
-    const place = { path: real.slice(root.length) || "/", parent: join(path, "..") };
-    found.push({ ...tree, ...place, name: basename(path), isDirectory });
+    const location = { path: real.slice(root.length) || "/", parent: join(path, "..") };
+    found.push({ ...tree, ...location, name: basename(path), isDirectory });
   }
   return found;
 }
 
-async function matching(root: string, pattern: string): Promise<readonly string[]> {
+async function expandPattern(root: string, pattern: string): Promise<readonly string[]> {
   const slices = new TimeSlices();
   let paths: readonly string[] = ["/"];
   for (const part of pattern.split("/").slice(1)) {
@@ -74,12 +80,12 @@ async function matching(root: string, pattern: string): Promise<readonly string[
     for (const path of paths) {
       const directory = await resolveWithin(root, path);
       const names = directory === null ? [] : await readdir(directory).catch(() => []);
-      const fitting: string[] = [];
+      const matches: string[] = [];
       for (const name of names) {
         if (slices.isOver()) await slices.next();
-        if (matchesWhole(parts, [...name], pathBudget(name))) fitting.push(name);
+        if (matchesWhole(parts, [...name], pathBudget(name))) matches.push(name);
       }
-      for (const name of await sortedInSlices(fitting, slices)) {
+      for (const name of await sortedInSlices(matches, slices)) {
         next.push(path === "/" ? `/${name}` : `${path}/${name}`);
       }
     }
@@ -88,8 +94,8 @@ async function matching(root: string, pattern: string): Promise<readonly string[
   return paths;
 }
 
-/** Files that stand in the Dockerfile itself. */
-export async function textSources(
+/** Writes the heredocs of an instruction to files and returns them as sources. */
+export async function writeHeredocSources(
   texts: readonly HeredocText[],
   expand: (text: string) => string,
   root: string,
@@ -97,7 +103,7 @@ export async function textSources(
   if (texts.length > 0) await mkdir(root);
   for (const text of texts) {
     const content = contentOf(text);
-    if (text.name.includes("/")) throw failure("invalid", `${text.name} is no name for a file`);
+    if (text.name.includes("/")) throw failure("invalid", `${text.name} is not a valid file name`);
     await writeFile(join(root, text.name), text.expands ? expand(content) : content, {
       mode: 0o644,
     });
@@ -105,8 +111,8 @@ export async function textSources(
   return texts.map(({ name }) => fileSource(root, name));
 }
 
-/** A file that ADD fetches. */
-export async function fetchedSource(
+/** Downloads a URL for ADD and returns it as a source. */
+export async function downloadSource(
   downloader: Downloader,
   address: string,
   checksum: string | null,
@@ -122,36 +128,39 @@ export async function fetchedSource(
 }
 
 function fileSource(root: string, name: string): CopySource {
-  const place = { root, path: `/${name}`, name, parent: "/" };
-  return { ...place, isDirectory: false, keepsOwner: false, digests: null };
+  const location = { root, path: `/${name}`, name, parent: "/" };
+  return { ...location, isDirectory: false, keepsOwner: false, digests: null };
 }
 
-/** The content of an archive, unpacked into the new directory `into`; the source itself when it is no archive. */
-export async function unpackedSource(
+/**
+ * Extracts an archive into the new directory `destination`. Returns the source unchanged if it is
+ * not an archive.
+ */
+export async function extractIfArchive(
   native: NativeCore,
   source: CopySource,
-  into: string,
+  destination: string,
 ): Promise<CopySource> {
   const path = join(source.root, source.path);
-  if (source.isDirectory || !(await looksPacked(path))) return source;
+  if (source.isDirectory || !(await looksLikeArchive(path))) return source;
   try {
     await native.call("unpack", {
       archive: path,
       digest: null,
       diffId: null,
-      destination: into,
+      destination: destination,
       devices: "make",
     });
   } catch (error) {
-    // A compressed file need not hold an archive.
+    // A compressed file does not necessarily contain a tar archive.
     if (isNative(error, "invalid")) return source;
     throw error;
   }
-  const place = { root: into, path: "/", name: "", digests: null };
-  return { ...source, ...place, isDirectory: true, keepsOwner: true, isUnpacked: true };
+  const location = { root: destination, path: "/", name: "", digests: null };
+  return { ...source, ...location, isDirectory: true, keepsOwner: true, isUnpacked: true };
 }
 
-async function looksPacked(path: string): Promise<boolean> {
+async function looksLikeArchive(path: string): Promise<boolean> {
   const file = await open(path, "r");
   try {
     const head = Buffer.alloc(512);

@@ -1,4 +1,6 @@
-/** COPY and ADD: files into a root, with the owners and modes that the instruction says. */
+/**
+ * Copies the files of COPY and ADD into a root filesystem, applying the requested owners and modes.
+ */
 
 import { createHash } from "node:crypto";
 import { chmod, chown, lstat, mkdir } from "node:fs/promises";
@@ -21,23 +23,25 @@ export interface Owner {
 }
 export interface CopyStep {
   readonly sources: readonly CopySource[];
-  /** Absolute; with a slash at its end it means a directory. */
+  /** The absolute destination path. A trailing slash denotes a directory. */
   readonly target: string;
-  /** Null: root, or what a source keeps. */
+  /** The `--chown` owner. If null, files are owned by root unless the source keeps its owners. */
   readonly owner: Owner | null;
   readonly mode: ModeChange | null;
   readonly keepsParents: boolean;
   readonly exclude: readonly string[];
 }
 
-/** The target as an absolute path that keeps its slash. */
-export function targetFrom(directory: string, target: string): string {
+/** Resolves the target to an absolute path, preserving a trailing slash. */
+export function resolveTarget(directory: string, target: string): string {
   const path = pathFrom(directory, target);
   return /(^|\/)\.?$/.test(target) && path !== "/" ? `${path}/` : path;
 }
 
-/** A digest of everything that the sources bring, their times aside. */
-export async function sourcesKey(
+/**
+ * Returns a cache key for each source, based on its contents and metadata but not its timestamps.
+ */
+export async function computeSourceKeys(
   native: NativeCore,
   step: CopyStep,
   signal: AbortSignal,
@@ -49,29 +53,32 @@ export async function sourcesKey(
     if (slices.isOver()) await slices.next();
     const isWanted = (path: string) => !isIgnored(path);
     const key =
-      (await knownKey(source, isWanted, slices)) ??
-      (await archiveKey(await archiveOf(native, source), source.keepsOwner, isWanted));
+      (await keyFromDigests(source, isWanted, slices)) ??
+      (await archiveKey(await archiveSource(native, source), source.keepsOwner, isWanted));
     keys.push(`${source.isDirectory ? "" : source.name} ${key}`);
   }
   return keys;
 }
 
-/** The key of files whose digests are known, without reading them again. */
-async function knownKey(
+/**
+ * Computes the key from precomputed digests without reading the files. Returns null if the digests
+ * are not available.
+ */
+async function keyFromDigests(
   { digests, path, isDirectory }: CopySource,
   isWanted: (path: string) => boolean,
   slices: TimeSlices,
 ): Promise<string | null> {
   if (digests === null) return null;
-  const own = path.slice(1);
-  if (!isDirectory) return digests.get(own) ?? null;
-  const start = own === "" ? "" : `${own}/`;
+  const relativePath = path.slice(1);
+  if (!isDirectory) return digests.get(relativePath) ?? null;
+  const prefix = relativePath === "" ? "" : `${relativePath}/`;
   const lines: string[] = [];
   for (const [name, digest] of digests) {
-    if (!name.startsWith(start)) continue;
+    if (!name.startsWith(prefix)) continue;
     if (slices.isOver()) await slices.next();
-    const below = name.slice(start.length);
-    if (isWanted(below)) lines.push(`${below} ${digest}\n`);
+    const subpath = name.slice(prefix.length);
+    if (isWanted(subpath)) lines.push(`${subpath} ${digest}\n`);
   }
   const hash = createHash("sha256");
   for (const line of await sortedInSlices(lines, slices)) {
@@ -81,7 +88,7 @@ async function knownKey(
   return hash.digest("hex");
 }
 
-/** Copies the sources into a mounted root. */
+/** Copies the sources into a mounted root filesystem. */
 export async function copyInto(
   native: NativeCore,
   root: string,
@@ -94,48 +101,66 @@ export async function copyInto(
   const isIgnored = ignoring(step.exclude);
   for (const source of sources) {
     signal.throwIfAborted();
-    const below = keepsParents ? join(target, source.parent) : target;
-    const place = source.isDirectory
-      ? { directory: keepsParents ? join(below, source.name) : below, name: "" }
-      : await placeOf(root, below, isDirectory, source.name);
-    const directory = await makeDirectory(root, place.directory, owner);
-    const archive = await archiveOf(native, { ...source, name: place.name });
+    const base = keepsParents ? join(target, source.parent) : target;
+    const destination = source.isDirectory
+      ? { directory: keepsParents ? join(base, source.name) : base, name: "" }
+      : await resolveFileDestination(root, base, isDirectory, source.name);
+    const directory = await ensureDirectory(root, destination.directory, owner);
+    const archive = await archiveSource(native, { ...source, name: destination.name });
     const changed = changedArchive(archive, ({ path, kind, mode, uid, gid }) => {
       signal.throwIfAborted();
       if (isIgnored(path)) return null;
       if (source.isUnpacked) return { uid, gid, mode };
-      const its = step.owner ?? (source.keepsOwner ? { uid, gid } : owner);
-      return { ...its, mode: kind === "2" ? mode : (step.mode?.(mode, kind === "5") ?? mode) };
+      const fileOwner = step.owner ?? (source.keepsOwner ? { uid, gid } : owner);
+      return {
+        ...fileOwner,
+        mode: kind === "2" ? mode : (step.mode?.(mode, kind === "5") ?? mode),
+      };
     });
     const into = directory.slice(root.length) || "/";
-    const where = { destination: root, into };
-    await unpackStream(native, { digest: null, diffId: null, devices: "make", ...where }, changed);
+    const location = { destination: root, into };
+    await unpackStream(
+      native,
+      { digest: null, diffId: null, devices: "make", ...location },
+      changed,
+    );
   }
 }
 
-/** A file goes into a directory that is there, or gets the name of the target. */
-async function placeOf(root: string, target: string, isDirectory: boolean, name: string) {
-  const there = await resolveWithin(root, target);
-  const isThere = there !== null && (await lstat(there)).isDirectory();
-  if (isDirectory || isThere) return { directory: target, name };
-  // A link at the end of the path leads to the file that is written.
-  const path = there === null ? target : there.slice(root.length);
-  const at = path.lastIndexOf("/");
-  return { directory: path.slice(0, at) || "/", name: path.slice(at + 1) };
+/**
+ * Returns the destination of a file: inside the target if that is a directory, otherwise the target
+ * path itself.
+ */
+async function resolveFileDestination(
+  root: string,
+  target: string,
+  isDirectory: boolean,
+  name: string,
+) {
+  const resolved = await resolveWithin(root, target);
+  const isExistingDirectory = resolved !== null && (await lstat(resolved)).isDirectory();
+  if (isDirectory || isExistingDirectory) return { directory: target, name };
+  // If the target is a symlink, write to the file that it points to.
+  const path = resolved === null ? target : resolved.slice(root.length);
+  const slashIndex = path.lastIndexOf("/");
+  return { directory: path.slice(0, slashIndex) || "/", name: path.slice(slashIndex + 1) };
 }
 
-/** The directory at `path` of the root, free of links; its missing parts are made. */
-export async function makeDirectory(root: string, path: string, owner: Owner): Promise<string> {
+/**
+ * Creates the directory `path` and any missing parents under the root. Returns its host path with
+ * symlinks resolved.
+ */
+export async function ensureDirectory(root: string, path: string, owner: Owner): Promise<string> {
   let found = root;
-  let reached = "";
-  for (const part of path.split("/").filter((one) => one !== "" && one !== ".")) {
-    reached += `/${part}`;
-    const there = await resolveWithin(root, reached);
-    if (there !== null) {
-      if (!(await lstat(there)).isDirectory()) {
-        throw failure("invalid", `cannot copy to non-directory: ${reached}`);
+  let currentPath = "";
+  for (const part of path.split("/").filter((segment) => segment !== "" && segment !== ".")) {
+    currentPath += `/${part}`;
+    const resolved = await resolveWithin(root, currentPath);
+    if (resolved !== null) {
+      if (!(await lstat(resolved)).isDirectory()) {
+        throw failure("invalid", `cannot copy to non-directory: ${currentPath}`);
       }
-      found = there;
+      found = resolved;
       continue;
     }
     found = join(found, part);
@@ -146,7 +171,7 @@ export async function makeDirectory(root: string, path: string, owner: Owner): P
   return found;
 }
 
-async function archiveOf(
+async function archiveSource(
   native: NativeCore,
   { root, path, name, isDirectory }: CopySource,
 ): Promise<AsyncIterable<Uint8Array>> {

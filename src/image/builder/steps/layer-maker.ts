@@ -70,7 +70,7 @@ export class LayerMaker {
     const { cache, usesCache, work, clock, run, epoch } = this.context;
     const known = usesCache() ? cache.use(key) : null;
     if (known !== null && (known.diffId === null || work.layerBytes(known.diffId) !== null)) {
-      await run.report.cached();
+      await run.report.reportCacheHit();
       return { key, diffId: known.diffId, createdAt: epoch ?? known.createdAt };
     }
     run.signal.throwIfAborted();

@@ -17,7 +17,7 @@ import {
 } from "../../dockerfile/stage-state.ts";
 import { CommandFailure } from "../report.ts";
 import { findSources } from "./copy-sources.ts";
-import { sourcesKey } from "./copy-step.ts";
+import { computeSourceKeys } from "./copy-step.ts";
 import { keyOf, type LayerMaker } from "./layer-maker.ts";
 import { type Lent, openLentMounts } from "./lent-mounts.ts";
 import { removeMountPoints } from "./mount-points.ts";
@@ -127,5 +127,5 @@ async function mountKey(maker: LayerMaker, mount: RunMount): Promise<unknown> {
     keepsParents: false,
     exclude: [],
   };
-  return await sourcesKey(maker.context.native, step, maker.context.run.signal);
+  return await computeSourceKeys(maker.context.native, step, maker.context.run.signal);
 }

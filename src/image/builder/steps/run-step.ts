@@ -62,8 +62,8 @@ export async function runCommand(
   const shortId = id.slice(0, 12);
   let isKept = false;
   try {
-    for (const warning of warnings) await report.say(` ---> [Warning] ${warning}\n`);
-    await report.say(` ---> Running in ${shortId}\n`);
+    for (const warning of warnings) await report.print(` ---> [Warning] ${warning}\n`);
+    await report.print(` ---> Running in ${shortId}\n`);
     const streams = { stdin: false, stdout: true, stderr: true };
     const { stream } = await control.attach(id, streams);
     const stop = () => stream.destroy();
@@ -85,7 +85,7 @@ export async function runCommand(
   } finally {
     if (!isKept) {
       await control.remove(id, { force: true, volumes: true });
-      if (!signal.aborted) await report.say(`Removing intermediate container ${shortId}\n`);
+      if (!signal.aborted) await report.print(`Removing intermediate container ${shortId}\n`);
     }
   }
 }
