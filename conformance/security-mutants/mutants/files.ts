@@ -208,7 +208,7 @@ const masks: readonly SecurityMutant[] = [
         replace: '\t\t\t"/sys/firmware"',
       },
     ],
-    test: testsOf("shoal-oci", "--lib")("commands::spec::tests::samples_are_configurations"),
+    test: testsOf("shoal-oci", "--lib")("commands::spec::tests::samples_are_valid_configurations"),
   },
   {
     name: "null-not-proven",

@@ -1,17 +1,17 @@
-//! Reading a command line by a table of flags, with the spellings that callers of runc and crun use.
+//! A table-driven command-line parser that accepts the same flag syntax as runc and crun.
 
-/// Kind of a flag's value.
+/// The kind of value that a flag takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Nothing, or `=true` and `=false`.
+    /// A boolean flag. It takes no value, or `=true` or `=false`.
     Switch,
-    /// One value; the last one given counts.
+    /// A single value. If the flag is repeated, the last value wins.
     Text,
-    /// A value each time that it is given.
+    /// A repeatable flag. Each occurrence adds a value.
     Many,
 }
 
-/// One flag of a command.
+/// The definition of a command-line flag.
 #[derive(Debug, Clone, Copy)]
 pub struct Flag {
     pub long: &'static str,
@@ -20,10 +20,12 @@ pub struct Flag {
     pub help: &'static str,
 }
 
-/// Reads flags of a table: `LONG[,SHORT][ value| values]`, two blanks and the help, a line each. Every command has `--help`.
+/// Parses a table of flag definitions and appends `--help`, which every command has.
+///
+/// Each line has the form `LONG[,SHORT][ value| values]`, followed by two spaces and the help text.
 pub fn flags(table: &[&'static str]) -> Vec<Flag> {
     let help = "help,h  print this help";
-    let read = |line: &'static str| {
+    let parse_line = |line: &'static str| {
         let (spelling, help) = line.split_once("  ").unwrap_or((line, ""));
         let (names, kind) = match spelling.split_once(' ') {
             None => (spelling, Kind::Switch),
@@ -42,29 +44,29 @@ pub fn flags(table: &[&'static str]) -> Vec<Flag> {
         .iter()
         .flat_map(|lines| lines.lines())
         .chain([help])
-        .map(read)
+        .map(parse_line)
         .collect()
 }
 
-/// Flags with their values, and the operands that are left.
+/// The parsed flag values and the remaining operands.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Parsed {
+pub struct ParsedArgs {
     values: Vec<(&'static str, String)>,
     pub operands: Vec<String>,
 }
 
-impl Parsed {
-    /// The last value of a flag.
+impl ParsedArgs {
+    /// Returns the last value of a flag.
     pub fn text(&self, long: &str) -> Option<&str> {
         self.all(long).last()
     }
 
-    /// The last value of a flag, unless that is empty.
-    pub fn given(&self, long: &str) -> Option<&str> {
+    /// Returns the last value of a flag, or `None` if that value is empty.
+    pub fn non_empty(&self, long: &str) -> Option<&str> {
         self.text(long).filter(|value| !value.is_empty())
     }
 
-    /// Every value of a flag, in order.
+    /// Returns all values of a flag, in order.
     pub fn all<'a>(&'a self, long: &str) -> impl Iterator<Item = &'a str> {
         self.values
             .iter()
@@ -72,12 +74,12 @@ impl Parsed {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Whether a switch is on.
-    pub fn on(&self, long: &str) -> bool {
+    /// Returns whether a boolean flag is true.
+    pub fn is_enabled(&self, long: &str) -> bool {
         self.text(long) == Some("true")
     }
 
-    /// A flag's value as a number; the error names flag and value.
+    /// Parses a flag's value as a number. The error includes the flag and the value.
     pub fn number<T: std::str::FromStr>(&self, long: &str) -> Result<Option<T>, String> {
         match self.text(long) {
             None | Some("") => Ok(None),
@@ -88,11 +90,18 @@ impl Parsed {
     }
 }
 
-/// Reads `args` by a table. `in_order` ends the flags at the first operand; otherwise they may stand anywhere before `--`.
-/// `-x`, `--x`, `-long`, `--long=value`, `--long value`, `-xvalue` and clusters of short switches are all read.
-pub fn parse(table: &[&'static str], args: &[String], in_order: bool) -> Result<Parsed, String> {
+/// Parses `args` against a flag table. If `stop_at_operand` is set, flag parsing stops at the first
+/// operand. Otherwise, flags may appear anywhere before `--`.
+///
+/// Accepts `-x`, `--x`, `-long`, `--long=value`, `--long value`, `-xvalue` and combined short
+/// flags.
+pub fn parse(
+    table: &[&'static str],
+    args: &[String],
+    stop_at_operand: bool,
+) -> Result<ParsedArgs, String> {
     let flags = flags(table);
-    let mut parsed = Parsed::default();
+    let mut parsed = ParsedArgs::default();
     let mut rest = args.iter();
     while let Some(arg) = rest.next() {
         if arg == "--" {
@@ -101,7 +110,7 @@ pub fn parse(table: &[&'static str], args: &[String], in_order: bool) -> Result<
         }
         if !arg.starts_with('-') || arg.len() == 1 {
             parsed.operands.push(arg.clone());
-            if in_order {
+            if stop_at_operand {
                 parsed.operands.extend(rest.cloned());
                 break;
             }
@@ -115,12 +124,13 @@ pub fn parse(table: &[&'static str], args: &[String], in_order: bool) -> Result<
         if let Some(flag) = find(&flags, name) {
             let value = match (flag.kind, inline) {
                 (Kind::Switch, None) => "true".to_owned(),
-                (Kind::Switch, Some(value)) => truth(flag.long, &value)?,
+                (Kind::Switch, Some(value)) => normalize_bool(flag.long, &value)?,
                 (_, Some(value)) => value,
-                (_, None) => value_of(flag, rest.next())?,
+                (_, None) => require_value(flag, rest.next())?,
             };
             parsed.values.push((flag.long, value));
-        } else if arg.starts_with("--") || !cluster(&flags, body, &mut rest, &mut parsed)? {
+        } else if arg.starts_with("--") || !parse_short_flags(&flags, body, &mut rest, &mut parsed)?
+        {
             return Err(format!("flag provided but not defined: {arg}"));
         }
     }
@@ -132,20 +142,21 @@ fn find<'a>(flags: &'a [Flag], name: &str) -> Option<&'a Flag> {
     flags.iter().find(|one| one.long == name || is_short(one))
 }
 
-fn value_of(flag: &Flag, next: Option<&String>) -> Result<String, String> {
+fn require_value(flag: &Flag, next: Option<&String>) -> Result<String, String> {
     next.cloned()
         .ok_or_else(|| format!("flag needs an argument: --{}", flag.long))
 }
 
-/// `-itu0`: short switches, of which the last may be a flag with its value. `false` when it is no such thing.
-fn cluster<'a>(
+/// Parses combined short flags such as `-itu0`. Only the last flag may take a value. Returns
+/// `false` if a letter is not a known flag.
+fn parse_short_flags<'a>(
     flags: &[Flag],
     body: &str,
     rest: &mut impl Iterator<Item = &'a String>,
-    parsed: &mut Parsed,
+    parsed: &mut ParsedArgs,
 ) -> Result<bool, String> {
     let mut found = Vec::new();
-    for (at, letter) in body.char_indices() {
+    for (index, letter) in body.char_indices() {
         let Some(flag) = flags.iter().find(|flag| flag.short == Some(letter)) else {
             return Ok(false);
         };
@@ -153,9 +164,9 @@ fn cluster<'a>(
             found.push((flag.long, "true".to_owned()));
             continue;
         }
-        let attached = &body[at + letter.len_utf8()..];
+        let attached = &body[index + letter.len_utf8()..];
         let value = if attached.is_empty() {
-            value_of(flag, rest.next())?
+            require_value(flag, rest.next())?
         } else {
             attached.strip_prefix('=').unwrap_or(attached).to_owned()
         };
@@ -166,12 +177,12 @@ fn cluster<'a>(
     Ok(true)
 }
 
-fn truth(long: &str, value: &str) -> Result<String, String> {
+fn normalize_bool(long: &str, value: &str) -> Result<String, String> {
     match value {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok("true".to_owned()),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok("false".to_owned()),
         _ => Err(format!(
-            "invalid boolean value {value:?} for --{long}: say true or false"
+            "invalid boolean value {value:?} for --{long}: expected true or false"
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! One container as a command sees it: its record, where it is in its life, and its control group.
+//! Gives commands access to a container's record, status and cgroup.
 
 use crate::context::Context;
 use crate::error::CliError;
@@ -14,20 +14,20 @@ use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 
-/// A container that exists.
+/// An existing container.
 pub struct Container {
     pub state_dir: ContainerDir,
     pub record: Record,
     driver: OnceCell<Box<dyn Driver>>,
 }
 
-/// Output of `state` and `list`: the specification's state and the fields that runc adds to it.
+/// The output of `state` and `list`: the OCI state plus the fields that runc adds.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StateReport {
     pub oci_version: String,
     pub id: String,
-    /// 0 when it has stopped.
+    /// The PID of init, or 0 if the container has stopped.
     pub pid: i32,
     pub status: Status,
     pub bundle: String,
@@ -39,19 +39,20 @@ pub struct StateReport {
 }
 
 impl Container {
-    /// Finds a container; its lock is not taken, as a hook of a command that holds it may ask.
+    /// Finds a container without locking it, so that a hook can query it while the hook's parent
+    /// command holds the lock.
     pub fn find(context: &Context<'_>, id: &str) -> Result<Self, CliError> {
         let (state_dir, record) = context.root.find(id)?;
         Ok(Self::new(state_dir, record))
     }
 
-    /// Finds a container and keeps other commands from changing it.
+    /// Finds a container and locks it against changes by other commands.
     pub fn find_locked(context: &Context<'_>, id: &str) -> Result<Self, CliError> {
         let (state_dir, record) = context.root.find_locked(id)?;
         Ok(Self::new(state_dir, record))
     }
 
-    /// A container whose record is in hand.
+    /// Creates a `Container` from an already loaded record.
     pub fn new(state_dir: ContainerDir, record: Record) -> Self {
         Self {
             state_dir,
@@ -60,14 +61,14 @@ impl Container {
         }
     }
 
-    /// Where the container is in its life.
+    /// Returns the container's lifecycle status.
     pub fn status(&self) -> Status {
         match self.record.init {
             None if self.record.creator.is_alive() => return Status::Creating,
             None => return Status::Stopped,
             Some(_) => {}
         }
-        if self.record.living_init().is_none() {
+        if self.record.running_init().is_none() {
             return Status::Stopped;
         }
         if self.state_dir.awaits_start() {
@@ -79,26 +80,30 @@ impl Container {
         Status::Running
     }
 
-    /// Init, or the words that callers know for a container without one.
-    pub fn living_init(&self) -> Result<Identity, CliError> {
+    /// Returns the init process, or the standard "container not running" error.
+    pub fn running_init(&self) -> Result<Identity, CliError> {
         self.record
-            .living_init()
+            .running_init()
             .ok_or_else(|| CliError::new("container not running"))
     }
 
-    /// As `living_init`, with a descriptor that stands for the very process.
-    pub fn pin_init(&self) -> Result<(Identity, OwnedFd), CliError> {
-        let gone = || CliError::new("container not running");
-        let init = self.record.init.ok_or_else(gone)?;
-        let pinned = match process::pidfd(init.pid) {
-            Err(error) if sys::is(&error, libc::ESRCH) => return Err(gone()),
-            other => other.doing(format!("reaching init of container {:?}", self.record.id))?,
+    /// Like `running_init`, but also opens a pidfd, which is safe against PID reuse.
+    pub fn open_init_pidfd(&self) -> Result<(Identity, OwnedFd), CliError> {
+        let not_running = || CliError::new("container not running");
+        let init = self.record.init.ok_or_else(not_running)?;
+        let init_pidfd = match process::pidfd(init.pid) {
+            Err(error) if sys::is(&error, libc::ESRCH) => return Err(not_running()),
+            other => other.doing(format!(
+                "opening a pidfd for init of container {:?}",
+                self.record.id
+            ))?,
         };
-        // The number may have gone to another process before it was pinned.
-        Ok((self.living_init()?, pinned))
+        // Check that init is alive only now, because the PID may have been reused before the pidfd
+        // was opened.
+        Ok((self.running_init()?, init_pidfd))
     }
 
-    /// The driver and path of the container's group, when it has one.
+    /// Returns the driver and path of the container's cgroup, if it has one.
     pub fn group(&self) -> Option<(&dyn Driver, &str)> {
         if self.record.cgroup.is_empty() {
             return None;
@@ -109,14 +114,15 @@ impl Container {
         Some((driver.as_ref(), self.record.cgroup.as_str()))
     }
 
-    /// As `group`, for a command that needs it; the refusal names the `purpose`.
-    pub fn group_to(&self, purpose: &str) -> Result<(&dyn Driver, &str), String> {
+    /// Like `group`, but returns an error that mentions `purpose` if there is no cgroup.
+    pub fn require_cgroup(&self, purpose: &str) -> Result<(&dyn Driver, &str), String> {
         let id = &self.record.id;
-        let missing = || format!("container {id:?} has no control group to {purpose}");
+        let missing = || format!("container {id:?} has no cgroup to {purpose}");
         self.group().ok_or_else(missing)
     }
 
-    /// Thaws the group if it is frozen: a process of v1 that was killed dies only then.
+    /// Thaws the cgroup if it is frozen. On cgroup v1, a killed process does not exit until it is
+    /// thawed.
     pub fn thaw(&self) -> Result<(), Failure> {
         match self.group() {
             Some((driver, path)) if driver.is_frozen(path) => driver.thaw(path),
@@ -124,12 +130,12 @@ impl Container {
         }
     }
 
-    /// The scope of the group, when systemd has made it.
+    /// Returns the cgroup's systemd scope, if systemd created one.
     pub fn scope(&self) -> Option<Scope> {
         self.record.scope.then(|| Scope::new(&self.record.cgroup))
     }
 
-    /// The state as it is printed.
+    /// Returns the state that `state` and `list` print.
     pub fn report(&self) -> StateReport {
         let record = &self.record;
         let status = self.status();
@@ -148,15 +154,15 @@ impl Container {
         }
     }
 
-    /// Whether the group is frozen, or about to be.
+    /// Returns whether the cgroup is frozen or freezing.
     pub fn is_frozen(&self) -> bool {
         self.group()
             .is_some_and(|(driver, path)| driver.is_frozen(path))
     }
 }
 
-/// The status as the specification words it.
-pub fn status_word(status: Status) -> &'static str {
+/// Returns the name of a status, as used in the OCI state.
+pub fn status_name(status: Status) -> &'static str {
     match status {
         Status::Creating => "creating",
         Status::Created => "created",
@@ -166,16 +172,16 @@ pub fn status_word(status: Status) -> &'static str {
     }
 }
 
-/// The name of a user of this machine; `#UID` when it has none.
+/// Returns the name of a host user, or `#UID` if the user has no name.
 fn user_name(uid: u32) -> String {
-    let wanted = uid.to_string();
+    let uid_text = uid.to_string();
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     users
         .lines()
         .find_map(|line| {
             let mut fields = line.split(':');
             let name = fields.next()?;
-            (fields.nth(1)? == wanted).then(|| name.to_owned())
+            (fields.nth(1)? == uid_text).then(|| name.to_owned())
         })
         .unwrap_or_else(|| format!("#{uid}"))
 }

@@ -1,6 +1,6 @@
-//! The global flags, read once for every command.
+//! The global flags, parsed once and shared by all commands.
 
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::error::CliError;
 use crate::log::Log;
 use crate::resctrl::{self, Assignment};
@@ -15,51 +15,51 @@ use shoal_runtime::sys::process;
 use shoal_runtime::systemd::{self, Scope};
 use std::path::{Path, PathBuf};
 
-/// Where containers' states are, when `--root` does not say.
+/// The default container state directory, used if `--root` is not set.
 const ROOT: &str = "/run/shoal-core";
 
-/// Global flags and log of a command.
+/// The global flags and the logger for a command.
 pub struct Context<'a> {
-    /// The name that the program was called by.
+    /// The name under which the program was invoked.
     pub name: &'a str,
     pub root: Root,
-    /// Whether the caller named the root.
-    pub root_given: bool,
+    /// Whether `--root` was set explicitly.
+    pub root_is_explicit: bool,
     pub log: &'a Log,
-    /// Whether linux.cgroupsPath is systemd's `slice:prefix:name`.
+    /// Whether linux.cgroupsPath uses systemd's `slice:prefix:name` format.
     pub systemd: bool,
-    /// Whether the container goes without control groups.
+    /// Whether containers run without cgroups.
     pub cgroups_disabled: bool,
-    /// Descriptors from 3 on that were open when the program was started.
-    pub inherited: u32,
-    /// Refusals of control groups are ignored where no limit depends on them.
+    /// The number of consecutive file descriptors, starting at 3, that were open at startup.
+    pub inherited_fds: u32,
+    /// Whether to ignore cgroup permission errors that do not affect a configured limit.
     pub rootless: bool,
 }
 
 impl<'a> Context<'a> {
-    /// Reads the global flags; what they say wrongly is told with flag and value.
+    /// Parses the global flags. Errors include the flag and its invalid value.
     pub fn new(
         name: &'a str,
-        global: &Parsed,
+        global: &ParsedArgs,
         log: &'a Log,
-        inherited: u32,
+        inherited_fds: u32,
     ) -> Result<Self, CliError> {
-        let given = global.given("root");
-        let root = match given {
+        let root_flag = global.non_empty("root");
+        let root = match root_flag {
             Some(path) => absolute(path)?,
             None => default_root(),
         };
         if root == Path::new("/") {
             return Err("--root must not be the root of the file system".into());
         }
-        let (mut systemd, mut cgroups_disabled) = (global.on("systemd-cgroup"), false);
+        let (mut systemd, mut cgroups_disabled) = (global.is_enabled("systemd-cgroup"), false);
         match global.text("cgroup-manager") {
             None | Some("" | "cgroupfs") => {}
             Some("systemd") => systemd = true,
             Some("disabled") => cgroups_disabled = true,
             Some(other) => {
                 return Err(format!(
-                    "invalid --cgroup-manager {other:?}: it is cgroupfs, systemd or disabled"
+                    "invalid --cgroup-manager {other:?}: expected cgroupfs, systemd or disabled"
                 )
                 .into());
             }
@@ -70,60 +70,62 @@ impl<'a> Context<'a> {
             "false" | "0" | "f" => false,
             other => {
                 return Err(
-                    format!("invalid --rootless {other:?}: it is true, false or auto").into(),
+                    format!("invalid --rootless {other:?}: expected true, false or auto").into(),
                 );
             }
         };
         Ok(Self {
             name,
             root: Root { path: root },
-            root_given: given.is_some(),
+            root_is_explicit: root_flag.is_some(),
             log,
             systemd,
             cgroups_disabled,
-            inherited,
+            inherited_fds,
             rootless,
         })
     }
 
-    /// How many descriptors from 3 on the program gets: those of socket activation, which `env` is told of, and `asked` more.
-    pub fn pass_descriptors(&self, asked: u32, env: &mut Vec<String>) -> Result<u32, CliError> {
+    /// Returns how many file descriptors, starting at 3, to pass to the process: the socket
+    /// activation descriptors plus `extra`. Adds the socket activation variables to `env`.
+    pub fn pass_descriptors(&self, extra: u32, env: &mut Vec<String>) -> Result<u32, CliError> {
         let mut passed = 0;
-        if let Some(count) = activated() {
+        if let Some(count) = activation_fd_count() {
             env.push(format!("LISTEN_FDS={count}"));
             env.push("LISTEN_PID=1".to_owned());
-            passed = count.min(self.inherited);
+            passed = count.min(self.inherited_fds);
         }
-        let all = passed.saturating_add(asked);
-        if asked > 0 && all > self.inherited {
+        let total = passed.saturating_add(extra);
+        if extra > 0 && total > self.inherited_fds {
             return Err(format!(
-                "invalid value {asked} for --preserve-fds: descriptor {} is not open",
-                FIRST_FD + self.inherited
+                "invalid value {extra} for --preserve-fds: descriptor {} is not open",
+                FIRST_FD + self.inherited_fds
             )
             .into());
         }
-        Ok(all)
+        Ok(total)
     }
 
-    /// The scope for a group, where systemd is asked for one: it runs the machine, and takes requests of root.
+    /// Returns the systemd scope for a cgroup if the systemd driver is selected, systemd is
+    /// running, and the caller is root.
     pub fn scope(&self, group: &str) -> Option<Scope> {
-        let asked = self.systemd && !self.cgroups_disabled;
-        (asked && geteuid().is_root() && systemd::is_running()).then(|| Scope::new(group))
+        let uses_systemd = self.systemd && !self.cgroups_disabled;
+        (uses_systemd && geteuid().is_root() && systemd::is_running()).then(|| Scope::new(group))
     }
 
-    /// The machine's layout of control groups.
+    /// Detects the host's cgroup layout.
     pub fn layout(&self) -> Result<Layout, Failure> {
         Ok(detect::layout(&mounts()?))
     }
 
-    /// Where a new container will be in resctrl, if it asks for that.
+    /// Returns the resctrl assignment for a new container, if its configuration requests one.
     pub fn resctrl(
         &self,
         id: &str,
-        wanted: Option<&IntelRdt>,
+        config: Option<&IntelRdt>,
     ) -> Result<Option<Assignment>, Failure> {
-        wanted
-            .map(|wanted| Assignment::plan(resctrl::mount_point(&mounts()?), id, wanted))
+        config
+            .map(|config| Assignment::plan(resctrl::mount_point(&mounts()?), id, config))
             .transpose()
     }
 }
@@ -132,18 +134,19 @@ fn mounts() -> Result<String, Failure> {
     proc::read("/proc/self/mountinfo").doing("reading /proc/self/mountinfo")
 }
 
-/// Descriptors of socket activation (sd_listen_fds(3)), when they are meant for this process or for nobody by name.
-fn activated() -> Option<u32> {
+/// Returns the number of socket activation descriptors (sd_listen_fds(3)), provided that LISTEN_PID
+/// is unset or matches this process.
+fn activation_fd_count() -> Option<u32> {
     let count: u32 = std::env::var("LISTEN_FDS").ok()?.parse().ok()?;
-    let ours = match std::env::var("LISTEN_PID") {
+    let is_for_this_process = match std::env::var("LISTEN_PID") {
         Ok(pid) => pid.parse() == Ok(std::process::id()),
         Err(_) => true,
     };
-    (count > 0 && ours).then_some(count)
+    (count > 0 && is_for_this_process).then_some(count)
 }
 
-/// How many descriptors from 3 on are open, without a gap.
-pub fn inherited() -> u32 {
+/// Counts the consecutive open file descriptors, starting at 3.
+pub fn inherited_fds() -> u32 {
     (FIRST_FD..)
         .take_while(|number| i32::try_from(*number).is_ok_and(process::is_open))
         .count()
@@ -160,12 +163,12 @@ fn default_root() -> PathBuf {
     }
 }
 
-/// A path from the working directory, without `.` and `..`.
+/// Resolves a path against the working directory and removes `.` and `..` components.
 pub fn absolute(path: &str) -> Result<PathBuf, CliError> {
-    let whole = std::path::absolute(path)
+    let full_path = std::path::absolute(path)
         .map_err(|error| format!("making path {path:?} absolute: {}", describe(&error)))?;
     let mut clean = PathBuf::from("/");
-    for part in whole.components() {
+    for part in full_path.components() {
         match part {
             std::path::Component::Normal(part) => clean.push(part),
             std::path::Component::ParentDir => {

@@ -1,6 +1,6 @@
 //! Making a container: from a bundle to a waiting init and a record, or to nothing at all.
 
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::bundle::Bundle;
 use crate::context::{Context, absolute};
 use crate::error::CliError;
@@ -39,16 +39,16 @@ pub struct Request {
 
 impl Request {
     /// Reads the flags; paths are from the working directory of now.
-    pub fn read(parsed: &Parsed, waits: bool) -> Result<Self, CliError> {
+    pub fn read(parsed: &ParsedArgs, waits: bool) -> Result<Self, CliError> {
         Ok(Self {
             id: parsed.operands[0].clone(),
             bundle: parsed.text("bundle").map(str::to_owned),
             config: parsed.text("config").map(str::to_owned),
             outputs: Outputs::read(parsed)?,
             preserve_fds: parsed.number("preserve-fds")?.unwrap_or(0),
-            no_pivot: parsed.on("no-pivot"),
-            no_new_keyring: parsed.on("no-new-keyring"),
-            detach: waits || parsed.on("detach"),
+            no_pivot: parsed.is_enabled("no-pivot"),
+            no_new_keyring: parsed.is_enabled("no-new-keyring"),
+            detach: waits || parsed.is_enabled("detach"),
             waits,
         })
     }
@@ -271,8 +271,8 @@ pub struct Outputs {
 }
 
 impl Outputs {
-    pub fn read(parsed: &Parsed) -> Result<Self, CliError> {
-        let path = |long: &str| parsed.given(long).map(absolute).transpose();
+    pub fn read(parsed: &ParsedArgs) -> Result<Self, CliError> {
+        let path = |long: &str| parsed.non_empty(long).map(absolute).transpose();
         Ok(Self {
             console_socket: path("console-socket")?,
             pidfd_socket: path("pidfd-socket")?,

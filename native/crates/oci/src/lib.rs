@@ -50,15 +50,15 @@ fn run(words: &[String]) -> Result<u8, String> {
     // Before anything is opened.
     let wanted = args.iter().any(|word| word.contains("-preserve-fds"))
         || std::env::var_os("LISTEN_FDS").is_some();
-    let inherited = if wanted { context::inherited() } else { 0 };
+    let inherited_fds = if wanted { context::inherited_fds() } else { 0 };
     let global = args::parse(command_table::GLOBAL, args, true)?;
-    if global.on("version") {
+    if global.is_enabled("version") {
         return Ok(print(&help::version(name)));
     }
     let Some((word, rest)) = global.operands.split_first() else {
         return Ok(print(&help::program(name)));
     };
-    if global.on("help") || word == "help" {
+    if global.is_enabled("help") || word == "help" {
         let command = rest.first().and_then(|word| command_table::find(word));
         let program = || help::program(name);
         return Ok(print(
@@ -68,7 +68,7 @@ fn run(words: &[String]) -> Result<u8, String> {
     let log = Log::open(
         global.text("log"),
         global.text("log-format"),
-        global.on("debug"),
+        global.is_enabled("debug"),
     )?;
     let done = (|| -> Result<u8, CliError> {
         if word == "version" {
@@ -79,12 +79,12 @@ fn run(words: &[String]) -> Result<u8, String> {
                 format!("No help topic for '{word}': it is no command; see {name} --help").into(),
             );
         };
-        let parsed = args::parse(command.flags, rest, command.in_order)?;
-        if parsed.on("help") {
+        let parsed = args::parse(command.flags, rest, command.stop_at_operand)?;
+        if parsed.is_enabled("help") {
             return Ok(print(&help::command(name, command)));
         }
         command_table::check_operands(command, &parsed.operands)?;
-        let context = Context::new(name, &global, &log, inherited)?;
+        let context = Context::new(name, &global, &log, inherited_fds)?;
         commands::run(&context, command.name, &parsed)
     })();
     Ok(done.unwrap_or_else(|stop| {

@@ -112,7 +112,7 @@ impl Record {
     }
 
     /// Init, unless it is gone or of another boot.
-    pub fn living_init(&self) -> Option<Identity> {
+    pub fn running_init(&self) -> Option<Identity> {
         let current = self.boot_id.is_none() || self.boot_id.as_deref() == proc::boot_id().ok();
         self.init.filter(|init| current && init.is_alive())
     }

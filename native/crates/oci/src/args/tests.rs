@@ -6,13 +6,13 @@ user,u value
 env,e values
 pids-limit value";
 
-fn read(line: &str, in_order: bool) -> Result<Parsed, String> {
+fn read(line: &str, stop_at_operand: bool) -> Result<ParsedArgs, String> {
     let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-    parse(&[FLAGS], &args, in_order)
+    parse(&[FLAGS], &args, stop_at_operand)
 }
 
 #[test]
-fn parse_takes_every_spelling() {
+fn parse_accepts_every_flag_syntax() {
     for line in [
         "--detach --user=7 --env A=1 -e B=2 id",
         "-d -user 7 -e A=1 -env=B=2 id",
@@ -20,8 +20,8 @@ fn parse_takes_every_spelling() {
         "id --detach -u 7 --env A=1 --env B=2",
     ] {
         let got = read(line, false).expect(line);
-        assert!(got.on("detach"), "{line}");
-        assert!(!got.on("tty"), "{line}");
+        assert!(got.is_enabled("detach"), "{line}");
+        assert!(!got.is_enabled("tty"), "{line}");
         assert_eq!(got.text("user"), Some("7"), "{line}");
         assert_eq!(got.all("env").collect::<Vec<_>>(), ["A=1", "B=2"], "{line}");
         assert_eq!(got.operands, ["id"], "{line}");
@@ -29,30 +29,34 @@ fn parse_takes_every_spelling() {
 }
 
 #[test]
-fn parse_reads_clusters_and_negative_values() {
+fn parse_accepts_combined_short_flags_and_negative_values() {
     let got = read("-tdu 5 --pids-limit -1 id", false).expect("a cluster");
-    assert!(got.on("tty") && got.on("detach"));
+    assert!(got.is_enabled("tty") && got.is_enabled("detach"));
     assert_eq!(got.text("user"), Some("5"));
     assert_eq!(got.number::<i64>("pids-limit"), Ok(Some(-1)));
-    assert!(!read("--detach=false id", false).expect("off").on("detach"));
+    assert!(
+        !read("--detach=false id", false)
+            .expect("off")
+            .is_enabled("detach")
+    );
 }
 
 #[test]
-fn parse_in_order_leaves_the_programs_flags_alone() {
+fn parse_can_stop_at_the_first_operand() {
     let got = read("-t id ls -d --nope", true).expect("in order");
     assert_eq!(got.operands, ["id", "ls", "-d", "--nope"]);
-    assert!(!got.on("detach"));
+    assert!(!got.is_enabled("detach"));
 }
 
 #[test]
-fn parse_names_what_it_refuses() {
+fn parse_errors_name_the_invalid_flag() {
     for (line, want) in [
         ("--nope id", "flag provided but not defined: --nope"),
         ("-dz id", "flag provided but not defined: -dz"),
         ("id --user", "flag needs an argument: --user"),
         (
             "--detach=maybe id",
-            "invalid boolean value \"maybe\" for --detach: say true or false",
+            "invalid boolean value \"maybe\" for --detach: expected true or false",
         ),
     ] {
         assert_eq!(read(line, false), Err(want.to_owned()));

@@ -23,7 +23,7 @@ fn no_flag_is_ambiguous() {
 }
 
 #[test]
-fn check_operands_counts() {
+fn check_operands_validates_the_count() {
     let operands = |count: usize| vec!["x".to_owned(); count];
     for (name, good, bad) in [
         ("create", vec![1], vec![0, 2]),

@@ -1,8 +1,9 @@
-//! `delete`: removes what a container that has ended still holds; with `--force` it ends it first.
+//! The `delete` command: releases the resources of a stopped container. With `--force`, it kills a
+//! running container first.
 
 use super::ids;
-use crate::args::Parsed;
-use crate::container::{Container, status_word};
+use crate::args::ParsedArgs;
+use crate::container::{Container, status_name};
 use crate::context::Context;
 use crate::error::CliError;
 use crate::store::missing;
@@ -12,30 +13,32 @@ use shoal_runtime::sys::process;
 use shoal_runtime::{hooks, sys};
 use std::os::fd::AsFd;
 
-/// After how long a killed init is taken to be frozen.
+/// If init has not exited this long after SIGKILL, it is assumed to be frozen.
 const FROZEN_AFTER_MS: i32 = 500;
-/// How long a killed init may take to be gone.
+/// How long to wait for init to exit after SIGKILL.
 const KILL_TIMEOUT_MS: i32 = 10_000;
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
-    let force = parsed.on("force");
-    let mut last = Ok(0);
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
+    let force = parsed.is_enabled("force");
+    let mut result = Ok(0);
     for id in ids(context, parsed)? {
-        if let Err(stop) = one(context, &id, force) {
-            // The others are deleted all the same.
-            if let Err(earlier) = std::mem::replace(&mut last, Err(stop)) {
+        if let Err(stop) = delete_container(context, &id, force) {
+            // Continue with the remaining containers. Return the last error and log the earlier
+            // ones.
+            if let Err(earlier) = std::mem::replace(&mut result, Err(stop)) {
                 context.log.error(&earlier.message);
             }
         }
     }
-    last
+    result
 }
 
-fn one(context: &Context<'_>, id: &str, force: bool) -> Result<(), CliError> {
+fn delete_container(context: &Context<'_>, id: &str, force: bool) -> Result<(), CliError> {
     let container = match context.root.find(id) {
         Ok(_) => Container::find_locked(context, id),
         Err(failure) if failure.code == FailureCode::NotFound => {
-            // A creator that was killed before it wrote the record leaves a directory; one that works on it holds the lock.
+            // A `create` that was killed before it wrote the record leaves a stale directory.
+            // Remove it, unless a running `create` holds its lock.
             if let Ok(state_dir) = context.root.reserve(id) {
                 state_dir.remove()?;
             }
@@ -44,19 +47,21 @@ fn one(context: &Context<'_>, id: &str, force: bool) -> Result<(), CliError> {
         Err(failure) => return Err(failure.into()),
     };
     let container = match container {
-        // Also one that another command has deleted while this one waited.
+        // This includes a container that another command deleted while this one waited for the
+        // lock.
         Err(stop) if stop.message.ends_with("does not exist") && force => return Ok(()),
         other => other?,
     };
     match container.status() {
         Status::Stopped => {}
-        // A creation whose process was killed is nobody's: there is no init to lose.
-        Status::Creating => end(&container)?,
-        _ if force => end(&container)?,
+        // The `create` command no longer holds the lock, so it was killed. There is no running init
+        // to protect.
+        Status::Creating => kill_init(&container)?,
+        _ if force => kill_init(&container)?,
         status => {
             return Err(format!(
                 "cannot delete container {id} that is not stopped: {}",
-                status_word(status)
+                status_name(status)
             )
             .into());
         }
@@ -64,30 +69,31 @@ fn one(context: &Context<'_>, id: &str, force: bool) -> Result<(), CliError> {
     remove(context, &container)
 }
 
-/// Kills init and waits until it is gone.
-fn end(container: &Container) -> Result<(), CliError> {
-    let Ok((_, pinned)) = container.pin_init() else {
+/// Kills init and waits for it to exit.
+fn kill_init(container: &Container) -> Result<(), CliError> {
+    let Ok((_, pidfd)) = container.open_init_pidfd() else {
         return Ok(());
     };
-    let killing = format!("killing container {:?}", container.record.id);
-    match process::signal_pidfd(pinned.as_fd(), libc::SIGKILL) {
+    let operation = format!("killing container {:?}", container.record.id);
+    match process::signal_pidfd(pidfd.as_fd(), libc::SIGKILL) {
         Err(error) if sys::is(&error, libc::ESRCH) => return Ok(()),
-        other => other.doing(&killing)?,
+        other => other.doing(&operation)?,
     }
     container.thaw()?;
-    if !process::readable(&pinned, FROZEN_AFTER_MS).doing(&killing)? {
-        // Frozen in a group that is not the container's: in its own it goes on, and ends. It may have ended meanwhile.
+    if !process::readable(&pidfd, FROZEN_AFTER_MS).doing(&operation)? {
+        // Init may be frozen in another cgroup. Moving it back to the container's cgroup lets it
+        // exit. Ignore errors, because it may have exited already.
         if let (Some((driver, path)), Some(init)) = (container.group(), &container.record.init) {
             drop(driver.attach(path, init.pid));
         }
-        if !process::readable(&pinned, KILL_TIMEOUT_MS).doing(&killing)? {
+        if !process::readable(&pidfd, KILL_TIMEOUT_MS).doing(&operation)? {
             return Err("container init still running".into());
         }
     }
     Ok(())
 }
 
-/// Removes group and state of a container that has ended, and runs its poststop hooks.
+/// Removes the cgroup and state of a stopped container, and runs its poststop hooks.
 pub fn remove(context: &Context<'_>, container: &Container) -> Result<(), CliError> {
     if let Some((driver, path)) = container.group() {
         driver.remove(path)?;
@@ -95,7 +101,7 @@ pub fn remove(context: &Context<'_>, container: &Container) -> Result<(), CliErr
     if let Some(scope) = container.scope()
         && let Err(failure) = scope.stop()
     {
-        // Its processes and its group are gone, which is what ends a scope, too.
+        // Only warn: the processes and the cgroup are gone, so systemd stops the scope anyway.
         context.log.warning(&failure.to_string());
     }
     if let Some(resctrl) = &container.record.resctrl {
@@ -103,7 +109,8 @@ pub fn remove(context: &Context<'_>, container: &Container) -> Result<(), CliErr
     }
     container.state_dir.remove()?;
     let record = &container.record;
-    // The container is gone already; a hook that fails changes nothing (runtime.md "Lifecycle", step 13).
+    // The container is already deleted, so a failed hook is only a warning (runtime.md "Lifecycle",
+    // step 13).
     if let Err(failure) = hooks::run("poststop", &record.poststop, &record.state(Status::Stopped)) {
         context.log.warning(&failure.to_string());
     }

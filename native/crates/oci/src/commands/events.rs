@@ -1,7 +1,7 @@
-//! `events`: statistics at an interval, and that memory ran out.
+//! The `events` command: prints periodic statistics and out-of-memory events.
 
 use super::print;
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
@@ -22,82 +22,87 @@ struct Event<'a, T> {
     data: Option<T>,
 }
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let interval = match parsed.text("interval") {
         None => INTERVAL,
-        Some(text) => duration(text)
+        Some(text) => parse_duration(text)
             .filter(|interval| !interval.is_zero())
             .ok_or_else(|| {
                 format!(
-                    "invalid value {text:?} for --interval: it is a duration above 0 such as 5s"
+                    "invalid value {text:?} for --interval: expected a positive duration such as 5s"
                 )
             })?,
     };
     let container = Container::find(context, &parsed.operands[0])?;
     let id = &container.record.id;
-    let Ok(init) = container.living_init() else {
+    let Ok(init) = container.running_init() else {
         return Err(format!("container with id {id} is not running").into());
     };
-    let (driver, path) = container.group_to("measure")?;
-    if parsed.on("stats") {
-        return statistics(driver, path, &container);
+    let (driver, path) = container.require_cgroup("read statistics from")?;
+    if parsed.is_enabled("stats") {
+        return print_stats(driver, path, &container);
     }
-    let pinned = process::pidfd(init.pid).doing(format_args!("watching container {id:?}"))?;
-    let mut memory = driver.oom_watch(path);
-    let mut seen = driver.oom_kills(path);
-    let mut next = Instant::now() + interval;
+    let pidfd_of_init =
+        process::pidfd(init.pid).doing(format_args!("watching container {id:?}"))?;
+    let mut oom_watcher = driver.oom_watch(path);
+    let mut last_oom_kills = driver.oom_kills(path);
+    let mut next_stats_time = Instant::now() + interval;
     loop {
-        // Without a group's events the program's end is watched for twice.
-        let exit = process::watch(&pinned, libc::POLLIN);
-        let mut fds = [exit, memory.as_ref().map_or(exit, OomWatch::poll_entry)];
-        let left = next.saturating_duration_since(Instant::now());
-        process::poll_for(&mut fds, left).doing(format_args!("watching container {id:?}"))?;
-        if memory.is_some() && fds[1].revents != 0 {
-            memory = memory.filter(OomWatch::consume);
+        // If there is no OOM watch, both poll entries watch for the exit of init.
+        let exit = process::watch(&pidfd_of_init, libc::POLLIN);
+        let mut fds = [
+            exit,
+            oom_watcher.as_ref().map_or(exit, OomWatch::poll_entry),
+        ];
+        let timeout = next_stats_time.saturating_duration_since(Instant::now());
+        process::poll_for(&mut fds, timeout).doing(format_args!("watching container {id:?}"))?;
+        if oom_watcher.is_some() && fds[1].revents != 0 {
+            oom_watcher = oom_watcher.filter(OomWatch::consume);
             let now = driver.oom_kills(path);
-            // v1 also tells that the group is gone.
-            if now > seen || container.record.living_init().is_some() {
-                line(&Event::<()> {
+            // cgroup v1 also sends a notification when the cgroup is removed, which is not an OOM
+            // event.
+            if now > last_oom_kills || container.record.running_init().is_some() {
+                print_event(&Event::<()> {
                     kind: "oom",
                     id,
                     data: None,
                 })?;
             }
-            seen = now;
+            last_oom_kills = now;
         }
         if fds[0].revents != 0 {
             return Ok(0);
         }
-        if Instant::now() >= next {
-            next += interval;
-            if let Err(stop) = statistics(driver, path, &container) {
+        if Instant::now() >= next_stats_time {
+            next_stats_time += interval;
+            if let Err(stop) = print_stats(driver, path, &container) {
                 context.log.warning(&stop.message);
             }
         }
     }
 }
 
-fn statistics(driver: &dyn Driver, path: &str, container: &Container) -> Result<u8, CliError> {
+fn print_stats(driver: &dyn Driver, path: &str, container: &Container) -> Result<u8, CliError> {
     let mut stats = driver.stats(path);
     if let Some(resctrl) = &container.record.resctrl {
         stats.intel_rdt = resctrl.stats();
     }
-    line(&Event {
+    print_event(&Event {
         kind: "stats",
         id: &container.record.id,
         data: Some(stats),
     })
 }
 
-fn line<T: Serialize>(event: &Event<'_, T>) -> Result<u8, CliError> {
+fn print_event<T: Serialize>(event: &Event<'_, T>) -> Result<u8, CliError> {
     let text = serde_json::to_string(event).expect("an event is plain data");
     print(&format!("{text}\n"))
 }
 
-/// `5s`, `200ms`, `1m30s`, as Go writes durations.
-fn duration(text: &str) -> Option<Duration> {
+/// Parses a Go-style duration such as `5s`, `200ms` or `1m30s`.
+fn parse_duration(text: &str) -> Option<Duration> {
     let mut rest = text;
-    let mut whole = Duration::ZERO;
+    let mut total = Duration::ZERO;
     while !rest.is_empty() {
         let digits = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
         let (number, after) = rest.split_at(digits);
@@ -115,10 +120,10 @@ fn duration(text: &str) -> Option<Duration> {
             _ => return None,
         };
         let part = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * seconds).ok()?;
-        whole = whole.checked_add(part)?;
+        total = total.checked_add(part)?;
         rest = after;
     }
-    (!text.is_empty()).then_some(whole)
+    (!text.is_empty()).then_some(total)
 }
 
 #[cfg(test)]

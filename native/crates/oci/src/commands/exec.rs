@@ -1,6 +1,6 @@
-//! `exec`: an exec process in a container.
+//! The `exec` command: starts an additional process in a container.
 
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::bundle;
 use crate::cloned_binary;
 use crate::container::Container;
@@ -18,10 +18,10 @@ use shoal_runtime::{caps, plan, scheduling, user};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-/// runc's exit code when the process could not be started.
+/// The exit code that runc uses when the process cannot be started.
 const EXIT_FAILED: u8 = 255;
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     cloned_binary::ensure(context)?;
     exec(context, parsed).map_err(|stop| CliError {
         message: format!("exec failed: {}", stop.message),
@@ -30,50 +30,52 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     })
 }
 
-fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let log = context.log;
-    let detach = parsed.on("detach");
+    let detach = parsed.is_enabled("detach");
     let outputs = Outputs::read(parsed)?;
     let container = Container::find(context, &parsed.operands[0])?;
     let (init, pidfd) = container
-        .pin_init()
+        .open_init_pidfd()
         .map_err(|_| CliError::new("cannot exec in a stopped container"))?;
-    if !parsed.on("ignore-paused") && container.is_frozen() {
+    if !parsed.is_enabled("ignore-paused") && container.is_frozen() {
         return Err("cannot exec in a paused container (use --ignore-paused to override)".into());
     }
     let (spec, seccomp) = container.state_dir.for_exec(container.record.filtered)?;
-    let mut wanted = match parsed.given("process") {
-        Some(file) => oci::parse::<Process>("--process", &bundle::read_given(Path::new(file))?)?,
+    let mut process_spec = match parsed.non_empty("process") {
+        Some(file) => {
+            oci::parse::<Process>("--process", &bundle::read_file_or_pipe(Path::new(file))?)?
+        }
         None => from_flags(parsed, &spec, || exec::root_of(init.pid))?,
     };
-    for warning in caps::warnings(&wanted.capabilities) {
+    for warning in caps::warnings(&process_spec.capabilities) {
         log.warning(&warning);
     }
-    check_process(&wanted)?;
-    outputs.check_terminal(wanted.terminal, detach)?;
-    let asked = parsed.number("preserve-fds")?.unwrap_or(0);
-    let preserve_fds = context.pass_descriptors(asked, &mut wanted.env)?;
+    check_process(&process_spec)?;
+    outputs.check_terminal(process_spec.terminal, detach)?;
+    let extra_fds = parsed.number("preserve-fds")?.unwrap_or(0);
+    let preserve_fds = context.pass_descriptors(extra_fds, &mut process_spec.env)?;
     let below = parsed
         .all("cgroup")
         .map(SubCgroup::parse)
         .collect::<Result<Vec<_>, _>>()?;
     let (driver, cgroup) = container.group().unwrap_or((&Disabled, ""));
     log.debug(|| format!("nsexec container setup: entering {}", container.record.id));
-    if let Some(affinity) = &wanted.exec_cpu_affinity {
+    if let Some(affinity) = &process_spec.exec_cpu_affinity {
         let mask = scheduling::cpu_mask("initial", &affinity.initial)?;
         log.debug(|| format!("nsexec container setup: affinity: {mask}"));
     }
-    let (stdio, console) = outputs.stdio(wanted.terminal)?;
-    let watch = (!detach).then(ForegroundWait::begin).transpose()?;
+    let (stdio, console) = outputs.stdio(process_spec.terminal)?;
+    let foreground = (!detach).then(ForegroundWait::begin).transpose()?;
     if let Some(resctrl) = &container.record.resctrl {
-        // Children of this process start in its own group.
+        // Join the resctrl group so that the child process inherits it.
         resctrl.join(i32::try_from(std::process::id()).unwrap_or(0))?;
     }
-    let joined = exec::exec(&ExecOptions {
+    let child = exec::exec(&ExecOptions {
         pid: init.pid,
         pidfd: pidfd.as_fd(),
         spec: &spec,
-        process: &wanted,
+        process: &process_spec,
         driver,
         cgroup,
         below: &below,
@@ -85,40 +87,42 @@ fn exec(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         no_new_keyring: false,
         keep_groups: plan::keeps_groups(&spec),
     })
-    .map_err(super::start::unstartable)?;
+    .map_err(super::start::to_start_error)?;
     log.debug(|| {
         format!(
             "child process in init(): process {} is in the container",
-            joined.pid
+            child.pid
         )
     });
     log.debug(|| {
         format!(
             "setns_init: about to exec {:?} as process {}",
-            wanted.args, joined.pid
+            process_spec.args, child.pid
         )
     });
-    // Our copy of the socket's other end would keep a reader from seeing its end.
+    // Close our copy of the socket's other end. Otherwise the reader would never see EOF.
     drop(stdio);
     let finish = || -> Result<u8, CliError> {
-        outputs.announce(joined.pid, joined.pidfd.as_fd())?;
-        let Some(watch) = &watch else {
+        outputs.announce(child.pid, child.pidfd.as_fd())?;
+        let Some(foreground) = &foreground else {
             return Ok(0);
         };
         let mut terminal = console
             .map(|console| Terminal::receive(console.as_fd()))
             .transpose()?;
-        Ok(watch.wait(joined.pid, joined.pidfd.as_fd(), terminal.as_mut())?)
+        Ok(foreground.wait(child.pid, child.pidfd.as_fd(), terminal.as_mut())?)
     };
     finish().inspect_err(|_| {
-        // It may have ended by itself; nobody is left to use it.
-        drop(process::signal_pidfd(joined.pidfd.as_fd(), libc::SIGKILL));
+        // Kill the process, since the command has failed. Ignore errors, because it may have exited
+        // already.
+        drop(process::signal_pidfd(child.pidfd.as_fd(), libc::SIGKILL));
     })
 }
 
-/// The container's own process with what the flags change of it. `root` is asked for where a user is given by name.
+/// Returns the container's process configuration with the flags applied. `root` is called only if a
+/// user or group name must be looked up.
 fn from_flags(
-    parsed: &Parsed,
+    parsed: &ParsedArgs,
     spec: &Spec,
     root: impl Fn() -> Result<OwnedFd, Failure>,
 ) -> Result<Process, CliError> {
@@ -127,13 +131,13 @@ fn from_flags(
         return Err("exec args cannot be empty".into());
     }
     process.args = parsed.operands[1..].to_vec();
-    process.terminal = parsed.on("tty");
+    process.terminal = parsed.is_enabled("tty");
     for (flag, field) in [
         ("cwd", &mut process.cwd),
         ("apparmor", &mut process.apparmor_profile),
         ("process-label", &mut process.selinux_label),
     ] {
-        if let Some(value) = parsed.given(flag) {
+        if let Some(value) = parsed.non_empty(flag) {
             value.clone_into(field);
         }
     }
@@ -146,12 +150,12 @@ fn from_flags(
         for set in [&mut sets.bounding, &mut sets.effective, &mut sets.permitted] {
             set.push(name.to_owned());
         }
-        // Ambient ones must be inheritable, which --cap does not make them.
+        // Ambient capabilities must be inheritable, and --cap does not add to the inheritable set.
         if !sets.inheritable.is_empty() {
             sets.ambient.push(name.to_owned());
         }
     }
-    if let Some(user) = parsed.given("user") {
+    if let Some(user) = parsed.non_empty("user") {
         let ids = user::ids(user);
         if let Ok((uid, gid)) = ids {
             process.user.uid = uid;
@@ -159,7 +163,7 @@ fn from_flags(
                 process.user.gid = gid;
             }
         } else {
-            // No name is nobody, and not root.
+            // Reject `:GROUP` without a user. It must not default to root.
             if user.starts_with(':') {
                 ids?;
             }
@@ -169,15 +173,15 @@ fn from_flags(
         }
     }
     for gid in parsed.all("additional-gids") {
-        for one in gid.split(',') {
-            process.user.additional_gids.push(group_of(one)?);
+        for item in gid.split(',') {
+            process.user.additional_gids.push(parse_gid(item)?);
         }
     }
     Ok(process)
 }
 
-/// One id, as strictly read as the user's.
-fn group_of(text: &str) -> Result<u32, CliError> {
+/// Parses a single group ID, with the same rules as for a user ID.
+fn parse_gid(text: &str) -> Result<u32, CliError> {
     user::ids(text)
         .ok()
         .filter(|_| !text.contains(':'))

@@ -1,4 +1,5 @@
-//! `features`: what this runtime supports, as features.md and features-linux.md of the runtime specification have it.
+//! The `features` command: prints the supported features, as defined in features.md and
+//! features-linux.md of the OCI runtime specification.
 
 use super::print_json;
 use crate::error::CliError;
@@ -13,7 +14,7 @@ pub fn run() -> Result<u8, CliError> {
 }
 
 fn features() -> Value {
-    let yes = json!({"enabled": true});
+    let enabled = json!({"enabled": true});
     let mut kinds = namespaces::KINDS.map(|(name, _)| name);
     kinds.sort_unstable();
     let capabilities = caps::names().map(|name| format!("CAP_{name}"));
@@ -29,7 +30,9 @@ fn features() -> Value {
         "linux": {
             "namespaces": kinds,
             "capabilities": capabilities.collect::<Vec<_>>(),
-            // systemd: by a scope for root where it runs; else by the path that the scope would have.
+            // With the systemd driver, a scope is created if the caller is root and systemd is
+            // running. Otherwise, the cgroup is created directly at the path that the scope would
+            // have.
             "cgroup": {"v1": true, "v2": true, "systemd": true, "systemdUser": false, "rdma": true},
             "seccomp": {
                 "enabled": true,
@@ -39,17 +42,17 @@ fn features() -> Value {
                 "knownFlags": flags,
                 "supportedFlags": flags,
             },
-            "apparmor": yes,
-            "selinux": yes,
+            "apparmor": enabled,
+            "selinux": enabled,
             "intelRdt": {"enabled": true, "schemata": true, "monitoring": true},
             "memoryPolicy": {"modes": modes, "flags": mode_flags},
-            "mountExtensions": {"idmap": yes},
-            "netDevices": yes,
+            "mountExtensions": {"idmap": enabled},
+            "netDevices": enabled,
         },
         "annotations": {
             "io.shoal.commit": help::COMMIT.unwrap_or("unknown"),
             "io.shoal.version": env!("CARGO_PKG_VERSION"),
-            // Callers of runc and crun look here before they offer checkpoints.
+            // Callers of runc and crun check these annotations before they offer checkpointing.
             "org.opencontainers.runc.checkpoint.enabled": "false",
             "run.oci.crun.checkpoint.enabled": "false",
         },

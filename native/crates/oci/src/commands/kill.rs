@@ -1,7 +1,7 @@
-//! `kill`: a signal to a container's first process, or to every process of it.
+//! The `kill` command: sends a signal to a container's init process, or to all of its processes.
 
 use super::ids;
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
@@ -10,44 +10,45 @@ use shoal_runtime::signals;
 use shoal_runtime::sys::{self, process};
 use std::os::fd::AsFd;
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
-    let (mut targets, mut word) = (parsed.clone(), "SIGTERM".to_owned());
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
+    let (mut targets, mut signal_name) = (parsed.clone(), "SIGTERM".to_owned());
     if targets.operands.len() > 1 {
-        word = targets.operands.remove(1);
+        signal_name = targets.operands.remove(1);
     }
-    let signal = number(&word)?;
+    let signal = parse_signal(&signal_name)?;
     for id in ids(context, &targets)? {
         let container = Container::find(context, &id)?;
-        one(&container, signal, parsed.on("all"))?;
+        signal_container(&container, signal, parsed.is_enabled("all"))?;
     }
     Ok(0)
 }
 
-/// A signal by name or number; 0 asks whether init is there.
-fn number(word: &str) -> Result<i32, CliError> {
-    if word == "0" {
+/// Parses a signal name or number. Signal 0 only checks whether init exists.
+fn parse_signal(signal_name: &str) -> Result<i32, CliError> {
+    if signal_name == "0" {
         return Ok(0);
     }
-    signals::number(word).ok_or_else(|| CliError::new(format!("unknown signal {word:?}")))
+    signals::number(signal_name)
+        .ok_or_else(|| CliError::new(format!("unknown signal {signal_name:?}")))
 }
 
-fn one(container: &Container, signal: i32, all: bool) -> Result<(), CliError> {
-    let kill = signal == libc::SIGKILL;
-    let shared = !container.record.own_pid_namespace;
-    let pinned = match container.pin_init() {
-        Ok((_, pinned)) => pinned,
-        // Without a pid namespace of its own, a container's processes outlive its first.
-        Err(_) if all || (kill && shared && has_processes(container)) => {
-            return everyone(container, signal);
+fn signal_container(container: &Container, signal: i32, all: bool) -> Result<(), CliError> {
+    let is_sigkill = signal == libc::SIGKILL;
+    let shares_pid_namespace = !container.record.own_pid_namespace;
+    let pidfd = match container.open_init_pidfd() {
+        Ok((_, pidfd)) => pidfd,
+        // If the container has no PID namespace of its own, its processes can outlive init.
+        Err(_) if all || (is_sigkill && shares_pid_namespace && has_processes(container)) => {
+            return signal_all(container, signal);
         }
         Err(stop) => return Err(stop),
     };
-    if all || (kill && shared) {
-        everyone(container, signal)?;
+    if all || (is_sigkill && shares_pid_namespace) {
+        signal_all(container, signal)?;
     }
-    match process::signal_pidfd(pinned.as_fd(), signal) {
+    match process::signal_pidfd(pidfd.as_fd(), signal) {
         Err(error) if sys::is(&error, libc::ESRCH) => {
-            if all || (kill && shared) {
+            if all || (is_sigkill && shares_pid_namespace) {
                 return Ok(());
             }
             return Err("container not running".into());
@@ -57,7 +58,11 @@ fn one(container: &Container, signal: i32, all: bool) -> Result<(), CliError> {
             container.record.id
         ))?,
     }
-    if kill { Ok(container.thaw()?) } else { Ok(()) }
+    if is_sigkill {
+        Ok(container.thaw()?)
+    } else {
+        Ok(())
+    }
 }
 
 fn has_processes(container: &Container) -> bool {
@@ -66,7 +71,7 @@ fn has_processes(container: &Container) -> bool {
         .is_some_and(|(driver, path)| !driver.pids(path).is_empty())
 }
 
-fn everyone(container: &Container, signal: i32) -> Result<(), CliError> {
+fn signal_all(container: &Container, signal: i32) -> Result<(), CliError> {
     if let Some((driver, path)) = container.group() {
         driver.kill_all(path, signal)?;
     }

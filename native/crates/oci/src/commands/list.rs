@@ -1,19 +1,19 @@
-//! `list`: every container of the state directory.
+//! The `list` command: lists all containers in the state directory.
 
 use super::{is_json, print};
-use crate::args::Parsed;
-use crate::container::{Container, StateReport, status_word};
+use crate::args::ParsedArgs;
+use crate::container::{Container, StateReport, status_name};
 use crate::context::Context;
 use crate::error::CliError;
 
-/// Least width of a column, and the space between two.
+/// The minimum column width, and the padding between columns.
 const COLUMN_MIN: usize = 12;
 const PADDING: usize = 3;
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let json = is_json(parsed)?;
     let reports = reports(context)?;
-    if parsed.on("quiet") {
+    if parsed.is_enabled("quiet") {
         let ids: String = reports
             .iter()
             .map(|report| format!("{}\n", report.id))
@@ -29,7 +29,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         [
             report.id.clone(),
             report.pid.to_string(),
-            status_word(report.status).to_owned(),
+            status_name(report.status).to_owned(),
             report.bundle.clone(),
             report.created.clone(),
             report.owner.clone(),
@@ -40,10 +40,10 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
 
 fn reports(context: &Context<'_>) -> Result<Vec<StateReport>, CliError> {
     let mut reports = Vec::new();
-    for id in context.root.ids(context.root_given)? {
+    for id in context.root.ids(context.root_is_explicit)? {
         match Container::find(context, &id) {
             Ok(container) => reports.push(container.report()),
-            // Its creation has not come so far, or it has just been deleted.
+            // The container's record has not been written yet, or it was just deleted.
             Err(stop) if stop.message.ends_with("does not exist") => {}
             Err(stop) => context
                 .log

@@ -1,4 +1,4 @@
-//! One module a command, or a pair that belongs together.
+//! The subcommands. Each module implements one command or a pair of related commands.
 
 mod delete;
 mod events;
@@ -14,15 +14,15 @@ mod start;
 mod state;
 mod update;
 
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::context::Context;
 use crate::error::CliError;
 use regex_lite::Regex;
 use serde::Serialize;
 use shoal_protocol::describe;
 
-/// Runs the command of this name (one of the table's); gives the exit code.
-pub fn run(context: &Context<'_>, name: &str, parsed: &Parsed) -> Result<u8, CliError> {
+/// Runs the named command from the command table and returns its exit code.
+pub fn run(context: &Context<'_>, name: &str, parsed: &ParsedArgs) -> Result<u8, CliError> {
     match name {
         "create" => run::create(context, parsed),
         "run" => run::run(context, parsed),
@@ -43,13 +43,14 @@ pub fn run(context: &Context<'_>, name: &str, parsed: &Parsed) -> Result<u8, Cli
             "{name} is not supported: this runtime does not save and restore running containers"
         )
         .into()),
-        other => Err(format!("command {other:?} is not known").into()),
+        other => Err(format!("unknown command {other:?}").into()),
     }
 }
 
-/// The ids that the operand means: itself, or every id that it matches as a pattern.
-fn ids(context: &Context<'_>, parsed: &Parsed) -> Result<Vec<String>, CliError> {
-    if !parsed.on("regex") {
+/// Returns the container IDs that the operands select. With `--regex`, each operand is a pattern
+/// that is matched against all IDs.
+fn ids(context: &Context<'_>, parsed: &ParsedArgs) -> Result<Vec<String>, CliError> {
+    if !parsed.is_enabled("regex") {
         return Ok(parsed.operands.clone());
     }
     let mut found = Vec::new();
@@ -67,22 +68,22 @@ fn ids(context: &Context<'_>, parsed: &Parsed) -> Result<Vec<String>, CliError> 
     Ok(found)
 }
 
-/// The output format that is asked for: whether it is JSON and not a table.
-fn is_json(parsed: &Parsed) -> Result<bool, CliError> {
+/// Returns whether `--format` selects JSON instead of a table.
+fn is_json(parsed: &ParsedArgs) -> Result<bool, CliError> {
     match parsed.text("format").unwrap_or("table") {
         "table" => Ok(false),
         "json" => Ok(true),
-        other => Err(format!("invalid --format {other:?}: it is table or json").into()),
+        other => Err(format!("invalid --format {other:?}: expected table or json").into()),
     }
 }
 
-/// Writes a value as indented JSON.
+/// Prints a value as indented JSON.
 fn print_json(value: &impl Serialize) -> Result<u8, CliError> {
-    let text = serde_json::to_string_pretty(value).expect("what is told is plain data");
+    let text = serde_json::to_string_pretty(value).expect("command output is serializable");
     print(&format!("{text}\n"))
 }
 
-/// Writes to standard output; a reader that is gone is an error of the command.
+/// Writes to standard output. A closed pipe is reported as an error.
 fn print(text: &str) -> Result<u8, CliError> {
     use std::io::Write;
     std::io::stdout()

@@ -1,34 +1,34 @@
-//! `pause` and `resume`: every process of a container stopped, or going on.
+//! The `pause` and `resume` commands: freeze and thaw all processes in a container.
 
-use crate::args::Parsed;
-use crate::container::{Container, status_word};
+use crate::args::ParsedArgs;
+use crate::container::{Container, status_name};
 use crate::context::Context;
 use crate::error::CliError;
 use shoal_protocol::oci::Status;
 
-/// `pause`: of a container that runs, or waits for its start.
-pub fn pause(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+/// Pauses a running or created container.
+pub fn pause(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let container = Container::find_locked(context, &parsed.operands[0])?;
     match container.status() {
         Status::Running | Status::Created => {}
         status => {
             return Err(
-                format!("container not running or created: {}", status_word(status)).into(),
+                format!("container not running or created: {}", status_name(status)).into(),
             );
         }
     }
-    let (driver, path) = container.group_to("freeze")?;
+    let (driver, path) = container.require_cgroup("freeze")?;
     driver.freeze(path)?;
     Ok(0)
 }
 
-/// `resume`: of a paused container.
-pub fn resume(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+/// Resumes a paused container.
+pub fn resume(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let container = Container::find_locked(context, &parsed.operands[0])?;
-    if container.living_init().is_err() || !container.is_frozen() {
+    if container.running_init().is_err() || !container.is_frozen() {
         return Err("container not paused".into());
     }
-    let (driver, path) = container.group_to("freeze")?;
+    let (driver, path) = container.require_cgroup("freeze")?;
     driver.thaw(path)?;
     Ok(0)
 }

@@ -1,7 +1,7 @@
-//! `ps`: the processes of a container, by their numbers on the host.
+//! The `ps` command: lists the processes of a container with their host PIDs.
 
 use super::{is_json, print};
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
@@ -9,10 +9,10 @@ use serde_json::json;
 use shoal_protocol::describe;
 use std::process::Command;
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let json = is_json(parsed)?;
     let container = Container::find(context, &parsed.operands[0])?;
-    let (driver, path) = container.group_to("list the processes of")?;
+    let (driver, path) = container.require_cgroup("list the processes of")?;
     let pids = driver.pids(path);
     if json {
         return print(&format!("{}\n", json!(pids)));
@@ -26,13 +26,13 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         .output()
         .map_err(|error| format!("running ps: {}", describe(&error)))?;
     if !output.status.success() {
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("ps {}: {}", options.join(" "), complaint.trim()).into());
+        let message = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("ps {}: {}", options.join(" "), message.trim()).into());
     }
     print(&select(&String::from_utf8_lossy(&output.stdout), &pids)?)
 }
 
-/// The header and the lines of these processes.
+/// Filters `ps` output down to the header and the lines for `pids`.
 fn select(listing: &str, pids: &[i32]) -> Result<String, CliError> {
     let mut lines = listing.lines();
     let header = lines.next().unwrap_or_default();

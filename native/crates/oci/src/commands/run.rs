@@ -1,8 +1,8 @@
-//! `create` and `run`: a container from a bundle.
+//! The `create` and `run` commands: create a container from a bundle.
 
 use super::delete::remove;
-use super::start::{poststart, unstartable};
-use crate::args::Parsed;
+use super::start::{poststart, to_start_error};
+use crate::args::ParsedArgs;
 use crate::cloned_binary;
 use crate::container::Container;
 use crate::context::Context;
@@ -17,36 +17,39 @@ use shoal_runtime::lookup::REFUSED;
 use shoal_runtime::sys::process;
 use std::os::fd::AsFd;
 
-/// `create`: up to the waiting init.
-pub fn create(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+/// Creates a container and leaves its init process waiting for `start`.
+pub fn create(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     cloned_binary::ensure(context)?;
     let request = Request::read(parsed, true)?;
-    create::make(context, &request).map_err(|stop| failed(context, "create", stop))?;
+    create::make(context, &request).map_err(|stop| with_command_prefix(context, "create", stop))?;
     Ok(0)
 }
 
-/// `run`: creates, starts, and unless detached waits and removes.
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+/// Creates and starts a container. Unless detached, also waits for it to exit and removes it.
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     cloned_binary::ensure(context)?;
-    run_sealed(context, parsed).map_err(|stop| failed(context, "run", stop))
+    run_sealed(context, parsed).map_err(|stop| with_command_prefix(context, "run", stop))
 }
 
-fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let request = Request::read(parsed, false)?;
-    let watch = if request.detach {
+    let foreground = if request.detach {
         None
     } else {
-        if !parsed.on("no-subreaper") {
+        if !parsed.is_enabled("no-subreaper") {
             process::become_subreaper().doing("becoming a subreaper")?;
         }
         Some(ForegroundWait::begin()?)
     };
-    let made = create::make(context, &request)?;
-    let (init, console, notifying) = (made.init, made.console, made.notifying);
-    let container = Container::new(made.state_dir, made.record);
-    let (pid, kept) = (init.pid, parsed.on("keep"));
-    let go = || -> Result<u8, CliError> {
-        let pidfd = init.pidfd.try_clone().doing("keeping init's descriptor")?;
+    let created = create::make(context, &request)?;
+    let (init, console, notifying) = (created.init, created.console, created.notifying);
+    let container = Container::new(created.state_dir, created.record);
+    let (pid, keep) = (init.pid, parsed.is_enabled("keep"));
+    let start_and_wait = || -> Result<u8, CliError> {
+        let pidfd = init
+            .pidfd
+            .try_clone()
+            .doing("duplicating the pidfd of init")?;
         let mut terminal = console
             .map(|console| Terminal::receive(console.as_fd()))
             .transpose()?;
@@ -55,44 +58,46 @@ fn run_sealed(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
             seccomp,
             state: &state,
         });
-        init.start_with(agent).map_err(|failed| {
-            // runc's init has nobody left to tell but the program's standard error, where scripts look for this one line.
-            if failed.failure.doing.starts_with(REFUSED) {
-                return CliError::bare(failed.failure.to_string());
+        init.start_with(agent).map_err(|start_error| {
+            // runc's init writes this error directly to the container's standard error, and scripts
+            // match the exact line, so print it without a prefix.
+            if start_error.failure.doing.starts_with(REFUSED) {
+                return CliError::bare(start_error.failure.to_string());
             }
-            unstartable(failed)
+            to_start_error(start_error)
         })?;
         context
             .log
             .debug(|| "init: closing the pipe to signal completion: the program runs".to_owned());
         container.state_dir.unlock();
         poststart(&container)?;
-        match &watch {
-            Some(watch) => Ok(watch.wait(pid, pidfd.as_fd(), terminal.as_mut())?),
+        match &foreground {
+            Some(foreground) => Ok(foreground.wait(pid, pidfd.as_fd(), terminal.as_mut())?),
             None => Ok(0),
         }
     };
-    let gone = go();
-    match &gone {
-        Ok(_) if request.detach || kept => return gone,
+    let result = start_and_wait();
+    match &result {
+        Ok(_) if request.detach || keep => return result,
         Ok(_) => {}
         Err(_) => {
-            // By its descriptor's word: a child that has been waited for leaves a number that may be another's.
-            if container.record.living_init().is_some() {
+            // Check that init is still alive first. If it has already been reaped, its PID may have
+            // been reused.
+            if container.record.running_init().is_some() {
                 drop(process::signal(pid, libc::SIGKILL));
             }
             drop(process::wait(pid, 0));
         }
     }
     container.state_dir.lock()?;
-    // Another command may have deleted it meanwhile.
+    // Another command may have deleted the container in the meantime.
     if container.state_dir.exists() {
         remove(context, &container)?;
     }
-    gone
+    result
 }
 
-fn failed(context: &Context<'_>, command: &str, stop: CliError) -> CliError {
+fn with_command_prefix(context: &Context<'_>, command: &str, stop: CliError) -> CliError {
     if stop.bare {
         return stop;
     }

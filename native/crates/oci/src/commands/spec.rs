@@ -1,6 +1,6 @@
-//! `spec`: a sample config.json.
+//! The `spec` command: writes a sample config.json.
 
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::context::absolute;
 use crate::error::CliError;
 use rustix::process::{getegid, geteuid};
@@ -15,10 +15,10 @@ use std::path::Path;
 const SAMPLE: &str = include_str!("sample.json");
 const FILE: &str = "config.json";
 
-pub fn run(parsed: &Parsed) -> Result<u8, CliError> {
+pub fn run(parsed: &ParsedArgs) -> Result<u8, CliError> {
     let path = absolute(parsed.text("bundle").unwrap_or("."))?.join(FILE);
-    let text = if parsed.on("rootless") {
-        rootless(&sample(unified()), identity())?
+    let text = if parsed.is_enabled("rootless") {
+        rootless(&sample(unified()), effective_ids())?
     } else {
         sample(unified())
     };
@@ -41,7 +41,7 @@ fn unified() -> bool {
     Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
 }
 
-fn identity() -> (u32, u32) {
+fn effective_ids() -> (u32, u32) {
     (geteuid().as_raw(), getegid().as_raw())
 }
 
@@ -56,10 +56,11 @@ fn sample(unified: bool) -> String {
         .replace("@CGROUP@", cgroup)
 }
 
-/// Without a network of its own, with a user namespace of the caller alone, the host's /sys, and no limits.
+/// Converts the sample for rootless use. The result has no network namespace and no resource
+/// limits, maps only the caller into a user namespace, and bind-mounts the host's /sys.
 fn rootless(sample: &str, (uid, gid): (u32, u32)) -> Result<String, CliError> {
-    let broken = |error: serde_json::Error| CliError::new(format!("writing the sample: {error}"));
-    let mut spec: Value = serde_json::from_slice(sample.as_bytes()).map_err(broken)?;
+    let to_error = |error: serde_json::Error| CliError::new(format!("writing the sample: {error}"));
+    let mut spec: Value = serde_json::from_slice(sample.as_bytes()).map_err(to_error)?;
     let linux = &mut spec["linux"];
     linux["resources"].take();
     linux["uidMappings"] = json!([{"containerID": 0, "hostID": uid, "size": 1}]);
@@ -76,7 +77,7 @@ fn rootless(sample: &str, (uid, gid): (u32, u32)) -> Result<String, CliError> {
                 "options": ["rbind", "nosuid", "noexec", "nodev", "ro"],
             });
         } else if let Some(options) = mount["options"].as_array_mut() {
-            // Ids of the host that a single mapping cannot give.
+            // Drop uid= and gid= options, because they refer to IDs outside the single-ID mapping.
             options.retain(|option| {
                 !option
                     .as_str()
@@ -87,7 +88,7 @@ fn rootless(sample: &str, (uid, gid): (u32, u32)) -> Result<String, CliError> {
     let mut text = Vec::new();
     let tabs = serde_json::ser::PrettyFormatter::with_indent(b"\t");
     spec.serialize(&mut serde_json::Serializer::with_formatter(&mut text, tabs))
-        .map_err(broken)?;
+        .map_err(to_error)?;
     String::from_utf8(text).map_err(|error| CliError::new(format!("writing the sample: {error}")))
 }
 

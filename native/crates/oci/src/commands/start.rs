@@ -1,7 +1,7 @@
-//! `start`: releases the waiting init of a created container.
+//! The `start` command: lets the waiting init process of a created container continue.
 
-use crate::args::Parsed;
-use crate::container::{Container, status_word};
+use crate::args::ParsedArgs;
+use crate::container::{Container, status_name};
 use crate::context::Context;
 use crate::error::CliError;
 use crate::store::START_SOCKET;
@@ -14,7 +14,7 @@ use shoal_runtime::{create, hooks};
 use shoal_seccomp::Program;
 use std::os::fd::AsFd;
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let container = Container::find_locked(context, &parsed.operands[0])?;
     match container.status() {
         Status::Created => {}
@@ -23,7 +23,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
         status => {
             return Err(format!(
                 "cannot start a container in the {} state",
-                status_word(status)
+                status_name(status)
             )
             .into());
         }
@@ -33,21 +33,22 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     Ok(0)
 }
 
-/// Lets init become the program. A filter that notifies needs its agent told.
+/// Tells init to execute the container's command. If the seccomp filter uses notifications, its
+/// listener is passed to the seccomp agent.
 fn release(container: &Container) -> Result<(), CliError> {
-    let kept = match container.record.filtered {
+    let saved_config = match container.record.filtered {
         true => Some(container.state_dir.for_exec(true)?),
         false => None,
     };
-    let seccomp = kept.as_ref().and_then(|(spec, filter)| {
+    let seccomp = saved_config.as_ref().and_then(|(spec, filter)| {
         let notifies = filter.as_ref().is_some_and(Program::notifies);
         spec.linux.seccomp.as_ref().filter(|_| notifies)
     });
     let state = container.record.state(Status::Created);
     let init = container
-        .living_init()
+        .running_init()
         .map_err(|_| CliError::new("cannot start a container that has stopped"))?;
-    let pidfd = process::pidfd(init.pid).doing("reaching the container's init")?;
+    let pidfd = process::pidfd(init.pid).doing("opening a pidfd for the container's init")?;
     let listener = seccomp.map(|seccomp| Listener {
         pid: init.pid,
         pidfd: pidfd.as_fd(),
@@ -57,26 +58,27 @@ fn release(container: &Container) -> Result<(), CliError> {
         },
     });
     create::start_by_socket(container.state_dir.dir(), START_SOCKET, listener.as_ref())
-        .map_err(unstartable)
+        .map_err(to_start_error)
 }
 
-/// A program that could not be started: the message for the user; the exit code stays an ordinary failure's, as runc's does.
-pub fn unstartable(failed: StartError) -> CliError {
+/// Converts a start failure to a CLI error. As in runc, the exit code is the generic failure code.
+pub fn to_start_error(failed: StartError) -> CliError {
     CliError::new(format!(
         "unable to start container process: {}",
         failed.failure
     ))
 }
 
-/// Runs the poststart hooks; one that fails ends the container (runtime.md "Lifecycle", step 9).
+/// Runs the poststart hooks. If a hook fails, the container is killed (runtime.md "Lifecycle", step
+/// 9).
 pub fn poststart(container: &Container) -> Result<(), CliError> {
     let state = container.record.state(Status::Running);
     let Err(failure) = hooks::run("poststart", &container.record.poststart, &state) else {
         return Ok(());
     };
-    if let Ok((_, pinned)) = container.pin_init() {
-        // It may have ended by itself.
-        drop(process::signal_pidfd(pinned.as_fd(), libc::SIGKILL));
+    if let Ok((_, pidfd)) = container.open_init_pidfd() {
+        // Ignore errors, because init may have exited already.
+        drop(process::signal_pidfd(pidfd.as_fd(), libc::SIGKILL));
     }
     Err(failure.into())
 }

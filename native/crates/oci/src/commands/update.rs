@@ -1,6 +1,6 @@
-//! `update`: other limits for a container that exists.
+//! The `update` command: changes the resource limits of an existing container.
 
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::bundle;
 use crate::container::Container;
 use crate::context::Context;
@@ -11,18 +11,18 @@ use shoal_runtime::systemd;
 use std::io::Read;
 use std::path::Path;
 
-/// Flags of figures that the kernel no longer limits by.
+/// Flags for limits that the kernel no longer enforces.
 const IGNORED: [&str; 2] = ["kernel-memory", "kernel-memory-tcp"];
-/// Flags of lines for the container's class in resctrl.
+/// Flags that set the schemata of the container's resctrl class.
 const SCHEMAS: [&str; 2] = ["l3-cache-schema", "mem-bw-schema"];
 
-pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
+pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let schemas: Vec<String> = SCHEMAS
         .iter()
-        .filter_map(|flag| parsed.given(flag))
+        .filter_map(|flag| parsed.non_empty(flag))
         .map(str::to_owned)
         .collect();
-    let mut resources = match parsed.given("resources") {
+    let mut resources = match parsed.non_empty("resources") {
         Some(path) => read(path)?,
         None => from_flags(parsed)?,
     };
@@ -36,7 +36,7 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
             .warning("Kernel memory settings are ignored and will be removed");
         (memory.kernel, memory.kernel_tcp) = (None, None);
     }
-    // Devices are what the container was made with; only limits are changed here.
+    // Device rules are fixed at creation. This command only changes limits.
     resources.devices.clear();
     let container = Container::find_locked(context, &parsed.operands[0])?;
     if container.status() == Status::Stopped {
@@ -46,9 +46,10 @@ pub fn run(context: &Context<'_>, parsed: &Parsed) -> Result<u8, CliError> {
     if !schemas.is_empty() && resctrl.is_none() {
         return Err("--l3-cache-schema, --mem-bw-schema: updating a non-existent Intel RDT configuration is not supported; create the container with linux.intelRdt".into());
     }
-    let (driver, path) = container.group_to("limit")?;
+    let (driver, path) = container.require_cgroup("limit")?;
     if let Some(scope) = container.scope() {
-        // First, as it rounds some of them.
+        // Update systemd first, because it rounds some values. The driver then writes the exact
+        // ones.
         scope.set(&systemd::limits(
             &container.record.groups,
             path,
@@ -81,14 +82,13 @@ fn read(path: &str) -> Result<Resources, CliError> {
     Ok(oci::parse("resources", &bytes)?)
 }
 
-fn from_flags(parsed: &Parsed) -> Result<Resources, CliError> {
-    let text = |flag: &str| parsed.given(flag).map(str::to_owned);
+fn from_flags(parsed: &ParsedArgs) -> Result<Resources, CliError> {
+    let text = |flag: &str| parsed.non_empty(flag).map(str::to_owned);
     let bytes = |flag: &str| {
-        let wrong = |value| {
-            format!("invalid value for --{flag}: {value:?} is no number of bytes such as 512m")
-        };
-        let read = |value| bytes_of(value).ok_or_else(|| wrong(value));
-        parsed.given(flag).map(read).transpose()
+        let invalid_size =
+            |value| format!("invalid value for --{flag}: {value:?} is not a size such as 512m");
+        let read = |value| parse_size(value).ok_or_else(|| invalid_size(value));
+        parsed.non_empty(flag).map(read).transpose()
     };
     let mut cpu = Cpu {
         shares: parsed.number("cpu-share")?,
@@ -102,7 +102,7 @@ fn from_flags(parsed: &Parsed) -> Result<Resources, CliError> {
         idle: parsed.number("cpu-idle")?,
     };
     if cpu.idle.is_some() && cpu.shares.is_none() {
-        // An idle group has no weight.
+        // An idle cgroup has no CPU weight.
         cpu.shares = Some(0);
     }
     let memory = Memory {
@@ -126,8 +126,8 @@ fn from_flags(parsed: &Parsed) -> Result<Resources, CliError> {
     })
 }
 
-/// `512m`, `1.5GiB`, `100`, `-1`: powers of 1024, as docker reads them.
-fn bytes_of(text: &str) -> Option<i64> {
+/// Parses a size such as `512m`, `1.5GiB`, `100` or `-1`. As in Docker, units are powers of 1024.
+fn parse_size(text: &str) -> Option<i64> {
     if text == "-1" {
         return Some(-1);
     }
@@ -140,10 +140,10 @@ fn bytes_of(text: &str) -> Option<i64> {
     let mut powers = (0..).zip(["", "k", "m", "g", "t", "p"]);
     let (power, _) = powers.find(|(_, name)| *name == unit.trim_end_matches('i'))?;
     let factor = 1024i64.pow(power);
-    if let Ok(whole) = number.parse::<i64>() {
-        return whole.checked_mul(factor);
+    if let Ok(integer) = number.parse::<i64>() {
+        return integer.checked_mul(factor);
     }
-    /// Above it a float does not tell one byte from the next.
+    /// The limit (2^53) above which an f64 cannot represent every integer.
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
     let bytes = number.parse::<f64>().ok()? * factor as f64;
     (bytes <= EXACT_MAX).then_some(bytes as i64)

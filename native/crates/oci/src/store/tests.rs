@@ -77,7 +77,7 @@ fn an_id_is_reserved_once_and_found_when_it_has_a_record() {
     state_dir.write(&record("a")).expect("written");
     drop(state_dir);
     let (state_dir, found) = root.find_locked("a").expect("found");
-    assert!(found.living_init().is_some());
+    assert!(found.running_init().is_some());
     assert_eq!(root.ids(true).expect("ids"), ["a"]);
     assert!(
         root.reserve("a")
@@ -102,8 +102,8 @@ fn a_process_of_another_start_time_or_boot_is_not_init() {
         start_time: init.start_time + 1,
         ..init
     });
-    assert!(other.living_init().is_none());
+    assert!(other.running_init().is_none());
     let mut elsewhere = record("a");
     elsewhere.boot_id = Some("another boot".into());
-    assert!(elsewhere.living_init().is_none());
+    assert!(elsewhere.running_init().is_none());
 }

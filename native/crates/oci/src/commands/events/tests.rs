@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn duration_reads_gos() {
+fn parse_duration_accepts_go_syntax() {
     for (text, want) in [
         ("5s", Some(5000)),
         ("200ms", Some(200)),
@@ -13,6 +13,10 @@ fn duration_reads_gos() {
         ("5y", None),
         ("-1s", None),
     ] {
-        assert_eq!(duration(text).map(|at| at.as_millis()), want, "{text}");
+        assert_eq!(
+            parse_duration(text).map(|at| at.as_millis()),
+            want,
+            "{text}"
+        );
     }
 }

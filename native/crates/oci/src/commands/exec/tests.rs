@@ -12,7 +12,7 @@ fn read(line: &str) -> Result<Process, CliError> {
 }
 
 #[test]
-fn from_flags_changes_what_is_asked() {
+fn from_flags_applies_overrides() {
     let got = read("-e B=2 --user 7 --cap CAP_KILL -g 8 -g 9 --cwd /x --no-new-privs id ls -l")
         .expect("flags");
     assert_eq!(got.args, ["ls", "-l"]);
@@ -29,7 +29,7 @@ fn from_flags_changes_what_is_asked() {
 }
 
 #[test]
-fn from_flags_refuses_users_that_are_not_there() {
+fn from_flags_rejects_unknown_users() {
     for line in [
         "--user nobody-at-all id ls",
         "--user 7: id ls",

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn features_have_the_names_of_the_specification() {
+fn features_use_the_names_from_the_specification() {
     let value = features();
     assert_eq!(value["ociVersionMin"], "1.0.0");
     assert_eq!(value["linux"]["seccomp"]["enabled"], true);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn number_takes_names_numbers_and_zero() {
+fn parse_signal_accepts_names_numbers_and_zero() {
     for (word, want) in [
         ("0", Some(0)),
         ("KILL", Some(9)),
@@ -11,6 +11,6 @@ fn number_takes_names_numbers_and_zero() {
         ("-1", None),
         ("", None),
     ] {
-        assert_eq!(number(word).ok(), want, "{word}");
+        assert_eq!(parse_signal(word).ok(), want, "{word}");
     }
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn table_is_as_wide_as_its_cells() {
+fn table_columns_fit_their_widest_cell() {
     let cells = |cells: [&str; 6]| cells.map(str::to_owned);
     let text = table(&[
         cells(["ID", "PID", "STATUS", "BUNDLE", "CREATED", "OWNER"]),

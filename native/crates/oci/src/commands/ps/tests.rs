@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn select_goes_by_the_pid_column() {
+fn select_filters_by_the_pid_column() {
     let listing = "UID   PID  PPID CMD\nroot    7     1 a\nroot    8     7 b\n";
     assert_eq!(
         select(listing, &[8]).expect("lines"),

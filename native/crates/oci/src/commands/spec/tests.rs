@@ -2,7 +2,7 @@ use super::*;
 use shoal_protocol::oci::Spec;
 
 #[test]
-fn samples_are_configurations() {
+fn samples_are_valid_configurations() {
     let plain = Spec::parse(sample(true).as_bytes()).expect("the sample");
     assert!(
         plain

@@ -2,7 +2,7 @@ use super::*;
 use crate::{args, command_table};
 
 #[test]
-fn bytes_of_reads_what_docker_reads() {
+fn parse_size_accepts_docker_syntax() {
     for (text, want) in [
         ("100", Some(100)),
         ("512m", Some(512 << 20)),
@@ -15,12 +15,12 @@ fn bytes_of_reads_what_docker_reads() {
         ("1x", None),
         ("9223372036854775807k", None),
     ] {
-        assert_eq!(bytes_of(text), want, "{text}");
+        assert_eq!(parse_size(text), want, "{text}");
     }
 }
 
 #[test]
-fn flags_become_limits() {
+fn flags_are_converted_to_limits() {
     let flags = command_table::find("update").expect("update").flags;
     let line = "--memory 64m --cpu-quota=-1 --pids-limit -1 --cpu-idle 1 id";
     let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
