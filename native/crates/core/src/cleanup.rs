@@ -59,9 +59,9 @@ impl Shared {
 }
 
 /// Marks a container start as in progress until it is dropped.
-pub struct Start<'a>(&'a Shared);
+pub struct StartGuard<'a>(&'a Shared);
 
-impl Drop for Start<'_> {
+impl Drop for StartGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         state.starts -= 1;
@@ -98,9 +98,9 @@ impl Cleanup {
 
     /// Delays removals until the returned guard is dropped. Hold the guard while starting a
     /// container.
-    pub fn delay_removals(&self) -> Start<'_> {
+    pub fn delay_removals(&self) -> StartGuard<'_> {
         self.shared.lock().starts += 1;
-        Start(&self.shared)
+        StartGuard(&self.shared)
     }
 
     /// Queues these directory trees for removal, in order. The last path is the journal, which is

@@ -1,4 +1,4 @@
-//! Sends each event to every connection that said hello.
+//! Broadcasts events to every connection that has sent `hello`.
 
 use crate::records;
 use serde_json::Value;
@@ -8,10 +8,11 @@ use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-/// A client that takes nothing for this long is cut off.
+/// A client that reads nothing for this long is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The sending side of a connection, for answers and events; frames never mix.
+/// The sending side of a connection, shared by responses and events. A mutex keeps frames from
+/// interleaving.
 pub struct FrameWriter {
     stream: Mutex<UnixStream>,
 }
@@ -29,12 +30,12 @@ impl FrameWriter {
         self.stream.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Answers the request `id`.
+    /// Sends the response to request `id`.
     pub fn answer(&self, id: u64, answer: &Result<Value, Failure>) {
         self.send(&calls::reply(id, answer));
     }
 
-    /// Sends one frame. A client that cannot take it is disconnected, and will say hello again.
+    /// Sends one frame. If the write fails, the client is disconnected and has to reconnect.
     pub fn send(&self, body: &[u8]) {
         send_locked(&mut self.lock(), body);
     }
@@ -42,12 +43,13 @@ impl FrameWriter {
 
 fn send_locked(stream: &mut UnixStream, body: &[u8]) {
     if write_frame(stream, body).is_err() {
-        // Half a frame may be out: this connection is of no more use. Its reader ends it.
+        // A partial frame may have been written, so the connection is unusable. Its reader thread
+        // cleans up after the shutdown.
         drop(stream.shutdown(std::net::Shutdown::Both));
     }
 }
 
-/// The connections that said hello.
+/// The connections that have sent `hello` and receive events.
 #[derive(Default)]
 pub struct EventBus {
     subscribers: Mutex<Vec<Weak<FrameWriter>>>,
@@ -60,21 +62,22 @@ impl EventBus {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Answers a hello and lets events follow it, none before and none lost after.
+    /// Subscribes a connection and sends the reply to its `hello`. No event is sent before the
+    /// reply, and none is missed after it.
     pub fn join(&self, subscriber: &Arc<FrameWriter>, reply: &[u8]) {
         let mut stream = subscriber.lock();
         let mut subscribers = self.subscribers();
-        subscribers.retain(|known| {
-            known
+        subscribers.retain(|existing| {
+            existing
                 .upgrade()
-                .is_some_and(|known| !Arc::ptr_eq(&known, subscriber))
+                .is_some_and(|existing| !Arc::ptr_eq(&existing, subscriber))
         });
         subscribers.push(Arc::downgrade(subscriber));
         drop(subscribers);
         send_locked(&mut stream, reply);
     }
 
-    /// Sends an event to all of them.
+    /// Sends an event to all subscribers.
     pub fn send(&self, event: &Event) {
         let body = records::encode(event);
         let subscribers: Vec<Arc<FrameWriter>> = self

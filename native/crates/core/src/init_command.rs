@@ -1,4 +1,6 @@
-//! `shoal-core init`: the first process of a pid namespace. Of a container it reaps and hands every signal on; of a machine it also keeps the namespace alive.
+//! `shoal-core init`, which runs as PID 1 of a PID namespace. In a container, it reaps zombies and
+//! forwards signals to the command. For a machine, it can also restart the command and keep the
+//! namespace alive.
 
 use shoal_protocol::describe;
 use shoal_runtime::signals;
@@ -7,11 +9,11 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// How long a command that ended stays down before it is started again.
+/// The delay before an exited command is restarted.
 const RESTART_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Signals that are of this process itself, or that nobody can take.
-const OWN_SIGNALS: [i32; 9] = [
+/// Signals that cannot be caught, or that report a fault in this process itself.
+const UNFORWARDED_SIGNALS: [i32; 9] = [
     libc::SIGKILL,
     libc::SIGSTOP,
     libc::SIGSEGV,
@@ -23,17 +25,17 @@ const OWN_SIGNALS: [i32; 9] = [
     libc::SIGSYS,
 ];
 
-/// The command to run, and whether to outlive it.
+/// The command to run, and what to do when it exits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// Stay, reaping, after the command has ended, until SIGTERM or SIGINT.
+    /// Keep reaping zombies after the command has exited, until SIGTERM or SIGINT arrives.
     pub keep: bool,
-    /// Start the command again when it ends without having been asked to.
+    /// Restart the command when it exits, unless a signal requested the exit.
     pub restart: bool,
     pub command: Vec<String>,
 }
 
-/// Runs the command; gives the exit code of this process.
+/// Runs the command and returns the exit code for this process.
 pub fn run(options: &Options) -> i32 {
     match supervise(options) {
         Ok(code) => code,
@@ -52,43 +54,47 @@ pub fn run(options: &Options) -> i32 {
 }
 
 fn supervise(options: &Options) -> std::io::Result<i32> {
-    let as_container = !options.keep && !options.restart;
-    let machine = [libc::SIGCHLD, libc::SIGTERM, libc::SIGINT];
-    let all: Vec<i32> = (1..=libc::SIGSYS)
-        .filter(|signal| !OWN_SIGNALS.contains(signal))
+    let is_container = !options.keep && !options.restart;
+    let machine_signals = [libc::SIGCHLD, libc::SIGTERM, libc::SIGINT];
+    let container_signals: Vec<i32> = (1..=libc::SIGSYS)
+        .filter(|signal| !UNFORWARDED_SIGNALS.contains(signal))
         .collect();
-    let handled = if as_container { &all } else { &machine[..] };
+    let handled = if is_container {
+        &container_signals
+    } else {
+        &machine_signals[..]
+    };
     process::block_only(handled)?;
-    let arrived = process::signal_fd(handled)?;
-    let mut watched = Watched::Running(spawn(options)?);
+    let incoming_signals = process::signal_fd(handled)?;
+    let mut child_state = ChildState::Running(spawn(options)?);
     let mut stopping = false;
     loop {
-        process::readable(&arrived, -1)?;
-        while let Some(signal) = process::next_signal(arrived.as_fd()) {
+        process::readable(&incoming_signals, -1)?;
+        while let Some(signal) = process::next_signal(incoming_signals.as_fd()) {
             if [libc::SIGCHLD, libc::SIGTTIN, libc::SIGTTOU].contains(&signal) {
                 continue;
             }
             stopping = true;
-            if let Watched::Running(pid) = watched {
-                // It may have ended a moment ago.
+            if let ChildState::Running(pid) = child_state {
+                // Ignore errors: the command may have just exited.
                 drop(process::signal(pid, signal));
             }
         }
         while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
-            if matches!(watched, Watched::Running(running) if running == pid) {
-                watched = Watched::Ended(signals::exit_of(status).0);
+            if matches!(child_state, ChildState::Running(running) if running == pid) {
+                child_state = ChildState::Exited(signals::exit_of(status).0);
             }
         }
-        if matches!(watched, Watched::Ended(_)) && options.restart && !stopping {
+        if matches!(child_state, ChildState::Exited(_)) && options.restart && !stopping {
             std::thread::sleep(RESTART_PAUSE);
-            watched = Watched::Running(spawn(options)?);
+            child_state = ChildState::Running(spawn(options)?);
             continue;
         }
-        if let Watched::Ended(code) = watched
+        if let ChildState::Exited(code) = child_state
             && (stopping || !options.keep)
         {
             if options.keep {
-                end_namespace();
+                kill_remaining_processes();
             }
             return Ok(code);
         }
@@ -99,18 +105,20 @@ fn spawn(options: &Options) -> std::io::Result<i32> {
     let mut command = Command::new(&options.command[0]);
     command.args(&options.command[1..]);
     if !options.keep && !options.restart {
-        // SAFETY: the closure makes system calls only, and this process has one thread.
-        unsafe { command.pre_exec(lead_terminal) };
+        // SAFETY: the closure only makes system calls, and this process is single-threaded.
+        unsafe { command.pre_exec(move_to_foreground) };
     }
-    // SAFETY: the closure makes system calls only, and this process has one thread.
+    // SAFETY: the closure only makes system calls, and this process is single-threaded.
     unsafe { command.pre_exec(process::reset_signals) };
     let child = command.spawn()?;
     Ok(i32::try_from(child.id()).unwrap_or(0))
 }
 
-/// The program gets the keys of the terminal, if there is one: otherwise it would hear an interrupt twice, by the terminal and by us.
-fn lead_terminal() -> std::io::Result<()> {
-    // SAFETY: no pointers. SIGTTOU is blocked here, so that the call does not stop a process in the background; without a terminal it fails.
+/// Puts the command in its own foreground process group. Otherwise it would receive Ctrl-C twice:
+/// from the terminal, and forwarded by init.
+fn move_to_foreground() -> std::io::Result<()> {
+    // SAFETY: no pointers are passed. SIGTTOU is blocked here, so `tcsetpgrp` does not stop this
+    // background process. Without a terminal, it fails harmlessly.
     unsafe {
         libc::setpgid(0, 0);
         libc::tcsetpgrp(libc::STDIN_FILENO, libc::getpid());
@@ -118,17 +126,17 @@ fn lead_terminal() -> std::io::Result<()> {
     Ok(())
 }
 
-enum Watched {
+enum ChildState {
     Running(i32),
-    Ended(i32),
+    Exited(i32),
 }
 
-/// Kills and reaps everything else in the pid namespace, if this process is the first of one.
-fn end_namespace() {
+/// Kills and reaps all other processes in the PID namespace, if this process is PID 1.
+fn kill_remaining_processes() {
     if std::process::id() != 1 {
         return;
     }
-    // From pid 1, -1 means every other process of the namespace; there may be none.
+    // For PID 1, -1 addresses every other process in the namespace. There may be none.
     drop(process::signal(-1, libc::SIGKILL));
     while process::wait(-1, 0).is_ok() {}
 }

@@ -1,7 +1,8 @@
-//! Archives that come and go over a connection of their own.
+//! Streams archives to and from the core, each over a dedicated connection.
 //!
-//! To the core come the bytes of an archive until the client shuts its side; from it go pieces, each behind its u32 length, and a length
-//! of 0. A frame with the result, or with the failure, is last in both.
+//! For an upload, the client sends raw bytes and then shuts down its write side. For a download,
+//! the core sends chunks with a u32 length prefix, followed by a length of 0. In both cases, the
+//! core ends with a frame that holds the result or the error.
 
 use crate::event_bus::FrameWriter;
 use serde_json::{Value, json};
@@ -16,42 +17,45 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Archives under way at once on connections of their own.
+/// The maximum number of concurrent archive streams.
 const STREAMS_MAX: usize = 32;
-/// Longest piece of an archive that is sent behind one length, in bytes.
-const PIECE_BYTES_MAX: usize = 256 * 1024;
-/// A client that takes nothing of its archive for this long is cut off; it may write to a slow disk or network.
+/// The maximum size of one length-prefixed chunk, in bytes.
+const CHUNK_BYTES_MAX: usize = 256 * 1024;
+/// A client that reads nothing for this long is disconnected. The timeout is long because the
+/// client may be writing to a slow disk or network.
 const SEND_TIMEOUT: Duration = Duration::from_secs(300);
-/// After a failure this much more of an archive is taken and thrown away, so that the client reads why instead of failing to write.
+/// After a failure, up to this many more bytes are read and discarded, so that the client receives
+/// the error instead of a failed write.
 const LEFTOVER_BYTES_MAX: u64 = 1 << 30;
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-static UNDER_WAY: AtomicUsize = AtomicUsize::new(0);
+static ACTIVE_STREAMS: AtomicUsize = AtomicUsize::new(0);
 
-/// One of the archives under way.
-struct Turn;
+/// A permit for one active archive stream, released on drop.
+struct StreamPermit;
 
-impl Turn {
+impl StreamPermit {
     fn take() -> Result<Self, Failure> {
-        if UNDER_WAY.fetch_add(1, Ordering::Relaxed) < STREAMS_MAX {
+        if ACTIVE_STREAMS.fetch_add(1, Ordering::Relaxed) < STREAMS_MAX {
             return Ok(Self);
         }
-        UNDER_WAY.fetch_sub(1, Ordering::Relaxed);
+        ACTIVE_STREAMS.fetch_sub(1, Ordering::Relaxed);
         Err(Failure::new(
             FailureCode::Full,
             "sending an archive",
-            format!("{STREAMS_MAX} archives are under way; try again later"),
+            format!("{STREAMS_MAX} archive transfers are already in progress; try again later"),
         ))
     }
 }
 
-impl Drop for Turn {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
-        UNDER_WAY.fetch_sub(1, Ordering::Relaxed);
+        ACTIVE_STREAMS.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Takes the archive of an `unpack` call from the connection. An error is one of before the answer; after it everything is told there.
+/// Reads and unpacks the archive of an `unpack` call. Returns an error only before the first
+/// response; later errors are sent over the connection.
 pub fn unpack(
     writer: &FrameWriter,
     id: u64,
@@ -61,45 +65,46 @@ pub fn unpack(
     if !shoal_layers::is_streamed(body) {
         return Err(Failure::conflict(
             "reading a request",
-            "unpack with an archive file is called on a connection that said hello",
+            "unpack with an archive file requires a connection that has sent hello",
         ));
     }
-    let _turn = Turn::take()?;
+    let _permit = StreamPermit::take()?;
     let (stopped, stop) = io::pipe().doing("preparing a stream")?;
     let stop = Mutex::new(Some(stop));
-    let mut source = Stoppable {
+    let mut source = StoppableReader {
         stream: stream.try_clone().doing("preparing a stream")?,
         stopped: stopped.into(),
     };
     let ready = Cell::new(false);
-    let answer = shoal_layers::unpack_stream(
+    let result = shoal_layers::unpack_stream(
         body,
         &mut source,
         &|| {
             writer.answer(id, &Ok(json!({})));
             ready.set(true);
         },
-        // Its end wakes the reader.
+        // Closing the write end of the pipe wakes the reader.
         &|| drop(stop.lock().unwrap_or_else(PoisonError::into_inner).take()),
     );
     if !ready.get() {
-        return answer.map(drop);
+        return result.map(drop);
     }
-    writer.answer(id, &answer);
-    if answer.is_err() {
+    writer.answer(id, &result);
+    if result.is_err() {
         discard(stream);
     }
     Ok(())
 }
 
-/// Sends what `write` makes over the connection, then its answer. An error is one of before the first byte.
+/// Streams the output of `write` over the connection, followed by its result. Returns an error only
+/// if nothing has been sent yet.
 pub fn send(
     writer: &FrameWriter,
     id: u64,
     stream: &UnixStream,
     write: impl FnOnce(&dyn Fn(), &mut dyn Write) -> Result<Value, Failure>,
 ) -> Result<(), Failure> {
-    let _turn = Turn::take()?;
+    let _permit = StreamPermit::take()?;
     stream
         .set_write_timeout(Some(SEND_TIMEOUT))
         .doing("preparing a stream")?;
@@ -108,26 +113,26 @@ pub fn send(
         writer.answer(id, &Ok(json!({})));
         ready.set(true);
     };
-    let answer = write(&begin, &mut Pieces(stream));
+    let result = write(&begin, &mut ChunkWriter(stream));
     if !ready.get() {
-        return answer.map(drop);
+        return result.map(drop);
     }
-    // A client that has gone needs no end.
+    // If the terminator cannot be written, the client has disconnected and no result is sent.
     let mut out = stream;
     if out.write_all(&0u32.to_be_bytes()).is_ok() {
-        writer.answer(id, &answer);
+        writer.answer(id, &result);
     }
     Ok(())
 }
 
-/// Reads a connection until it ends or is not to be read any more.
-struct Stoppable {
+/// A reader for a connection that another thread can interrupt.
+struct StoppableReader {
     stream: UnixStream,
-    /// A pipe whose other end is closed to stop.
+    /// The read end of a pipe. Closing the write end stops the reader.
     stopped: OwnedFd,
 }
 
-impl Read for Stoppable {
+impl Read for StoppableReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut fds = [
             process::watch(&self.stream, libc::POLLIN),
@@ -141,20 +146,20 @@ impl Read for Stoppable {
     }
 }
 
-/// Writes pieces behind their lengths.
-struct Pieces<'a>(&'a UnixStream);
+/// A writer that sends length-prefixed chunks.
+struct ChunkWriter<'a>(&'a UnixStream);
 
-impl Write for Pieces<'_> {
+impl Write for ChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = &bytes[..bytes.len().min(PIECE_BYTES_MAX)];
-        if piece.is_empty() {
-            // A length of 0 would be the end.
+        let chunk = &bytes[..bytes.len().min(CHUNK_BYTES_MAX)];
+        if chunk.is_empty() {
+            // A length of 0 would mark the end of the archive.
             return Ok(0);
         }
-        let length = u32::try_from(piece.len()).unwrap_or(0);
+        let length = u32::try_from(chunk.len()).unwrap_or(0);
         self.0.write_all(&length.to_be_bytes())?;
-        self.0.write_all(piece)?;
-        Ok(piece.len())
+        self.0.write_all(chunk)?;
+        Ok(chunk.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -162,7 +167,7 @@ impl Write for Pieces<'_> {
     }
 }
 
-/// Takes what a client still sends of an archive that is not wanted.
+/// Reads and discards the rest of a rejected archive.
 fn discard(stream: &UnixStream) {
     drop(stream.shutdown(Shutdown::Write));
     if stream.set_read_timeout(Some(LEFTOVER_TIMEOUT)).is_ok() {

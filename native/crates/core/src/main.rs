@@ -29,11 +29,12 @@ const USAGE: &str = "usage:
   shoal-core hold-lookups [NETNS...]
   shoal-core check-storage DIR
   shoal-core --help";
-/// Name and version, as `--version` and hello tell them.
+/// The name and version that `--version` and `hello` report.
 const BINARY: &str = concat!("shoal-core ", env!("CARGO_PKG_VERSION"));
-/// Most that `--pool` takes. Former versions kept so many prewarmed sandboxes; now the option has no effect.
+/// The maximum value of `--pool`. Older versions used it as the number of prewarmed sandboxes; it
+/// now has no effect.
 const POOL_MAX: usize = 256;
-/// Where groups go that the caller does not place.
+/// The default parent of container cgroups.
 const CGROUP_PARENT: &str = "/shoal";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -46,12 +47,12 @@ enum Mode {
 }
 
 fn main() -> ExitCode {
-    let own = std::env::args_os().nth(1).is_some_and(|command| {
+    let is_core_command = std::env::args_os().nth(1).is_some_and(|command| {
         ["serve", "init", "zygote", "hold-lookups", "check-storage"]
             .iter()
             .any(|name| command == *name)
     });
-    if !own {
+    if !is_core_command {
         return shoal_oci::main(std::env::args_os());
     }
     let args: Vec<String> = std::env::args_os()
@@ -68,8 +69,8 @@ fn main() -> ExitCode {
         Ok(Mode::Init(options)) => {
             ExitCode::from(u8::try_from(init_command::run(&options)).unwrap_or(255))
         }
-        Err(complaint) => {
-            eprintln!("shoal-core: {complaint}\n{USAGE}");
+        Err(message) => {
+            eprintln!("shoal-core: {message}\n{USAGE}");
             ExitCode::from(2)
         }
     }
@@ -140,10 +141,12 @@ fn parse_serve(args: &[String]) -> Result<serve::Options, String> {
     if let Some(text) = pool
         && !text.parse().is_ok_and(|size: usize| size <= POOL_MAX)
     {
-        return Err(format!("--pool {text:?} is not a number up to {POOL_MAX}"));
+        return Err(format!(
+            "--pool {text:?} is not a number between 0 and {POOL_MAX}"
+        ));
     }
     let root = PathBuf::from(root.ok_or("serve needs --root")?);
-    // A root below the working directory would not mean the same to every process of the core.
+    // Make the path absolute, because the core's processes do not all share a working directory.
     let root = std::path::absolute(root).map_err(|error| format!("--root: {error}"))?;
     Ok(serve::Options {
         root,
@@ -153,19 +156,19 @@ fn parse_serve(args: &[String]) -> Result<serve::Options, String> {
 }
 
 fn parse_init(args: &[String]) -> Result<init_command::Options, String> {
-    let at = args
+    let separator = args
         .iter()
         .position(|arg| arg == "--")
         .ok_or("init needs `-- COMMAND`")?;
     let (mut keep, mut restart) = (false, false);
-    for option in &args[..at] {
+    for option in &args[..separator] {
         match option.as_str() {
             "--keep" => keep = true,
             "--restart" => restart = true,
             other => return Err(format!("unknown option {other:?} of init")),
         }
     }
-    let command = args[at + 1..].to_vec();
+    let command = args[separator + 1..].to_vec();
     if command.is_empty() {
         return Err("init needs a command after --".into());
     }

@@ -255,7 +255,7 @@ impl Server {
         self.containers
             .events
             .join(writer, &calls::reply(id, &Ok(value)));
-        for event in self.containers.outstanding() {
+        for event in self.containers.pending_exit_events() {
             writer.send(&event);
         }
         Ok(())
@@ -285,7 +285,7 @@ impl Server {
     fn carry_out(&self, writer: &FrameWriter, head: RequestHeader, body: &[u8]) {
         let RequestHeader { id, call } = head;
         let _until_answered = matches!(call, CallName::Create | CallName::Run | CallName::Start)
-            .then(|| self.containers.put_off_cleanup());
+            .then(|| self.containers.delay_cleanup());
         let answer = self.answer(call, body);
         writer.answer(id, &answer);
         if call == CallName::Shutdown {

@@ -33,7 +33,7 @@ pub struct Options {
 }
 
 impl Options {
-    fn wants(&self, part: &str) -> bool {
+    fn is_selected(&self, part: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|name| name == part)
     }
 }
@@ -96,11 +96,11 @@ fn run(options: &Options) -> Result<Report, String> {
     bundles::make_rootfs(&options.dir)?;
     if ["resident", "rate", "memory"]
         .iter()
-        .any(|part| options.wants(part))
+        .any(|part| options.is_selected(part))
     {
         resident::run(options, &mut report)?;
     }
-    if options.wants("cli") {
+    if options.is_selected("cli") {
         // This part runs last, because it changes the mount namespace of this process.
         cli::run(options, &mut report)?;
     }

@@ -37,15 +37,15 @@ const BASELINE_RATIO_MAX: f64 = 1.3;
 /// Runs the benchmarks that `--only` selects.
 pub fn run(options: &Options, report: &mut Report) -> Result<(), String> {
     let mut core = Core::start(options)?;
-    if options.wants("resident") {
+    if options.is_selected("resident") {
         for with_pauses in [false, true] {
             latencies(options, report, &mut core, with_pauses)?;
         }
     }
-    if options.wants("rate") {
+    if options.is_selected("rate") {
         rates(report, &mut core)?;
     }
-    if options.wants("memory") {
+    if options.is_selected("memory") {
         idle_memory(report, &mut core)?;
     }
     Ok(())
@@ -59,7 +59,7 @@ fn latencies(
 ) -> Result<(), String> {
     let mode = if with_pauses { "100 ms apart" } else { "hot" };
     print_header(&format!(
-        "resident core, {mode}: from the request to the answer that the program runs"
+        "resident core, {mode}: time from the request until the container process is running"
     ));
     let program = bundles::rootfs(&options.dir).join("bin/busybox");
     let program = program.to_string_lossy().into_owned();

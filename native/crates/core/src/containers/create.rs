@@ -153,7 +153,7 @@ impl Containers {
         let created = created.inspect_err(|_| drop(table.remove(id)))?;
         let token = self.watcher.token();
         let entry = table.get_mut(id).expect("reserved above");
-        (entry.phase, entry.token) = (Phase::Here, token);
+        (entry.phase, entry.token) = (Phase::Ready, token);
         (entry.pid, entry.pid_start_time) = (created.state.pid, created.state.pid_start_time);
         entry.created_at_ms = created.state.created_at_ms;
         Ok((token, created))

@@ -1,7 +1,7 @@
 //! Handles messages from monitors and detects container exits. An exit is learned from a message or
 //! from the exit record. If the monitor has died, the core kills the container itself.
 
-use super::{Containers, KILL_TIMEOUT_MS, complain};
+use super::{Containers, KILL_TIMEOUT_MS, log_failure};
 use crate::monitor::HEALTH_RESULTS_MAX;
 use crate::records::{ExitRecord, Message};
 use crate::store;
@@ -27,11 +27,11 @@ impl Containers {
         let Some(id) = id else { return };
         match heard {
             Some(Message::Exit { record, unwritten }) => {
-                complain(unwritten.map_or(Ok(()), Err));
+                log_failure(unwritten.map_or(Ok(()), Err));
                 self.exited(&id, token, record);
             }
             Some(Message::Oom) => self.events.send(&Event::Oom { container_id: id }),
-            Some(Message::Rotated) => self.pack_log(&id),
+            Some(Message::Rotated) => self.compress_log(&id),
             Some(Message::Changed { status }) => {
                 let mut table = self.lock();
                 // The exit may already have been recorded.
@@ -134,7 +134,7 @@ impl Containers {
     /// Kills a container whose monitor has died. Only the monitor could read the exit code, so it
     /// is reported as unknown.
     pub(super) fn take_over(&self, id: &str, token: Token) {
-        let Ok((pid, pid_start_time, cgroup)) = self.with(id, |entry| {
+        let Ok((pid, pid_start_time, cgroup)) = self.with_entry(id, |entry| {
             (entry.pid, entry.pid_start_time, entry.cgroup.clone())
         }) else {
             return;
@@ -145,7 +145,7 @@ impl Containers {
         // Report the exit even if the record cannot be written. After a restart, the core finds the
         // container without a monitor and repeats this step.
         let written = store::write_exit(&self.store.container(id), &record);
-        complain(written.doing(format_args!("writing the exit record of container {id}")));
+        log_failure(written.doing(format_args!("writing the exit record of container {id}")));
         self.exited(id, token, record);
     }
 

@@ -1,4 +1,5 @@
-//! The containers of this core and the verbs on them. Making them, their ends and what a restart finds have files of their own.
+//! The core's container table and the basic lifecycle operations. Creation, exit handling and
+//! recovery after a restart are in submodules.
 
 mod create;
 mod exits;
@@ -25,20 +26,20 @@ use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// Longest that a monitor may take to answer; building a root is the longest thing it does.
+/// How long to wait for a monitor to respond. Its slowest operation is building a root file system.
 const ANSWER_TIMEOUT_MS: u32 = 40_000;
-/// Logs that may wait to be packed.
-const PACKINGS_MAX: usize = 1024;
-/// Longest that the end of the core waits for what deleted containers leave on disk.
+/// The maximum number of logs queued for compression.
+const COMPRESSION_QUEUE_MAX: usize = 1024;
+/// How long the core waits at shutdown for the files of deleted containers to be removed.
 const REMOVALS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest from SIGKILL to the exit record.
+/// How long to wait for the exit record after SIGKILL.
 const KILL_TIMEOUT_MS: u64 = 30_000;
 
-/// Where a container is from the core's point of view.
+/// Whether a container is being created, exists, or is being deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Creating,
-    Here,
+    Ready,
     Deleting,
 }
 
@@ -54,12 +55,12 @@ struct Entry {
     health: Option<Health>,
     cgroup: String,
     directory: PathBuf,
-    /// As much of `directory` as goes with the container.
+    /// The part of `directory` that is removed when the container is deleted.
     disposable: PathBuf,
 }
 
 impl Entry {
-    /// A container that is being created.
+    /// Returns the entry for a container that is being created.
     fn new(rootfs: &Rootfs, cgroup: String) -> Self {
         Self {
             phase: Phase::Creating,
@@ -78,7 +79,7 @@ impl Entry {
     }
 }
 
-/// All containers, and what is needed to make and end them.
+/// All containers, and the components that create and delete them.
 pub struct Containers {
     pub store: Store,
     pub events: EventBus,
@@ -87,22 +88,22 @@ pub struct Containers {
     cgroup_parent: String,
     zygote: Zygote,
     cleanup: Cleanup,
-    /// One thread that packs rotated logs.
-    packing: ThreadPool,
+    /// A single thread that compresses rotated logs.
+    compression_pool: ThreadPool,
     net: OnceLock<NetHandler>,
     table: Mutex<HashMap<String, Entry>>,
     changed: Condvar,
 }
 
 impl Containers {
-    /// No container yet; `recover` finds those that are there.
+    /// Creates an empty table. Call `recover` to load existing containers.
     pub fn new(
         store: Store,
         zygote: Zygote,
         driver: Box<dyn Driver>,
         cgroup_parent: String,
     ) -> Result<Arc<Self>, Failure> {
-        let cleanup = Cleanup::spawn().doing("starting the cleanup")?;
+        let cleanup = Cleanup::spawn().doing("starting the cleanup thread")?;
         let watcher = Watcher::new().doing("starting the watcher")?;
         Ok(Arc::new(Self {
             store,
@@ -112,22 +113,25 @@ impl Containers {
             cgroup_parent,
             zygote,
             cleanup,
-            packing: ThreadPool::new("packing", 1, PACKINGS_MAX),
+            compression_pool: ThreadPool::new("packing", 1, COMPRESSION_QUEUE_MAX),
             net: OnceLock::new(),
             table: Mutex::new(HashMap::new()),
             changed: Condvar::new(),
         }))
     }
 
-    /// Postpones removals for as long as the guard lives, because a client waits for its container.
-    pub fn put_off_cleanup(&self) -> cleanup::Start<'_> {
+    /// Delays background removals until the guard is dropped, so that they do not slow down a
+    /// container start.
+    pub fn delay_cleanup(&self) -> cleanup::StartGuard<'_> {
         self.cleanup.delay_removals()
     }
 
-    /// The network half, made after the containers it asks about.
+    /// Sets the network handler. It is created later than `Containers`, because it looks up
+    /// containers.
     pub fn set_net(&self, net: NetHandler) {
         assert!(self.net.set(net).is_ok(), "the network handler is set once");
-        // The network half asks back for each namespace, so that the table must not be locked here.
+        // The network handler calls back to look up each namespace, so the table must be unlocked
+        // first.
         let running: Vec<String> = self
             .lock()
             .iter()
@@ -139,14 +143,14 @@ impl Containers {
         }
     }
 
-    /// The network half.
+    /// Returns the network handler.
     pub fn net(&self) -> &NetHandler {
         self.net
             .get()
             .expect("set before the first connection is served")
     }
 
-    /// The network namespace of a container that has processes.
+    /// Returns the path of a container's network namespace, or `None` if it has no processes.
     pub fn network_namespace(&self, id: &str) -> Option<PathBuf> {
         let table = self.lock();
         let entry = table.get(id)?;
@@ -157,20 +161,20 @@ impl Containers {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the waiting init become the program; returns once it has.
+    /// Starts a created container, and returns once its init has executed the container process.
     pub fn start(&self, id: &str) -> Result<(), Failure> {
-        let doing = format!("starting container {id}");
-        let status = self.with(id, |entry| entry.status)?;
+        let operation = format!("starting container {id}");
+        let status = self.with_entry(id, |entry| entry.status)?;
         if status != Status::Created {
             return Err(Failure::conflict(
-                doing,
-                "it has been started already; delete it and create another",
+                operation,
+                "the container has already been started; delete it and create a new one",
             ));
         }
         self.net().container_started(id);
         match self.command(id, &Command::Start, &[]) {
             Ok(Message::Started { started_at_ms }) => {
-                // Its end may have been heard of first.
+                // The exit may already have been recorded.
                 if let Some(entry) = self
                     .lock()
                     .get_mut(id)
@@ -189,8 +193,8 @@ impl Containers {
             Ok(_) | Err(_) => {
                 self.wait_exit(id, KILL_TIMEOUT_MS);
                 Err(Failure::conflict(
-                    doing,
-                    "it has ended before it could be started",
+                    operation,
+                    "the container exited before it could be started",
                 ))
             }
         }
@@ -198,11 +202,12 @@ impl Containers {
 
     /// Sends a signal by name or number.
     pub fn kill(&self, id: &str, signal: &str, all: bool) -> Result<(), Failure> {
-        let doing = format!("signalling container {id} with {signal:?}");
+        let operation = format!("signalling container {id} with {signal:?}");
         let signal = signals::number(signal)
-            .ok_or_else(|| Failure::invalid(&doing, format!("Invalid signal: {signal}")))?;
-        let not_running = || Failure::conflict(&doing, format!("container {id} is not running"));
-        if self.with(id, |entry| entry.status)? == Status::Stopped {
+            .ok_or_else(|| Failure::invalid(&operation, format!("Invalid signal: {signal}")))?;
+        let not_running =
+            || Failure::conflict(&operation, format!("container {id} is not running"));
+        if self.with_entry(id, |entry| entry.status)? == Status::Stopped {
             return Err(not_running());
         }
         match self.command(id, &Command::Kill { signal, all }, &[]) {
@@ -211,56 +216,61 @@ impl Containers {
                 Err(not_running())
             }
             Ok(Message::Failed { failure }) => Err(failure),
-            // The monitor goes only when the container has.
+            // The monitor exits only after the container has exited.
             Ok(_) | Err(_) => Err(not_running()),
         }
     }
 
-    /// Ends what is left and gives the id free. `force` kills a running container; a created one is always ended.
+    /// Deletes a container and releases its ID. A running container is killed only with `force`;
+    /// one that was never started is always killed.
     pub fn delete(&self, id: &str, force: bool) -> Result<(), Failure> {
-        let doing = format!("deleting container {id}");
+        let operation = format!("deleting container {id}");
         let (status, cgroup, disposable) = {
             let mut table = self.lock();
-            let entry = visible(&mut table, id)?;
+            let entry = find_entry(&mut table, id)?;
             if entry.phase == Phase::Deleting {
-                return Err(Failure::conflict(doing, "it is being deleted already"));
+                return Err(Failure::conflict(
+                    operation,
+                    "the container is already being deleted",
+                ));
             }
             if matches!(entry.status, Status::Running | Status::Paused) && !force {
                 return Err(Failure::conflict(
-                    doing,
+                    operation,
                     "it is running; stop it first or use force",
                 ));
             }
             entry.phase = Phase::Deleting;
             (entry.status, entry.cgroup.clone(), entry.disposable.clone())
         };
-        let deleted = self.end(id, status).and_then(|()| {
+        let deleted = self.kill_and_wait(id, status).and_then(|()| {
             self.driver.remove(&cgroup)?;
             self.store.retire(id, &disposable)
         });
         let mut table = self.lock();
         match deleted {
-            Ok(left) => {
+            Ok(leftovers) => {
                 table.remove(id);
                 drop(table);
-                self.cleanup.remove(left);
+                self.cleanup.remove(leftovers);
                 self.net().container_removed(id);
                 Ok(())
             }
             Err(failure) => {
                 if let Some(entry) = table.get_mut(id) {
-                    entry.phase = Phase::Here;
+                    entry.phase = Phase::Ready;
                 }
                 Err(failure)
             }
         }
     }
 
-    fn end(&self, id: &str, status: Status) -> Result<(), Failure> {
+    fn kill_and_wait(&self, id: &str, status: Status) -> Result<(), Failure> {
         if status == Status::Stopped {
             return Ok(());
         }
-        // A monitor that is gone has left a record, or will be taken over: either way the exit comes.
+        // Ignore errors: a monitor that is gone has either written an exit record or is handled by
+        // `take_over`, so the exit is recorded either way.
         drop(self.kill(id, "KILL", true));
         if self.wait_exit(id, KILL_TIMEOUT_MS) {
             return Ok(());
@@ -268,46 +278,47 @@ impl Containers {
         Err(Failure::system(
             format!("killing container {id}"),
             format!(
-                "its processes are still there {KILL_TIMEOUT_MS} ms after SIGKILL; one of them hangs in the kernel"
+                "its processes are still running {KILL_TIMEOUT_MS} ms after SIGKILL; one of them is blocked in the kernel"
             ),
         ))
     }
 
-    /// One container.
+    /// Returns the state of a container.
     pub fn state(&self, id: &str) -> Result<Container, Failure> {
-        self.with(id, |entry| state_of(id, entry))
+        self.with_entry(id, |entry| to_container(id, entry))
     }
 
-    /// Every container that is there.
+    /// Lists all containers except those that are still being created.
     pub fn list(&self) -> Vec<Container> {
         let table = self.lock();
         let mut all: Vec<Container> = table
             .iter()
             .filter(|(_, entry)| entry.phase != Phase::Creating)
-            .map(|(id, entry)| state_of(id, entry))
+            .map(|(id, entry)| to_container(id, entry))
             .collect();
         all.sort_by(|a, b| a.container_id.cmp(&b.container_id));
         all
     }
 
-    /// Its processes, in the core's pid namespace.
+    /// Returns the PIDs of a container's processes, as seen from the core's PID namespace.
     pub fn pids(&self, id: &str) -> Result<Vec<i32>, Failure> {
-        let path = self.with(id, |entry| entry.cgroup.clone())?;
+        let path = self.with_entry(id, |entry| entry.cgroup.clone())?;
         Ok(self.driver.pids(&path))
     }
 
-    /// Finishes removals, and removes the parent group if no container is left in it.
+    /// Waits for pending removals, and removes the parent cgroup if it is empty.
     pub fn close(&self) {
-        // Leftovers are found again when the next core starts.
+        // Anything left after the timeout is removed when the core next starts.
         self.cleanup.finish(REMOVALS_TIMEOUT);
         for dir in self.driver.directories(&self.cgroup_parent) {
-            // Not empty, or not ours to remove: then it stays.
+            // Ignore errors: the cgroup may be in use, or the core may not be allowed to remove it.
             drop(std::fs::remove_dir(dir));
         }
     }
 
-    /// Exit events of all containers that have ended and not been deleted.
-    pub fn outstanding(&self) -> Vec<Vec<u8>> {
+    /// Returns the encoded exit events of all containers that have exited but have not been
+    /// deleted.
+    pub fn pending_exit_events(&self) -> Vec<Vec<u8>> {
         let table = self.lock();
         table
             .iter()
@@ -320,27 +331,29 @@ impl Containers {
             .collect()
     }
 
-    fn with<T>(&self, id: &str, look: impl FnOnce(&Entry) -> T) -> Result<T, Failure> {
+    fn with_entry<T>(&self, id: &str, read: impl FnOnce(&Entry) -> T) -> Result<T, Failure> {
         let mut table = self.lock();
-        visible(&mut table, id).map(|entry| look(entry))
+        find_entry(&mut table, id).map(|entry| read(entry))
     }
 
-    /// Waits until the exit is in the table; false when it does not come.
+    /// Waits until the container's exit is recorded. Returns false on timeout.
     fn wait_exit(&self, id: &str, timeout_ms: u64) -> bool {
         let timeout = Duration::from_millis(timeout_ms);
-        let runs = |table: &mut HashMap<String, Entry>| {
+        let is_running = |table: &mut HashMap<String, Entry>| {
             table.get(id).is_some_and(|entry| entry.exit.is_none())
         };
-        let waited = self.changed.wait_timeout_while(self.lock(), timeout, runs);
+        let waited = self
+            .changed
+            .wait_timeout_while(self.lock(), timeout, is_running);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 
-    /// Asks the container's monitor over a connection of its own.
+    /// Sends a command to the container's monitor over a new connection, and returns the response.
     fn command(&self, id: &str, command: &Command, fds: &[BorrowedFd<'_>]) -> io::Result<Message> {
         receive(&self.send(id, command, fds)?)
     }
 
-    /// Sends a command; gives the connection on which the monitor answers.
+    /// Sends a command, and returns the connection on which the monitor responds.
     fn send(&self, id: &str, command: &Command, fds: &[BorrowedFd<'_>]) -> io::Result<OwnedFd> {
         let dir = file::open_dir(self.store.container(id))?;
         let monitor = socket::connect(dir.as_fd(), records::MONITOR_SOCKET)?;
@@ -349,14 +362,17 @@ impl Containers {
     }
 }
 
-/// Says on stderr, which shoald keeps, what could not be done and nobody waits for.
-fn complain(done: Result<(), Failure>) {
-    if let Err(failure) = done {
+/// Logs the failure of a background operation to stderr, which shoald captures.
+fn log_failure(result: Result<(), Failure>) {
+    if let Err(failure) = result {
         eprintln!("shoal-core: {failure}");
     }
 }
 
-fn visible<'a>(table: &'a mut HashMap<String, Entry>, id: &str) -> Result<&'a mut Entry, Failure> {
+fn find_entry<'a>(
+    table: &'a mut HashMap<String, Entry>,
+    id: &str,
+) -> Result<&'a mut Entry, Failure> {
     match table.get_mut(id) {
         Some(entry) if entry.phase != Phase::Creating => Ok(entry),
         _ => Err(Failure::not_found(
@@ -366,7 +382,7 @@ fn visible<'a>(table: &'a mut HashMap<String, Entry>, id: &str) -> Result<&'a mu
     }
 }
 
-fn state_of(id: &str, entry: &Entry) -> Container {
+fn to_container(id: &str, entry: &Entry) -> Container {
     Container {
         container_id: id.to_owned(),
         status: entry.status,
@@ -378,7 +394,7 @@ fn state_of(id: &str, entry: &Entry) -> Container {
     }
 }
 
-/// One message of a monitor; UnexpectedEof when it is gone.
+/// Receives one message from a monitor. Fails with `UnexpectedEof` if the monitor has exited.
 fn receive(monitor: &OwnedFd) -> io::Result<Message> {
     socket::set_timeouts(monitor.as_fd(), ANSWER_TIMEOUT_MS)?;
     let bytes = socket::receive_whole(monitor.as_fd())?;

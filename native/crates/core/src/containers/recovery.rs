@@ -1,6 +1,7 @@
-//! Recovery at the core's start: rolls creations back, finishes deletions, adopts containers.
+//! Recovery at core startup: rolls back incomplete creations, finishes deletions and adopts
+//! existing containers.
 
-use super::{Containers, Entry, Phase, complain, receive};
+use super::{Containers, Entry, Phase, log_failure, receive};
 use crate::records::{self, Command, Message, State};
 use crate::store;
 use shoal_protocol::Failure;
@@ -10,30 +11,33 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 impl Containers {
-    /// Finds what an earlier core left: rolls back creations, finishes deletions, adopts containers. Before anything is served.
+    /// Recovers the state left by the previous core. Call it before serving requests.
     pub fn recover(self: &Arc<Self>) -> Result<(), Failure> {
         let names = |prefix: &str| -> Result<Vec<String>, Failure> {
             let mut names = self.store.names()?;
             names.retain(|name| name.starts_with(prefix));
             Ok(names)
         };
-        // In this order: a prewarmed sandbox of a former version may still become a creation.
+        // The order matters: a prewarmed sandbox from an older version can still turn into a
+        // creation in progress.
         for prefix in [records::PARKED, records::CREATING] {
             for name in names(prefix)? {
                 let path = self.store.root.join(name);
-                // One that resists blocks its own id only, and is tried again when that is asked for.
-                complain(self.store.roll_back(self.driver.as_ref(), &path));
+                // A failed rollback blocks only its own ID, and is retried when that ID is next
+                // used.
+                log_failure(self.store.roll_back(self.driver.as_ref(), &path));
             }
         }
         for name in names(records::DELETING)? {
             for path in store::remains(&self.store.root.join(name)) {
-                // Leftovers are tried again at the next start.
+                // Ignore errors: the removal is retried at the next startup.
                 drop(crate::cleanup::remove(&path));
             }
         }
-        // Read anew: a creation may have been committed while it was waited for.
+        // List the directory again, because a creation may have been committed while the rollback
+        // waited for it.
         for id in names("")?.iter().filter(|name| !name.starts_with('.')) {
-            complain(self.adopt(id));
+            log_failure(self.adopt(id));
         }
         Ok(())
     }
@@ -46,14 +50,14 @@ impl Containers {
         ) else {
             return Err(Failure::system(
                 format!("adopting {}", dir.display()),
-                "its records are not readable; look at the disk, then remove the directory",
+                "its state files are not readable; check the disk, then remove the directory",
             ));
         };
         let exit = store::read_exit(&dir);
         let same_boot = proc::boot_id().is_ok_and(|boot| boot == state.boot_id);
         let token = self.watcher.token();
         let mut entry = Entry::new(&create.rootfs, create.spec.linux.cgroups_path);
-        (entry.phase, entry.token) = (Phase::Here, token);
+        (entry.phase, entry.token) = (Phase::Ready, token);
         (entry.pid_start_time, entry.created_at_ms) = (state.pid_start_time, state.created_at_ms);
         if let Some(record) = exit {
             entry.status = Status::Stopped;
@@ -74,7 +78,7 @@ impl Containers {
                 }
                 self.watch_monitor(id, token, monitor)
             }
-            // Ended meanwhile, or the monitor is dead.
+            // The container has exited in the meantime, or its monitor has died.
             None => {
                 match store::read_exit(&dir) {
                     Some(record) => self.exited(id, token, record),

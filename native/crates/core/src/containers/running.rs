@@ -1,4 +1,4 @@
-//! Operations on running containers: attach, exec, terminal sizes, pause, limits and statistics.
+//! Operations on running containers: attach, exec, resize, pause, resource updates and statistics.
 
 use super::Containers;
 use crate::logs::compress;
@@ -12,11 +12,12 @@ use shoal_runtime::sys::file;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
-/// Longest body of an exec; its environment is most of it.
+/// The maximum size of an exec request, most of which is the environment.
 const EXEC_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl Containers {
-    /// Hands a client's connection to the container's monitor, which answers request `request` on it.
+    /// Passes a client's connection to the container's monitor, which sends the response to
+    /// `request` on it.
     pub fn attach(
         &self,
         request: u64,
@@ -32,25 +33,27 @@ impl Containers {
         let command = Command::Attach {
             attached: Attached { request, wanted },
         };
-        let doing = format!("attaching to container {id}");
-        self.ask(&doing, id, &command, &[client]).map(drop)
+        let operation = format!("attaching to container {id}");
+        self.call_monitor(&operation, id, &command, &[client])
+            .map(drop)
     }
 
-    /// Starts an exec process; `client`, when there is one, becomes its streams and gets the answer. Gives its pid.
+    /// Starts an exec process and returns its PID. If `client` is set, that connection receives the
+    /// response and then carries the process's streams.
     pub fn exec(&self, exec: &Exec, client: Option<(u64, BorrowedFd<'_>)>) -> Result<i32, Failure> {
         let id = &exec.container_id;
-        let doing = format!("starting exec {:?} in container {id}", exec.exec_id);
+        let operation = format!("starting exec {:?} in container {id}", exec.exec_id);
         let body = records::encode(exec);
         if body.len() > EXEC_BYTES_MAX {
             return Err(Failure::invalid(
-                doing,
+                operation,
                 format!(
-                    "{} bytes are over the limit of {EXEC_BYTES_MAX}",
+                    "the request of {} bytes exceeds the limit of {EXEC_BYTES_MAX}",
                     body.len()
                 ),
             ));
         }
-        let body = file::memory_file(c"exec", &body).doing(&doing)?;
+        let body = file::memory_file(c"exec", &body).doing(&operation)?;
         let wanted = Wanted {
             stdin: exec.stdin,
             stdout: exec.stdout,
@@ -60,24 +63,24 @@ impl Containers {
         let fds: Vec<BorrowedFd<'_>> = std::iter::once(body.as_fd())
             .chain(client.map(|(_, fd)| fd))
             .collect();
-        match self.ask(&doing, id, &Command::Exec { attached }, &fds)? {
+        match self.call_monitor(&operation, id, &Command::Exec { attached }, &fds)? {
             Message::ExecStarted { pid } => Ok(pid),
-            other => Err(unexpected(doing, &other)),
+            other => Err(unexpected(operation, &other)),
         }
     }
 
-    /// The execs of a container: those that run, and those that have ended and are still known.
+    /// Lists a container's running execs, and the exited ones that the monitor still remembers.
     pub fn execs(&self, id: &str) -> Result<Vec<ExecState>, Failure> {
-        let doing = format!("listing the execs of container {id}");
-        match self.ask(&doing, id, &Command::Execs, &[])? {
+        let operation = format!("listing the execs of container {id}");
+        match self.call_monitor(&operation, id, &Command::Execs, &[])? {
             Message::Execs { execs } => Ok(execs),
-            other => Err(unexpected(doing, &other)),
+            other => Err(unexpected(operation, &other)),
         }
     }
 
-    /// Gives a terminal another size.
+    /// Resizes the terminal of a container or an exec.
     pub fn resize(&self, resize: Resize) -> Result<(), Failure> {
-        let doing = format!("resizing container {}", resize.container_id);
+        let operation = format!("resizing container {}", resize.container_id);
         let command = Command::Resize {
             exec: resize.exec_id,
             size: shoal_protocol::calls::ConsoleSize {
@@ -85,58 +88,63 @@ impl Containers {
                 columns: resize.columns,
             },
         };
-        self.ask(&doing, &resize.container_id, &command, &[])
+        self.call_monitor(&operation, &resize.container_id, &command, &[])
             .map(drop)
     }
 
     /// Freezes every process of a container.
     pub fn pause(&self, id: &str) -> Result<(), Failure> {
-        let doing = format!("pausing container {id}");
-        self.ask(&doing, id, &Command::Pause, &[])?;
-        self.change(id, Status::Running, Status::Paused);
+        let operation = format!("pausing container {id}");
+        self.call_monitor(&operation, id, &Command::Pause, &[])?;
+        self.change_status(id, Status::Running, Status::Paused);
         Ok(())
     }
 
-    /// Lets a frozen container go on.
+    /// Resumes a paused container.
     pub fn resume(&self, id: &str) -> Result<(), Failure> {
-        let doing = format!("resuming container {id}");
-        self.ask(&doing, id, &Command::Resume, &[])?;
-        self.change(id, Status::Paused, Status::Running);
+        let operation = format!("resuming container {id}");
+        self.call_monitor(&operation, id, &Command::Resume, &[])?;
+        self.change_status(id, Status::Paused, Status::Running);
         Ok(())
     }
 
-    /// Notes the new status at once, so that the next `state` tells it even before the monitor's message.
-    fn change(&self, id: &str, from: Status, to: Status) {
+    /// Records the new status immediately, so that `state` returns it even before the monitor's
+    /// message arrives.
+    fn change_status(&self, id: &str, from: Status, to: Status) {
         let mut table = self.lock();
         if let Some(entry) = table.get_mut(id).filter(|entry| entry.status == from) {
             entry.status = to;
         }
     }
 
-    /// Changes the limits of a container that has not ended; what is not given stays as it is.
+    /// Updates the resource limits of a container that has not exited. Omitted limits are
+    /// unchanged.
     pub fn update(&self, update: &Update) -> Result<(), Failure> {
         let id = &update.container_id;
-        let doing = format!("updating container {id}");
+        let operation = format!("updating container {id}");
         cgroup::check(&update.resources)?;
-        let (status, path) = self.with(id, |entry| (entry.status, entry.cgroup.clone()))?;
+        let (status, path) = self.with_entry(id, |entry| (entry.status, entry.cgroup.clone()))?;
         if status == Status::Stopped {
-            return Err(not_running(doing, id));
+            return Err(not_running(operation, id));
         }
         self.driver.update(&path, &update.resources)
     }
 
-    /// Resource usage of a running container.
+    /// Returns the resource usage of a running container.
     pub fn stats(&self, id: &str) -> Result<Stats, Failure> {
         let (status, path, pid) =
-            self.with(id, |entry| (entry.status, entry.cgroup.clone(), entry.pid))?;
+            self.with_entry(id, |entry| (entry.status, entry.cgroup.clone(), entry.pid))?;
         if status == Status::Stopped {
-            return Err(not_running(format!("measuring container {id}"), id));
+            return Err(not_running(
+                format!("reading the statistics of container {id}"),
+                id,
+            ));
         }
         Ok(crate::stats::gather(&self.driver.stats(&path), pid))
     }
 
-    /// Packs what has been rotated away, if that is wanted, without anybody waiting for it.
-    pub(super) fn pack_log(&self, id: &str) {
+    /// Compresses a container's rotated log files in the background, if compression is enabled.
+    pub(super) fn compress_log(&self, id: &str) {
         let create = store::read::<Create>(&self.store.container(id), records::CREATE_FILE);
         let Some(log) = create
             .and_then(|create| create.log)
@@ -144,36 +152,42 @@ impl Containers {
         else {
             return;
         };
-        // A full queue, or a full disk, leaves files as they are until the next rotation.
-        self.packing.push(Box::new(move || {
-            drop(compress::pack(Path::new(&log.path), log.max_files));
+        // If the queue or the disk is full, the files stay uncompressed until the next rotation.
+        self.compression_pool.push(Box::new(move || {
+            drop(compress::compress_rotated(
+                Path::new(&log.path),
+                log.max_files,
+            ));
         }));
     }
 
-    /// Asks the monitor of a container that has not ended.
-    fn ask(
+    /// Sends a command to the monitor and returns its response. Fails if the container has exited.
+    fn call_monitor(
         &self,
-        doing: &str,
+        operation: &str,
         id: &str,
         command: &Command,
         fds: &[BorrowedFd<'_>],
     ) -> Result<Message, Failure> {
-        if self.with(id, |entry| entry.status)? == Status::Stopped {
-            return Err(not_running(doing.to_owned(), id));
+        if self.with_entry(id, |entry| entry.status)? == Status::Stopped {
+            return Err(not_running(operation.to_owned(), id));
         }
         match self.command(id, command, fds) {
             Ok(Message::Failed { failure }) => Err(failure),
             Ok(message) => Ok(message),
-            // The monitor is gone, and with it the container.
-            Err(_) => Err(not_running(doing.to_owned(), id)),
+            // The monitor has exited, so the container has too.
+            Err(_) => Err(not_running(operation.to_owned(), id)),
         }
     }
 }
 
-fn not_running(doing: String, id: &str) -> Failure {
-    Failure::conflict(doing, format!("Container {id} is not running"))
+fn not_running(operation: String, id: &str) -> Failure {
+    Failure::conflict(operation, format!("Container {id} is not running"))
 }
 
-fn unexpected(doing: String, message: &Message) -> Failure {
-    Failure::system(doing, format!("its monitor answered {message:?}"))
+fn unexpected(operation: String, message: &Message) -> Failure {
+    Failure::system(
+        operation,
+        format!("unexpected response from the monitor: {message:?}"),
+    )
 }

@@ -1,4 +1,5 @@
-//! Packing rotated files of a log, in the core: a monitor has neither the time nor the memory for it.
+//! Compresses rotated log files. This runs in the core, because a monitor must stay responsive and
+//! use little memory.
 
 use super::file::{compressed, numbered};
 use flate2::Compression;
@@ -10,56 +11,57 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Holds the numbers of a log's files still while it lives; None where that cannot be had.
+/// Locks the log's directory, so that its files are not renumbered until the descriptor is closed.
+/// Returns `None` if locking fails.
 pub fn lock(log: &Path) -> Option<OwnedFd> {
     let directory = file::open_dir(log.parent()?).ok()?;
     file::lock(directory.as_fd()).ok()?;
     Some(directory)
 }
 
-/// Packs every rotated file of a log that is not packed yet, at most `files_max` of them.
-pub fn pack(log: &Path, files_max: u32) -> io::Result<()> {
+/// Compresses the rotated files of a log that are still uncompressed, at most `files_max` of them.
+pub fn compress_rotated(log: &Path, files_max: u32) -> io::Result<()> {
     for _ in 0..files_max {
         let mut numbers = 1..files_max;
         let Some(number) = numbers.find(|number| numbered(log, *number).exists()) else {
             return Ok(());
         };
-        pack_one(log, number, files_max)?;
+        compress_file(log, number, files_max)?;
     }
     Ok(())
 }
 
-fn pack_one(log: &Path, number: u32, files_max: u32) -> io::Result<()> {
-    let mut plain = match File::open(numbered(log, number)) {
-        // Rotated on, or away, a moment ago.
+fn compress_file(log: &Path, number: u32, files_max: u32) -> io::Result<()> {
+    let mut source = match File::open(numbered(log, number)) {
+        // A concurrent rotation has just renamed or removed the file.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
-    let inode = plain.metadata()?.ino();
-    let mut unfinished = log.as_os_str().to_owned();
-    unfinished.push(".packing");
+    let inode = source.metadata()?.ino();
+    let mut temp_path = log.as_os_str().to_owned();
+    temp_path.push(".packing");
     let target = fs::OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o640)
-        .open(&unfinished)?;
+        .open(&temp_path)?;
     let mut encoder = GzEncoder::new(target, Compression::fast());
-    let packed = io::copy(&mut plain, &mut encoder).and_then(|_| encoder.finish());
-    if let Err(error) = packed {
-        drop(fs::remove_file(&unfinished));
+    let result = io::copy(&mut source, &mut encoder).and_then(|_| encoder.finish());
+    if let Err(error) = result {
+        drop(fs::remove_file(&temp_path));
         return Err(error);
     }
     let _lock = lock(log);
-    // Its number may have grown meanwhile.
-    let now = (number..files_max).find(|now| {
-        fs::metadata(numbered(log, *now)).is_ok_and(|metadata| metadata.ino() == inode)
+    // A rotation may have renumbered the file during compression, so find it by inode.
+    let current_number = (number..files_max).find(|current_number| {
+        fs::metadata(numbered(log, *current_number)).is_ok_and(|metadata| metadata.ino() == inode)
     });
-    match now {
-        Some(now) => {
-            fs::rename(&unfinished, compressed(log, now))?;
-            fs::remove_file(numbered(log, now))
+    match current_number {
+        Some(current_number) => {
+            fs::rename(&temp_path, compressed(log, current_number))?;
+            fs::remove_file(numbered(log, current_number))
         }
-        None => fs::remove_file(&unfinished),
+        None => fs::remove_file(&temp_path),
     }
 }

@@ -1,4 +1,4 @@
-//! The writing end of a container's log: records appended to a file that is rotated by rename.
+//! Appends a container's log records to a file, and rotates the file by renaming it.
 
 use super::compress::lock;
 use super::framer::PIECE_BYTES_MAX;
@@ -11,24 +11,25 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// Records are written once they reach this size: long attributes on short lines multiply the program's output.
+/// Buffered records are written once they reach this size. With long attributes and short lines,
+/// records can be many times larger than the container's output.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// `PATH.N`.
+/// Returns `PATH.N`, the path of a rotated file.
 pub fn numbered(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{number}"));
     name.into()
 }
 
-/// `PATH.N.gz`.
+/// Returns `PATH.N.gz`, the path of a compressed rotated file.
 pub fn compressed(path: &Path, number: u32) -> PathBuf {
     let mut name = numbered(path, number).into_os_string();
     name.push(".gz");
     name.into()
 }
 
-/// An open log with its rotation.
+/// An open log file and its rotation settings.
 pub struct LogFile {
     path: PathBuf,
     file: File,
@@ -39,15 +40,16 @@ pub struct LogFile {
     /// The `attrs` field of every record.
     attributes: String,
     journal: Option<Journal>,
-    /// A file has been rotated away since this was last looked at.
+    /// Set after a rotation, and cleared by the caller that reads it.
     pub rotated: bool,
-    /// Records that could not be written (a full disk) or sent to the journal, for the exit record.
+    /// The number of records that could not be written (for example, to a full disk) or sent to the
+    /// journal. It is reported in the exit record.
     pub lost: u64,
     record: Vec<u8>,
 }
 
 impl LogFile {
-    /// Opens the log for appending, and makes it (mode 0640) when it is not there.
+    /// Opens the log for appending, and creates it with mode 0640 if necessary.
     pub fn open(log: &Log) -> io::Result<Self> {
         let path = PathBuf::from(&log.path);
         let file = append(&path)?;
@@ -67,8 +69,8 @@ impl LogFile {
         })
     }
 
-    /// Writes the records of these pieces in as few writes as rotation allows. A failed write is counted, not retried:
-    /// the container must not stop because its log's disk is full.
+    /// Writes one record per piece, in as few writes as rotation allows. A failed write is counted
+    /// but not retried, because a full log disk must not block the container.
     pub fn write(&mut self, stream: Stream, pieces: &[&[u8]], now: Timestamp) {
         let mut record = std::mem::take(&mut self.record);
         record.clear();
@@ -77,7 +79,7 @@ impl LogFile {
         for piece in pieces {
             if self
                 .size_max
-                .is_some_and(|most| self.size + record.len() as u64 >= most)
+                .is_some_and(|limit| self.size + record.len() as u64 >= limit)
             {
                 self.flush(&record, records);
                 record.clear();
@@ -93,7 +95,7 @@ impl LogFile {
             }
         }
         self.flush(&record, records);
-        // Keep the buffer, not a burst's worth of it.
+        // Reuse the buffer, but shrink it after a burst.
         record.clear();
         record.shrink_to(4 * PIECE_BYTES_MAX);
         self.record = record;
@@ -102,12 +104,13 @@ impl LogFile {
         }
     }
 
-    /// The descriptor, for a process that is to keep no other.
+    /// Returns the file descriptor, so that the writer process can keep it open while closing the
+    /// others.
     pub(super) fn fd(&self) -> RawFd {
         self.file.as_raw_fd()
     }
 
-    /// Nothing is written for now: the next record has a new buffer.
+    /// Frees the record buffer while the log is idle.
     pub fn rest(&mut self) {
         self.record = Vec::new();
     }
@@ -120,37 +123,44 @@ impl LogFile {
             Ok(()) => self.size += bytes.len() as u64,
             Err(_) => {
                 self.lost += records;
-                // Half a record would spoil the next one's line too. The file may have been truncated from outside.
+                // Remove the partial record, which would corrupt the next line. Another process may
+                // have truncated the file, so check its size first.
                 self.size = self.size.min(self.size_on_disk());
                 drop(self.file.set_len(self.size));
             }
         }
     }
 
-    /// `log.N-2` becomes `log.N-1` and so on; the oldest goes. A step that fails leaves that file where it is.
+    /// Renames `log.N` to `log.N+1` for each file and drops the oldest. A file whose rename fails
+    /// stays in place.
     fn rotate(&mut self) {
         // The operator, or logrotate, may have truncated the file.
         self.size = self.size.min(self.size_on_disk());
-        if self.size == 0 || self.size_max.is_some_and(|most| self.size < most) {
+        if self.size == 0 || self.size_max.is_some_and(|limit| self.size < limit) {
             return;
         }
         let rotated = if self.files_max < 2 {
             self.replace()
         } else {
-            // Held over the renames, so that a file is not compressed under a number that it has just lost.
+            // Hold the lock during the renames, so that a compressed file is not stored under an
+            // outdated number.
             let _lock = self.compress.then(|| lock(&self.path));
             self.rename_all()
         };
-        // When it failed: growing over the limit loses less than writing nothing; the next round tries again.
+        // If the rotation failed, keep writing: exceeding the limit is better than losing records.
+        // Rotation is retried after another `size_max` bytes.
         self.rotated |= rotated.is_ok();
         self.size = 0;
     }
 
     fn size_on_disk(&self) -> u64 {
-        self.file.metadata().map_or(self.size, |found| found.len())
+        self.file
+            .metadata()
+            .map_or(self.size, |metadata| metadata.len())
     }
 
-    /// Begins a new file instead of truncating the only one, so that a reader can finish the old file.
+    /// Starts a new file instead of truncating the current one, so that a reader can finish the old
+    /// file.
     fn replace(&mut self) -> io::Result<()> {
         shoal_protocol::ignore_missing(fs::remove_file(&self.path))?;
         self.file = append(&self.path)?;
@@ -158,7 +168,7 @@ impl LogFile {
     }
 
     fn rename_all(&mut self) -> io::Result<()> {
-        // Missing ones are the normal case of a young log, in these and in the renames.
+        // Ignore errors here and in the loop: a new log does not have all its rotated files yet.
         let oldest = self.files_max - 1;
         drop(fs::remove_file(compressed(&self.path, oldest)));
         for number in (1..oldest).rev() {

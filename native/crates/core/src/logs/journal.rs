@@ -7,17 +7,18 @@ use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long a journal whose queue is full may hold up the container.
+/// How long the container may be blocked when the journal's queue is full.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
-/// After such a timeout, records are dropped instead of waited for during this time.
+/// For this long after a send timeout, records are dropped instead of blocking.
 const BACKOFF: Duration = Duration::from_secs(10);
 
-/// The journal as one container's log sees it.
+/// Sends the log records of one container to the journal.
 pub struct Journal {
     path: PathBuf,
-    /// The encoded fields that every record has.
+    /// The encoded fields that are common to all records.
     fields: Vec<u8>,
-    /// It is opened on first use, because the writer of a non-blocking log closes inherited descriptors.
+    /// Opened on first use, because the writer process of a non-blocking log closes inherited
+    /// descriptors.
     socket: Option<UnixDatagram>,
     stalled_at: Option<Instant>,
 }
@@ -55,7 +56,7 @@ impl Journal {
         lost
     }
 
-    /// The socket is not connected, so a restart of journald needs no handling.
+    /// Sends one datagram. The socket is unconnected, so it keeps working after journald restarts.
     fn send_entry(&mut self, entry: &[u8]) -> io::Result<()> {
         let socket = match &mut self.socket {
             Some(socket) => socket,
@@ -84,7 +85,8 @@ impl Journal {
     }
 }
 
-/// Uses the protocol's binary form, in which a value cannot add fields of its own.
+/// Appends a field in the protocol's binary format, in which a value cannot inject additional
+/// fields.
 fn append_field(entry: &mut Vec<u8>, name: &str, value: &[u8]) {
     entry.extend_from_slice(name.as_bytes());
     entry.push(b'\n');

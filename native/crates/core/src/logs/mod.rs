@@ -1,4 +1,5 @@
-//! Logs in docker's json-file format: cut into records, written, rotated and packed. The engine reads them.
+//! Writes, rotates and compresses container logs in Docker's json-file format. The engine reads
+//! them.
 
 pub mod compress;
 pub mod file;

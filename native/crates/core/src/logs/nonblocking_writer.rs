@@ -1,5 +1,6 @@
-//! A log in non-blocking mode: a process of its own writes the file, so that a disk that stands still holds up neither the program nor its
-//! monitor. What finds no room in between is dropped and counted, the newest first, as docker's ring buffer does.
+//! Non-blocking log mode. A separate process writes the file, so that a stalled disk blocks neither
+//! the container nor its monitor. When the buffer is full, new records are dropped and counted, as
+//! in Docker's ring buffer.
 
 use super::file::LogFile;
 use super::record::{Stream, Timestamp};
@@ -11,22 +12,23 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::time::{Duration, Instant};
 
-/// Most bytes of one message to the writer; its lengths included.
+/// The maximum size of one message to the writer process, including length prefixes.
 const MESSAGE_BYTES_MAX: usize = socket::MESSAGE_BYTES_MAX;
-/// Stream, seconds and nanoseconds.
+/// The size of a message header: stream number, seconds and nanoseconds.
 const HEADER_BYTES: usize = 1 + 8 + 4;
-/// The length before each piece.
+/// The size of the length prefix of each piece.
 const LENGTH_BYTES: usize = 4;
-/// The writer's answer to a message: records written or lost, records lost, and whether a file was rotated away.
+/// The size of the writer's report for a message: records processed, records lost, and whether the
+/// file was rotated.
 const REPORT_BYTES: usize = 8 + 8 + 1;
-/// Longest that the end of a container waits for a disk that stands still.
-const FINISH_MAX: Duration = Duration::from_secs(5);
+/// How long the monitor waits for a stalled disk after the container has exited.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Records on their way: those of one moment and stream.
+/// A batch of records with the same stream and timestamp.
 struct Message {
     bytes: Vec<u8>,
     records: u64,
-    /// Of output alone.
+    /// The number of output bytes, excluding the header and length prefixes.
     held: usize,
 }
 
@@ -55,8 +57,8 @@ impl Message {
     }
 }
 
-/// The pieces of a message with their stream and time; None for what is not one.
-fn read(message: &[u8]) -> Option<(Stream, Timestamp, Vec<&[u8]>)> {
+/// Parses a message into its stream, timestamp and pieces. Returns `None` if it is malformed.
+fn parse_message(message: &[u8]) -> Option<(Stream, Timestamp, Vec<&[u8]>)> {
     let (header, mut rest) = message.split_at_checked(HEADER_BYTES)?;
     let stream = [Stream::Stdout, Stream::Stderr]
         .into_iter()
@@ -76,37 +78,38 @@ fn read(message: &[u8]) -> Option<(Stream, Timestamp, Vec<&[u8]>)> {
     Some((stream, now, pieces))
 }
 
-/// The monitor's side.
+/// The monitor's side of a non-blocking log.
 pub struct NonblockingWriter {
     log: Log,
-    /// None when it ended by itself; the next record starts another.
+    /// The socket to the writer process, or `None` if that process has died. The next write starts
+    /// a new one.
     writer: Option<OwnedFd>,
     queue: VecDeque<Message>,
-    /// Bytes of output in the queue.
+    /// The number of output bytes in the queue.
     queued: usize,
     queued_max: usize,
-    /// Records that the writer has and has not told of.
-    sent: u64,
+    /// The number of records sent to the writer process but not yet acknowledged.
+    unacknowledged: u64,
     lost: u64,
     pub(super) rotated: bool,
 }
 
 impl NonblockingWriter {
-    /// Opens the log and starts its writer. The caller has one thread.
+    /// Opens the log and forks its writer process. The caller must be single-threaded.
     pub(super) fn open(log: &Log) -> io::Result<Self> {
         Ok(Self {
             log: log.clone(),
-            writer: Some(start(log)?),
+            writer: Some(spawn_writer(log)?),
             queue: VecDeque::new(),
             queued: 0,
             queued_max: usize::try_from(log.max_buffer_bytes).unwrap_or(usize::MAX),
-            sent: 0,
+            unacknowledged: 0,
             lost: 0,
             rotated: false,
         })
     }
 
-    /// The descriptor to poll, and its events.
+    /// Returns the descriptor and the events to poll for.
     pub(super) fn wanted(&self) -> Option<(RawFd, i16)> {
         let out = if self.queue.is_empty() {
             0
@@ -117,43 +120,43 @@ impl NonblockingWriter {
         Some((writer.as_raw_fd(), libc::POLLIN | out))
     }
 
-    /// Goes on after a poll.
+    /// Reads the writer's reports and sends queued messages. Call it after a poll.
     pub(super) fn turn(&mut self) {
         self.receive();
         self.send();
     }
 
-    /// Nothing is written for now: the queue keeps no room.
+    /// Frees unused queue capacity while the log is idle.
     pub(super) fn rest(&mut self) {
         self.queue.shrink_to_fit();
     }
 
-    /// Takes the records of these pieces, or counts those for which there is no room. Never waits.
+    /// Queues one record per piece, and counts those that do not fit as lost. Never blocks.
     pub(super) fn write(&mut self, stream: Stream, pieces: &[&[u8]], now: Timestamp) {
         let mut message = Message::new(stream, now);
         for piece in pieces {
-            let held = self.queued + message.held;
-            if held > 0 && held + piece.len() > self.queued_max {
+            let buffered = self.queued + message.held;
+            if buffered > 0 && buffered + piece.len() > self.queued_max {
                 self.lost += 1;
                 continue;
             }
             if !message.has_room(piece) {
                 let full = std::mem::replace(&mut message, Message::new(stream, now));
-                self.put(full);
+                self.enqueue(full);
             }
             message.add(piece);
         }
         if message.records > 0 {
-            self.put(message);
+            self.enqueue(message);
         }
         if self.writer.is_none() {
-            // When that fails too, what is queued waits for the next record.
-            self.writer = start(&self.log).ok();
+            // If the restart fails, the queued records wait until the next write.
+            self.writer = spawn_writer(&self.log).ok();
         }
         self.send();
     }
 
-    fn put(&mut self, message: Message) {
+    fn enqueue(&mut self, message: Message) {
         self.queued += message.held;
         self.queue.push_back(message);
     }
@@ -162,7 +165,7 @@ impl NonblockingWriter {
         while let (Some(writer), Some(message)) = (&self.writer, self.queue.front()) {
             match socket::send_some(writer.as_fd(), &message.bytes) {
                 Ok(_) => {
-                    self.sent += message.records;
+                    self.unacknowledged += message.records;
                     self.queued -= message.held;
                     self.queue.pop_front();
                 }
@@ -180,53 +183,54 @@ impl NonblockingWriter {
                     let [numbers @ .., rotated] = report;
                     let (numbers, _) = numbers.as_chunks::<8>();
                     let written = u64::from_le_bytes(numbers[0]);
-                    self.sent = self.sent.saturating_sub(written);
+                    self.unacknowledged = self.unacknowledged.saturating_sub(written);
                     self.lost += u64::from_le_bytes(numbers[1]);
                     self.rotated |= rotated != 0;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // It has been killed; what it had of us may not be in the file.
+                // The writer was killed, so unacknowledged records may not have reached the file.
                 _ => {
-                    self.lost += std::mem::take(&mut self.sent);
+                    self.lost += std::mem::take(&mut self.unacknowledged);
                     self.writer = None;
                 }
             }
         }
     }
 
-    /// Waits until the writer has everything on its way to the disk, for a while; gives how many records were lost.
+    /// Waits up to `FINISH_TIMEOUT` for all records to be written, and returns the number of lost
+    /// records.
     pub(super) fn finish(&mut self) -> u64 {
-        let deadline = Instant::now() + FINISH_MAX;
+        let deadline = Instant::now() + FINISH_TIMEOUT;
         self.turn();
         while let Some((fd, events)) = self.wanted()
-            && (self.sent > 0 || !self.queue.is_empty())
+            && (self.unacknowledged > 0 || !self.queue.is_empty())
         {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let remaining = deadline.saturating_duration_since(Instant::now());
             let mut fds = [process::poll_entry(fd, events)];
-            if !matches!(process::poll_for(&mut fds, left), Ok(1..)) {
+            if !matches!(process::poll_for(&mut fds, remaining), Ok(1..)) {
                 break;
             }
             self.turn();
         }
         let never_sent: u64 = self.queue.drain(..).map(|message| message.records).sum();
         self.writer = None;
-        self.lost += never_sent + std::mem::take(&mut self.sent);
+        self.lost += never_sent + std::mem::take(&mut self.unacknowledged);
         self.lost
     }
 }
 
-/// Opens the log and forks its writer, which ends when our side of the socket does.
-fn start(log: &Log) -> io::Result<OwnedFd> {
+/// Opens the log and forks the writer process, which exits when the returned socket is closed.
+fn spawn_writer(log: &Log) -> io::Result<OwnedFd> {
     let file = LogFile::open(log)?;
-    let (ours, theirs) = socket::pair()?;
+    let (monitor_end, writer_end) = socket::pair()?;
     match process::fork()? {
-        process::Side::Parent(_) => Ok(ours),
+        process::Side::Parent(_) => Ok(monitor_end),
         process::Side::Child => {
-            // The ends of the program's pipes above all, which must close with the monitor.
-            close_all_but(&mut [theirs.as_raw_fd(), file.fd()]);
-            // Only for people who look at ps.
+            // In particular, close the container's pipes, which must not outlive the monitor.
+            close_all_but(&mut [writer_end.as_raw_fd(), file.fd()]);
+            // The name is only for display in `ps`.
             rustix::thread::set_name(c"shoal-log").ok();
-            serve(&theirs, file)
+            serve(&writer_end, file)
         }
     }
 }
@@ -235,17 +239,17 @@ fn serve(monitor: &OwnedFd, mut file: LogFile) -> ! {
     let mut buffer = vec![0u8; MESSAGE_BYTES_MAX];
     loop {
         let length = socket::receive(monitor.as_fd(), &mut buffer).unwrap_or(0);
-        let Some((stream, now, pieces)) = read(&buffer[..length]) else {
+        let Some((stream, now, pieces)) = parse_message(&buffer[..length]) else {
             process::exit_now(0);
         };
-        let before = file.lost;
+        let lost_before = file.lost;
         file.write(stream, &pieces, now);
         let mut report = [0u8; REPORT_BYTES];
         let records = u64::try_from(pieces.len()).unwrap_or(u64::MAX);
         report[..8].copy_from_slice(&records.to_le_bytes());
-        report[8..16].copy_from_slice(&(file.lost - before).to_le_bytes());
+        report[8..16].copy_from_slice(&(file.lost - lost_before).to_le_bytes());
         report[16] = u8::from(std::mem::take(&mut file.rotated));
-        // A monitor that is gone hears nothing; the rest of what it sent is written all the same.
+        // Ignore errors: even if the monitor has exited, its remaining messages are still written.
         drop(socket::send(monitor.as_fd(), &report));
     }
 }

@@ -1,4 +1,4 @@
-//! Where a monitor's log records go: straight to the file, or to the process that writes it.
+//! The destination of a monitor's log records: either the file itself or a separate writer process.
 
 use super::file::LogFile;
 use super::nonblocking_writer::NonblockingWriter;
@@ -7,9 +7,9 @@ use shoal_protocol::calls::{Log, LogMode};
 use std::io;
 use std::os::fd::RawFd;
 
-/// The log of one container, as its monitor holds it.
+/// The monitor's handle to the log of its container.
 pub enum LogSink {
-    /// In blocking mode: a slow disk holds the program up.
+    /// Blocking mode, in which a slow disk blocks the container's output.
     File(LogFile),
     NonBlocking(NonblockingWriter),
 }
@@ -23,7 +23,7 @@ impl LogSink {
         }
     }
 
-    /// The descriptor to poll, and its events; `turn` is to be called when they happen.
+    /// Returns the descriptor and the events to poll for. Call `handle_ready` when they occur.
     pub fn wanted(&self) -> Option<(RawFd, i16)> {
         match self {
             Self::File(_) => None,
@@ -31,7 +31,7 @@ impl LogSink {
         }
     }
 
-    /// Goes on after a poll.
+    /// Handles the events reported by a poll.
     pub fn turn(&mut self) {
         match self {
             Self::File(_) => {}
@@ -39,7 +39,7 @@ impl LogSink {
         }
     }
 
-    /// Takes the records of these pieces.
+    /// Writes one record per piece.
     pub fn write(&mut self, stream: Stream, pieces: &[&[u8]], now: Timestamp) {
         match self {
             Self::File(file) => file.write(stream, pieces, now),
@@ -47,7 +47,7 @@ impl LogSink {
         }
     }
 
-    /// Whether a file has been rotated away since this was asked last.
+    /// Returns whether the file has been rotated since the last call.
     pub fn has_rotated(&mut self) -> bool {
         match self {
             Self::File(file) => std::mem::take(&mut file.rotated),
@@ -55,7 +55,7 @@ impl LogSink {
         }
     }
 
-    /// Nothing is written for now: what is kept only to be used again goes.
+    /// Frees reusable buffers while the log is idle.
     pub fn rest(&mut self) {
         match self {
             Self::File(file) => file.rest(),
@@ -63,7 +63,7 @@ impl LogSink {
         }
     }
 
-    /// Everything is in the file, or lost; gives how many records were lost.
+    /// Flushes pending records, and returns the number of lost records.
     pub fn finish(&mut self) -> u64 {
         match self {
             Self::File(file) => file.lost,

@@ -1,4 +1,5 @@
-//! The attached clients of one program: each gets a copy of its output, and their input is its stdin.
+//! The clients attached to a process. Each client receives a copy of the output, and its input is
+//! forwarded to stdin.
 
 use crate::logs::record::Stream;
 use crate::records::Wanted;
@@ -7,40 +8,42 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::time::{Duration, Instant};
 
-/// A client of a container that takes nothing for this long is dropped. Until then the program waits for it, as with docker.
-pub(super) const STALL_MAX: Duration = Duration::from_secs(300);
-/// Bytes of docker's frame header: stream, three zeroes, length.
+/// A client attached to a container is dropped if it reads nothing for this long. Until then, it
+/// blocks the container's output, as in Docker.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// The size of Docker's stream frame header: stream number, three zero bytes and length.
 const HEADER_BYTES: usize = 8;
 
 /// One attached connection.
 pub(super) struct Client {
     socket: OwnedFd,
     wanted: Wanted,
-    /// Not taken yet. Nothing is read from the program while there is some.
+    /// Output that has not been sent yet. While there is any, no more output is read from the
+    /// process.
     pending: Vec<u8>,
     sent: usize,
-    /// Since when nothing of `pending` was taken.
-    stalled: Option<Instant>,
-    /// It may still send: bytes for stdin, or nothing but its end.
-    sending: bool,
-    /// It takes no more output.
-    deaf: bool,
-    /// It goes once it has taken what is pending.
-    leaving: bool,
+    /// The time since which the client has accepted none of `pending`.
+    stalled_since: Option<Instant>,
+    /// The client has not closed its write side yet.
+    input_open: bool,
+    /// The client no longer reads output.
+    output_closed: bool,
+    /// The client is disconnected once `pending` has been sent.
+    closing: bool,
 }
 
 impl Client {
-    /// A client whose first bytes are `greeting`.
+    /// Creates a client and starts sending `greeting` to it.
     pub(super) fn new(socket: OwnedFd, wanted: Wanted, greeting: Vec<u8>) -> Self {
         let mut client = Self {
             socket,
             wanted,
             pending: greeting,
             sent: 0,
-            stalled: None,
-            sending: true,
-            deaf: false,
-            leaving: false,
+            stalled_since: None,
+            input_open: true,
+            output_closed: false,
+            closing: false,
         };
         client.flush(Instant::now());
         client
@@ -50,53 +53,54 @@ impl Client {
         self.socket.as_raw_fd()
     }
 
-    pub(super) fn is_behind(&self) -> bool {
+    pub(super) fn has_pending_output(&self) -> bool {
         !self.pending.is_empty()
     }
 
     pub(super) fn feeds_stdin(&self) -> bool {
-        self.wanted.stdin && self.sending
+        self.wanted.stdin && self.input_open
     }
 
-    /// It has said all that it will.
+    /// Returns whether the client is finished and can be removed.
     pub(super) fn is_gone(&self) -> bool {
-        (self.deaf && !self.feeds_stdin()) || (self.leaving && self.pending.is_empty())
+        (self.output_closed && !self.feeds_stdin()) || (self.closing && self.pending.is_empty())
     }
 
-    /// Goes as soon as it has taken what is pending.
+    /// Disconnects the client once its pending output has been sent.
     pub(super) fn leave(&mut self) {
-        self.leaving = true;
-        self.sending = false;
+        self.closing = true;
+        self.input_open = false;
     }
 
-    /// Events to poll it for; None while its input has to wait, which also hides that it hung up.
+    /// Returns the events to poll for. Returns `None` if the client is only waiting for room in
+    /// stdin; a hangup is not noticed during that time.
     pub(super) fn events(&self, stdin_is_full: bool) -> Option<i16> {
         let mut events = 0;
-        if self.is_behind() {
+        if self.has_pending_output() {
             events |= libc::POLLOUT;
         }
         if self.feeds_stdin() && stdin_is_full {
-            return (events != 0 && !self.deaf).then_some(events);
+            return (events != 0 && !self.output_closed).then_some(events);
         }
-        if self.sending {
+        if self.input_open {
             events |= libc::POLLIN;
         }
         Some(events)
     }
 
-    /// When it will be dropped if it takes nothing until then.
+    /// Returns the time at which the client is dropped if it remains stalled.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.stalled.map(|since| since + STALL_MAX)
+        self.stalled_since.map(|since| since + STALL_TIMEOUT)
     }
 
-    /// Hands a piece of output over; in a frame unless the program has a terminal.
+    /// Sends a chunk of output, with a frame header unless the process has a terminal.
     pub(super) fn give(&mut self, stream: Stream, bytes: &[u8], terminal: bool, now: Instant) {
         let wanted = terminal
             || match stream {
                 Stream::Stdout => self.wanted.stdout,
                 Stream::Stderr => self.wanted.stderr,
             };
-        if self.deaf || self.leaving || !wanted {
+        if self.output_closed || self.closing || !wanted {
             return;
         }
         if !terminal {
@@ -106,43 +110,44 @@ impl Client {
         self.flush(now);
     }
 
-    /// Sends what it takes.
+    /// Sends as much pending output as the socket accepts.
     pub(super) fn flush(&mut self, now: Instant) {
         while self.sent < self.pending.len() {
             match socket::send_some(self.socket.as_fd(), &self.pending[self.sent..]) {
                 Ok(sent) => {
                     self.sent += sent;
-                    self.stalled = None;
+                    self.stalled_since = None;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.stalled.get_or_insert(now);
+                    self.stalled_since.get_or_insert(now);
                     return;
                 }
                 Err(_) => return self.hang_up(),
             }
         }
         self.pending = Vec::new();
-        (self.sent, self.stalled) = (0, None);
+        (self.sent, self.stalled_since) = (0, None);
     }
 
-    /// It reads no more.
+    /// Stops sending output to the client, and discards what is pending.
     pub(super) fn hang_up(&mut self) {
-        self.deaf = true;
+        self.output_closed = true;
         self.pending = Vec::new();
-        (self.sent, self.stalled) = (0, None);
+        (self.sent, self.stalled_since) = (0, None);
     }
 
-    /// The input that it sends: None when there is nothing now, empty at its end.
+    /// Reads input from the client. Returns `None` if nothing is available, and an empty slice at
+    /// end of file.
     pub(super) fn receive<'a>(&mut self, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
         match socket::receive_some(self.socket.as_fd(), buffer) {
             Ok(0) => {
-                self.sending = false;
+                self.input_open = false;
                 Some(&[])
             }
             Ok(length) => Some(&buffer[..length]),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
             Err(_) => {
-                self.sending = false;
+                self.input_open = false;
                 self.hang_up();
                 Some(&[])
             }
@@ -150,11 +155,11 @@ impl Client {
     }
 }
 
-/// Docker's header of `length` bytes of one stream.
+/// Builds Docker's frame header for `length` bytes of a stream.
 fn header(stream: Stream, length: usize) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     header[0] = stream.number();
-    let length = u32::try_from(length).expect("pieces are at most a read");
+    let length = u32::try_from(length).expect("a chunk is no larger than one read");
     header[4..].copy_from_slice(&length.to_be_bytes());
     header
 }

@@ -1,4 +1,4 @@
-//! Commands of the core to a monitor, one message each.
+//! Handles the commands that the core sends to a monitor. Each command is one message.
 
 use super::execs::Waiter;
 use super::{Monitor, Starter};
@@ -13,17 +13,19 @@ use std::io::{Read, Seek};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Instant;
 
-/// Longest command; what may be longer comes in a file of its own.
+/// The maximum size of a command. Larger payloads are passed as a file descriptor.
 const COMMAND_BYTES_MAX: usize = 4096;
 
-/// A core that does not listen any more will read the record on disk.
+/// Sends a message to the core. Errors are ignored, because a disconnected core later reads the
+/// state from disk.
 pub(super) fn answer(socket: &OwnedFd, message: &Message) {
     drop(socket::send(socket.as_fd(), &records::encode(message)));
 }
 
 impl Monitor {
-    /// Reads one command of a connection and answers it, or will.
-    // Not a part of its caller, which waits with its frame on the stack.
+    /// Reads and executes one command from a connection. Some commands are answered later.
+    // Not inlined, to keep this buffer out of the caller's stack frame, which stays allocated while
+    // the monitor is idle.
     #[inline(never)]
     pub(super) fn command(&mut self, index: usize) {
         let mut buffer = [0u8; COMMAND_BYTES_MAX];
@@ -31,20 +33,20 @@ impl Monitor {
         let (length, fds) = socket::receive_with_fds(socket, &mut buffer).unwrap_or_default();
         let command = (length > 0).then(|| serde_json::from_slice::<Command>(&buffer[..length]));
         let Some(Ok(command)) = command else {
-            // End of file, or not one of ours.
+            // The connection was closed, or the message is not a valid command.
             self.connections[index].closed = true;
             return;
         };
-        let reply = match self.obey(index, command, fds) {
+        let reply = match self.execute(index, command, fds) {
             Ok(Some(reply)) => reply,
-            // The answer comes later, or has been given.
+            // The response has already been sent, or is sent later.
             Ok(None) => return,
             Err(failure) => Message::Failed { failure },
         };
         answer(&self.connections[index].socket, &reply);
     }
 
-    fn obey(
+    fn execute(
         &mut self,
         index: usize,
         command: Command,
@@ -78,7 +80,8 @@ impl Monitor {
         }
     }
 
-    /// From now on the connection is told everything; what health checks have found is told again.
+    /// Subscribes the connection to all events, and sends it the current status and the recent
+    /// health check results.
     fn subscribe(&mut self, index: usize) {
         let connection = &mut self.connections[index];
         connection.subscribed = true;
@@ -92,7 +95,8 @@ impl Monitor {
         for message in self.health.iter().flat_map(|health| health.messages()) {
             answer(&connection.socket, &message);
         }
-        // A core subscribes when it finds the container of one that has died: with it went whoever waited for a start under way.
+        // A new core subscribes when it adopts the container. The core that was waiting for the
+        // start has died, so report the result to the new one.
         if self.starter.is_some()
             && let Ok(socket) = connection.socket.try_clone()
         {
@@ -105,15 +109,23 @@ impl Monitor {
 
     fn begin_start(&mut self, index: usize) -> Result<(), Failure> {
         let id = &self.container.id;
-        let task = format!("starting container {id}");
+        let operation = format!("starting container {id}");
         if self.status != Status::Created || self.starter.is_some() {
-            return Err(Failure::conflict(task, "it has been started already"));
+            return Err(Failure::conflict(
+                operation,
+                "the container has already been started",
+            ));
         }
         let Some(channel) = &self.channel else {
-            return Err(Failure::conflict(task, "its init has ended"));
+            return Err(Failure::conflict(operation, "its init process has exited"));
         };
-        ParentMessage::Start.send(channel.as_fd()).doing(&task)?;
-        let socket = self.connections[index].socket.try_clone().doing(&task)?;
+        ParentMessage::Start
+            .send(channel.as_fd())
+            .doing(&operation)?;
+        let socket = self.connections[index]
+            .socket
+            .try_clone()
+            .doing(&operation)?;
         self.starter = Some(Starter {
             socket,
             hears: false,
@@ -122,18 +134,18 @@ impl Monitor {
     }
 
     fn kill(&mut self, signal: i32, all: bool) -> Result<(), Failure> {
-        let task = format!(
+        let operation = format!(
             "signalling container {} with {}",
             self.container.id,
             signals::name(signal)
         );
-        // Killing init kills its whole pid namespace.
+        // SIGKILL only needs to reach init, because its death kills the whole PID namespace.
         if all && signal != libc::SIGKILL {
             cgroup::signal_all(self.driver.as_ref(), &self.container.cgroup, signal);
         } else {
-            process::signal_pidfd(self.pidfd.as_fd(), signal).doing(&task)?;
+            process::signal_pidfd(self.pidfd.as_fd(), signal).doing(&operation)?;
         }
-        // Nothing takes a signal while it is frozen.
+        // Frozen processes cannot handle signals.
         if self.status == Status::Paused {
             self.resume()?;
         }
@@ -147,7 +159,7 @@ impl Monitor {
             health.suspend();
             self.execs.kill_probe();
         }
-        self.change(Status::Paused);
+        self.set_status(Status::Paused);
         Ok(())
     }
 
@@ -157,36 +169,37 @@ impl Monitor {
         if let Some(health) = &mut self.health {
             health.resume(Instant::now());
         }
-        self.change(Status::Running);
+        self.set_status(Status::Running);
         Ok(())
     }
 
-    fn check_status(&self, doing: &str, wanted: Status, message: &str) -> Result<(), Failure> {
-        if self.status == wanted {
+    fn check_status(&self, action: &str, expected: Status, message: &str) -> Result<(), Failure> {
+        if self.status == expected {
             return Ok(());
         }
         let id = &self.container.id;
         Err(Failure::conflict(
-            format!("{doing} container {id}"),
+            format!("{action} container {id}"),
             format!("Container {id} {message}"),
         ))
     }
 
-    fn change(&mut self, status: Status) {
+    fn set_status(&mut self, status: Status) {
         self.status = status;
         self.broadcast(&Message::Changed { status });
     }
 
     fn attach(&mut self, attached: Attached, client: Option<OwnedFd>) -> Result<(), Failure> {
-        let task = format!("attaching to container {}", self.container.id);
-        let client = client.ok_or_else(|| Failure::invalid(&task, "no connection came with it"))?;
+        let operation = format!("attaching to container {}", self.container.id);
+        let client = client
+            .ok_or_else(|| Failure::invalid(&operation, "the command has no client connection"))?;
         let value = serde_json::json!({"terminal": self.streams.has_terminal()});
         let greeting = greeting(attached.request, value);
-        let refused = self.streams.attach(client, attached.wanted, greeting);
-        refused.map_err(|_| {
+        let result = self.streams.attach(client, attached.wanted, greeting);
+        result.map_err(|_| {
             Failure::new(
                 FailureCode::Full,
-                task,
+                operation,
                 "too many clients are attached to it",
             )
         })
@@ -194,7 +207,7 @@ impl Monitor {
 
     fn resize(&mut self, exec: Option<&str>, size: ConsoleSize) -> Result<(), Failure> {
         let id = &self.container.id;
-        let (task, resized) = match exec {
+        let (operation, resized) = match exec {
             Some(exec) => (
                 format!("resizing exec {exec} of container {id}"),
                 self.execs.running(exec)?.streams.resize(size),
@@ -204,29 +217,31 @@ impl Monitor {
                 self.streams.resize(size),
             ),
         };
-        if resized.doing(&task)? {
+        if resized.doing(&operation)? {
             return Ok(());
         }
-        Err(Failure::conflict(task, "it has no terminal"))
+        Err(Failure::conflict(operation, "it has no terminal"))
     }
 }
 
-/// The answer of a call whose connection becomes a stream, as a whole frame.
+/// Encodes the response frame for a call whose connection then becomes a stream.
 pub(super) fn greeting(request: u64, value: serde_json::Value) -> Vec<u8> {
     let body = calls::reply(request, &Ok(value));
     let mut frame = Vec::with_capacity(4 + body.len());
-    shoal_protocol::write_frame(&mut frame, &body).expect("a short frame into memory");
+    shoal_protocol::write_frame(&mut frame, &body)
+        .expect("writing a short frame to memory cannot fail");
     frame
 }
 
-/// An exec call is as long as its environment, which no message holds: it comes in a file.
+/// Reads an exec request from a file descriptor. Its environment can be too large for a message.
 fn read_exec(body: Option<OwnedFd>) -> Result<Exec, Failure> {
-    let task = "reading an exec";
-    let body = body.ok_or_else(|| Failure::invalid(task, "no body came with it"))?;
+    let operation = "reading an exec";
+    let body =
+        body.ok_or_else(|| Failure::invalid(operation, "the command has no request body"))?;
     let mut text = Vec::new();
     let mut file = File::from(body);
     file.rewind()
         .and_then(|()| file.read_to_end(&mut text))
-        .doing(task)?;
-    serde_json::from_slice(&text).map_err(|error| Failure::invalid(task, error.to_string()))
+        .doing(operation)?;
+    serde_json::from_slice(&text).map_err(|error| Failure::invalid(operation, error.to_string()))
 }

@@ -193,7 +193,7 @@ impl Streams {
     }
 
     fn is_held_up(&self) -> bool {
-        self.clients.iter().any(Client::is_behind)
+        self.clients.iter().any(Client::has_pending_output)
     }
 
     fn log_wanted(&self) -> Option<(RawFd, i16)> {
