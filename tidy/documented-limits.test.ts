@@ -88,7 +88,7 @@ const constants: Readonly<Record<string, string>> = {
   "Matching one path against patterns": "image/dockerfile/limits.ts#pathStepsMax",
   "Error message for a BuildKit client": "api/buildkit/grpc.ts#errorLengthMax",
   "File that `ADD` downloads": "image/builder/remote.ts#fileBytesMax",
-  "Build secret": "image/builder/steps/lent-mounts.ts#secretBytesMax",
+  "Build secret": "image/builder/steps/secret-mounts.ts#secretBytesMax",
   "Steps in the build cache": "image/builder/cache.ts#stepsMax",
 
   "Pushed manifest": "image/registry-server/limits.ts#manifestBytesMax",

@@ -12,14 +12,14 @@ import { TimeSlices } from "../../lib/time-slices.ts";
 import type { Container } from "../../model/container.ts";
 import { buildCacheComment, type Image, type ImageConfig } from "../../model/image.ts";
 import {
-  declared,
-  epochOf,
+  evaluateArg,
+  evaluateGlobalArgs,
+  parseSourceDateEpoch,
   platformArguments,
-  proxiesOf,
+  proxyVariables,
   unusedArguments,
-  variablesOfFrom,
 } from "../dockerfile/build-arguments.ts";
-import { configured } from "../dockerfile/configure.ts";
+import { applyConfigInstruction } from "../dockerfile/configure.ts";
 import { contextPaths } from "../dockerfile/context-paths.ts";
 import { expandWord, type Variables } from "../dockerfile/expand.ts";
 import { requireBuiltInFrontend } from "../dockerfile/frontend.ts";
@@ -60,13 +60,13 @@ import {
   type SourceDependencies,
 } from "./source.ts";
 import { copyFiles, createDirectories } from "./steps/copy-instruction.ts";
-import { type BuilderParts, LayerMaker } from "./steps/layer-maker.ts";
+import { type BuilderDependencies, LayerBuilder } from "./steps/layer-builder.ts";
 import { runInstruction } from "./steps/run-instruction.ts";
 import type { CacheMounts } from "./steps/run-mounts.ts";
-import { configStepKey, idOf, shownId } from "./steps/step-ids.ts";
+import { computeImageId, configStepKey, displayId } from "./steps/step-ids.ts";
 import { withStoredImage } from "./stored-image.ts";
 
-export interface BuilderOptions extends BuilderParts, BaseImageDependencies {
+export interface BuilderOptions extends BuilderDependencies, BaseImageDependencies {
   readonly dataRoot: string;
   readonly containers: () => Promise<readonly Container[]>;
   readonly log: Log;
@@ -117,9 +117,9 @@ export class Build {
     this.#slices = new TimeSlices(request.signal);
     this.#report = new BuildReport(emit, () => options.clock.now());
     let directoryCount = 0;
-    const place = () => join(work.directory, `files-${directoryCount++}`);
+    const newDirectory = () => join(work.directory, `files-${directoryCount++}`);
     const { native, downloader } = options;
-    this.#sourceDependencies = { native, downloader, place, report: this.#report };
+    this.#sourceDependencies = { native, downloader, place: newDirectory, report: this.#report };
     this.#work = work;
     this.#cache = new StepRecorder(cache);
     this.#cacheMounts = cacheMounts;
@@ -190,7 +190,7 @@ export class Build {
     if (client !== null) requireBuiltInFrontend(args.get("BUILDKIT_SYNTAX") ?? file.syntax);
     await this.#betweenSteps();
     const known = platformArguments(this.#options.platform, target, this.#target);
-    const globalArgs = variablesOfFrom(file, args, known);
+    const globalArgs = evaluateGlobalArgs(file, args, known);
     const needed = stagesFor(file, target, globalArgs);
     // The classic builder builds every stage up to the target. BuildKit builds only the stages that
     // the target depends on.
@@ -218,7 +218,8 @@ export class Build {
       state = await this.#buildStage(stage, file, globalArgs, layerBuilder);
       // Keep the layers of intermediate stages as cache for the next build.
       if (stage !== stages.at(-1)) state = await this.#keepForCache(state);
-      if (client === null && stage !== stages.at(-1)) await this.#emit({ imageId: idOf(state) });
+      if (client === null && stage !== stages.at(-1))
+        await this.#emit({ imageId: computeImageId(state) });
       this.#builtStages.set(stage.index, state);
     }
     if (state === null) throw failure("internal", "the build has no stages");
@@ -228,7 +229,7 @@ export class Build {
       const { config } = state.file;
       const labels = { ...config.labels, [name]: value };
       state = await this.#applyConfigStep(state, text, { ...config, labels });
-      await this.#print(` ---> ${idOf(state).slice(7, 19)}\n`);
+      await this.#print(` ---> ${computeImageId(state).slice(7, 19)}\n`);
     }
     return state;
   }
@@ -299,14 +300,14 @@ export class Build {
     files: () => Promise<BuildContext>,
     file: Dockerfile,
     globalArgs: Variables,
-  ): LayerMaker {
+  ): LayerBuilder {
     const { signal, container, args, client } = this.#request;
-    return new LayerMaker({
+    return new LayerBuilder({
       ...this.#options,
       work: this.#work,
       cache: this.#cache,
       usesCache: () => this.#usesCache,
-      epoch: epochOf(args),
+      epoch: parseSourceDateEpoch(args),
       cacheMounts: this.#cacheMounts,
       cacheNamespace: args.get("BUILDKIT_CACHE_MOUNT_NS") ?? "",
       run: {
@@ -317,7 +318,7 @@ export class Build {
         signal,
       },
       escape: file.escape,
-      proxies: proxiesOf(args),
+      proxies: proxyVariables(args),
       files,
       client,
       layersOf: async (from) => {
@@ -343,7 +344,7 @@ export class Build {
     stage: Stage,
     file: Dockerfile,
     globalArgs: Variables,
-    layerBuilder: LayerMaker,
+    layerBuilder: LayerBuilder,
   ): Promise<StageState> {
     await this.#printStep(stage.text);
     this.#setLocation(stage.line, stage.lastLine);
@@ -366,7 +367,9 @@ export class Build {
         state = await this.#report.step(`[ONBUILD] ${trigger.text}`, run);
       }
       this.#isRunningTriggers = false;
-      await this.#print(` ---> ${state.key === "scratch" ? "" : idOf(state).slice(7, 19)}\n`);
+      await this.#print(
+        ` ---> ${state.key === "scratch" ? "" : computeImageId(state).slice(7, 19)}\n`,
+      );
       for (const [index, instruction] of stage.instructions.entries()) {
         await this.#printStep(instruction.text);
         this.#setLocation(instruction.line, instruction.lastLine);
@@ -377,7 +380,7 @@ export class Build {
         // Only the classic builder prints IDs.
         if (this.#request.client !== null) continue;
         await this.#betweenSteps();
-        await this.#print(` ---> ${shownId(state, stage.instructions[index + 1])}\n`);
+        await this.#print(` ---> ${displayId(state, stage.instructions[index + 1])}\n`);
       }
     } catch (error) {
       // Keep the completed steps as cache, and for debugging with `docker run -it ID sh`.
@@ -448,7 +451,7 @@ export class Build {
     instruction: Instruction,
     file: Dockerfile,
     globalArgs: Variables,
-    layerBuilder: LayerMaker,
+    layerBuilder: LayerBuilder,
   ): Promise<StageState> {
     this.#executed.push(instruction);
     const { config } = state.file;
@@ -457,13 +460,23 @@ export class Build {
     if (kind === "copy" || kind === "add") return await copyFiles(layerBuilder, state, instruction);
     const variables = variablesOf(state);
     if (kind === "arg") {
-      const found = declared(instruction, this.#request.args, globalArgs, variables, file.escape);
+      const found = evaluateArg(
+        instruction,
+        this.#request.args,
+        globalArgs,
+        variables,
+        file.escape,
+      );
       const args = withArguments(state.args, found);
       const after = await this.#applyConfigStep(state, text, config, [...found]);
       return { ...after, args };
     }
     const { hasCommand } = state;
-    const next = configured(config, instruction, { variables, escape: file.escape, hasCommand });
+    const next = applyConfigInstruction(config, instruction, {
+      variables,
+      escape: file.escape,
+      hasCommand,
+    });
     if (kind === "stopsignal") onLine(line, () => signalName(next.stopSignal ?? ""));
     if (kind === "workdir") {
       const updated = { ...state, file: { ...state.file, config: next } };
@@ -499,7 +512,7 @@ export class Build {
     inputs: readonly unknown[] = [],
   ): Promise<StageState> {
     const { key } = state;
-    const epoch = epochOf(this.#request.args);
+    const epoch = parseSourceDateEpoch(this.#request.args);
     const step = { key, diffId: null, createdAt: epoch ?? this.#options.clock.now() };
     const after = afterStep(state, text, config, step);
     const { key: id, isChained } = configStepKey(state, after, [text, ...inputs]);

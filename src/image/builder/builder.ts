@@ -13,7 +13,7 @@ import { listCachedSteps, pruneBuilds } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceDependencies } from "./source.ts";
 import { CacheMounts } from "./steps/run-mounts.ts";
-import { buildLabel, mayRemain } from "./steps/run-step.ts";
+import { buildLabel, mayRemainLabelValue } from "./steps/run-step.ts";
 
 /** Opens the builder and loads the cache of earlier builds. */
 export async function openBuilder(options: BuilderOptions): Promise<BuildBackend> {
@@ -109,7 +109,7 @@ async function removeLeftoverContainers({
   for (const { id, spec, state } of await containers()) {
     // A label that a user's container inherits from its image does not count.
     if (spec.labels[buildLabel] === undefined) continue;
-    if (spec.labels[buildLabel] === mayRemain && state === "exited") continue;
+    if (spec.labels[buildLabel] === mayRemainLabelValue && state === "exited") continue;
     await control.remove(id, { force: true, volumes: true }).catch((error: unknown) => {
       log.warn({ id, error: messageOf(error) }, "could not remove a leftover build container");
     });

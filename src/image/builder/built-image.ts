@@ -22,7 +22,7 @@ export function createBuiltImage(
     readonly place: () => string;
   },
 ): BuiltImage {
-  const { native, images, work, place } = dependencies;
+  const { native, images, work, place: newDirectory } = dependencies;
   const layers = () => work.layerDirectories(file.diffIds);
   const keep = async () => {
     await work.keep(file, { parentId, isPassing: false });
@@ -37,7 +37,7 @@ export function createBuiltImage(
       return `${canonicalName(reference)}:${reference.tag}`;
     },
     async withFiles(use) {
-      const root = await mountLayers(layers(), place());
+      const root = await mountLayers(layers(), newDirectory());
       try {
         await use(walkFiles(root.path, ""));
       } finally {

@@ -12,7 +12,7 @@ import { unpackStream } from "../../io/native/archives.ts";
 import { indexedArchive } from "../../io/tar/tar-entries.ts";
 import { failure } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
-import { type Ignored, parseIgnore } from "../dockerfile/ignore.ts";
+import { type IgnoreMatcher, parseIgnore } from "../dockerfile/ignore.ts";
 import { sourceText } from "../dockerfile/source-text.ts";
 import { compressionOf } from "../format/compression.ts";
 import { peeked } from "../store/content/archive-spool.ts";
@@ -111,7 +111,7 @@ async function readTextFile(directory: string, path: string): Promise<string | n
 
 interface Removal {
   readonly root: string;
-  readonly isIgnored: Ignored;
+  readonly isIgnored: IgnoreMatcher;
   readonly slices: TimeSlices;
   /** Collects the ignored paths. */
   readonly ignored: Set<string>;

@@ -71,9 +71,9 @@ export async function openSource(
  */
 async function fetchContext(
   { args, client, remote, context, signal }: BuildRequest,
-  { native, downloader, place, report }: SourceDependencies,
+  { native, downloader, place: newDirectory, report }: SourceDependencies,
 ): Promise<{ readonly text: string | null; readonly context: BuildContext }> {
-  const directory = place();
+  const directory = newDirectory();
   const unpack = async (archive: AsyncIterable<Uint8Array>) => {
     return { text: null, context: await unpackFiles(native, archive, directory) };
   };
@@ -168,7 +168,7 @@ function clientSource(
   sent: ClientDockerfile,
   dependencies: SourceDependencies,
 ): BuildSource {
-  const { native, place, report } = dependencies;
+  const { native, place: newDirectory, report } = dependencies;
   let ignored: readonly string[] | null = null;
   const loadIgnorePatterns = async () => {
     const text =
@@ -200,7 +200,7 @@ function clientSource(
       const context = await report.step("[internal] load build context", async () => {
         const archive = fileArchive(client.files("context", wanted));
         const bytes = report.transfer("transferring context:", archive);
-        return await unpackFiles(native, bytes, place());
+        return await unpackFiles(native, bytes, newDirectory());
       });
       loaded = { paths, context };
       return context;
@@ -216,14 +216,18 @@ export async function loadNamedContext(
   dependencies: SourceDependencies,
 ): Promise<BuildContext> {
   const { client } = request;
-  const { native, place, report } = dependencies;
+  const { native, place: newDirectory, report } = dependencies;
   if (client === null || !value.startsWith("local:")) {
     return (await fetchContext({ ...request, remote: value }, dependencies)).context;
   }
   const directory = value.slice("local:".length);
   return await report.step(`[context ${name}] load from client`, async () => {
     const archive = fileArchive(client.files(directory, { paths: [], ignored: [] }));
-    return await unpackFiles(native, report.transfer(`transferring ${name}:`, archive), place());
+    return await unpackFiles(
+      native,
+      report.transfer(`transferring ${name}:`, archive),
+      newDirectory(),
+    );
   });
 }
 

@@ -1,4 +1,7 @@
-/** An image whose blobs lie in a directory of a build's client, for as long as its steps are learnt. */
+/**
+ * Temporarily loads a cache image from a directory on the build client, so that its steps can be
+ * imported.
+ */
 import type { BlobDirectory } from "../../backend/builds.ts";
 import type { Image } from "../../model/image.ts";
 import type { ImageStore } from "../format/image-store.ts";
@@ -6,10 +9,13 @@ import { parseOciManifest } from "../format/manifest.ts";
 import type { BlobSource } from "../format/registry.ts";
 import { readBytes } from "../registry-client/http/read.ts";
 
-/** Largest manifest, in bytes. */
+/** Maximum size of a manifest, in bytes. */
 const manifestBytesMax: number = 4 * 1024 * 1024;
 
-/** `digest`: of its manifest. What `use` does not take hold of goes again, unless the image was here before. */
+/**
+ * Loads the image with the manifest `digest` and calls `use`. Unless the image already existed, it
+ * is then removed, except for layers that `use` has retained.
+ */
 export async function withStoredImage(
   images: ImageStore,
   digest: string,
@@ -18,8 +24,8 @@ export async function withStoredImage(
   use: (image: Image) => void,
 ): Promise<void> {
   const manifest = await readBytes(directory.read(digest, 0), manifestBytesMax, digest);
-  const known = images.find(parseOciManifest(manifest, digest).config.digest);
-  if (known !== null) return use(known);
+  const existing = images.find(parseOciManifest(manifest, digest).config.digest);
+  if (existing !== null) return use(existing);
   const source: BlobSource = {
     blob: async (blob, offset) => directory.read(blob.digest, offset),
     manifest: async () => ({

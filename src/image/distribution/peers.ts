@@ -1,4 +1,4 @@
-/** The managers of this node's swarm as sources of images. */
+/** Uses the managers of this node's swarm as image sources. */
 
 import { systemClock } from "../../io/host/system-clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
@@ -21,24 +21,29 @@ export function managersAsPeers(swarm: () => SwarmNode): PeerOptions {
   };
 }
 
-/** The leader's search, on itself and on the other managers. */
-export function findOnManagers(swarm: () => SwarmNode, own: PeerBlobs): FindImage {
+/**
+ * Creates the leader's image lookup, which searches its own store and those of the other managers.
+ */
+export function findOnManagers(swarm: () => SwarmNode, localBlobs: PeerBlobs): FindImage {
   const peers = managersAsPeers(swarm);
   const addresses = () =>
-    managersToAsk(swarm().manager().store.view().table("nodes").all(), swarm().state()?.nodeId);
+    managersToQuery(swarm().manager().store.view().table("nodes").all(), swarm().state()?.nodeId);
   return async (name, platform, signal) => {
-    const here = own.named(name, platform).catch((error: unknown) => {
+    const localResult = localBlobs.named(name, platform).catch((error: unknown) => {
       if (!(error instanceof ShoalError)) throw error;
       return null;
     });
     return newestOf(
-      await Promise.all([here, findNamed({ ...peers, addresses }, name, platform, signal)]),
+      await Promise.all([localResult, findNamed({ ...peers, addresses }, name, platform, signal)]),
     );
   };
 }
 
-/** Addresses of the other managers. One that is down is left out: its tasks must not wait for it before they start elsewhere. */
-export function managersToAsk(
+/**
+ * Returns the addresses of the other managers. Managers that are down are skipped, so that
+ * rescheduling their tasks does not wait for a timeout.
+ */
+export function managersToQuery(
   nodes: Iterable<Pick<Node, "id" | "manager" | "state">>,
   ownId: string | undefined,
 ): string[] {

@@ -1,4 +1,7 @@
-/** Goal: tasks get their images, and a clear reason where there is none. How: a registry on loopback, and a store that only remembers names. */
+/**
+ * Verifies that tasks get their images, or a clear error. Uses a registry on loopback and a fake
+ * store that records only names.
+ */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
@@ -19,14 +22,14 @@ const { signal } = new AbortController();
 let registry: TestServer;
 let client: RegistryClient;
 let here: Set<string>;
-/** Names here that a registry gave. */
+/** The local image names that were pulled from a registry. */
 let pulled: Set<string>;
 let pulls: string[];
 let told: string[];
 let named: Map<string, NamedImage>;
 let peers: { readonly digest: string; readonly source: BlobSource }[];
 let images: TaskImages;
-/** The status with which the registry refuses every request. */
+/** The HTTP status with which the registry rejects every request. */
 let refusal: number | null;
 let warnings: unknown[];
 
@@ -96,15 +99,15 @@ afterEach(async () => {
 const fetch = (image: string, registryAuth: string | null = null) =>
   images.fetch({ image, registryAuth }, (message) => told.push(message), signal);
 
-test("an image that is missing comes, once for all tasks that want it", async () => {
+test("pulls a missing image once for all tasks that need it", async () => {
   const image = `${registry.host}/a:1`;
   await Promise.all([fetch(image), fetch(image), fetch(image)]);
   expect(pulls).toEqual([image]);
-  // A busy machine hears of the layers, too.
+  // On a slow host, layer progress may be reported as well.
   expect(told.filter((message) => message === `pulling ${image}`)).toHaveLength(1);
 });
 
-test("a pinned image or an id that is here is not asked for; a missing id is nobody's", async () => {
+test("does not pull a pinned image or ID that exists locally, and fails for a missing ID", async () => {
   const id = "b".repeat(64);
   here.add(`x:1@${digest}`).add(id);
   await fetch(`x:1@${digest}`);
@@ -113,7 +116,7 @@ test("a pinned image or an id that is here is not asked for; a missing id is nob
   await expect(fetch("c".repeat(64))).rejects.toThrow(`No such image: ${"c".repeat(64)}`);
 });
 
-test("what is here does when the registry does not know it", async () => {
+test("uses the local image when the registry does not have it", async () => {
   const image = `${registry.host}/a:local`;
   here.add(image);
   await fetch(image);
@@ -125,23 +128,26 @@ test.each([
   ["app:1", "built", false],
   ["app:1", "pulled", true],
   ["ana/app:1", "built", true],
-])("for %s that was %s here, Docker Hub is asked: %s", async (image, how, isAsked) => {
+])("for %s that was %s locally, Docker Hub is queried: %s", async (image, how, isAsked) => {
   here.add(image);
   if (how === "pulled") pulled.add(image);
   await fetch(image);
   expect(pulls).toEqual(isAsked ? [image] : []);
 });
 
-test.each([true, false])("the copy of a manager's image is the swarm's own: %s", async (isOwn) => {
-  const manifest = { descriptor: { mediaType: "", digest, size: 0 }, bytes: new Uint8Array() };
-  const blob = () => Promise.reject(failure("unavailable", "gone"));
-  peers = [{ digest, source: { blob, manifest: async () => manifest } }];
-  named.set("app:1", { id: digest, createdAt: 1, isOwn });
-  await fetch("app:1");
-  expect([here.has("app:1"), pulled.has("app:1")]).toEqual([true, !isOwn]);
-});
+test.each([true, false])(
+  "a copy of a manager's image is marked as local to the swarm: %s",
+  async (isOwn) => {
+    const manifest = { descriptor: { mediaType: "", digest, size: 0 }, bytes: new Uint8Array() };
+    const blob = () => Promise.reject(failure("unavailable", "gone"));
+    peers = [{ digest, source: { blob, manifest: async () => manifest } }];
+    named.set("app:1", { id: digest, createdAt: 1, isOwn });
+    await fetch("app:1");
+    expect([here.has("app:1"), pulled.has("app:1")]).toEqual([true, !isOwn]);
+  },
+);
 
-test("a registry that does not answer is asked once for what is here", async () => {
+test("queries an unresponsive registry only once for images that exist locally", async () => {
   const { host } = registry;
   await registry.close();
   here.add(`${host}/a:1`).add(`${host}/b:1`);
@@ -153,7 +159,7 @@ test("a registry that does not answer is asked once for what is here", async () 
 });
 
 test.each([403, 429, 500])(
-  "a pulled image is used with a warning after status %i, and the next task asks again",
+  "uses a pulled image with a warning after status %i, and retries for the next task",
   async (status) => {
     const image = `${registry.host}/a:1`;
     here.add(image);
@@ -179,7 +185,7 @@ test("a manager's copy of a registry's tag is checked against the registry", asy
   expect(registry.asked.at(-1)?.path).toBe("/v2/a/manifests/1");
 });
 
-test("an unknown image is refused with the registry's reason", async () => {
+test("rejects an unknown image with the registry's error", async () => {
   const name = `${registry.host}/a`;
   const reason = `manifest for ${name}:none not found: manifest unknown: manifest unknown`;
   await expect(fetch(`${name}:none`)).rejects.toMatchObject({
@@ -188,7 +194,7 @@ test("an unknown image is refused with the registry's reason", async () => {
   });
 });
 
-test("a private image comes with the service's credentials, and only with them", async () => {
+test("pulls a private image only with the service's credentials", async () => {
   const image = `${registry.host}/secret/a:1`;
   await expect(fetch(image)).rejects.toThrow("no basic auth credentials");
   const auth = Buffer.from(JSON.stringify({ username: "ana", password: "x" })).toString(
@@ -198,7 +204,7 @@ test("a private image comes with the service's credentials, and only with them",
   expect(here.has(image)).toBe(true);
 });
 
-test("a pinned image comes from another node, from the next one when that fails", async () => {
+test("fetches a pinned image from another node, and tries the next node on failure", async () => {
   const bad: BlobSource = {
     blob: () => Promise.reject(failure("unavailable", "gone")),
     manifest: () => Promise.reject(failure("unavailable", "gone")),
@@ -214,7 +220,7 @@ test("a pinned image comes from another node, from the next one when that fails"
   expect(registry.asked).toEqual([]);
 });
 
-test("a name without digest comes from a manager that has it; what is here only when that is newer", async () => {
+test("fetches a name without a digest from a manager, and replaces a local image only with a newer one", async () => {
   const bytes = new Uint8Array();
   const asked: string[] = [];
   const source: BlobSource = {
@@ -225,7 +231,7 @@ test("a name without digest comes from a manager that has it; what is here only 
     },
   };
   peers = [{ digest, source }];
-  // The registry knows none of them.
+  // None of these images exist in the registry.
   const nameOf = (name: string) => `${registry.host}/${name}:own`;
   here.add(nameOf("old")).add(nameOf("fresh"));
   named.set(nameOf("missing"), { id: digest, createdAt: 1, isOwn: true });

@@ -1,4 +1,7 @@
-/** Images of tasks: what a registry or another node has comes by itself (moby daemon/cluster/executor/container/adapter.go). */
+/**
+ * Fetches the images of tasks from a registry or another node (moby
+ * daemon/cluster/executor/container/adapter.go).
+ */
 
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
@@ -22,23 +25,29 @@ import { localLookupMs, lookupMs } from "../registry-client/limits.ts";
 import { Repository } from "../registry-client/repository.ts";
 import { abortable } from "../store/content/abortable.ts";
 
-/** How long an image that was just asked for is not asked for again: tasks of one service come together. */
+/**
+ * How long a successful image check stays valid. This avoids repeated pulls, because the tasks of a
+ * service arrive together.
+ */
 const freshMs = 10_000;
-/** Shortest time between two words on how far a pull is. */
-const tellEveryMs = 5_000;
+/** Minimum interval between progress reports for a pull. */
+const progressIntervalMs = 5_000;
 
 type Container = Parameters<TaskImages["fetch"]>[0];
-type Tell = (message: string) => void;
+type ReportProgress = (message: string) => void;
 
 export interface TaskImagesOptions {
   readonly images: ImageStore;
   readonly client: RegistryClient;
-  /** Other nodes that have what `digest` pins, as sources; each with the reference's digest there. */
+  /**
+   * Yields the other nodes that have the image pinned by `digest`, each with the digest to request
+   * from that node.
+   */
   readonly peers: (
     digest: string,
     signal: AbortSignal,
   ) => AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
-  /** The image that the managers have by a name, for this node's platform. */
+  /** Looks up an image by name on the managers, for this node's platform. */
   readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
   readonly clock: Clock;
   readonly log: Log;
@@ -47,41 +56,49 @@ export interface TaskImagesOptions {
 export function createTaskImages(options: TaskImagesOptions): TaskImages {
   const { images, client, log } = options;
   const clock = monotonic(options.clock);
-  /** One pull for all tasks that want the same with the same credentials. */
-  const running = new Map<string, Promise<unknown>>();
-  const askedAt = new Map<string, InstantMs>();
+  /**
+   * The pulls in flight. Tasks that need the same image with the same credentials share one pull.
+   */
+  const pullsInFlight = new Map<string, Promise<unknown>>();
+  const checkedAt = new Map<string, InstantMs>();
 
-  /** Returns "stale" if the task runs a copy that its registry could not confirm. */
+  /**
+   * Returns "stale" if the task will run a local copy that could not be checked against its
+   * registry.
+   */
   async function pull(
     container: Container,
-    tell: Tell,
+    report: ReportProgress,
     signal: AbortSignal,
   ): Promise<"current" | "stale"> {
     const reference = withDefaultTag(parseReference(container.image));
     const name = familiar({ ...reference, digest: null, tag: reference.tag });
-    const wasHere = images.find(container.image) !== null;
-    if (!wasHere) tell(`pulling ${name}`);
-    const missing = wasHere ? "" : await fromNodes(options, reference, null, tell, signal);
-    const own = images.find(container.image);
-    const isLocal = own !== null && !isFromRegistry(own, reference);
-    // A manager's copy of a registry's tag may be outdated, so the registry is asked as well.
-    if (missing === null && (reference.digest !== null || isLocal)) return "current";
+    const existedLocally = images.find(container.image) !== null;
+    if (!existedLocally) report(`pulling ${name}`);
+    const nodesError = existedLocally
+      ? ""
+      : await fetchFromNodes(options, reference, null, report, signal);
+    const localImage = images.find(container.image);
+    const isLocal = localImage !== null && !isFromRegistry(localImage, reference);
+    // A manager's copy of a registry tag may be outdated, so in that case the registry is queried
+    // as well.
+    if (nodesError === null && (reference.digest !== null || isLocal)) return "current";
     if (isLocal && (client.isAway(reference.domain) || isOfficialName(reference))) {
-      await fromNodes(options, reference, own, tell, signal);
+      await fetchFromNodes(options, reference, localImage, report, signal);
       return "current";
     }
     const credentials = readRegistryAuth(container.registryAuth);
     const source = new Repository(client, reference, credentials, images);
     try {
-      const findMs = own === null ? null : isLocal ? localLookupMs : lookupMs;
-      await take(options, familiar(reference), { source, findMs }, tell, signal);
+      const findMs = localImage === null ? null : isLocal ? localLookupMs : lookupMs;
+      await pullFromSource(options, familiar(reference), { source, findMs }, report, signal);
       return "current";
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof ShoalError)) throw error;
       if (error.code === "unavailable") client.wasSilent(reference.domain);
-      if (own === null) {
-        const reason = `registry: ${error.message}; nodes: ${missing}`;
+      if (localImage === null) {
+        const reason = `registry: ${error.message}; nodes: ${nodesError}`;
         throw failure("not-found", `No such image: ${name} (${reason})`, error);
       }
       // As in dockerd, the task starts with the node's copy, so that a registry outage does not stop services.
@@ -89,15 +106,15 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       if (isLocal) log.debug(fields, "the registry has no newer image");
       else {
         log.warn(fields, "pulling the image failed; using the node's copy, which may be outdated");
-        tell(`pulling ${name} failed, using the node's copy: ${error.message}`);
+        report(`pulling ${name} failed, using the node's copy: ${error.message}`);
       }
-      if (wasHere) await fromNodes(options, reference, own, tell, signal);
+      if (existedLocally) await fetchFromNodes(options, reference, localImage, report, signal);
       return isLocal ? "current" : "stale";
     }
   }
 
   return {
-    async fetch(container, tell, signal) {
+    async fetch(container, report, signal) {
       const { image, registryAuth } = container;
       const isPinned = /^[0-9a-f]{64}$|sha256:/.test(image);
       if (isPinned && images.find(image) !== null) return;
@@ -106,39 +123,43 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       }
       const key = JSON.stringify([image, registryAuth]);
       for (;;) {
-        const fresh = clock.now() < after(askedAt.get(key) ?? (0 as InstantMs), freshMs);
+        const fresh = clock.now() < after(checkedAt.get(key) ?? (0 as InstantMs), freshMs);
         if (fresh && images.find(image) !== null) return;
-        const other = running.get(key);
-        if (other === undefined) break;
+        const otherPull = pullsInFlight.get(key);
+        if (otherPull === undefined) break;
         const failed = await abortable(
-          other.then(
+          otherPull.then(
             () => null,
             (error: unknown) => error,
           ),
           signal,
         );
-        // Of a task that was stopped meanwhile this one takes over.
+        // If the other pull was aborted because its task was stopped, this task takes over.
         if (failed instanceof ShoalError) throw failed;
         if (failed === null && images.find(image) !== null) return;
       }
-      const own = pull(container, tell, signal);
-      running.set(key, own);
+      const ownPull = pull(container, report, signal);
+      pullsInFlight.set(key, ownPull);
       try {
-        if ((await own) === "current") askedAt.set(key, clock.now());
+        if ((await ownPull) === "current") checkedAt.set(key, clock.now());
       } finally {
-        running.delete(key);
-        for (const [old, at] of askedAt) if (clock.now() > after(at, freshMs)) askedAt.delete(old);
+        pullsInFlight.delete(key);
+        for (const [oldKey, checkTime] of checkedAt)
+          if (clock.now() > after(checkTime, freshMs)) checkedAt.delete(oldKey);
       }
     },
   };
 }
 
-/** Takes what the reference stands for from a node that has it, unless `own` is as new. Answers null, or why no node gave it. */
-async function fromNodes(
+/**
+ * Fetches the image from another node, unless `localImage` is at least as new. Returns null on
+ * success, or the reason for the failure.
+ */
+async function fetchFromNodes(
   options: TaskImagesOptions,
   reference: Reference,
-  own: Image | null,
-  tell: Tell,
+  localImage: Image | null,
+  report: ReportProgress,
   signal: AbortSignal,
 ): Promise<string | null> {
   const { peers, named, log } = options;
@@ -146,74 +167,85 @@ async function fromNodes(
   const found = reference.digest === null ? await named(name, signal) : null;
   const pin = reference.digest ?? found?.id;
   if (pin === undefined) return "no manager has it";
-  if (own !== null && (own.createdAt ?? 0) >= (found?.createdAt ?? 0)) return null;
-  let reason = `nobody has ${pin}`;
+  if (localImage !== null && (localImage.createdAt ?? 0) >= (found?.createdAt ?? 0)) return null;
+  let reason = `no node has ${pin}`;
   for await (const { digest, source } of peers(pin, signal)) {
     try {
       if (reference.digest !== null) {
-        await take(
+        await pullFromSource(
           options,
           `${familiarName(reference)}@${digest}`,
           { source, isOwn: true },
-          tell,
+          report,
           signal,
         );
       } else {
         const tagged: BlobSource = {
-          manifest: (_tag, ends) => source.manifest(digest, ends),
-          blob: (descriptor, offset, ends) => source.blob(descriptor, offset, ends),
+          manifest: (_tag, abortSignal) => source.manifest(digest, abortSignal),
+          blob: (descriptor, offset, abortSignal) => source.blob(descriptor, offset, abortSignal),
         };
-        await take(options, name, { source: tagged, isOwn: found?.isOwn === true }, tell, signal);
+        await pullFromSource(
+          options,
+          name,
+          { source: tagged, isOwn: found?.isOwn === true },
+          report,
+          signal,
+        );
       }
       return null;
     } catch (error) {
       signal.throwIfAborted();
       reason = messageOf(error);
-      log.warn({ image: name, pin, error: reason }, "a node's image did not come");
+      log.warn({ image: name, pin, error: reason }, "could not fetch the image from another node");
     }
   }
   return reason;
 }
 
-/** True for a name like `app`. Users cannot push to Docker Hub's `library`, so an image there is unrelated to a local one. */
+/**
+ * Returns true for a name like `app`. Users cannot push to Docker Hub's `library`, so an image
+ * there is unrelated to a local one.
+ */
 function isOfficialName({ domain, path }: Reference): boolean {
   return domain === "docker.io" && path.startsWith("library/");
 }
 
-interface Origin {
+interface PullOrigin {
   readonly source: BlobSource;
-  /** How long finding the image may take. Null or absent: as long as the source is patient. */
+  /**
+   * The timeout for finding the manifest. If null or absent, only the source's own timeout applies.
+   */
   readonly findMs?: number | null;
   readonly isOwn?: boolean;
 }
 
-async function take(
+async function pullFromSource(
   { images, clock }: Pick<TaskImagesOptions, "images" | "clock">,
   reference: string,
-  { source, findMs = null, isOwn = false }: Origin,
-  tell: Tell,
+  { source, findMs = null, isOwn = false }: PullOrigin,
+  report: ReportProgress,
   signal: AbortSignal,
 ): Promise<void> {
-  const late = new AbortController();
-  const stop = () => late.abort(failure("unavailable", "the registry took too long to answer"));
-  const forget = findMs === null ? () => {} : clock.wakeAt(after(clock.now(), findMs), stop);
-  const either = AbortSignal.any([signal, late.signal]);
+  const timeout = new AbortController();
+  const stop = () => timeout.abort(failure("unavailable", "the registry did not respond in time"));
+  const cancelTimeout = findMs === null ? () => {} : clock.wakeAt(after(clock.now(), findMs), stop);
+  const combinedSignal = AbortSignal.any([signal, timeout.signal]);
   const layers = new Map<string, boolean>();
-  let toldAt = clock.now();
+  let lastReportAt = clock.now();
   try {
-    const options = { platform: null, signal: either, isOwn };
+    const options = { platform: null, signal: combinedSignal, isOwn };
     for await (const { id, status, current } of images.pull(reference, source, options)) {
-      // The first line comes when the manifest is there.
-      forget();
+      // The first line arrives once the manifest has been fetched.
+      cancelTimeout();
       if (current === null && id !== "" && !status.startsWith("Pulling from")) {
         layers.set(id, status === "Pull complete" || status === "Already exists");
       }
-      if (clock.now() < after(toldAt, tellEveryMs)) continue;
-      toldAt = clock.now();
+      if (clock.now() < after(lastReportAt, progressIntervalMs)) continue;
+      lastReportAt = clock.now();
       const done = [...layers.values()].filter(Boolean).length;
-      tell(`pulling ${reference.replace(/@.*/, "")}: ${done} of ${layers.size} layers`);
+      report(`pulling ${reference.replace(/@.*/, "")}: ${done} of ${layers.size} layers`);
     }
   } finally {
-    forget();
+    cancelTimeout();
   }
 }

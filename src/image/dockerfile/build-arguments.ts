@@ -1,4 +1,4 @@
-/** Variables of a build: what `--build-arg` gives, ARG declares, and ENV overrides. */
+/** Build variables, which are supplied by `--build-arg`, declared by ARG and overridden by ENV. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { derivedLookup, type Escape, expandWord, type Lookup, type Variables } from "./expand.ts";
@@ -6,7 +6,7 @@ import type { Instruction } from "./instructions.ts";
 import { onLine } from "./parse-error.ts";
 import type { Dockerfile } from "./stages.ts";
 
-/** Variables that need no ARG, and are no part of the image's history or cache. */
+/** Proxy variables need no ARG, and are excluded from the image history and from cache keys. */
 const proxyNames: ReadonlySet<string> = new Set(
   ["HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"].flatMap((name) => [
     name,
@@ -14,15 +14,15 @@ const proxyNames: ReadonlySet<string> = new Set(
   ]),
 );
 
-/** Seconds since 1970 that stand for the time of the build, so that it can be repeated. */
+/** The argument that sets the build time, in seconds since 1970, for reproducible builds. */
 const epochName = "SOURCE_DATE_EPOCH";
 
-/** The time that all steps are to have, in milliseconds; null: their own. */
-export function epochOf(given: Variables): InstantMs | null {
-  const text = given.get(epochName);
+/** Returns SOURCE_DATE_EPOCH in milliseconds, or null if it is not set. */
+export function parseSourceDateEpoch(buildArgs: Variables): InstantMs | null {
+  const text = buildArgs.get(epochName);
   if (text === undefined || text === "") return null;
   if (/^\d{1,11}$/.test(text)) return (Number(text) * 1_000) as InstantMs;
-  throw failure("invalid", `invalid ${epochName}: ${text} is no number of seconds`);
+  throw failure("invalid", `invalid ${epochName}: ${text} is not a number of seconds`);
 }
 
 interface Platform {
@@ -31,69 +31,88 @@ interface Platform {
   readonly variant: string;
 }
 
-/** The predefined arguments of a build that runs on `build` and creates an image for `target`. */
+/**
+ * Returns the predefined arguments of a build that runs on `build` and creates an image for
+ * `target`.
+ */
 export function platformArguments(
   build: Platform,
   stage: string,
   target: Platform = build,
 ): Variables {
-  const named = (prefix: string, { os, architecture, variant }: Platform) => {
-    const whole = [os, architecture, variant].filter((part) => part !== "").join("/");
-    const parts = { PLATFORM: whole, OS: os, ARCH: architecture, VARIANT: variant };
+  const platformEntries = (prefix: string, { os, architecture, variant }: Platform) => {
+    const platformName = [os, architecture, variant].filter((part) => part !== "").join("/");
+    const parts = { PLATFORM: platformName, OS: os, ARCH: architecture, VARIANT: variant };
     return Object.entries(parts).map(([name, value]) => [`${prefix}${name}`, value] as const);
   };
   return new Map([
-    ...named("BUILD", build),
-    ...named("TARGET", target),
+    ...platformEntries("BUILD", build),
+    ...platformEntries("TARGET", target),
     ["TARGETSTAGE", stage || "default"],
   ]);
 }
 
-/** The values that an ARG gives, in order. `inherited`: those of the ARGs before the first FROM. */
-export function declared(
+/**
+ * Evaluates an ARG instruction and returns its values in order. `inherited` holds the ARGs declared
+ * before the first FROM.
+ */
+export function evaluateArg(
   instruction: Extract<Instruction, { readonly kind: "arg" }>,
-  given: Variables,
+  buildArgs: Variables,
   inherited: Variables,
-  known: Lookup,
+  inScope: Lookup,
   escapeToken: Escape,
 ): ReadonlyMap<string, string | null> {
   const found = new Map<string, string | null>();
-  const seen = derivedLookup(known, (name) => known.get(name) ?? found.get(name) ?? undefined);
+  const visible = derivedLookup(
+    inScope,
+    (name) => inScope.get(name) ?? found.get(name) ?? undefined,
+  );
   for (const { name, value } of instruction.args) {
-    const usual = () =>
+    const defaultValue = () =>
       value === null
         ? (inherited.get(name) ?? null)
-        : onLine(instruction.line, () => expandWord(value, seen, escapeToken));
-    found.set(name, given.get(name) ?? usual());
+        : onLine(instruction.line, () => expandWord(value, visible, escapeToken));
+    found.set(name, buildArgs.get(name) ?? defaultValue());
   }
   return found;
 }
 
-/** The variables that FROM sees: those that are `known`, and the ARGs before the first one. */
-export function variablesOfFrom(file: Dockerfile, given: Variables, known: Variables): Variables {
-  const variables = new Map(known);
+/**
+ * Returns the variables visible to FROM: the predefined ones and the ARGs before the first FROM.
+ */
+export function evaluateGlobalArgs(
+  file: Dockerfile,
+  buildArgs: Variables,
+  predefined: Variables,
+): Variables {
+  const variables = new Map(predefined);
   for (const arg of file.args) {
     if (arg.kind !== "arg") continue;
-    for (const [name, value] of declared(arg, given, variables, variables, file.escape)) {
+    for (const [name, value] of evaluateArg(arg, buildArgs, variables, variables, file.escape)) {
       if (value !== null) variables.set(name, value);
     }
   }
   return variables;
 }
 
-/** Proxies that the user gave, for every command of the build. */
-export function proxiesOf(given: Variables): Variables {
-  return new Map([...given].filter(([name]) => proxyNames.has(name)));
+/**
+ * Returns the proxy variables among the build arguments. They apply to every command of the build.
+ */
+export function proxyVariables(buildArgs: Variables): Variables {
+  return new Map([...buildArgs].filter(([name]) => proxyNames.has(name)));
 }
 
-/** Names of `--build-arg` that no ARG declares. */
+/** Returns the `--build-arg` names that no ARG declares. */
 export function unusedArguments(
-  given: Variables,
+  buildArgs: Variables,
   instructions: readonly Instruction[],
 ): readonly string[] {
   const names = new Set(
-    instructions.flatMap((one) => (one.kind === "arg" ? one.args.map(({ name }) => name) : [])),
+    instructions.flatMap((instruction) =>
+      instruction.kind === "arg" ? instruction.args.map(({ name }) => name) : [],
+    ),
   );
   const isUsed = (name: string) => names.has(name) || proxyNames.has(name) || name === epochName;
-  return [...given.keys()].filter((name) => !isUsed(name)).sort();
+  return [...buildArgs.keys()].filter((name) => !isUsed(name)).sort();
 }

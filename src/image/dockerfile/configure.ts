@@ -1,4 +1,4 @@
-/** Changes that instructions make in an image's configuration. */
+/** Applies Dockerfile instructions to an image configuration. */
 
 import type { ImageConfig } from "../../model/image.ts";
 import { type Escape, expandWord, expandWords, type Lookup } from "./expand.ts";
@@ -6,19 +6,19 @@ import type { Command, Instruction } from "./instructions.ts";
 import { exposedPortsMax } from "./limits.ts";
 import { onLine, Refusal } from "./parse-error.ts";
 
-const usualShell: readonly string[] = ["/bin/sh", "-c"];
+const defaultShell: readonly string[] = ["/bin/sh", "-c"];
 
-/** The arguments of a command; text is for the image's shell. */
+/** Returns the argument list of a command. The shell form is run by the image's shell. */
 export function commandLine(
   command: Command,
   config: Pick<ImageConfig, "shell">,
 ): readonly string[] {
   if (command.kind === "exec") return command.args;
-  return [...(config.shell.length === 0 ? usualShell : config.shell), command.text];
+  return [...(config.shell.length === 0 ? defaultShell : config.shell), command.text];
 }
 
-/** An absolute path, from `directory` on where it is relative, without `.` and `..`. */
-export function pathFrom(directory: string, path: string): string {
+/** Resolves `path` against `directory` to an absolute path without `.` and `..` segments. */
+export function resolvePath(directory: string, path: string): string {
   const parts: string[] = [];
   for (const part of (path.startsWith("/") ? path : `${directory}/${path}`).split("/")) {
     if (part === "..") parts.pop();
@@ -27,8 +27,11 @@ export function pathFrom(directory: string, path: string): string {
   return `/${parts.join("/")}`;
 }
 
-/** The configuration after an instruction that changes no file. `hasCommand`: a CMD of the same stage stays at an ENTRYPOINT. */
-export function configured(
+/**
+ * Returns the configuration after an instruction that changes no files. ENTRYPOINT clears the
+ * command unless `hasCommand` says that CMD was set in the same stage.
+ */
+export function applyConfigInstruction(
   config: ImageConfig,
   instruction: Instruction,
   options: {
@@ -42,9 +45,12 @@ export function configured(
     const expand = (word: string) => expandWord(word, variables, escapeToken);
     switch (instruction.kind) {
       case "env":
-        return { ...config, env: withVariables(config.env, expanded(instruction.pairs, expand)) };
+        return {
+          ...config,
+          env: withVariables(config.env, expandPairs(instruction.pairs, expand)),
+        };
       case "label": {
-        const labels = Object.fromEntries(expanded(instruction.pairs, expand));
+        const labels = Object.fromEntries(expandPairs(instruction.pairs, expand));
         return { ...config, labels: { ...config.labels, ...labels } };
       }
       case "cmd": {
@@ -60,7 +66,7 @@ export function configured(
         };
       }
       case "expose": {
-        const ports = allPortsOf(expandWords(instruction.ports, variables, escapeToken));
+        const ports = parseExposedPorts(expandWords(instruction.ports, variables, escapeToken));
         return { ...config, exposedPorts: union(config.exposedPorts, ports) };
       }
       case "healthcheck":
@@ -72,7 +78,7 @@ export function configured(
       case "volume":
         return { ...config, volumes: union(config.volumes, instruction.paths.map(expand)) };
       case "workdir":
-        return { ...config, workingDir: pathFrom(config.workingDir, expand(instruction.value)) };
+        return { ...config, workingDir: resolvePath(config.workingDir, expand(instruction.value)) };
       case "user":
         return { ...config, user: expand(instruction.value) };
       case "stopsignal":
@@ -83,24 +89,25 @@ export function configured(
   });
 }
 
-function expanded(
+function expandPairs(
   pairs: readonly (readonly [string, string])[],
   expand: (word: string) => string,
 ): readonly (readonly [string, string])[] {
   return pairs.map(([name, value]) => [expand(name), expand(value)]);
 }
 
-/** The environment with all of these variables set. */
+/** Returns the environment with the given variables set. */
 export function withVariables(
   env: readonly string[],
   pairs: readonly (readonly [string, string])[],
 ): readonly string[] {
   const entries = new Map(pairs.map(([name, value]) => [name, `${name}=${value}`]));
-  const [only] = entries.size === 1 ? entries.keys() : [];
+  const [singleName] = entries.size === 1 ? entries.keys() : [];
   // A variable that is set again keeps its position.
   const updated = env.map((entry) => {
-    // Most instructions set one variable, which needs no copy of every name.
-    if (only !== undefined && !entry.startsWith(only)) return entry;
+    // Fast path: most instructions set a single variable, so avoid extracting the name of every
+    // entry.
+    if (singleName !== undefined && !entry.startsWith(singleName)) return entry;
     const name = entry.slice(0, Math.max(0, entry.indexOf("=")));
     const replacement = entries.get(name);
     entries.delete(name);
@@ -109,18 +116,18 @@ export function withVariables(
   return updated.concat([...entries.values()]);
 }
 
-function allPortsOf(words: readonly string[]): readonly string[] {
+function parseExposedPorts(words: readonly string[]): readonly string[] {
   let count = 0;
   return words.flatMap((word) => {
-    const ports = portsOf(word);
+    const ports = parsePortRange(word);
     count += ports.length;
     if (count <= exposedPortsMax) return ports;
     throw new Refusal(`EXPOSE can name at most ${exposedPortsMax} ports`);
   });
 }
 
-/** `80`, `53/udp` or `8000-8010`, each port by itself. */
-function portsOf(text: string): readonly string[] {
+/** Expands `80`, `53/udp` or `8000-8010` into individual ports. */
+function parsePortRange(text: string): readonly string[] {
   const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/i.exec(text);
   const first = Number(match?.[1] ?? 0);
   const last = Number(match?.[2] ?? first);
@@ -128,7 +135,7 @@ function portsOf(text: string): readonly string[] {
     throw new Refusal(`invalid containerPort: ${text}`);
   }
   const protocol = (match[3] ?? "tcp").toLowerCase();
-  return Array.from({ length: last - first + 1 }, (_, at) => `${first + at}/${protocol}`);
+  return Array.from({ length: last - first + 1 }, (_, offset) => `${first + offset}/${protocol}`);
 }
 
 function union(list: readonly string[], more: readonly string[]): readonly string[] {

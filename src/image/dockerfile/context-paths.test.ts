@@ -1,4 +1,7 @@
-/** Goal: clients send the files that a build reads and no others, and see its steps under BuildKit's names. How: tables over Dockerfiles. */
+/**
+ * Table tests of which context files a Dockerfile needs, and of the BuildKit-style names of its
+ * steps.
+ */
 import { expect, test } from "vitest";
 import { contextPaths } from "./context-paths.ts";
 import { readDockerfile } from "./stages.ts";
@@ -19,7 +22,7 @@ test.each([
   expect(contextPaths(instructions)).toEqual(wanted);
 });
 
-test("steps are numbered by stage, and those that change no file have no name", () => {
+test("numbers steps per stage and gives no name to steps that change no files", () => {
   const text = "FROM a AS one\nENV A=1\nrun x\nFROM one\nCOPY a b\nRUN <<E\necho 1\necho 2\nE\n";
   const names = (dockerfile: string) => {
     const stages = stagesOf(dockerfile);

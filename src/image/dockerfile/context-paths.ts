@@ -1,18 +1,21 @@
-/** The files of a context that a build reads: no others need to be sent. */
+/** Determines which context files a build reads, so that the client can skip the rest. */
 import type { Instruction } from "./instructions.ts";
 import { onLine } from "./parse-error.ts";
 import { readRunMount } from "./run-mount.ts";
 
-/** Paths and patterns in the context that the instructions name; null: all of it. */
+/**
+ * Returns the context paths and patterns that the instructions use, or null if the whole context is
+ * needed.
+ */
 export function contextPaths(instructions: readonly Instruction[]): readonly string[] | null {
   const paths = new Set<string>();
   for (const instruction of instructions) {
-    for (const source of sourcesOf(instruction)) {
+    for (const source of contextSources(instruction)) {
       const path = source
         .split("/")
         .filter((part) => part !== "" && part !== ".")
         .join("/");
-      // A variable may stand for anything.
+      // A variable can expand to any path.
       if (path === "" || /[$\\]|(^|\/)\.\.(\/|$)/.test(path)) return null;
       paths.add(path);
     }
@@ -20,7 +23,7 @@ export function contextPaths(instructions: readonly Instruction[]): readonly str
   return [...paths];
 }
 
-function sourcesOf(instruction: Instruction): readonly string[] {
+function contextSources(instruction: Instruction): readonly string[] {
   if (instruction.kind === "copy" || instruction.kind === "add") {
     const { from, sources } = instruction;
     return from === null

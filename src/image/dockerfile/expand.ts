@@ -1,4 +1,6 @@
-/** Variables, quotes and escapes in a Dockerfile's words (BuildKit frontend/dockerfile/shell). */
+/**
+ * Expands variables, quotes and escapes in Dockerfile words (BuildKit frontend/dockerfile/shell).
+ */
 import { WorkBudget } from "../../lib/work-budget.ts";
 import {
   expansionDepthMax,
@@ -9,18 +11,18 @@ import {
 import { Refusal } from "./parse-error.ts";
 import { anyOne, literal, matchEnds, type Part, run } from "./pattern.ts";
 
-/** The steps that one character counts when a text is split into characters. */
+/** The budget cost per character of splitting a string into characters. */
 const splitSteps = 8;
 
 export type Variables = ReadonlyMap<string, string>;
 export type Escape = "\\" | "`";
 
-/** Variables that can be read by name. All words that are expanded with one such object share a budget. */
+/** A source of variables. All expansions that use the same object share one work budget. */
 export type Lookup = Pick<Variables, "get">;
 
 const budgets = new WeakMap<Lookup, WorkBudget>();
 
-function budgetOf(variables: Lookup): WorkBudget {
+function getBudget(variables: Lookup): WorkBudget {
   const exceeded = () =>
     new Refusal(`expanding the variables takes more than ${expansionStepsMax} steps`);
   const budget = budgets.get(variables) ?? new WorkBudget(expansionStepsMax, exceeded);
@@ -28,16 +30,19 @@ function budgetOf(variables: Lookup): WorkBudget {
   return budget;
 }
 
-/** Returns variables that are read with `get` and share the budget of `base`. */
+/** Creates a lookup that reads variables with `get` and shares the budget of `base`. */
 export function derivedLookup(base: Lookup, get: Lookup["get"]): Lookup {
   const lookup = { get };
-  budgets.set(lookup, budgetOf(base));
+  budgets.set(lookup, getBudget(base));
   return lookup;
 }
 
-/** Expands the variables of a word and removes its quotes. Throws a Refusal for invalid syntax, and past a limit. */
+/**
+ * Expands the variables in a word and removes its quotes. Throws a Refusal if the syntax is invalid
+ * or a limit is exceeded.
+ */
 export function expandWord(word: string, variables: Lookup, escapeToken: Escape): string {
-  return new Expansion(word, variables, escapeToken).all(null);
+  return new Expansion(word, variables, escapeToken).expand(null);
 }
 
 /** Expands a line and splits it at whitespace, including the whitespace in its variables. */
@@ -46,9 +51,9 @@ export function expandWords(
   variables: Lookup,
   escapeToken: Escape,
 ): readonly string[] {
-  const words = new Words();
-  new Expansion(line, variables, escapeToken).all(words);
-  return words.all();
+  const words = new WordSplitter();
+  new Expansion(line, variables, escapeToken).expand(words);
+  return words.finish();
 }
 
 class Expansion {
@@ -56,40 +61,40 @@ class Expansion {
   readonly #variables: Lookup;
   readonly #budget: WorkBudget;
   readonly #escape: Escape;
-  #at = 0;
+  #position = 0;
   #depth = 0;
 
   constructor(text: string, variables: Lookup, escapeToken: Escape) {
-    this.#budget = budgetOf(variables);
+    this.#budget = getBudget(variables);
     this.#chars = this.#split(text);
     this.#variables = variables;
     this.#escape = escapeToken;
   }
 
-  all(words: Words | null): string {
-    return this.#until(null, false, words);
+  expand(words: WordSplitter | null): string {
+    return this.#readUntil(null, false, words);
   }
 
-  /** Reads up to `stop`, or to the end. A pattern keeps its escapes. */
-  #until(stop: string | null, isPattern: boolean, words: Words | null): string {
+  /** Reads up to `stop`, or to the end if it is null. Escapes are preserved in patterns. */
+  #readUntil(stop: string | null, isPattern: boolean, words: WordSplitter | null): string {
     let text = "";
-    const add = (more: string, splits: boolean) => {
-      text += more;
+    const add = (fragment: string, splits: boolean) => {
+      text += fragment;
       if (text.length > wordCharactersMax) {
         throw new Refusal(`a word has more than ${wordCharactersMax} characters once expanded`);
       }
-      words?.add(more, splits);
+      words?.add(fragment, splits);
     };
     for (let char = this.#peek(); char !== undefined; char = this.#peek()) {
       if (char === stop) {
-        this.#at++;
+        this.#position++;
         return text;
       }
-      if (char === "'") add(this.#singleQuoted(), false);
-      else if (char === '"') add(this.#doubleQuoted(isPattern), false);
-      else if (char === "$") add(this.#variable(), true);
+      if (char === "'") add(this.#readSingleQuoted(), false);
+      else if (char === '"') add(this.#readDoubleQuoted(isPattern), false);
+      else if (char === "$") add(this.#readVariable(), true);
       else {
-        this.#at++;
+        this.#position++;
         if (char !== this.#escape) {
           add(char, true);
           continue;
@@ -103,31 +108,31 @@ class Expansion {
     throw new Refusal(`unexpected end of statement while looking for matching ${stop}`);
   }
 
-  #singleQuoted(): string {
-    const end = this.#chars.indexOf("'", this.#at + 1);
+  #readSingleQuoted(): string {
+    const end = this.#chars.indexOf("'", this.#position + 1);
     if (end < 0) {
       throw new Refusal("unexpected end of statement while looking for matching single-quote");
     }
-    const text = this.#chars.slice(this.#at + 1, end).join("");
-    this.#at = end + 1;
+    const text = this.#chars.slice(this.#position + 1, end).join("");
+    this.#position = end + 1;
     return text;
   }
 
-  #doubleQuoted(isPattern: boolean): string {
-    this.#at++;
+  #readDoubleQuoted(isPattern: boolean): string {
+    this.#position++;
     let text = "";
     for (let char = this.#peek(); char !== undefined; char = this.#peek()) {
       if (char === "$") {
-        text += this.#variable();
+        text += this.#readVariable();
         continue;
       }
-      this.#at++;
+      this.#position++;
       if (char === '"') return text;
       const next = this.#peek();
       if (char === this.#escape) {
         if (next === undefined) break;
         if (next === '"' || next === "$" || next === this.#escape) {
-          this.#at++;
+          this.#position++;
           text += isPattern ? char + next : next;
           continue;
         }
@@ -137,8 +142,8 @@ class Expansion {
     throw new Refusal("unexpected end of statement while looking for matching double-quote");
   }
 
-  #variable(): string {
-    const value = this.#substitution();
+  #readVariable(): string {
+    const value = this.#readSubstitution();
     this.#budget.spend(value.length);
     return value;
   }
@@ -148,116 +153,117 @@ class Expansion {
     return [...text];
   }
 
-  #substitution(): string {
-    this.#at++;
+  #readSubstitution(): string {
+    this.#position++;
     if (this.#peek() !== "{") {
-      const name = this.#name();
+      const name = this.#readName();
       return name === "" ? "$" : (this.#variables.get(name) ?? "");
     }
-    this.#at++;
+    this.#position++;
     const first = this.#peek();
     if (first === undefined) throw new Refusal("syntax error: missing '}'");
     if (first === "{" || first === "}" || first === ":") {
       throw new Refusal("syntax error: bad substitution");
     }
-    const name = this.#name();
+    const name = this.#readName();
     const value = this.#variables.get(name);
     const operator = this.#next();
     if (operator === "}") return value ?? "";
-    if (operator === "/") return this.#replaced(value ?? "");
-    if (operator === "#" || operator === "%") return this.#trimmed(value ?? "", operator);
-    const countsEmpty = operator === ":";
-    const kind = countsEmpty ? this.#next() : operator;
+    if (operator === "/") return this.#replacePattern(value ?? "");
+    if (operator === "#" || operator === "%") return this.#trimPattern(value ?? "", operator);
+    const emptyIsUnset = operator === ":";
+    const kind = emptyIsUnset ? this.#next() : operator;
     if (kind === undefined || !"-+?".includes(kind)) {
-      const shown = `${countsEmpty ? ":" : ""}${kind ?? ""}`;
-      throw new Refusal(`unsupported modifier (${shown}) in substitution`);
+      const modifier = `${emptyIsUnset ? ":" : ""}${kind ?? ""}`;
+      throw new Refusal(`unsupported modifier (${modifier}) in substitution`);
     }
-    const word = this.#closed("}");
-    const isThere = value !== undefined && !(countsEmpty && value === "");
-    if (kind === "+") return isThere ? word : "";
-    if (isThere) return value;
+    const word = this.#readNested("}");
+    const isSet = value !== undefined && !(emptyIsUnset && value === "");
+    if (kind === "+") return isSet ? word : "";
+    if (isSet) return value;
     if (kind === "-") return word;
-    const why = value === undefined ? "is not allowed to be unset" : "is not allowed to be empty";
-    throw new Refusal(`${name}: ${word || why}`);
+    const reason =
+      value === undefined ? "is not allowed to be unset" : "is not allowed to be empty";
+    throw new Refusal(`${name}: ${word || reason}`);
   }
 
-  /** `${n#p}`, `${n##p}`, `${n%p}`, `${n%%p}`. */
-  #trimmed(value: string, operator: "#" | "%"): string {
+  /** Removes a prefix or suffix: `${n#p}`, `${n##p}`, `${n%p}` or `${n%%p}`. */
+  #trimPattern(value: string, operator: "#" | "%"): string {
     const longest = this.#peek() === operator;
-    if (longest) this.#at++;
-    const pattern = patternOf(this.#closed("}", true));
+    if (longest) this.#position++;
+    const pattern = parsePattern(this.#readNested("}", true));
     const fromStart = operator === "#";
-    // The end of a text is the start of the same text backwards.
+    // To match a suffix, reverse the text and the pattern and match a prefix.
     const chars = fromStart ? this.#split(value) : this.#split(value).reverse();
     const ends = matchEnds(fromStart ? pattern : pattern.toReversed(), chars, 0, this.#budget);
     const rest = chars.slice((longest ? ends.at(-1) : ends[0]) ?? 0);
     return (fromStart ? rest : rest.reverse()).join("");
   }
 
-  /** `${n/p/r}`, `${n//p/r}`. */
-  #replaced(value: string): string {
-    const isAll = this.#peek() === "/";
-    if (isAll) this.#at++;
-    const pattern = patternOf(this.#closed("/", true));
-    const replacement = this.#closed("}");
+  /** Replaces the first match or all matches: `${n/p/r}` or `${n//p/r}`. */
+  #replacePattern(value: string): string {
+    const replacesAll = this.#peek() === "/";
+    if (replacesAll) this.#position++;
+    const pattern = parsePattern(this.#readNested("/", true));
+    const replacement = this.#readNested("}");
     const chars = this.#split(value);
-    // Where matches begin is where those of the reversed text end.
+    // Matches start where the matches in the reversed text end.
     const starts = matchEnds(pattern.toReversed(), chars.toReversed(), 0, this.#budget, true)
       .map((end) => chars.length - end)
       .reverse();
     let text = "";
-    let done = 0;
+    let consumed = 0;
     for (const start of starts) {
-      if (start < done) continue;
+      if (start < consumed) continue;
       const end = matchEnds(pattern, chars, start, this.#budget).at(-1) ?? start;
       if (end === start) continue;
       this.#budget.spend(replacement.length);
-      text += chars.slice(done, start).join("") + replacement;
-      done = end;
-      if (!isAll) break;
+      text += chars.slice(consumed, start).join("") + replacement;
+      consumed = end;
+      if (!replacesAll) break;
     }
-    return text + chars.slice(done).join("");
+    return text + chars.slice(consumed).join("");
   }
 
-  #closed(stop: string, isPattern = false): string {
-    const found = this.#chars.indexOf(stop, this.#at);
+  #readNested(stop: string, isPattern = false): string {
+    const found = this.#chars.indexOf(stop, this.#position);
     if (found < 0) throw new Refusal(`syntax error: missing '${stop}'`);
     if (++this.#depth > expansionDepthMax) {
       throw new Refusal(`substitutions are nested more than ${expansionDepthMax} levels deep`);
     }
-    const text = this.#until(stop, isPattern, null);
+    const text = this.#readUntil(stop, isPattern, null);
     this.#depth -= 1;
     return text;
   }
 
-  /** Letters, digits and `_`; a number alone; or one of the shell's own. */
-  #name(): string {
-    const rest = this.#chars.slice(this.#at, this.#at + 1)[0] ?? "";
+  /** Reads a variable name: an identifier, a number, or a special shell parameter such as `@`. */
+  #readName(): string {
+    const rest = this.#chars.slice(this.#position, this.#position + 1)[0] ?? "";
     if (/[@*#?\-$!]/.test(rest)) {
-      this.#at++;
+      this.#position++;
       return rest;
     }
-    const wanted = /\p{Nd}/u.test(rest) ? /\p{Nd}/u : /[\p{L}\p{Nd}_]/u;
+    const allowed = /\p{Nd}/u.test(rest) ? /\p{Nd}/u : /[\p{L}\p{Nd}_]/u;
     let name = "";
-    for (let char = this.#peek(); char !== undefined && wanted.test(char); char = this.#peek()) {
+    for (let char = this.#peek(); char !== undefined && allowed.test(char); char = this.#peek()) {
       name += char;
-      this.#at++;
+      this.#position++;
     }
     return name;
   }
 
   #peek(): string | undefined {
-    return this.#chars[this.#at];
+    return this.#chars[this.#position];
   }
 
   #next(): string | undefined {
-    return this.#chars[this.#at++];
+    return this.#chars[this.#position++];
   }
 }
 
-/** Words that are split at blanks which nothing quotes. */
-class Words {
-  readonly #done: string[] = [];
+/** Collects words, splitting at unquoted whitespace. */
+class WordSplitter {
+  readonly #words: string[] = [];
   #word = "";
 
   add(text: string, splits: boolean): void {
@@ -267,32 +273,32 @@ class Words {
     }
     for (const char of text) {
       if (!/\s/.test(char)) this.#word += char;
-      else this.#end();
+      else this.#endWord();
     }
   }
 
-  all(): readonly string[] {
-    this.#end();
-    return this.#done;
+  finish(): readonly string[] {
+    this.#endWord();
+    return this.#words;
   }
 
-  #end(): void {
-    if (this.#word !== "") this.#done.push(this.#word);
+  #endWord(): void {
+    if (this.#word !== "") this.#words.push(this.#word);
     this.#word = "";
   }
 }
 
-function patternOf(text: string): readonly Part[] {
+function parsePattern(text: string): readonly Part[] {
   const chars = [...text];
   if (chars.length > patternCharactersMax) {
     throw new Refusal(`a pattern has more than ${patternCharactersMax} characters`);
   }
   const parts: Part[] = [];
-  for (let at = 0; at < chars.length; at++) {
-    const char = chars[at] ?? "";
+  for (let index = 0; index < chars.length; index++) {
+    const char = chars[index] ?? "";
     if (char === "*") parts.push(run);
     else if (char === "?") parts.push(anyOne);
-    else if (char === "\\") parts.push(literal(chars[++at] ?? "\\"));
+    else if (char === "\\") parts.push(literal(chars[++index] ?? "\\"));
     else parts.push(literal(char));
   }
   return parts;

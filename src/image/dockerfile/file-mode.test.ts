@@ -17,9 +17,6 @@ test.each([
   expect(mode.toString(8)).toBe(after);
 });
 
-test.each(["", "888", "17777", "u", "x+u", "u+x,", "+ux", "-1"])(
-  "--chmod=%j is refused",
-  (text) => {
-    expect(() => parseMode(text)).toThrow("invalid chmod parameter");
-  },
-);
+test.each(["", "888", "17777", "u", "x+u", "u+x,", "+ux", "-1"])("rejects --chmod=%j", (text) => {
+  expect(() => parseMode(text)).toThrow("invalid chmod parameter");
+});

@@ -1,4 +1,6 @@
-/** The value of `--chmod`: an octal mode, or symbolic clauses as chmod(1) reads them with a umask of 0. */
+/**
+ * Parses the value of `--chmod`: an octal mode, or symbolic clauses as in chmod(1) with a umask of 0.
+ */
 import { failure } from "../../lib/errors.ts";
 
 /** Returns the new permission bits of a file that has `mode`. */
@@ -16,9 +18,10 @@ const permissionBits: Readonly<Record<string, number>> = {
 };
 const classShifts: Readonly<Record<string, number>> = { u: 6, g: 3, o: 0 };
 
-/** Throws ShoalError("invalid") in BuildKit's words. */
+/** Parses a `--chmod` value. Throws ShoalError("invalid") with BuildKit's wording. */
 export function parseMode(text: string): ModeChange {
-  const invalid = (why: string) => failure("invalid", `invalid chmod parameter: '${text}'. ${why}`);
+  const invalid = (reason: string) =>
+    failure("invalid", `invalid chmod parameter: '${text}'. ${reason}`);
   if (/^\d+$/.test(text)) {
     const octal = /^[0-7]+$/.test(text) ? Number.parseInt(text, 8) : Number.POSITIVE_INFINITY;
     if (octal > 0o7777) throw invalid("it should be octal string and between 0 and 07777");
@@ -27,20 +30,23 @@ export function parseMode(text: string): ModeChange {
   const actions = text.split(",").flatMap((part) => {
     const [, classes, operations] = clause.exec(part) ?? [];
     if (operations === undefined) throw invalid("use an octal mode, or one such as u=rwX,go=rX");
-    const mask = [...(classes || "a")].reduce((bits, one) => bits | (classBits[one] ?? 0), 0);
+    const mask = [...(classes || "a")].reduce(
+      (bits, userClass) => bits | (classBits[userClass] ?? 0),
+      0,
+    );
     return operations.split(/(?=[-+=])/).map((operation) => ({ mask, operation }));
   });
   return (original, isDirectory) => {
     const isSearchable = isDirectory || (original & 0o111) !== 0;
     return actions.reduce((mode, { mask, operation }) => {
-      const bits = mask & bitsOf(operation.slice(1), mode, isSearchable);
+      const bits = mask & permissionsToBits(operation.slice(1), mode, isSearchable);
       if (operation.startsWith("-")) return mode & ~bits;
       return (operation.startsWith("=") ? mode & ~mask : mode) | bits;
     }, original & 0o7777);
   };
 }
 
-function bitsOf(permissions: string, mode: number, isSearchable: boolean): number {
+function permissionsToBits(permissions: string, mode: number, isSearchable: boolean): number {
   // `g=u` copies the permissions of another class.
   const shift = classShifts[permissions];
   if (shift !== undefined) return ((mode >> shift) & 0o7) * 0o111;

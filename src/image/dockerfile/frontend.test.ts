@@ -7,12 +7,12 @@ test.each([
   "docker.io/docker/dockerfile:1.7-labs",
   "mirror.example.com/docker/dockerfile:1",
   "mirror.example.com:5000/hub/docker/dockerfile-upstream@sha256:0",
-])("the builder stands in for %s", (syntax) => {
+])("uses the built-in frontend for %s", (syntax) => {
   expect(() => requireBuiltInFrontend(syntax)).not.toThrow();
 });
 
 test.each(["someone/dockerfile:1", "notdocker/dockerfile", "docker/dockerfile/x"])(
-  "the frontend %s is refused",
+  "rejects the frontend %s",
   (syntax) => {
     expect(() => requireBuiltInFrontend(syntax)).toThrow(`# syntax=${syntax} is not supported`);
   },
@@ -29,6 +29,6 @@ test("a space may follow the heredoc operator", () => {
   expect(run?.heredocs).toMatchObject([{ name: "EOF", text: "text\n" }]);
 });
 
-test("a shift in an arithmetic expression begins no heredoc", () => {
+test("a shift in an arithmetic expression does not start a heredoc", () => {
   expect(parseFile("FROM a\nRUN echo $(( 1 << n ))\nRUN true\n").nodes).toHaveLength(3);
 });

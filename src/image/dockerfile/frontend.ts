@@ -1,4 +1,4 @@
-/** Which Dockerfile frontends the built-in builder stands in for. */
+/** Decides which Dockerfile frontends the built-in builder can replace. */
 import { failure } from "../../lib/errors.ts";
 
 /** Docker's own frontend, from Docker Hub or from a mirror with any host and path prefix. */
@@ -8,6 +8,6 @@ const dockerfileFrontend = /(^|\/)docker\/dockerfile(-upstream)?([:@]|$)/;
 export function requireBuiltInFrontend(syntax: string): void {
   const [image = ""] = syntax.split(/\s/);
   if (image === "" || dockerfileFrontend.test(image)) return;
-  const why = `# syntax=${syntax} is not supported; docker/dockerfile is built in`;
-  throw failure("not-implemented", why);
+  const message = `# syntax=${syntax} is not supported; docker/dockerfile is built in`;
+  throw failure("not-implemented", message);
 }

@@ -1,30 +1,35 @@
-/** Heredocs: text in a Dockerfile that stands for a file, or for a script. */
+/** Heredocs: inline text in a Dockerfile that is used as a file or a script. */
 
 export interface Heredoc {
   readonly name: string;
-  /** Leading tabs do not count. */
+  /** True for `<<-`, which strips leading tabs. */
   readonly dropsTabs: boolean;
-  /** Variables are expanded: no part of its name is quoted. */
+  /** True if variables are expanded, which is the case when no part of the delimiter is quoted. */
   readonly expands: boolean;
 }
-/** A heredoc with the lines behind its instruction. */
+/** A heredoc together with its body, which follows the instruction. */
 export interface HeredocText extends Heredoc {
-  /** As it stands in the file. */
+  /** The body exactly as written in the file. */
   readonly text: string;
 }
 
-/** The heredocs that a line begins, in the order of their texts. `hasLine` searches the rest of the file. */
-export function heredocsOf(line: string, hasLine: (text: string) => boolean): readonly Heredoc[] {
-  return rawWords(line).flatMap((word, at, words) => {
+/**
+ * Returns the heredocs that a line opens, in order. `hasLine` checks whether a given line occurs
+ * later in the file.
+ */
+export function findHeredocs(line: string, hasLine: (text: string) => boolean): readonly Heredoc[] {
+  return rawWords(line).flatMap((word, index, words) => {
     const isOperator = /^\d*<<-?$/.test(word);
-    const heredoc = heredocOf(isOperator ? `${word}${words[at + 1] ?? ""}` : word);
-    // `$(( 1 << n ))` looks the same as `<< EOF`, but no line ends it.
+    const heredoc = parseHeredoc(isOperator ? `${word}${words[index + 1] ?? ""}` : word);
+    // `$(( 1 << n ))` looks like `<< EOF`, but has no terminating line.
     return heredoc === null || (isOperator && !hasLine(heredoc.name)) ? [] : [heredoc];
   });
 }
 
-/** The heredoc that a word is, such as `<<EOF`, `<<-"EOF"` or `3<<EOF`; null for any other. */
-export function heredocOf(word: string): Heredoc | null {
+/**
+ * Parses a word such as `<<EOF`, `<<-"EOF"` or `3<<EOF`. Returns null if the word is not a heredoc.
+ */
+export function parseHeredoc(word: string): Heredoc | null {
   const match = /^\d*<<(-?)([^<\s][^<]*)$/.exec(word);
   const [, dash = "", quoted = ""] = match ?? [];
   const name = quoted.replaceAll(/\\(.)|["']/g, "$1");
@@ -32,12 +37,12 @@ export function heredocOf(word: string): Heredoc | null {
   return { name, dropsTabs: dash === "-", expands: name === quoted };
 }
 
-/** The text without the tabs that do not count. */
-export function contentOf({ text, dropsTabs }: HeredocText): string {
+/** Returns the body, with leading tabs stripped for `<<-`. */
+export function heredocContent({ text, dropsTabs }: HeredocText): string {
   return dropsTabs ? text.replaceAll(/^\t+/gm, "") : text;
 }
 
-/** Words with their quotes, split at blanks that are not quoted. */
+/** Splits a line at unquoted whitespace, keeping the quotes. */
 function rawWords(line: string): readonly string[] {
   return line.match(/(?:\\.|"(?:\\.|[^"\\])*"|'[^']*'|[^\s"'\\]|["'\\])+/gs) ?? [];
 }

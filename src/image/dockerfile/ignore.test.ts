@@ -1,4 +1,4 @@
-/** Goal: the files that `.dockerignore` leaves out are those that docker leaves out. */
+/** Verifies that `.dockerignore` excludes the same files as in Docker. */
 import { expect, test } from "vitest";
 import { parseIgnore } from "./ignore.ts";
 
@@ -20,6 +20,6 @@ test.each([
   expect([...ignored, ...kept].filter(isIgnored)).toEqual([...ignored]);
 });
 
-test.each([["!"], ["a[b"], ["a\\"]])("%j is refused", (text) => {
+test.each([["!"], ["a[b"], ["a\\"]])("rejects %j", (text) => {
   expect(() => parseIgnore(text)).toThrow(/illegal exclusion|syntax error in pattern/);
 });

@@ -1,4 +1,4 @@
-/** `.dockerignore`: files of a context that a build does not see. */
+/** Parses and matches `.dockerignore` patterns, which exclude files from the build context. */
 
 import { failure } from "../../lib/errors.ts";
 import type { WorkBudget } from "../../lib/work-budget.ts";
@@ -8,47 +8,55 @@ import { isPathPattern, namePattern, pathBudget } from "./path-match.ts";
 import { matchesWhole, type Part } from "./pattern.ts";
 
 interface Rule {
-  /** A string is a literal name. Null is `**`, which matches any number of names and is never last. */
+  /**
+   * The path segments. A string is a literal name, and a list is a glob. Null is `**`, which
+   * matches any number of segments and is never last.
+   */
   readonly names: readonly (string | readonly Part[] | null)[];
-  /** `!`: brings back what rules before took away. */
-  readonly keeps: boolean;
+  /** True for a `!` rule, which re-includes paths that earlier rules excluded. */
+  readonly isException: boolean;
 }
 
-/** Says whether a path of the context, without a slash before it, is left out. */
-export type Ignored = (path: string) => boolean;
+/** Returns true if a context path, given without a leading slash, is excluded. */
+export type IgnoreMatcher = (path: string) => boolean;
 
-/** Reads the patterns of a file. Throws ShoalError("invalid") naming a broken one. */
-export function parseIgnore(text: string): Ignored {
-  return ignoring(text.split("\n").filter((line) => line !== "" && !line.startsWith("#")));
+/** Parses an ignore file. Throws ShoalError("invalid") if a pattern is malformed. */
+export function parseIgnore(text: string): IgnoreMatcher {
+  return createIgnoreMatcher(
+    text.split("\n").filter((line) => line !== "" && !line.startsWith("#")),
+  );
 }
 
-/** The last pattern that fits a path, or a directory above it, decides. */
-export function ignoring(patterns: readonly string[]): Ignored {
+/**
+ * Creates a matcher for the patterns. The last pattern that matches a path or one of its parent
+ * directories wins.
+ */
+export function createIgnoreMatcher(patterns: readonly string[]): IgnoreMatcher {
   if (patterns.reduce((sum, { length }) => sum + length, 0) > ignoreCharactersMax) {
     throw failure(
       "invalid",
       `the exclusion patterns have more than ${ignoreCharactersMax} characters`,
     );
   }
-  const rules = patterns.flatMap(ruleOf);
+  const rules = patterns.flatMap(parseRule);
   if (rules.length === 0) return () => false;
   return (path) => {
     const names = path.split("/").filter((name) => name !== "");
-    const subject = { names, chars: names.map((name) => [...name]), budget: pathBudget(path) };
+    const splitPath = { names, chars: names.map((name) => [...name]), budget: pathBudget(path) };
     let ignored = false;
-    for (const { names: wanted, keeps } of rules) {
-      if (keeps === ignored && fitsAnyStart(wanted, subject)) ignored = !keeps;
+    for (const { names: pattern, isException: keeps } of rules) {
+      if (keeps === ignored && matchesPathOrParent(pattern, splitPath)) ignored = !keeps;
     }
     return ignored;
   };
 }
 
-function ruleOf(line: string): readonly Rule[] {
+function parseRule(line: string): readonly Rule[] {
   const text = line.trim();
-  const keeps = text.startsWith("!");
-  const pattern = keeps ? text.slice(1).trim() : text;
+  const isException = text.startsWith("!");
+  const pattern = isException ? text.slice(1).trim() : text;
   if (pattern === "") {
-    if (keeps) throw failure("invalid", `illegal exclusion pattern: "!"`);
+    if (isException) throw failure("invalid", `illegal exclusion pattern: "!"`);
     return [];
   }
   const parts: string[] = [];
@@ -56,47 +64,53 @@ function ruleOf(line: string): readonly Rule[] {
     if (part === "..") parts.pop();
     else if (part !== "" && part !== ".") parts.push(part);
   }
-  // `/` and `.` stand for the context itself, which is always there.
+  // `/` and `.` refer to the context root, which cannot be excluded.
   if (parts.length === 0) return [];
-  // A final `**` matches at least one name, and a match of a directory covers everything below it.
+  // A trailing `**` is equivalent to `*`: it must match at least one segment, and matching a
+  // directory covers its contents.
   if (parts.at(-1) === "**") parts[parts.length - 1] = "*";
-  const compiled = (part: string) => (isPathPattern(part) ? namePattern(part) : part);
+  const compile = (part: string) => (isPathPattern(part) ? namePattern(part) : part);
   try {
-    return [{ names: parts.map((part) => (part === "**" ? null : compiled(part))), keeps }];
+    return [{ names: parts.map((part) => (part === "**" ? null : compile(part))), isException }];
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
     throw failure("invalid", `error checking .dockerignore: ${error.message}`);
   }
 }
 
-interface Subject {
+interface SplitPath {
   readonly names: readonly string[];
   /** The characters of each name. */
   readonly chars: readonly (readonly string[])[];
   readonly budget: WorkBudget;
 }
 
-/** Returns whether the pattern matches the path or a directory above it. Only the latest `**` is ever retried. */
-function fitsAnyStart(wanted: Rule["names"], { names, chars, budget }: Subject): boolean {
-  let retryPlace = -1;
-  let retryAt = 0;
-  for (let place = 0, at = 0; ; ) {
+/**
+ * Returns true if the pattern matches the path or one of its parent directories. Backtracks only to
+ * the most recent `**`.
+ */
+function matchesPathOrParent(pattern: Rule["names"], { names, chars, budget }: SplitPath): boolean {
+  let retryPatternIndex = -1;
+  let retryNameIndex = 0;
+  for (let patternIndex = 0, nameIndex = 0; ; ) {
     budget.spend(1);
-    const part = wanted[place];
+    const part = pattern[patternIndex];
     if (part === undefined) return true;
-    if (at === names.length) return false;
+    if (nameIndex === names.length) return false;
     if (part === null) {
-      retryPlace = ++place;
-      retryAt = at;
+      retryPatternIndex = ++patternIndex;
+      retryNameIndex = nameIndex;
     } else if (
-      typeof part === "string" ? part === names[at] : matchesWhole(part, chars[at] ?? [], budget)
+      typeof part === "string"
+        ? part === names[nameIndex]
+        : matchesWhole(part, chars[nameIndex] ?? [], budget)
     ) {
-      place += 1;
-      at += 1;
-    } else if (retryPlace < 0) return false;
+      patternIndex += 1;
+      nameIndex += 1;
+    } else if (retryPatternIndex < 0) return false;
     else {
-      place = retryPlace;
-      at = ++retryAt;
+      patternIndex = retryPatternIndex;
+      nameIndex = ++retryNameIndex;
     }
   }
 }

@@ -2,14 +2,17 @@
 import { failure } from "../../lib/errors.ts";
 import type { Image, ImageConfig } from "../../model/image.ts";
 
-/** Largest configuration of an image, with its history, in bytes. */
+/** Maximum size of an image configuration, including its history, in bytes. */
 export const configBytesMax: number = 8 * 1024 * 1024;
-/** The size of a variable, label, port or argument in addition to its text, in bytes. */
+/** The overhead of a variable, label, port or argument in addition to its text, in bytes. */
 const entryBytes = 32;
-/** The size of a history entry in addition to its command, in bytes. */
+/** The overhead of a history entry in addition to its command, in bytes. */
 const historyEntryBytes = 128;
 
-/** Lists and labels are immutable, and a step replaces only one of them. */
+/**
+ * Caches sizes by object identity. Lists and labels are immutable, and a step replaces only one of
+ * them.
+ */
 const knownSizes = new WeakMap<object, number>();
 
 /** Returns the approximate size in bytes. */
@@ -17,7 +20,7 @@ export function imageSize({ config, history }: Pick<Image, "config" | "history">
   const { env, labels, exposedPorts, volumes, onBuild, command, entrypoint } = config;
   let bytes = config.workingDir.length + config.user.length;
   for (const part of [env, labels, exposedPorts, volumes, onBuild, command, entrypoint]) {
-    bytes += sizeOf(part);
+    bytes += estimateSize(part);
   }
   for (const { createdBy } of history) bytes += historyEntryBytes + createdBy.length;
   return bytes;
@@ -32,7 +35,7 @@ export function checkConfigSize(bytes: number): void {
   );
 }
 
-function sizeOf(part: readonly string[] | ImageConfig["labels"]): number {
+function estimateSize(part: readonly string[] | ImageConfig["labels"]): number {
   let bytes = knownSizes.get(part);
   if (bytes !== undefined) return bytes;
   bytes = 0;

@@ -1,7 +1,7 @@
-/** Flags of a Dockerfile's instructions, such as `--from=build`. */
+/** Parses the flags of Dockerfile instructions, such as `--from=build`. */
 import { Refusal } from "./parse-error.ts";
 
-/** `flag`: true or false; `list`: may come again. */
+/** `text` takes one value, `flag` is a boolean, and `list` may be repeated. */
 export type FlagKind = "text" | "flag" | "list";
 export interface Flags {
   text(name: string): string | null;
@@ -9,24 +9,24 @@ export interface Flags {
   list(name: string): readonly string[];
 }
 
-/** Reads flags of the kinds that `known` names. Throws a Refusal in BuildKit's words. */
+/** Parses the flags described by `kinds`. Throws a Refusal with BuildKit's wording. */
 export function readFlags(
-  given: readonly string[],
-  known: Readonly<Record<string, FlagKind>>,
+  words: readonly string[],
+  kinds: Readonly<Record<string, FlagKind>>,
 ): Flags {
   const found = new Map<string, string[]>();
-  for (const word of given) {
+  for (const word of words) {
     const [, name = "", value] = /^--([^=]*)(?:=([\s\S]*))?$/.exec(word) ?? [];
-    const kind = Object.hasOwn(known, name) ? known[name] : undefined;
+    const kind = Object.hasOwn(kinds, name) ? kinds[name] : undefined;
     if (kind === undefined) throw new Refusal(`unknown flag: --${name}`);
-    const before = found.get(name);
-    if (before !== undefined && kind !== "list") {
+    const earlierValues = found.get(name);
+    if (earlierValues !== undefined && kind !== "list") {
       throw new Refusal(`duplicate flag specified: --${name}`);
     }
     if (kind === "flag") checkFlag(name, value);
     else if (value === undefined) throw new Refusal(`missing a value on flag: --${name}`);
-    if (before === undefined) found.set(name, [value ?? "true"]);
-    else before.push(value ?? "true");
+    if (earlierValues === undefined) found.set(name, [value ?? "true"]);
+    else earlierValues.push(value ?? "true");
   }
   return {
     text: (name) => found.get(name)?.[0] ?? null,

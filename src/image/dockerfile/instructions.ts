@@ -2,7 +2,7 @@
 
 import { goDurationNs } from "../../lib/go-duration.ts";
 import type { HealthConfig } from "../../model/task.ts";
-import { contentOf, type HeredocText, heredocOf } from "./heredoc.ts";
+import { type HeredocText, heredocContent, parseHeredoc } from "./heredoc.ts";
 import { type Flags, readFlags } from "./instruction-flags.ts";
 import { namesMax } from "./limits.ts";
 import { onLine, Refusal } from "./parse-error.ts";
@@ -186,13 +186,13 @@ function runOf(node: Node): RunInstruction {
   const command = commandOf(node);
   const [first] = node.heredocs;
   if (first === undefined || command.kind === "exec") return { ...base, command, script: null };
-  if (heredocOf(command.text) === null) {
+  if (parseHeredoc(command.text) === null) {
     // The shell knows heredocs itself.
     const texts = node.heredocs.map(({ text, name }) => `\n${text}${name}`);
     const text = command.text + texts.join("");
     return { ...base, command: { kind: "shell", text }, script: null };
   }
-  const text = contentOf(first);
+  const text = heredocContent(first);
   const script = text.startsWith("#!") ? { name: first.name, text } : null;
   return { ...base, command: { kind: "shell", text }, script };
 }
@@ -205,10 +205,10 @@ function copyOf({ name, args, heredocs }: Node, flags: Flags): CopyInstruction {
       `${command} requires at least two arguments, but only one was provided. Destination could not be determined`,
     );
   }
-  if (heredocs.length > 0 && heredocOf(target) !== null) {
+  if (heredocs.length > 0 && parseHeredoc(target) !== null) {
     throw new Refusal(`${command} cannot accept a heredoc as a destination`);
   }
-  const isText = (word: string) => heredocs.length > 0 && heredocOf(word) !== null;
+  const isText = (word: string) => heredocs.length > 0 && parseHeredoc(word) !== null;
   return {
     kind: name === "add" ? "add" : "copy",
     sources: args.slice(0, -1).filter((word) => !isText(word)),

@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { emptyRun } from "../format/config.ts";
-import { variablesOfFrom } from "./build-arguments.ts";
-import { configured } from "./configure.ts";
+import { evaluateGlobalArgs } from "./build-arguments.ts";
+import { applyConfigInstruction } from "./configure.ts";
 import { parseIgnore } from "./ignore.ts";
 import { afterStep, scratch, variablesOf } from "./stage-state.ts";
 import { readDockerfile } from "./stages.ts";
@@ -11,11 +11,11 @@ import { readDockerfile } from "./stages.ts";
 /** Applies the instructions of the first stage to an empty image, and returns its configuration. */
 function build(text: string) {
   const file = readDockerfile(text);
-  variablesOfFrom(file, new Map(), new Map());
+  evaluateGlobalArgs(file, new Map(), new Map());
   let state = scratch(emptyRun, { os: "linux", architecture: "amd64", variant: "" });
   for (const instruction of file.stages[0]?.instructions ?? []) {
     const options = { variables: variablesOf(state), escape: file.escape, hasCommand: false };
-    const config = configured(state.file.config, instruction, options);
+    const config = applyConfigInstruction(state.file.config, instruction, options);
     state = afterStep(state, instruction.text, config, {
       key: "",
       diffId: null,

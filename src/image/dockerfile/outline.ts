@@ -1,5 +1,5 @@
 /** The targets of a Dockerfile, and the arguments and secrets that a target takes, with the comments on them (BuildKit frontend/subrequests). */
-import { declared, variablesOfFrom } from "./build-arguments.ts";
+import { evaluateArg, evaluateGlobalArgs } from "./build-arguments.ts";
 import { expandWord, type Variables } from "./expand.ts";
 import type { Instruction } from "./instructions.ts";
 import { onLine } from "./parse-error.ts";
@@ -55,7 +55,7 @@ export function outlineOf(
   known: Variables,
 ): Outline {
   const file = readDockerfile(text);
-  const global = variablesOfFrom(file, given, known);
+  const global = evaluateGlobalArgs(file, given, known);
   const stages = stagesFor(file, target, global);
   const lines = text.split("\n");
   const noVariables: Variables = new Map();
@@ -65,7 +65,7 @@ export function outlineOf(
     if (instruction.kind !== "arg") return;
     const { line: first, lastLine: last } = instruction;
     const comments = commentsBefore(lines, first);
-    for (const [name, value] of declared(instruction, given, inherited, seen, file.escape)) {
+    for (const [name, value] of evaluateArg(instruction, given, inherited, seen, file.escape)) {
       const description = comments.get(name) ?? "";
       args.set(name, args.get(name) ?? { name, value, description, first, last });
     }

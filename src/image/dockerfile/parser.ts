@@ -2,7 +2,7 @@
 
 import { failure } from "../../lib/errors.ts";
 import type { Escape } from "./expand.ts";
-import { type HeredocText, heredocsOf } from "./heredoc.ts";
+import { findHeredocs, type HeredocText } from "./heredoc.ts";
 import {
   instructionCharactersMax,
   instructionsMax,
@@ -148,7 +148,7 @@ class Reader {
       this.#lastLines ??= new Map(this.#lines.map((line, at) => [line.trim(), at]));
       return (this.#lastLines.get(text) ?? -1) >= this.#at;
     };
-    const heredocs = heredocsOf(node.text, hasLine).map((heredoc) => {
+    const heredocs = findHeredocs(node.text, hasLine).map((heredoc) => {
       let text = "";
       let hint = "";
       for (;;) {

@@ -2,13 +2,13 @@
 import { expect, test } from "vitest";
 import type { ImageConfig } from "../../model/image.ts";
 import {
-  declared,
-  epochOf,
+  evaluateArg,
+  parseSourceDateEpoch,
   platformArguments,
-  proxiesOf,
+  proxyVariables,
   unusedArguments,
 } from "./build-arguments.ts";
-import { configured } from "./configure.ts";
+import { applyConfigInstruction } from "./configure.ts";
 import { readDockerfile, stagesFor } from "./stages.ts";
 
 const none = new Map<string, string>();
@@ -82,7 +82,7 @@ test("ARG: what is given, the default, what stands before FROM, or nothing", () 
   const arg = stage?.instructions[0];
   if (arg?.kind !== "arg") throw new Error("no ARG");
   const given = new Map([["D", "given"]]);
-  expect([...declared(arg, given, global, new Map([["E", "env"]]), "\\")]).toEqual([
+  expect([...evaluateArg(arg, given, global, new Map([["E", "env"]]), "\\")]).toEqual([
     ["A", "1"],
     ["B", "1-env"],
     ["C", null],
@@ -92,13 +92,19 @@ test("ARG: what is given, the default, what stands before FROM, or nothing", () 
   ]);
   const all = new Map([...given, ["NOPE", "1"], ["http_proxy", "p"]]);
   expect(unusedArguments(all, [arg])).toEqual(["NOPE"]);
-  expect([...proxiesOf(all)]).toEqual([["http_proxy", "p"]]);
+  expect([...proxyVariables(all)]).toEqual([["http_proxy", "p"]]);
 });
 
 test("SOURCE_DATE_EPOCH is a time, and needs no ARG", () => {
   const given = new Map([["SOURCE_DATE_EPOCH", "60"]]);
-  expect([epochOf(given), epochOf(none), unusedArguments(given, [])]).toEqual([60_000, null, []]);
-  expect(() => epochOf(new Map([["SOURCE_DATE_EPOCH", "now"]]))).toThrow("no number of seconds");
+  expect([
+    parseSourceDateEpoch(given),
+    parseSourceDateEpoch(none),
+    unusedArguments(given, []),
+  ]).toEqual([60_000, null, []]);
+  expect(() => parseSourceDateEpoch(new Map([["SOURCE_DATE_EPOCH", "now"]]))).toThrow(
+    "no number of seconds",
+  );
 });
 
 test.each([
@@ -118,7 +124,7 @@ test.each([
     ["P", "80"],
   ]);
   const options = { variables, escape: "\\", hasCommand: false } as const;
-  expect(configured(config, instruction, options)).toEqual({ ...config, ...change });
+  expect(applyConfigInstruction(config, instruction, options)).toEqual({ ...config, ...change });
 });
 
 test("an entrypoint takes an inherited command away, and not the stage's own", () => {
@@ -126,7 +132,7 @@ test("an entrypoint takes an inherited command away, and not the stage's own", (
   const instruction = stage?.instructions[0];
   if (instruction === undefined) throw new Error("no instruction");
   const commandAfter = (hasCommand: boolean) =>
-    configured({ ...empty, command: ["c"] }, instruction, {
+    applyConfigInstruction({ ...empty, command: ["c"] }, instruction, {
       variables: none,
       escape: "\\",
       hasCommand,

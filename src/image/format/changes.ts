@@ -2,7 +2,7 @@
 
 import { failure } from "../../lib/errors.ts";
 import type { ImageConfig } from "../../model/image.ts";
-import { configured } from "../dockerfile/configure.ts";
+import { applyConfigInstruction } from "../dockerfile/configure.ts";
 import { derivedLookup, type Lookup } from "../dockerfile/expand.ts";
 import { checkConfigSize, imageSize } from "../dockerfile/image-size.ts";
 import { readInstruction } from "../dockerfile/instructions.ts";
@@ -51,5 +51,9 @@ function applyChange(config: ImageConfig, text: string, shared: Lookup): ImageCo
   const { get } = variablesOf({ file: { config }, args: new Map() });
   const variables = derivedLookup(shared, get);
   // Whether a command goes with its entrypoint is for whoever makes the image.
-  return configured(config, readInstruction(node), { variables, escape: "\\", hasCommand: true });
+  return applyConfigInstruction(config, readInstruction(node), {
+    variables,
+    escape: "\\",
+    hasCommand: true,
+  });
 }

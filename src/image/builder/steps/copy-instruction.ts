@@ -28,11 +28,11 @@ import {
   type Owner,
   resolveTarget,
 } from "./copy-step.ts";
-import { keyOf, type LayerMaker } from "./layer-maker.ts";
+import { computeStepKey, type LayerBuilder } from "./layer-builder.ts";
 
 /** Executes COPY or ADD. As in Docker, error messages start with the name of the instruction. */
 export async function copyFiles(
-  layerBuilder: LayerMaker,
+  layerBuilder: LayerBuilder,
   state: StageState,
   copy: CopyInstruction & Instruction,
 ): Promise<StageState> {
@@ -49,7 +49,7 @@ export async function copyFiles(
 }
 
 async function executeCopy(
-  layerBuilder: LayerMaker,
+  layerBuilder: LayerBuilder,
   state: StageState,
   copy: CopyInstruction & Instruction,
 ): Promise<StageState> {
@@ -72,8 +72,8 @@ async function executeCopy(
   if (layerBuilder.context.client === null) checkClassicCopy(step);
   const { target, owner, keepsParents, exclude } = step;
   const keys = await computeSourceKeys(native, step, run.signal);
-  const key = keyOf(state, ["copy", target, owner, mode, keepsParents, exclude, ...keys]);
-  const layer = await layerBuilder.once(key, copy.text, async () => {
+  const key = computeStepKey(state, ["copy", target, owner, mode, keepsParents, exclude, ...keys]);
+  const layer = await layerBuilder.getOrBuild(key, copy.text, async () => {
     // BuildKit allows a wildcard to match nothing, which makes the copy optional.
     if (step.sources.length === 0) return null;
     const root = await layerBuilder.mount(directories);
@@ -96,12 +96,12 @@ function checkClassicCopy({ sources, target, keepsParents }: CopyStep): void {
 }
 
 async function resolveSources(
-  layerBuilder: LayerMaker,
+  layerBuilder: LayerBuilder,
   copy: CopyInstruction,
   expand: (word: string) => string,
 ): Promise<readonly CopySource[]> {
   const { native, downloader, run } = layerBuilder.context;
-  const tree = await layerBuilder.treeOf(copy.from);
+  const tree = await layerBuilder.sourceTree(copy.from);
   const found: CopySource[] = [];
   for (const source of copy.sources.map(expand)) {
     run.signal.throwIfAborted();
@@ -145,15 +145,15 @@ async function resolveSources(
 
 /** Creates any missing directories that an instruction names. */
 export async function createDirectories(
-  layerBuilder: LayerMaker,
+  layerBuilder: LayerBuilder,
   state: StageState,
   text: string,
   paths: readonly string[],
   user: string,
 ): Promise<StageState> {
   const { work } = layerBuilder.context;
-  const layer = await layerBuilder.once(
-    keyOf(state, ["directories", paths, user]),
+  const layer = await layerBuilder.getOrBuild(
+    computeStepKey(state, ["directories", paths, user]),
     text,
     async () => {
       const directories = work.layerDirectories(state.file.diffIds);

@@ -12,8 +12,8 @@ import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
-import { pathFrom } from "../../dockerfile/configure.ts";
-import { contentOf, type HeredocText } from "../../dockerfile/heredoc.ts";
+import { resolvePath } from "../../dockerfile/configure.ts";
+import { type HeredocText, heredocContent } from "../../dockerfile/heredoc.ts";
 import { isPathPattern, namePattern, pathBudget } from "../../dockerfile/path-match.ts";
 import { matchesWhole } from "../../dockerfile/pattern.ts";
 import { compressionOf } from "../../format/compression.ts";
@@ -52,7 +52,7 @@ export async function findSources(
   if (/^(\.\/)*\.\.(\/|$)/.test(source)) {
     throw failure("invalid", `forbidden path outside the build context: ${source} ()`);
   }
-  const wanted = pathFrom("/", source);
+  const wanted = resolvePath("/", source);
   const paths = isPathPattern(wanted) ? await expandPattern(root, wanted) : [wanted];
   const found: CopySource[] = [];
   for (const path of paths) {
@@ -102,7 +102,7 @@ export async function writeHeredocSources(
 ): Promise<readonly CopySource[]> {
   if (texts.length > 0) await mkdir(root);
   for (const text of texts) {
-    const content = contentOf(text);
+    const content = heredocContent(text);
     if (text.name.includes("/")) throw failure("invalid", `${text.name} is not a valid file name`);
     await writeFile(join(root, text.name), text.expands ? expand(content) : content, {
       mode: 0o644,

@@ -12,9 +12,9 @@ import { archiveKey, changedArchive } from "../../../io/tar/tar-entries.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
-import { pathFrom } from "../../dockerfile/configure.ts";
+import { resolvePath } from "../../dockerfile/configure.ts";
 import type { ModeChange } from "../../dockerfile/file-mode.ts";
-import { ignoring } from "../../dockerfile/ignore.ts";
+import { createIgnoreMatcher } from "../../dockerfile/ignore.ts";
 import type { CopySource } from "./copy-sources.ts";
 
 export interface Owner {
@@ -34,7 +34,7 @@ export interface CopyStep {
 
 /** Resolves the target to an absolute path, preserving a trailing slash. */
 export function resolveTarget(directory: string, target: string): string {
-  const path = pathFrom(directory, target);
+  const path = resolvePath(directory, target);
   return /(^|\/)\.?$/.test(target) && path !== "/" ? `${path}/` : path;
 }
 
@@ -46,7 +46,7 @@ export async function computeSourceKeys(
   step: CopyStep,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
-  const isIgnored = ignoring(step.exclude);
+  const isIgnored = createIgnoreMatcher(step.exclude);
   const keys: string[] = [];
   const slices = new TimeSlices(signal);
   for (const source of step.sources) {
@@ -98,7 +98,7 @@ export async function copyInto(
   const { sources, target, keepsParents } = step;
   const isDirectory = target.endsWith("/") || keepsParents;
   const owner = step.owner ?? { uid: 0, gid: 0 };
-  const isIgnored = ignoring(step.exclude);
+  const isIgnored = createIgnoreMatcher(step.exclude);
   for (const source of sources) {
     signal.throwIfAborted();
     const base = keepsParents ? join(target, source.parent) : target;

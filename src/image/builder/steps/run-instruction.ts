@@ -1,4 +1,4 @@
-/** RUN with all that it sees: its stage, its mounts, and the arguments of the build. */
+/** Executes RUN instructions with their stage, mounts and build arguments. */
 
 import { chmod, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -18,28 +18,28 @@ import {
 import { CommandFailure } from "../report.ts";
 import { findSources } from "./copy-sources.ts";
 import { computeSourceKeys } from "./copy-step.ts";
-import { keyOf, type LayerMaker } from "./layer-maker.ts";
-import { type Lent, openLentMounts } from "./lent-mounts.ts";
+import { computeStepKey, type LayerBuilder } from "./layer-builder.ts";
 import { removeMountPoints } from "./mount-points.ts";
-import { openRunMounts, plain } from "./run-mounts.ts";
+import { mountDefaults, openRunMounts } from "./run-mounts.ts";
 import { runCommand } from "./run-step.ts";
+import { openSecretMounts, type SecretMounts } from "./secret-mounts.ts";
 
-const passing = { parentId: null, isPassing: true } as const;
+const temporaryImageOptions = { parentId: null, isPassing: true } as const;
 
-/** Carries out RUN. Rejects with CommandFailure when the command does. */
+/** Executes RUN. Rejects with CommandFailure if the command exits with a non-zero code. */
 export async function runInstruction(
-  maker: LayerMaker,
+  layerBuilder: LayerBuilder,
   state: StageState,
   run: RunInstruction & Instruction,
 ): Promise<StageState> {
-  const { escape: escapeToken, work, cacheMounts, proxies, images } = maker.context;
+  const { escape: escapeToken, work, cacheMounts, proxies, images } = layerBuilder.context;
   const variables = variablesOf(state);
   const { config } = state.file;
   const mounts = onLine(run.line, () =>
     run.mounts.map((text) =>
       readRunMount(text, (word) => expandWord(word, variables, escapeToken)),
     ),
-  ).map((mount) => inNamespace(mount, maker.context.cacheNamespace));
+  ).map((mount) => applyCacheNamespace(mount, layerBuilder.context.cacheNamespace));
   const script = run.script === null ? null : `/dev/pipes/${run.script.name}`;
   const args =
     script === null
@@ -47,78 +47,97 @@ export async function runInstruction(
       : commandLine({ kind: "shell", text: script }, config);
   const env = argumentsOf(state);
   const { workingDir, user } = config;
-  const of = { args, env: [...config.env, ...env], workingDir, user, script: run.script?.text };
+  const commandInputs = {
+    args,
+    env: [...config.env, ...env],
+    workingDir,
+    user,
+    script: run.script?.text,
+  };
   const inputs: unknown[] = [];
-  for (const mount of mounts) inputs.push([mount, await mountKey(maker, mount)]);
-  const key = keyOf(state, ["run", of, run.network, inputs]);
+  for (const mount of mounts) inputs.push([mount, await mountKey(layerBuilder, mount)]);
+  const key = computeStepKey(state, ["run", commandInputs, run.network, inputs]);
   const releases: (() => void)[] = [];
-  let lent: Lent | null = null;
+  let secretMounts: SecretMounts | null = null;
   try {
-    const layer = await maker.once(key, run.text, async (take) => {
+    const layer = await layerBuilder.getOrBuild(key, run.text, async (commit) => {
       const opened = [
         ...(await openRunMounts(
           mounts,
           workingDir,
           cacheMounts,
-          (from, isWritten) => maker.rootOf(from, isWritten),
+          (from, isWritable) => layerBuilder.resolveRoot(from, isWritable),
           releases,
-          maker.context.run.signal,
+          layerBuilder.context.run.signal,
         )),
       ];
-      lent = await openLentMounts(maker.context.client, mounts, maker.place("lent"));
-      opened.push(...lent.mounts);
+      secretMounts = await openSecretMounts(
+        layerBuilder.context.client,
+        mounts,
+        layerBuilder.place("lent"),
+      );
+      opened.push(...secretMounts.mounts);
       if (run.script !== null && script !== null) {
-        const source = join(maker.place("script"), run.script.name);
+        const source = join(layerBuilder.place("script"), run.script.name);
         await mkdir(join(source, ".."));
         await writeFile(source, run.script.text);
         await chmod(source, 0o755);
-        opened.push({ ...plain, kind: "bind", source, target: script, readOnly: true });
+        opened.push({ ...mountDefaults, kind: "bind", source, target: script, readOnly: true });
       }
-      // Volumes would hide what the command writes there.
-      const bare = { ...state.file, config: { ...config, volumes: [] } };
-      const isBare = state.imageId !== null && config.volumes.length === 0;
-      const imageId = isBare ? state.imageId : await work.keep(bare, passing);
-      const all = [...env, ...lent.env, ...[...proxies].map(([name, value]) => `${name}=${value}`)];
-      const command = { imageId, args, env: all, mounts: opened, network: run.network };
-      const exitCode = await runCommand(maker.context.run, command, async (id) => {
-        const own = `${maker.context.directoryOf(id)}/rootfs/upper`;
-        // The directory is moved into the image, so a container that remains must give a copy.
-        const upper = maker.context.run.kept === "all" ? await copyOfLayer(maker, own) : own;
+      // Drop the volumes, or files that the command writes there would be missing from the layer.
+      const withoutVolumes = { ...state.file, config: { ...config, volumes: [] } };
+      const canReuseImage = state.imageId !== null && config.volumes.length === 0;
+      const imageId = canReuseImage
+        ? state.imageId
+        : await work.keep(withoutVolumes, temporaryImageOptions);
+      const fullEnv = [
+        ...env,
+        ...secretMounts.env,
+        ...[...proxies].map(([name, value]) => `${name}=${value}`),
+      ];
+      const command = { imageId, args, env: fullEnv, mounts: opened, network: run.network };
+      const exitCode = await runCommand(layerBuilder.context.run, command, async (id) => {
+        const containerUpper = `${layerBuilder.context.directoryOf(id)}/rootfs/upper`;
+        // Committing moves the directory into the image, so copy it first if the container is kept.
+        const upper =
+          layerBuilder.context.run.kept === "all"
+            ? await copyLayer(layerBuilder, containerUpper)
+            : containerUpper;
         const image = await images.get(imageId);
-        const targets = mountTargets(await maker.context.container(id));
+        const targets = mountTargets(await layerBuilder.context.container(id));
         await removeMountPoints(upper, images.layerDirectories(image), targets);
-        await take(upper);
+        await commit(upper);
       });
       if (exitCode !== 0) throw new CommandFailure(args.join(" "), exitCode);
       return null;
     });
-    const shown = env.length === 0 ? args : [`|${env.length}`, ...env, ...args];
-    return afterStep(state, `RUN ${shown.join(" ")} # buildkit`, config, layer);
+    const historyWords = env.length === 0 ? args : [`|${env.length}`, ...env, ...args];
+    return afterStep(state, `RUN ${historyWords.join(" ")} # buildkit`, config, layer);
   } finally {
     for (const release of releases) release();
-    // Assigned in a function, which the compiler does not see.
-    await (lent as Lent | null)?.release();
-    await maker.closeRoots();
+    // The cast is needed because the compiler does not see the assignment in the callback.
+    await (secretMounts as SecretMounts | null)?.release();
+    await layerBuilder.closeRoots();
   }
 }
 
-function inNamespace(mount: RunMount, namespace: string): RunMount {
+function applyCacheNamespace(mount: RunMount, namespace: string): RunMount {
   if (mount.type !== "cache" || namespace === "") return mount;
   return { ...mount, id: `${namespace}/${mount.id || mount.target}` };
 }
 
-async function copyOfLayer(maker: LayerMaker, upper: string): Promise<string> {
-  const { native } = maker.context;
-  const destination = maker.place("layer");
+async function copyLayer(layerBuilder: LayerBuilder, upper: string): Promise<string> {
+  const { native } = layerBuilder.context;
+  const destination = layerBuilder.place("layer");
   const { archive } = await packed(native, "diff", { upper, compression: "none" });
   await unpackStream(native, { digest: null, diffId: null, devices: "make", destination }, archive);
   return destination;
 }
 
-/** Files that a command reads from elsewhere are a part of what it depends on. */
-async function mountKey(maker: LayerMaker, mount: RunMount): Promise<unknown> {
+/** Returns the cache key of a bind mount's files, which are inputs of the command. */
+async function mountKey(layerBuilder: LayerBuilder, mount: RunMount): Promise<unknown> {
   if (mount.type !== "bind") return "";
-  const sources = await findSources(await maker.treeOf(mount.from), mount.source || "/");
+  const sources = await findSources(await layerBuilder.sourceTree(mount.from), mount.source || "/");
   const step = {
     sources,
     target: "/",
@@ -127,5 +146,9 @@ async function mountKey(maker: LayerMaker, mount: RunMount): Promise<unknown> {
     keepsParents: false,
     exclude: [],
   };
-  return await computeSourceKeys(maker.context.native, step, maker.context.run.signal);
+  return await computeSourceKeys(
+    layerBuilder.context.native,
+    step,
+    layerBuilder.context.run.signal,
+  );
 }

@@ -1,4 +1,4 @@
-/** Mounts of a RUN: directories of the host that its container sees. */
+/** The bind, cache and tmpfs mounts of `RUN --mount`. */
 import { createHash } from "node:crypto";
 import { chmod, chown, mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -6,32 +6,32 @@ import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { failure } from "../../../lib/errors.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Mount } from "../../../model/task.ts";
-import { pathFrom } from "../../dockerfile/configure.ts";
+import { resolvePath } from "../../dockerfile/configure.ts";
 import type { RunMount } from "../../dockerfile/run-mount.ts";
 
-/** The directory that a mount's `from` means, to be written to or not. */
-export type RootOf = (from: string | null, isWritten: boolean) => Promise<string>;
+/** Returns the directory that a mount's `from` option refers to. */
+export type RootResolver = (from: string | null, isWritable: boolean) => Promise<string>;
 
-/** Directories that commands keep between builds, DATA_ROOT/images/build-mounts. */
+/** Manages cache mounts, which persist between builds in DATA_ROOT/images/build-mounts. */
 export class CacheMounts {
   readonly #directory: string;
-  /** By id; one that is locked has one command at a time. */
-  readonly #turns = new Map<string, Semaphore>();
+  /** One lock per cache ID. Unless a mount is shared, only one command may use it at a time. */
+  readonly #locks = new Map<string, Semaphore>();
 
   constructor(directory: string) {
     this.#directory = directory;
   }
 
-  /** Answers the directory of the mount, and who is to be told when it is free again. */
+  /** Returns the directory of the mount and a function that releases its lock. */
   async open(
     mount: RunMount,
     signal: AbortSignal,
   ): Promise<{ readonly path: string; readonly release: () => void }> {
     const id = mount.id || mount.target;
     const path = join(this.#directory, createHash("sha256").update(id).digest("hex"));
-    const turns = this.#turns.get(id) ?? new Semaphore(1);
-    this.#turns.set(id, turns);
-    const release = mount.sharing === "shared" ? () => {} : await turns.acquire(signal);
+    const lock = this.#locks.get(id) ?? new Semaphore(1);
+    this.#locks.set(id, lock);
+    const release = mount.sharing === "shared" ? () => {} : await lock.acquire(signal);
     if ((await mkdir(path, { recursive: true })) !== undefined) {
       await chmod(path, mount.mode ?? 0o755);
       await chown(path, mount.uid, mount.gid);
@@ -40,39 +40,42 @@ export class CacheMounts {
   }
 }
 
-/** The mounts as a container takes them, but those that a client lends. `releases` gets what is to be called after it. */
+/**
+ * Converts RUN mounts to container mounts, except for secret and SSH mounts. Appends to `releases`
+ * the functions to call after the command.
+ */
 export async function openRunMounts(
   mounts: readonly RunMount[],
   workingDir: string,
   caches: CacheMounts,
-  rootOf: RootOf,
+  resolveRoot: RootResolver,
   releases: (() => void)[],
   signal: AbortSignal,
 ): Promise<readonly Mount[]> {
   const opened: Mount[] = [];
   for (const mount of mounts) {
-    const target = pathFrom(workingDir || "/", mount.target);
+    const target = resolvePath(workingDir || "/", mount.target);
     const { readOnly, sizeBytes, mode } = mount;
     if (mount.type === "tmpfs") {
-      opened.push({ ...plain, kind: "tmpfs", target, readOnly, sizeBytes, mode });
+      opened.push({ ...mountDefaults, kind: "tmpfs", target, readOnly, sizeBytes, mode });
     } else if (mount.type === "cache") {
       if (mount.from !== null) {
-        throw failure("not-implemented", "a cache mount that begins with files is not supported");
+        throw failure("not-implemented", "the from option of a cache mount is not supported");
       }
       const { path, release } = await caches.open(mount, signal);
       releases.push(release);
-      opened.push({ ...plain, kind: "bind", source: path, target, readOnly });
+      opened.push({ ...mountDefaults, kind: "bind", source: path, target, readOnly });
     } else if (mount.type === "bind") {
-      const root = await rootOf(mount.from, !readOnly);
+      const root = await resolveRoot(mount.from, !readOnly);
       const source = await resolveWithin(root, mount.source || "/");
       if (source === null) throw failure("invalid", `mount source ${mount.source} not found`);
-      opened.push({ ...plain, kind: "bind", source, target, readOnly });
+      opened.push({ ...mountDefaults, kind: "bind", source, target, readOnly });
     }
   }
   return opened;
 }
 
-export const plain: Omit<Mount, "kind" | "target" | "readOnly"> = {
+export const mountDefaults: Omit<Mount, "kind" | "target" | "readOnly"> = {
   source: null,
   propagation: null,
   sizeBytes: null,

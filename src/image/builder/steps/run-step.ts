@@ -1,4 +1,4 @@
-/** RUN: a command in a container of the engine, whose changes become a layer. */
+/** Runs the command of a RUN instruction in a container, whose changes become a layer. */
 
 import type { Duplex } from "node:stream";
 import type { BuildRequest } from "../../../backend/builds.ts";
@@ -13,20 +13,20 @@ export interface RunCommand {
   readonly mounts: readonly Mount[];
   readonly network: "default" | "none" | "host";
 }
-export interface RunParts {
+export interface RunContext {
   readonly control: ContainerControl;
-  /** Settings that the user gave for all commands of the build. */
+  /** The container settings that the user specified for all commands of the build. */
   readonly container: Omit<CreateRequest, "name" | "platform">;
   readonly kept: BuildRequest["keptContainers"];
   readonly report: BuildReport;
   readonly signal: AbortSignal;
 }
 
-/** Marks the containers of builds. */
+/** The label that marks build containers. */
 export const buildLabel = "shoal.build";
-/** The value of that label on a container that may remain once it has exited. */
-export const mayRemain = "may-remain";
-const noHealth = {
+/** The value of `buildLabel` on a container that may be kept after it exits. */
+export const mayRemainLabelValue = "may-remain";
+const disabledHealthCheck = {
   test: ["NONE"],
   intervalNs: 0,
   timeoutNs: 0,
@@ -35,11 +35,14 @@ const noHealth = {
   retries: 0,
 };
 
-/** Runs the command; after a success `take` gets its container. Returns the exit code. */
+/**
+ * Runs the command and returns its exit code. On success, calls `onSuccess` before the container is
+ * removed.
+ */
 export async function runCommand(
-  { control, container, kept, report, signal }: RunParts,
+  { control, container, kept, report, signal }: RunContext,
   { imageId, args, env, mounts, network }: RunCommand,
-  take: (containerId: string) => Promise<void>,
+  onSuccess: (containerId: string) => Promise<void>,
 ): Promise<number> {
   const { spec, host } = container;
   const { id, warnings } = await control.create({
@@ -49,13 +52,13 @@ export async function runCommand(
     logDriver: { name: "none", options: {} },
     spec: {
       ...spec,
-      labels: { [buildLabel]: kept === undefined ? "" : mayRemain },
+      labels: { [buildLabel]: kept === undefined ? "" : mayRemainLabelValue },
       image: imageId,
       ignoresEntrypoint: true,
       args,
       env,
       mounts,
-      health: noHealth,
+      health: disabledHealthCheck,
     },
     host: network === "default" ? host : { ...host, networkMode: network, endpoints: [] },
   });
@@ -68,13 +71,13 @@ export async function runCommand(
     const { stream } = await control.attach(id, streams);
     const stop = () => stream.destroy();
     signal.addEventListener("abort", stop, { once: true });
-    const output = pass(stream, report);
+    const output = forwardOutput(stream, report);
     try {
       signal.throwIfAborted();
       await control.start(id);
       const { exitCode } = await control.wait(id, "not-running", signal);
       await output;
-      if (exitCode === 0) await take(id);
+      if (exitCode === 0) await onSuccess(id);
       isKept = kept === "all" || (kept === "failed" && exitCode !== 0);
       return exitCode;
     } finally {
@@ -90,25 +93,28 @@ export async function runCommand(
   }
 }
 
-/** Tells the output as it comes, out of docker's frames: stream, 3 zeros, length, bytes. */
-async function pass(stream: Duplex, report: BuildReport): Promise<void> {
-  // Characters may be cut between two frames of one stream.
+/**
+ * Forwards container output to the report. Each Docker frame consists of a stream type, 3 zero
+ * bytes, a length and the payload.
+ */
+async function forwardOutput(stream: Duplex, report: BuildReport): Promise<void> {
+  // Use one decoder per stream, because a multi-byte character may span two frames.
   const decoders = [new TextDecoder(), new TextDecoder(), new TextDecoder()];
-  let held = Buffer.alloc(0);
+  let buffered = Buffer.alloc(0);
   try {
     for await (const chunk of stream) {
-      held = Buffer.concat([held, chunk as Buffer]);
-      while (held.byteLength >= 8 && held.byteLength >= 8 + held.readUInt32BE(4)) {
-        const end = 8 + held.readUInt32BE(4);
-        const kind = held[0] ?? 0;
+      buffered = Buffer.concat([buffered, chunk as Buffer]);
+      while (buffered.byteLength >= 8 && buffered.byteLength >= 8 + buffered.readUInt32BE(4)) {
+        const end = 8 + buffered.readUInt32BE(4);
+        const kind = buffered[0] ?? 0;
         const decoder = decoders[kind] ?? new TextDecoder();
-        const text = decoder.decode(held.subarray(8, end), { stream: true });
-        held = held.subarray(end);
+        const text = decoder.decode(buffered.subarray(8, end), { stream: true });
+        buffered = buffered.subarray(end);
         if (text !== "") await report.output(text, kind === 2 ? "stderr" : "stdout");
       }
     }
   } catch (error) {
-    // Ended from this side: the reason is told by whoever ended it.
+    // If the stream was destroyed locally, the code that destroyed it reports the reason.
     if (!stream.destroyed) throw error;
   }
 }

@@ -5,7 +5,7 @@ import { createTestChannel } from "../../../manager/testing/channel.ts";
 import { testNode } from "../../../manager/testing/rows.ts";
 import type { Node } from "../../../model/node.ts";
 import type { NamedImage, ToAgent, ToManager } from "../../../wire/session.ts";
-import { managersToAsk } from "../../distribution/peers.ts";
+import { managersToQuery } from "../../distribution/peers.ts";
 import { type FindImage, ImageNameClient, ImageNameServer } from "./image-names.ts";
 
 const platform = "linux/amd64";
@@ -128,5 +128,5 @@ test("the leader asks the other managers that are not down", () => {
     manager("down", "down"),
     testNode("worker"),
   ];
-  expect(managersToAsk(nodes, "leader")).toEqual(["ready:2377", "unknown:2377"]);
+  expect(managersToQuery(nodes, "leader")).toEqual(["ready:2377", "unknown:2377"]);
 });

@@ -1,0 +1,166 @@
+/**
+ * Creates the layers of build steps, and reuses a cached layer when all inputs of a step are
+ * unchanged.
+ */
+import { createHash } from "node:crypto";
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import type { BuildClient } from "../../../backend/builds.ts";
+import type { ContainerControl } from "../../../backend/containers.ts";
+import type { NativeCore } from "../../../engine/native-core.ts";
+import { type LayeredRoot, mountLayers } from "../../../io/files/layered-root.ts";
+import { packed } from "../../../io/native/archives.ts";
+import type { Clock, InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { Container } from "../../../model/container.ts";
+import type { Escape, Variables } from "../../dockerfile/expand.ts";
+import type { StageState, StepResult } from "../../dockerfile/stage-state.ts";
+import type { ImageStore, ImageWork } from "../../format/image-store.ts";
+import type { Downloader } from "../../registry-client/http/download.ts";
+import type { BuildContext } from "../context.ts";
+import type { StepRecorder } from "../shared-steps.ts";
+import type { SourceTree } from "./copy-sources.ts";
+import type { CacheMounts } from "./run-mounts.ts";
+import type { RunContext } from "./run-step.ts";
+
+/** The node components that builds depend on. */
+export interface BuilderDependencies {
+  readonly native: NativeCore;
+  readonly images: ImageStore;
+  readonly downloader: Downloader;
+  readonly control: ContainerControl;
+  readonly container: (id: string) => Promise<Container>;
+  /** Returns the directory that holds a container's files. */
+  readonly directoryOf: (containerId: string) => string;
+  readonly clock: Clock;
+}
+export interface StepContext extends BuilderDependencies {
+  readonly work: ImageWork;
+  readonly cache: StepRecorder;
+  /** Returns true if the current stage may use cached steps. */
+  readonly usesCache: () => boolean;
+  /** The timestamp for all steps (SOURCE_DATE_EPOCH), or null to use the actual times. */
+  readonly epoch: InstantMs | null;
+  readonly cacheMounts: CacheMounts;
+  /** Isolates this build's cache mounts from those of other builds. If empty, they are shared. */
+  readonly cacheNamespace: string;
+  readonly run: RunContext;
+  readonly escape: Escape;
+  /** Proxy variables that are set for every command but not stored in the image. */
+  readonly proxies: Variables;
+  /** Loads the build context. */
+  readonly files: () => Promise<BuildContext>;
+  /**
+   * Provides secrets and SSH agents. Null for clients of the classic builder, which support
+   * neither.
+   */
+  readonly client: BuildClient | null;
+  /** Returns the layer directories of a stage, an image or a named context. */
+  readonly layersOf: (from: string) => Promise<readonly string[]>;
+}
+export class LayerBuilder {
+  readonly context: StepContext;
+  readonly #mountedRoots: LayeredRoot[] = [];
+  #pathCount = 0;
+
+  constructor(context: StepContext) {
+    this.context = context;
+  }
+
+  /**
+   * Returns the cached layer for `key`, or builds it. `build` either returns an overlay upper
+   * directory or passes it to `commit`.
+   */
+  async getOrBuild(
+    key: string,
+    description: string,
+    build: (commit: (upper: string) => Promise<void>) => Promise<string | null>,
+  ): Promise<StepResult> {
+    const { cache, usesCache, work, clock, run, epoch } = this.context;
+    const cached = usesCache() ? cache.use(key) : null;
+    if (cached !== null && (cached.diffId === null || work.layerBytes(cached.diffId) !== null)) {
+      await run.report.reportCacheHit();
+      return { key, diffId: cached.diffId, createdAt: epoch ?? cached.createdAt };
+    }
+    run.signal.throwIfAborted();
+    let created = { diffId: null as string | null, bytes: 0 };
+    const commit = async (upper: string) => {
+      created = await this.#commitLayer(upper);
+    };
+    const upper = await build(commit);
+    if (upper !== null) await commit(upper);
+    const createdAt = epoch ?? clock.now();
+    cache.add(key, { ...created, createdAt, description });
+    return { key, diffId: created.diffId, createdAt };
+  }
+
+  /** Turns an upper directory into a layer. An empty directory produces no layer. */
+  async #commitLayer(upper: string) {
+    if ((await readdir(upper)).length === 0) return { diffId: null, bytes: 0 };
+    const { native, work } = this.context;
+    const { archive, result } = await packed(native, "diff", {
+      upper,
+      compression: "none",
+      omitsRoot: true,
+    });
+    // Discard the archive. Only its digest is needed, because the directory itself becomes the
+    // layer.
+    for await (const _chunk of archive);
+    const layer = result();
+    if (layer === null) throw failure("internal", `${upper}: shoal-core returned no digest`);
+    await work.adopt(upper, layer.diffId, layer);
+    return { diffId: layer.diffId, bytes: layer.fileBytes ?? layer.bytes };
+  }
+
+  /**
+   * Returns a directory with the files of a stage or image, or of the build context if `from` is
+   * null.
+   */
+  async resolveRoot(from: string | null, isWritable: boolean): Promise<string> {
+    const { files, layersOf } = this.context;
+    if (from !== null) return (await this.mount(await layersOf(from))).path;
+    const { directory } = await files();
+    return isWritable ? (await this.mount([directory])).path : directory;
+  }
+
+  /** Like `resolveRoot`, but returns a tree in which copy sources can be looked up. */
+  async sourceTree(from: string | null): Promise<SourceTree> {
+    if (from !== null) {
+      return { root: await this.resolveRoot(from, false), keepsOwner: true, digests: null };
+    }
+    const { directory, digests } = await this.context.files();
+    return { root: directory, keepsOwner: false, digests };
+  }
+
+  /**
+   * Mounts the layers as one root filesystem, which stays mounted until `close` or `closeRoots`.
+   */
+  async mount(layers: readonly string[]): Promise<LayeredRoot> {
+    const root = await mountLayers(layers, this.place("root"));
+    this.#mountedRoots.push(root);
+    return root;
+  }
+
+  async close(root: LayeredRoot): Promise<void> {
+    const index = this.#mountedRoots.indexOf(root);
+    if (index < 0) return;
+    this.#mountedRoots.splice(index, 1);
+    await root.close();
+  }
+
+  async closeRoots(): Promise<void> {
+    for (const root of [...this.#mountedRoots]) await this.close(root);
+  }
+
+  /** Returns an unused path in the build's working directory. */
+  place(name: string): string {
+    return join(this.context.work.directory, `${name}-${this.#pathCount++}`);
+  }
+}
+
+/** Computes the cache key of a step from the preceding state and the step's other inputs. */
+export function computeStepKey({ key }: StageState, step: readonly unknown[]): string {
+  return createHash("sha256")
+    .update(JSON.stringify([key, ...step]))
+    .digest("hex");
+}

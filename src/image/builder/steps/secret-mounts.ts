@@ -1,0 +1,128 @@
+/** Secret and SSH agent mounts, which the client provides for the duration of one RUN command. */
+import { chmod, chown, mkdir, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
+import { basename, join } from "node:path";
+import { pipeline } from "node:stream";
+import type { BuildClient } from "../../../backend/builds.ts";
+import { mountFileSystem, unmountFileSystem } from "../../../io/files/mount.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { Mount } from "../../../model/task.ts";
+import type { RunMount } from "../../dockerfile/run-mount.ts";
+import { mountDefaults } from "./run-mounts.ts";
+
+/** Maximum size of a secret, in bytes (BuildKit's limit). */
+const secretBytesMax: number = 500 * 1024;
+
+export interface SecretMounts {
+  readonly mounts: readonly Mount[];
+  readonly env: readonly string[];
+  /** Closes the agent sockets and unmounts the secrets. */
+  readonly release: () => Promise<void>;
+}
+type OpenedMount = Omit<SecretMounts, "release"> & { readonly close?: () => void };
+const emptyMount: OpenedMount = { mounts: [], env: [] };
+
+/** Creates the secret files and SSH sockets for `RUN --mount` in the new directory `directory`. */
+export async function openSecretMounts(
+  client: BuildClient | null,
+  mounts: readonly RunMount[],
+  directory: string,
+): Promise<SecretMounts> {
+  const wanted = mounts.filter(({ type }) => type === "secret" || type === "ssh");
+  const openedMounts: OpenedMount[] = [];
+  let isMounted = false;
+  const release = async () => {
+    for (const { close } of openedMounts) close?.();
+    if (isMounted) await unmountFileSystem(directory);
+  };
+  try {
+    if (client !== null && wanted.length > 0) {
+      await mkdir(directory, { mode: 0o700 });
+      // Use a tmpfs so that secrets are never written to disk.
+      const options = ["mode=0700", `size=${(wanted.length + 1) * secretBytesMax}`];
+      await mountFileSystem({ type: "tmpfs", source: "tmpfs", target: directory, options });
+      isMounted = true;
+    }
+    for (const [index, mount] of wanted.entries()) {
+      const open = mount.type === "secret" ? openSecret : openAgent;
+      const opened =
+        client === null ? null : await open(client, mount, join(directory, String(index)), index);
+      if (opened === null && mount.isRequired) {
+        throw failure("invalid", `${mount.type} ${getMountId(mount)}: not found`);
+      }
+      openedMounts.push(opened ?? emptyMount);
+    }
+  } catch (error) {
+    await release();
+    throw error;
+  }
+  const all = {
+    mounts: openedMounts.flatMap((entry) => entry.mounts),
+    env: openedMounts.flatMap((entry) => entry.env),
+  };
+  return { ...all, release };
+}
+
+function getMountId({ type, id, target, env }: RunMount): string {
+  if (id !== "") return id;
+  return type === "ssh" ? "default" : basename(target) || (env ?? "");
+}
+
+async function openSecret(
+  client: BuildClient,
+  mount: RunMount,
+  path: string,
+): Promise<OpenedMount | null> {
+  const name = getMountId(mount);
+  if (name === "") throw failure("invalid", "a mount of type secret needs an id or a target");
+  const secret = await client.secret(name);
+  if (secret === null) return null;
+  if (secret.byteLength > secretBytesMax) {
+    throw failure("invalid", `secret ${name} exceeds the limit of ${secretBytesMax} bytes`);
+  }
+  const env = mount.env === null ? [] : [`${mount.env}=${new TextDecoder().decode(secret)}`];
+  if (mount.env !== null && mount.target === "") return { mounts: [], env };
+  await writeFile(path, secret);
+  await setOwnerAndMode(path, mount, 0o400);
+  return { mounts: [bindMount(path, mount.target || `/run/secrets/${basename(name)}`, true)], env };
+}
+
+async function openAgent(
+  client: BuildClient,
+  mount: RunMount,
+  path: string,
+  index: number,
+): Promise<OpenedMount | null> {
+  const name = getMountId(mount);
+  if (!(await client.hasAgent(name))) return null;
+  const server = createServer((socket) => {
+    // Either side may close first. Errors are ignored here because the command sees them on its
+    // socket.
+    const agent = client.agent(name);
+    pipeline(socket, agent, socket, () => {});
+  });
+  await new Promise<void>((resolve, reject) => {
+    server.once("error", reject);
+    server.listen(path, resolve);
+  });
+  await setOwnerAndMode(path, mount, 0o600);
+  const target = mount.target || `/run/buildkit/ssh_agent.${index}`;
+  return {
+    mounts: [bindMount(path, target, false)],
+    env: [`SSH_AUTH_SOCK=${target}`],
+    close: () => server.close(),
+  };
+}
+
+async function setOwnerAndMode(
+  path: string,
+  { mode, uid, gid }: RunMount,
+  defaultMode: number,
+): Promise<void> {
+  await chmod(path, mode ?? defaultMode);
+  await chown(path, uid, gid);
+}
+
+function bindMount(source: string, target: string, readOnly: boolean): Mount {
+  return { ...mountDefaults, kind: "bind", source, target, readOnly };
+}
