@@ -1,4 +1,4 @@
-//! The records of a container on disk, and the messages between core and monitor.
+//! Defines a container's state files and the messages between the core and a monitor.
 
 use serde::{Deserialize, Serialize};
 use shoal_protocol::Failure;
@@ -9,27 +9,31 @@ use shoal_runtime::sys::socket;
 use std::io;
 use std::os::fd::BorrowedFd;
 
-/// The create call as it came: the journal of a creation, and what delete needs to know.
+/// The original create request. It serves as the journal during creation, and identifies what to
+/// remove on deletion.
 pub const CREATE_FILE: &str = "create.json";
-/// Name of the create record of a deleted container once its root directory is free for others.
+/// The name of a deleted container's create record once its root directory may be reused.
 pub const RETIRED_FILE: &str = "retired.json";
-/// `State`, written before the directory gets its final name.
+/// Holds `State`. It is written before the directory gets its final name.
 pub const STATE_FILE: &str = "state.json";
-/// `ExitRecord`, durable before anybody is told.
+/// Holds `ExitRecord`. It is synced to disk before the exit is reported.
 pub const EXIT_FILE: &str = "exit.json";
-/// No exit record is longer; this much is set aside for it on disk when a container is made.
+/// The maximum size of an exit record. This much disk space is reserved when a container is
+/// created.
 pub const EXIT_RECORD_BYTES_MAX: usize = 512;
-/// Where a monitor listens.
+/// The socket on which a monitor listens.
 pub const MONITOR_SOCKET: &str = "mon.sock";
-/// A directory of this prefix is a creation under way (or its leftover); no container id can begin with a dot.
+/// The directory prefix for a creation that is in progress or was interrupted. Container IDs cannot
+/// start with a dot.
 pub const CREATING: &str = ".creating-";
-/// A directory of this prefix is a prewarmed sandbox of a former version's core, with its `PrewarmRecord` in a file of that name.
+/// The directory prefix for a sandbox that an older core prewarmed. Its `PrewarmRecord` is in
+/// `PARKED_FILE`.
 pub const PARKED: &str = ".parked-";
 pub const PARKED_FILE: &str = "parked.json";
-/// A directory of this prefix belongs to a deleted container whose remains are being removed.
+/// The directory prefix for a deleted container whose files are still being removed.
 pub const DELETING: &str = ".deleting-";
 
-/// The processes of a container.
+/// Identifies a container's init and monitor processes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct State {
@@ -41,18 +45,18 @@ pub struct State {
     pub created_at_ms: u64,
 }
 
-/// How a container ended, with what only its monitor knew.
+/// A container's exit, with the details that only its monitor has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExitRecord {
     #[serde(flatten)]
     pub exit: Exit,
     pub started_at_ms: Option<u64>,
-    /// Log records that could not be written.
+    /// The number of log records that could not be written.
     pub lost_log_records: u64,
 }
 
-/// The control group and the root of a prewarmed sandbox, which are removed with it.
+/// The cgroup and root file system of a prewarmed sandbox, which are removed with it.
 #[derive(Debug, Deserialize)]
 pub struct PrewarmRecord {
     pub cgroup: String,
@@ -60,26 +64,26 @@ pub struct PrewarmRecord {
     pub root: Option<Rootfs>,
 }
 
-/// Messages that bring descriptors to a new monitor, one byte each.
+/// The one-byte messages that pass descriptors to a new monitor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Handoff {
-    /// Of the core: the locked directory with create.json (`monitor::CreateHandoff`).
+    /// From the core: the locked directory that contains create.json (`monitor::CreateHandoff`).
     Record = b'd',
-    /// Of the core: the container's root, where it could make one.
+    /// From the core: the container's root file system, if the core could create it.
     Root = b't',
-    /// Of the zygote: the container's network namespace.
+    /// From the zygote: the container's network namespace.
     Network = b'n',
 }
 
 impl Handoff {
-    /// Sends it.
+    /// Sends this message with `fds` attached.
     pub fn send(self, monitor: BorrowedFd<'_>, fds: &[BorrowedFd<'_>]) -> io::Result<()> {
         socket::send_with_fds(monitor, &[self as u8], fds)
     }
 }
 
-/// Core to monitor, one message each.
+/// A command from the core to a monitor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "lowercase")]
 pub enum Command {
@@ -88,20 +92,21 @@ pub enum Command {
         signal: i32,
         all: bool,
     },
-    /// Answers `Status`; this connection is told everything from now on.
+    /// Subscribes the connection to all events. The response is `Status`.
     Subscribe,
     Pause,
     Resume,
-    /// With the client's connection, which is the monitor's from `Done` on.
+    /// Sent with the client's connection, which the monitor owns once it responds with `Done`.
     Attach {
         attached: Attached,
     },
-    /// Without `exec` the container's own terminal.
+    /// Resizes the terminal of an exec, or of the container if `exec` is `None`.
     Resize {
         exec: Option<String>,
         size: ConsoleSize,
     },
-    /// With a file that holds the call, and the client's connection when one is attached. Answers `ExecStarted`.
+    /// Sent with a file that holds the request, and with the client's connection if one is
+    /// attached. The response is `ExecStarted`.
     Exec {
         attached: Option<Attached>,
     },
@@ -111,20 +116,20 @@ pub enum Command {
 /// A client whose connection becomes a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attached {
-    /// The id of its request, which the monitor answers on that connection.
+    /// The ID of the client's request, to which the monitor responds on that connection.
     pub request: u64,
-    pub wanted: Wanted,
+    pub wanted: RequestedStreams,
 }
 
-/// Which streams a client asked for.
+/// The streams that a client requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct RequestedStreams {
     pub stdin: bool,
     pub stdout: bool,
     pub stderr: bool,
 }
 
-/// Monitor to core.
+/// A response or event from a monitor to the core.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     tag = "monitor",
@@ -132,9 +137,9 @@ pub struct Wanted {
     rename_all_fields = "camelCase"
 )]
 pub enum Message {
-    /// The creation is committed.
+    /// The container has been created and committed.
     Ready(State),
-    /// The program runs.
+    /// The container process has started.
     Started {
         started_at_ms: u64,
     },
@@ -148,13 +153,13 @@ pub enum Message {
     },
     Exit {
         record: ExitRecord,
-        /// Why the record is not on disk; None when it is.
+        /// The error if the record could not be written to disk.
         unwritten: Option<Failure>,
     },
     Oom,
-    /// A file of the log has got a number.
+    /// The log file has been rotated.
     Rotated,
-    /// Paused, or running again.
+    /// The container was paused or resumed.
     Changed {
         status: Status,
     },
@@ -168,7 +173,7 @@ pub enum Message {
     Execs {
         execs: Vec<ExecState>,
     },
-    /// One result, or the status only before the first.
+    /// The health status and one check result. `result` is `None` before the first check.
     Health {
         status: HealthStatus,
         failing_streak: u32,
@@ -176,7 +181,7 @@ pub enum Message {
     },
 }
 
-/// The bytes of a record or message.
+/// Serializes a record or message as JSON.
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("records are plain data with string keys")
 }

@@ -1,4 +1,5 @@
-//! Which filter a container gets: the default profile, an own one in docker's format, or what the configuration says.
+//! Selects a container's seccomp filter: the default profile, a custom profile in Docker's format,
+//! or the one in the OCI spec.
 
 use shoal_protocol::Failure;
 use shoal_protocol::calls::{self, Create};
@@ -9,23 +10,25 @@ use shoal_seccomp::docker::World;
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
-/// Docker's 14 capabilities: the bounding set that most containers have.
-const USUAL_BOUNDING: u64 = 0xa804_25fb;
+/// Docker's 14 default capabilities, which are the bounding set of most containers.
+const DEFAULT_BOUNDING: u64 = 0xa804_25fb;
 
-/// The filter for that set, compiled in the zygote, so that every monitor is born with it.
-static USUAL: OnceLock<Option<Filter>> = OnceLock::new();
+/// The default filter for that set. The zygote compiles it, so every monitor inherits it.
+static DEFAULT_FILTER: OnceLock<Option<Filter>> = OnceLock::new();
 
-/// Compiles what most containers will ask for. One that cannot be compiled is refused when it is asked for.
+/// Precompiles the default filter. A compilation error is reported later, when a container needs
+/// the filter.
 pub fn warm() {
-    USUAL.get_or_init(|| default_filter(USUAL_BOUNDING).ok());
+    DEFAULT_FILTER.get_or_init(|| default_filter(DEFAULT_BOUNDING).ok());
 }
 
-/// The filter of a container; None when it may make every call. The usual one is the same memory for every monitor.
+/// Returns a container's filter, or `None` if it is unconfined. All monitors share the memory of
+/// the default filter.
 pub fn filter(create: &Create, plan: &Plan) -> Result<Option<Cow<'static, Filter>>, Failure> {
     let bounding = plan.caps.bounding;
-    let own = match &create.seccomp {
-        calls::Seccomp::Default => match USUAL.get() {
-            Some(Some(filter)) if bounding == USUAL_BOUNDING => {
+    let compiled = match &create.seccomp {
+        calls::Seccomp::Default => match DEFAULT_FILTER.get() {
+            Some(Some(filter)) if bounding == DEFAULT_BOUNDING => {
                 return Ok(Some(Cow::Borrowed(filter)));
             }
             _ => default_filter(bounding).map(Some),
@@ -33,7 +36,7 @@ pub fn filter(create: &Create, plan: &Plan) -> Result<Option<Cow<'static, Filter
         calls::Seccomp::Unconfined => plan.spec.linux.seccomp.as_ref().map(compile).transpose(),
         calls::Seccomp::Profile(text) => compile(&World::of(bounding)?.choose(text)?).map(Some),
     };
-    Ok(own?.map(Cow::Owned))
+    Ok(compiled?.map(Cow::Owned))
 }
 
 fn default_filter(bounding: u64) -> Result<Filter, Failure> {

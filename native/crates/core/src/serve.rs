@@ -1,4 +1,5 @@
-//! The resident core: one unix socket, many connections, requests answered as they are done.
+//! The core's server. It accepts connections on a Unix socket and responds to requests in the order
+//! in which they complete.
 
 use crate::containers::Containers;
 use crate::event_bus::FrameWriter;
@@ -23,27 +24,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Most connections at once.
+/// The maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 512;
-/// Containers are made and ended by at most this many threads at once, with as many more calls waiting.
+/// The number of threads for container calls, and the number of calls that may be queued for them.
 const CONTAINER_THREADS_MAX: usize = 32;
 const CONTAINER_CALLS_MAX: usize = 4096;
-/// Network calls keep their order: one thread.
+/// The queue size for network calls. A single thread runs them, to preserve their order.
 const NETWORK_CALLS_MAX: usize = 4096;
-/// Each has threads for its stages; more at once than there are cores would only take memory.
+/// The maximum number of concurrent unpacks. Each uses several threads, so running more than one
+/// per CPU would only cost memory.
 const UNPACK_THREADS_MAX: usize = 16;
 const UNPACK_CALLS_MAX: usize = 1024;
 
-/// How `shoal-core serve` was asked to run.
+/// The options of `shoal-core serve`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     pub root: PathBuf,
     pub socket: PathBuf,
-    /// Where a container without linux.cgroupsPath gets its groups.
+    /// The parent cgroup for containers that do not set `linux.cgroupsPath`.
     pub cgroup_parent: String,
 }
 
-/// Serves until `shutdown` or a signal; returns only with the reason why it could not start or go on.
+/// Serves requests until `shutdown` or a signal ends the process. Returns only on error.
 pub fn run(options: &Options) -> Result<(), Failure> {
     host_check::require_mount_setattr()?;
     let store = Store::open(&options.root)?;
@@ -51,7 +53,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
     let layout = detect::layout(&mountinfo);
     let open_files = rlimits::open_files().doing("reading RLIMIT_NOFILE")?;
     affinity::remember_home();
-    // Before any thread, though it is another program: the first container should not wait for it.
+    // Start the zygote early, before any thread, so that the first container does not wait for it.
     let zygote = Zygote::start(open_files)?;
     rlimits::set_open_files(u64::MAX).doing("raising RLIMIT_NOFILE")?;
     let containers = Containers::new(
@@ -61,7 +63,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         options.cgroup_parent.clone(),
     )?;
     containers.recover()?;
-    let asked = Arc::clone(&containers);
+    let net_containers = Arc::clone(&containers);
     containers.set_net(NetHandler::new(NetConfig {
         netns_dir: options
             .root
@@ -69,7 +71,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
             .unwrap_or(Path::new("/"))
             .join("netns"),
         state_dir: options.root.join(".net"),
-        container_netns: Box::new(move |id| asked.network_namespace(id)),
+        container_netns: Box::new(move |id| net_containers.network_namespace(id)),
     })?);
     let listener = listen(&options.socket)?;
     watch(&containers)?;
@@ -85,24 +87,29 @@ pub fn run(options: &Options) -> Result<(), Failure> {
     });
     loop {
         let (stream, _) = listener.accept().doing("accepting a connection")?;
-        // Closing tells a client beyond the limit; it may try again.
+        // A connection over the limit is closed. The client may retry.
         if let Some(connection) = Connection::begin(&server, stream) {
             server
                 .connection_threads
-                .push(Box::new(|| connection.go_on()));
+                .push(Box::new(|| connection.serve()));
         }
     }
 }
 
-/// As many layers at once as there are cores.
+/// Returns how many layers to unpack in parallel: one per CPU, up to `UNPACK_THREADS_MAX`.
 fn unpack_threads() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get().min(UNPACK_THREADS_MAX))
 }
 
-/// Binds the socket with mode 0600, replacing one that nobody answers at.
+/// Binds the socket with mode 0600, replacing a stale socket file.
 fn listen(path: &Path) -> Result<UnixListener, Failure> {
-    let task = format!("listening at {}", path.display());
-    let invalid = || Failure::invalid(&task, "it is not a path of a file; give --socket DIR/NAME");
+    let operation = format!("listening at {}", path.display());
+    let invalid = || {
+        Failure::invalid(
+            &operation,
+            "it is not a path of a file; give --socket DIR/NAME",
+        )
+    };
     let name = path
         .file_name()
         .and_then(|name| name.to_str())
@@ -114,22 +121,25 @@ fn listen(path: &Path) -> Result<UnixListener, Failure> {
     let bind = || -> std::io::Result<OwnedFd> {
         std::fs::create_dir_all(parent)?;
         let dir = file::open(parent, libc::O_PATH | libc::O_DIRECTORY)?;
-        let near = PathBuf::from(file::proc_path(&dir)).join(name);
-        match std::fs::symlink_metadata(&near) {
+        let short_path = PathBuf::from(file::proc_path(&dir)).join(name);
+        match std::fs::symlink_metadata(&short_path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            // Only a socket that nobody answers at is ours to replace.
-            Ok(there) if there.file_type().is_socket() && UnixStream::connect(&near).is_err() => {
-                std::fs::remove_file(&near)?;
+            // Replace only a socket that has no listener.
+            Ok(existing)
+                if existing.file_type().is_socket()
+                    && UnixStream::connect(&short_path).is_err() =>
+            {
+                std::fs::remove_file(&short_path)?;
             }
             Ok(_) => return Err(std::io::Error::from_raw_os_error(libc::EADDRINUSE)),
             Err(error) => return Err(error),
         }
-        let before = process::set_umask(0o177);
+        let previous_umask = process::set_umask(0o177);
         let socket = socket::listen(dir.as_fd(), name, libc::SOCK_STREAM, 128);
-        process::set_umask(before);
+        process::set_umask(previous_umask);
         socket
     };
-    bind().map(UnixListener::from).doing(task)
+    bind().map(UnixListener::from).doing(operation)
 }
 
 fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
@@ -137,11 +147,12 @@ fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
     let spawned = std::thread::Builder::new()
         .name("watcher".into())
         .spawn(move || {
-            let ended = containers
+            let outcome = containers
                 .watcher
                 .run(&|token, heard| containers.heard(token, heard));
-            // Blind to exits the core is of no use: shoald starts another, which finds everything on disk.
-            eprintln!("shoal-core: watching monitors: {ended:?}; ending");
+            // The core cannot work without seeing exits. shoald starts a new core, which recovers
+            // the state from disk.
+            eprintln!("shoal-core: watching monitors: {outcome:?}; exiting");
             std::process::exit(1);
         });
     spawned.map(drop).doing("starting the watcher")
@@ -173,69 +184,72 @@ impl Drop for Connection {
     }
 }
 
-type Answer = Result<Value, Failure>;
+type CallResult = Result<Value, Failure>;
 
 impl Connection {
-    /// None when there are too many already.
+    /// Returns `None` if the connection limit is reached.
     fn begin(server: &Arc<Server>, stream: UnixStream) -> Option<Self> {
         let reader = BufReader::new(stream.try_clone().ok()?);
         let writer = FrameWriter::new(stream).map(Arc::new).ok()?;
         let server = Arc::clone(server);
-        let before = server.connections.fetch_add(1, Ordering::Relaxed);
+        let open_count = server.connections.fetch_add(1, Ordering::Relaxed);
         let connection = Self {
             server,
             reader,
             writer,
             greeted: false,
         };
-        (before < CONNECTIONS_MAX).then_some(connection)
+        (open_count < CONNECTIONS_MAX).then_some(connection)
     }
 
-    /// Until the connection closes, sends what is not a frame, or becomes a stream.
-    fn go_on(mut self) {
+    /// Serves requests until the connection closes, sends an invalid frame, or becomes a stream.
+    fn serve(mut self) {
         while let Ok(Some(body)) = read_frame(&mut self.reader) {
             let writer = &self.writer;
-            let head = match serde_json::from_slice::<RequestHeader>(&body) {
-                Ok(head) => head,
+            let header = match serde_json::from_slice::<RequestHeader>(&body) {
+                Ok(header) => header,
                 Err(error) => {
-                    // Without an id there is nobody to answer.
-                    let Some(id) = id_of(&body) else { return };
+                    // A request without an ID cannot be answered.
+                    let Some(id) = parse_request_id(&body) else {
+                        return;
+                    };
                     let failure = Failure::invalid("reading a request", error.to_string());
                     writer.answer(id, &Err(failure));
                     continue;
                 }
             };
-            match head.call {
-                CallName::Hello => match self.server.hello(writer, head.id, &body) {
+            match header.call {
+                CallName::Hello => match self.server.hello(writer, header.id, &body) {
                     Ok(()) => self.greeted = true,
-                    Err(failure) => writer.answer(head.id, &Err(failure)),
+                    Err(failure) => writer.answer(header.id, &Err(failure)),
                 },
-                call if call.is_stream() && !self.greeted => return self.stream(&head, &body),
+                call if call.is_stream() && !self.greeted => return self.stream(&header, &body),
                 _ if !self.greeted => {
                     let failure = Failure::conflict(
                         "reading a request",
-                        "the first call of a connection is hello",
+                        "the first call on a connection must be hello",
                     );
-                    writer.answer(head.id, &Err(failure));
+                    writer.answer(header.id, &Err(failure));
                 }
-                _ => self.server.queue(writer, head, body),
+                _ => self.server.queue(writer, header, body),
             }
         }
     }
 
-    fn stream(self, head: &RequestHeader, body: &[u8]) {
+    fn stream(self, header: &RequestHeader, body: &[u8]) {
         let (containers, stream) = (&self.server.containers, self.reader.get_ref());
-        // Bytes that the client sent before the answer would be lost.
-        let begun = if self.reader.buffer().is_empty() {
-            streaming::begin(containers, &self.writer, head, body, stream)
+        // Bytes that the client sent before the response are already buffered here and would be
+        // lost.
+        let result = if self.reader.buffer().is_empty() {
+            streaming::begin(containers, &self.writer, header, body, stream)
         } else {
             Err(Failure::invalid(
                 "reading a request",
-                "bytes came after it before it was answered; wait for the answer",
+                "the client sent data before the response; wait for the response first",
             ))
         };
-        if let Err(failure) = begun {
-            self.writer.answer(head.id, &Err(failure));
+        if let Err(failure) = result {
+            self.writer.answer(header.id, &Err(failure));
         }
     }
 }
@@ -245,9 +259,9 @@ impl Server {
         let hello: Hello = parse("hello", body)?;
         if hello.version != VERSION {
             return Err(Failure::invalid(
-                format!("greeting version {}", hello.version),
+                format!("negotiating protocol version {}", hello.version),
                 format!(
-                    "this shoal-core speaks version {VERSION}; install shoald and shoal-core of one release"
+                    "this shoal-core speaks version {VERSION}; install shoald and shoal-core from the same release"
                 ),
             ));
         }
@@ -261,16 +275,16 @@ impl Server {
         Ok(())
     }
 
-    fn queue(self: &Arc<Self>, writer: &Arc<FrameWriter>, head: RequestHeader, body: Vec<u8>) {
-        let threads = match head.call {
+    fn queue(self: &Arc<Self>, writer: &Arc<FrameWriter>, header: RequestHeader, body: Vec<u8>) {
+        let threads = match header.call {
             CallName::Network | CallName::NetworkDump | CallName::Resolver => &self.network_threads,
             CallName::Unpack => &self.unpack_threads,
             _ => &self.container_threads,
         };
-        let (this, answered) = (Arc::clone(self), Arc::clone(writer));
-        let id = head.id;
+        let (this, response_writer) = (Arc::clone(self), Arc::clone(writer));
+        let id = header.id;
         let queued = threads.push(Box::new(move || {
-            this.carry_out(&answered, head, &body);
+            this.execute(&response_writer, header, &body);
         }));
         if !queued {
             let failure = Failure::new(
@@ -282,24 +296,26 @@ impl Server {
         }
     }
 
-    fn carry_out(&self, writer: &FrameWriter, head: RequestHeader, body: &[u8]) {
-        let RequestHeader { id, call } = head;
-        let _until_answered = matches!(call, CallName::Create | CallName::Run | CallName::Start)
+    fn execute(&self, writer: &FrameWriter, header: RequestHeader, body: &[u8]) {
+        let RequestHeader { id, call } = header;
+        let _cleanup_guard = matches!(call, CallName::Create | CallName::Run | CallName::Start)
             .then(|| self.containers.delay_cleanup());
-        let answer = self.answer(call, body);
-        writer.answer(id, &answer);
+        let result = self.dispatch(call, body);
+        writer.answer(id, &result);
         if call == CallName::Shutdown {
-            // Containers, monitors and networks stay; a new core finds them. A socket left behind is replaced.
+            // Containers, monitors and networks keep running, and the next core adopts them. It
+            // also replaces a stale socket.
             self.containers.close();
             drop(std::fs::remove_file(&self.socket));
             std::process::exit(0);
         }
     }
 
-    fn answer(&self, call: CallName, body: &[u8]) -> Answer {
+    fn dispatch(&self, call: CallName, body: &[u8]) -> CallResult {
         let containers = &self.containers;
         let done = |()| json!({});
-        let id = |name: &str| parse::<ContainerRef>(name, body).map(|named| named.container_id);
+        let id =
+            |name: &str| parse::<ContainerRef>(name, body).map(|reference| reference.container_id);
         match call {
             CallName::Hello | CallName::Shutdown => Ok(json!({})),
             CallName::Create => containers.create(body).map(|pid| json!({"pid": pid})),
@@ -352,7 +368,7 @@ impl Server {
     }
 }
 
-fn id_of(body: &[u8]) -> Option<u64> {
+fn parse_request_id(body: &[u8]) -> Option<u64> {
     serde_json::from_slice::<Value>(body)
         .ok()?
         .get("id")?

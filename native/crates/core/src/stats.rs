@@ -1,19 +1,22 @@
-//! Statistics for `docker stats`: the group's counters, the network devices of the container, and the machine's processor time.
+//! Collects the statistics for `docker stats`: cgroup counters, the container's network devices and
+//! the host's CPU time.
 
 use shoal_protocol::stats::{Block, Cpu, Memory, Network, Pids, Stats};
 use shoal_runtime::cgroup::stats::{BlkIoEntry, Stats as Group};
 use shoal_runtime::sys::process;
 use std::fs;
 
-/// Columns of /proc/stat's first line that are time of their own: user, nice, system, idle, iowait, irq, softirq, steal (as docker counts).
+/// The number of columns in the first line of /proc/stat to sum, as Docker does: user, nice,
+/// system, idle, iowait, irq, softirq and steal.
 const SYSTEM_COLUMNS: usize = 8;
-/// The unit of times in /proc, a hundredth of a second on every architecture that the core runs on (USER_HZ).
+/// The length of a clock tick in /proc. USER_HZ is 100 on every supported architecture.
 const NS_PER_TICK: u64 = 10_000_000;
 
-/// All figures of a container whose first process is `pid`. What cannot be read is 0 or missing.
+/// Collects the statistics of the container whose init is `pid`. Unreadable values are 0 or
+/// omitted.
 pub fn gather(group: &Group, pid: i32) -> Stats {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let machine = read("/proc/stat");
+    let proc_stat = read("/proc/stat");
     Stats {
         read_at_ms: process::now_ms(),
         cpu: Cpu {
@@ -24,8 +27,8 @@ pub fn gather(group: &Group, pid: i32) -> Stats {
             periods: group.cpu.throttling.periods,
             throttled_periods: group.cpu.throttling.throttled_periods,
         },
-        system_cpu_ns: system_cpu_ns(&machine),
-        online_cpus: online_cpus(&machine),
+        system_cpu_ns: system_cpu_ns(&proc_stat),
+        online_cpus: online_cpus(&proc_stat),
         memory: memory(group, memory_total(&read("/proc/meminfo"))),
         pids: Pids {
             current: group.pids.current,
@@ -37,7 +40,7 @@ pub fn gather(group: &Group, pid: i32) -> Stats {
     }
 }
 
-fn memory(group: &Group, machine_bytes: u64) -> Memory {
+fn memory(group: &Group, host_bytes: u64) -> Memory {
     let raw = &group.memory.raw;
     let inactive = raw
         .get("total_inactive_file")
@@ -46,8 +49,8 @@ fn memory(group: &Group, machine_bytes: u64) -> Memory {
     Memory {
         usage_bytes: group.memory.usage.usage,
         inactive_file_bytes: inactive.copied().unwrap_or(0),
-        limit_bytes: if limit == 0 || (machine_bytes > 0 && limit > machine_bytes) {
-            machine_bytes
+        limit_bytes: if limit == 0 || (host_bytes > 0 && limit > host_bytes) {
+            host_bytes
         } else {
             limit
         },
@@ -57,8 +60,12 @@ fn memory(group: &Group, machine_bytes: u64) -> Memory {
 
 fn block(group: &Group) -> Block {
     let sum = |entries: &[BlkIoEntry], op: &str| -> u64 {
-        let of_op = |entry: &&BlkIoEntry| entry.op.eq_ignore_ascii_case(op);
-        entries.iter().filter(of_op).map(|entry| entry.value).sum()
+        let matches_op = |entry: &&BlkIoEntry| entry.op.eq_ignore_ascii_case(op);
+        entries
+            .iter()
+            .filter(matches_op)
+            .map(|entry| entry.value)
+            .sum()
     };
     let (bytes, operations) = (
         &group.blkio.io_service_bytes_recursive,
@@ -72,7 +79,7 @@ fn block(group: &Group) -> Block {
     }
 }
 
-/// Nanoseconds of all processors together since the boot.
+/// Returns the total time of all CPUs since boot, in nanoseconds.
 fn system_cpu_ns(stat: &str) -> u64 {
     let total = stat
         .lines()
@@ -87,11 +94,11 @@ fn system_cpu_ns(stat: &str) -> u64 {
 }
 
 fn online_cpus(stat: &str) -> u32 {
-    let one = |line: &&str| {
+    let is_cpu_line = |line: &&str| {
         line.strip_prefix("cpu")
             .is_some_and(|rest| rest.starts_with(|first: char| first.is_ascii_digit()))
     };
-    u32::try_from(stat.lines().filter(one).count()).unwrap_or(u32::MAX)
+    u32::try_from(stat.lines().filter(is_cpu_line).count()).unwrap_or(u32::MAX)
 }
 
 fn memory_total(meminfo: &str) -> u64 {
@@ -103,7 +110,7 @@ fn memory_total(meminfo: &str) -> u64 {
         .saturating_mul(1024)
 }
 
-/// /proc/PID/net/dev without the loopback device.
+/// Parses /proc/PID/net/dev, omitting the loopback device.
 fn networks(text: &str) -> Vec<Network> {
     text.lines()
         .filter_map(|line| {
@@ -112,18 +119,19 @@ fn networks(text: &str) -> Vec<Network> {
                 .split_whitespace()
                 .filter_map(|text| text.parse().ok())
                 .collect();
-            // bytes packets errs drop fifo frame compressed multicast, then the same for sending.
-            let of = |column: usize| counters.get(column).copied();
+            // The columns are bytes, packets, errs, drop, fifo, frame, compressed and multicast for
+            // receiving, followed by eight for transmitting.
+            let counter = |column: usize| counters.get(column).copied();
             Some(Network {
                 name: name.trim().to_owned(),
-                rx_bytes: of(0)?,
-                rx_packets: of(1)?,
-                rx_errors: of(2)?,
-                rx_dropped: of(3)?,
-                tx_bytes: of(8)?,
-                tx_packets: of(9)?,
-                tx_errors: of(10)?,
-                tx_dropped: of(11)?,
+                rx_bytes: counter(0)?,
+                rx_packets: counter(1)?,
+                rx_errors: counter(2)?,
+                rx_dropped: counter(3)?,
+                tx_bytes: counter(8)?,
+                tx_packets: counter(9)?,
+                tx_errors: counter(10)?,
+                tx_dropped: counter(11)?,
             })
         })
         .filter(|network| network.name != "lo")

@@ -2,7 +2,7 @@
 
 use super::Containers;
 use crate::logs::compress;
-use crate::records::{self, Attached, Command, Message, Wanted};
+use crate::records::{self, Attached, Command, Message, RequestedStreams};
 use crate::store;
 use shoal_protocol::calls::{Attach, Create, Exec, ExecState, Resize, Status, Update};
 use shoal_protocol::stats::Stats;
@@ -25,7 +25,7 @@ impl Containers {
         client: BorrowedFd<'_>,
     ) -> Result<(), Failure> {
         let id = &attach.container_id;
-        let wanted = Wanted {
+        let wanted = RequestedStreams {
             stdin: attach.stdin,
             stdout: attach.stdout,
             stderr: attach.stderr,
@@ -54,7 +54,7 @@ impl Containers {
             ));
         }
         let body = file::memory_file(c"exec", &body).doing(&operation)?;
-        let wanted = Wanted {
+        let wanted = RequestedStreams {
             stdin: exec.stdin,
             stdout: exec.stdout,
             stderr: exec.stderr,

@@ -111,7 +111,7 @@ impl LogFile {
     }
 
     /// Frees the record buffer while the log is idle.
-    pub fn rest(&mut self) {
+    pub fn release_buffers(&mut self) {
         self.record = Vec::new();
     }
 

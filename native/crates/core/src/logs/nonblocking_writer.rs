@@ -29,7 +29,7 @@ struct Message {
     bytes: Vec<u8>,
     records: u64,
     /// The number of output bytes, excluding the header and length prefixes.
-    held: usize,
+    output_bytes: usize,
 }
 
 impl Message {
@@ -40,7 +40,7 @@ impl Message {
         Self {
             bytes,
             records: 0,
-            held: 0,
+            output_bytes: 0,
         }
     }
 
@@ -53,7 +53,7 @@ impl Message {
         self.bytes.extend_from_slice(&length.to_le_bytes());
         self.bytes.extend_from_slice(piece);
         self.records += 1;
-        self.held += piece.len();
+        self.output_bytes += piece.len();
     }
 }
 
@@ -110,7 +110,7 @@ impl NonblockingWriter {
     }
 
     /// Returns the descriptor and the events to poll for.
-    pub(super) fn wanted(&self) -> Option<(RawFd, i16)> {
+    pub(super) fn poll_interest(&self) -> Option<(RawFd, i16)> {
         let out = if self.queue.is_empty() {
             0
         } else {
@@ -121,13 +121,13 @@ impl NonblockingWriter {
     }
 
     /// Reads the writer's reports and sends queued messages. Call it after a poll.
-    pub(super) fn turn(&mut self) {
+    pub(super) fn handle_ready(&mut self) {
         self.receive();
         self.send();
     }
 
     /// Frees unused queue capacity while the log is idle.
-    pub(super) fn rest(&mut self) {
+    pub(super) fn release_buffers(&mut self) {
         self.queue.shrink_to_fit();
     }
 
@@ -135,7 +135,7 @@ impl NonblockingWriter {
     pub(super) fn write(&mut self, stream: Stream, pieces: &[&[u8]], now: Timestamp) {
         let mut message = Message::new(stream, now);
         for piece in pieces {
-            let buffered = self.queued + message.held;
+            let buffered = self.queued + message.output_bytes;
             if buffered > 0 && buffered + piece.len() > self.queued_max {
                 self.lost += 1;
                 continue;
@@ -157,7 +157,7 @@ impl NonblockingWriter {
     }
 
     fn enqueue(&mut self, message: Message) {
-        self.queued += message.held;
+        self.queued += message.output_bytes;
         self.queue.push_back(message);
     }
 
@@ -166,7 +166,7 @@ impl NonblockingWriter {
             match socket::send_some(writer.as_fd(), &message.bytes) {
                 Ok(_) => {
                     self.unacknowledged += message.records;
-                    self.queued -= message.held;
+                    self.queued -= message.output_bytes;
                     self.queue.pop_front();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
@@ -201,8 +201,8 @@ impl NonblockingWriter {
     /// records.
     pub(super) fn finish(&mut self) -> u64 {
         let deadline = Instant::now() + FINISH_TIMEOUT;
-        self.turn();
-        while let Some((fd, events)) = self.wanted()
+        self.handle_ready();
+        while let Some((fd, events)) = self.poll_interest()
             && (self.unacknowledged > 0 || !self.queue.is_empty())
         {
             let remaining = deadline.saturating_duration_since(Instant::now());
@@ -210,7 +210,7 @@ impl NonblockingWriter {
             if !matches!(process::poll_for(&mut fds, remaining), Ok(1..)) {
                 break;
             }
-            self.turn();
+            self.handle_ready();
         }
         let never_sent: u64 = self.queue.drain(..).map(|message| message.records).sum();
         self.writer = None;

@@ -24,18 +24,18 @@ impl LogSink {
     }
 
     /// Returns the descriptor and the events to poll for. Call `handle_ready` when they occur.
-    pub fn wanted(&self) -> Option<(RawFd, i16)> {
+    pub fn poll_interest(&self) -> Option<(RawFd, i16)> {
         match self {
             Self::File(_) => None,
-            Self::NonBlocking(writer) => writer.wanted(),
+            Self::NonBlocking(writer) => writer.poll_interest(),
         }
     }
 
     /// Handles the events reported by a poll.
-    pub fn turn(&mut self) {
+    pub fn handle_ready(&mut self) {
         match self {
             Self::File(_) => {}
-            Self::NonBlocking(writer) => writer.turn(),
+            Self::NonBlocking(writer) => writer.handle_ready(),
         }
     }
 
@@ -56,10 +56,10 @@ impl LogSink {
     }
 
     /// Frees reusable buffers while the log is idle.
-    pub fn rest(&mut self) {
+    pub fn release_buffers(&mut self) {
         match self {
-            Self::File(file) => file.rest(),
-            Self::NonBlocking(writer) => writer.rest(),
+            Self::File(file) => file.release_buffers(),
+            Self::NonBlocking(writer) => writer.release_buffers(),
         }
     }
 

@@ -2,7 +2,7 @@
 //! forwarded to stdin.
 
 use crate::logs::record::Stream;
-use crate::records::Wanted;
+use crate::records::RequestedStreams;
 use shoal_runtime::sys::socket;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -17,7 +17,7 @@ const HEADER_BYTES: usize = 8;
 /// One attached connection.
 pub(super) struct Client {
     socket: OwnedFd,
-    wanted: Wanted,
+    wanted: RequestedStreams,
     /// Output that has not been sent yet. While there is any, no more output is read from the
     /// process.
     pending: Vec<u8>,
@@ -34,7 +34,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Creates a client and starts sending `greeting` to it.
-    pub(super) fn new(socket: OwnedFd, wanted: Wanted, greeting: Vec<u8>) -> Self {
+    pub(super) fn new(socket: OwnedFd, wanted: RequestedStreams, greeting: Vec<u8>) -> Self {
         let mut client = Self {
             socket,
             wanted,
@@ -62,12 +62,12 @@ impl Client {
     }
 
     /// Returns whether the client is finished and can be removed.
-    pub(super) fn is_gone(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         (self.output_closed && !self.feeds_stdin()) || (self.closing && self.pending.is_empty())
     }
 
     /// Disconnects the client once its pending output has been sent.
-    pub(super) fn leave(&mut self) {
+    pub(super) fn close_after_flush(&mut self) {
         self.closing = true;
         self.input_open = false;
     }
@@ -94,7 +94,13 @@ impl Client {
     }
 
     /// Sends a chunk of output, with a frame header unless the process has a terminal.
-    pub(super) fn give(&mut self, stream: Stream, bytes: &[u8], terminal: bool, now: Instant) {
+    pub(super) fn send_output(
+        &mut self,
+        stream: Stream,
+        bytes: &[u8],
+        terminal: bool,
+        now: Instant,
+    ) {
         let wanted = terminal
             || match stream {
                 Stream::Stdout => self.wanted.stdout,

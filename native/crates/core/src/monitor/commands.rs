@@ -18,7 +18,7 @@ const COMMAND_BYTES_MAX: usize = 4096;
 
 /// Sends a message to the core. Errors are ignored, because a disconnected core later reads the
 /// state from disk.
-pub(super) fn answer(socket: &OwnedFd, message: &Message) {
+pub(super) fn respond(socket: &OwnedFd, message: &Message) {
     drop(socket::send(socket.as_fd(), &records::encode(message)));
 }
 
@@ -43,7 +43,7 @@ impl Monitor {
             Ok(None) => return,
             Err(failure) => Message::Failed { failure },
         };
-        answer(&self.connections[index].socket, &reply);
+        respond(&self.connections[index].socket, &reply);
     }
 
     fn execute(
@@ -85,7 +85,7 @@ impl Monitor {
     fn subscribe(&mut self, index: usize) {
         let connection = &mut self.connections[index];
         connection.subscribed = true;
-        answer(
+        respond(
             &connection.socket,
             &Message::Status {
                 status: self.status,
@@ -93,7 +93,7 @@ impl Monitor {
             },
         );
         for message in self.health.iter().flat_map(|health| health.messages()) {
-            answer(&connection.socket, &message);
+            respond(&connection.socket, &message);
         }
         // A new core subscribes when it adopts the container. The core that was waiting for the
         // start has died, so report the result to the new one.
@@ -102,7 +102,7 @@ impl Monitor {
         {
             self.starter = Some(Starter {
                 socket,
-                hears: false,
+                has_exec_pipe: false,
             });
         }
     }
@@ -128,7 +128,7 @@ impl Monitor {
             .doing(&operation)?;
         self.starter = Some(Starter {
             socket,
-            hears: false,
+            has_exec_pipe: false,
         });
         Ok(())
     }

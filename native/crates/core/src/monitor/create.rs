@@ -1,6 +1,7 @@
-//! The monitor's side of `create`: from the create record to an init that waits for its start, up to the commit.
+//! Implements `create` in the monitor: reads the create record, spawns an init that waits for the
+//! start, and commits the container.
 
-use super::commands::answer;
+use super::commands::respond;
 use super::execs::Execs;
 use super::health::Health;
 use super::streams::{HostStdio, Sink, Streams};
@@ -21,26 +22,28 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-/// Longest that a monitor rests after it has started the program. The core answers its client meanwhile, and output waits in its pipe.
-const GIVE_WAY: Duration = Duration::from_millis(2);
+/// How long the monitor yields the CPU after starting the container process. Meanwhile, the core
+/// responds to its client and output is buffered in the pipe.
+const YIELD_DURATION: Duration = Duration::from_millis(2);
 
-/// Message from the core to its new monitor, sent once create.json is written.
+/// The message that the core sends to a new monitor once create.json is written.
 pub struct CreateHandoff {
-    /// The locked directory of the creation.
+    /// The locked state directory of the container being created.
     pub dir: OwnedFd,
-    /// Write end of a pipe that closes when the program runs. Only for a program that starts at once.
+    /// The write end of a pipe that closes when init executes the container process. Set only if
+    /// the container starts immediately.
     pub exec: Option<OwnedFd>,
 }
 
 impl CreateHandoff {
-    /// Sends the descriptors; from then on the monitor alone has them.
+    /// Sends the descriptors to the monitor and closes the local copies.
     pub fn send(self, control: BorrowedFd<'_>) -> io::Result<()> {
         let fds = [Some(&self.dir), self.exec.as_ref()];
         let fds: Vec<_> = fds.into_iter().flatten().map(AsFd::as_fd).collect();
         Handoff::Record.send(control, &fds)
     }
 
-    /// None when the core could not write the record, or is gone.
+    /// Returns `None` if the core could not write the record or has exited.
     pub(super) fn receive(control: &OwnedFd) -> Option<Self> {
         let (_, fds) = socket::receive_with_fds(control.as_fd(), &mut [0u8; 1]).ok()?;
         let mut fds = fds.into_iter();
@@ -53,7 +56,7 @@ impl CreateHandoff {
 
 fn open_sink(create: &Create) -> Result<Sink, Failure> {
     let Some(log) = &create.log else {
-        return Ok(Sink::Nowhere);
+        return Ok(Sink::Discard);
     };
     LogSink::open(log)
         .map(Box::new)
@@ -61,9 +64,9 @@ fn open_sink(create: &Create) -> Result<Sink, Failure> {
         .map(Sink::Log)
 }
 
-/// Creates the container, and starts its program if the core hands an `exec` pipe over. Root and network namespace come from core and zygote,
-/// where those can make them.
-// Not a part of its caller, whose frame stays on the stack for as long as the container runs.
+/// Creates the container, and also starts it if the core sent an `exec` pipe. Where possible, the
+/// core provides the root file system and the zygote provides the network namespace.
+// Not inlined, because the caller's stack frame stays allocated as long as the container runs.
 #[inline(never)]
 pub(super) fn create(
     layout: &Layout,
@@ -85,13 +88,13 @@ pub(super) fn create(
         None => None,
     };
     let seccomp = seccomp::filter(&create, &plan)?;
-    let made = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
-    let (stdio, ours) = made.doing("making the standard streams")?;
+    let stdio_result = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
+    let (stdio, host_stdio) = stdio_result.doing("creating the standard streams")?;
 
     let committing = format!("committing container {}", plan.container_id);
     let prepared = Cell::new(None);
-    // Init keeps the lock on `dir` until it is the program.
-    let held: Vec<_> = exec.iter().chain([&dir]).map(AsFd::as_fd).collect();
+    // Init holds the lock on `dir` until it calls exec.
+    let held_fds: Vec<_> = exec.iter().chain([&dir]).map(AsFd::as_fd).collect();
     let options = Options {
         driver: driver.as_ref(),
         access: Access::Required,
@@ -103,7 +106,7 @@ pub(super) fn create(
         },
         state: None,
         seccomp: seccomp.as_deref(),
-        held: &held,
+        held: &held_fds,
         no_pivot: false,
         no_new_keyring: false,
         scope: None,
@@ -117,31 +120,33 @@ pub(super) fn create(
         network,
     };
     let init = create::create(&plan, &options)?;
-    // The program's ends of its streams and of the `exec` pipe are init's alone from here.
+    // Close the local copies, so that only init holds the container's ends of the standard streams
+    // and the `exec` pipe.
     drop(options);
     drop(exec);
 
     let (sink, (listener, ready)) = prepared.take().expect("`meanwhile` has run");
     let mut streams = Streams::new(create.stdin == Stdin::Once, sink);
     streams
-        .open(ours)
-        .doing("taking the standard streams over")
+        .open(host_stdio)
+        .doing("opening the standard streams")
         .and_then(|()| commit(dir.as_fd(), &plan.container_id).doing(&committing))
         .inspect_err(|_| process::end_child(init.pid))?;
     if let (Some(_), Some(channel)) = (&starter, &init.channel) {
-        // An init that has ended is found by its channel, and told as the failure of the start.
+        // Ignore errors: if init has exited, its closed channel is detected later and reported as a
+        // failed start.
         drop(ParentMessage::Start.send(channel.as_fd()));
     }
-    answer(control, &ready);
+    respond(control, &ready);
     if starter.is_some() {
-        // The processors are left to core and program. The main loop polls both descriptors again.
+        // Yield the CPUs to the core and the container. The main loop polls both descriptors again.
         let mut fds = [&children, &listener].map(|fd| process::watch(fd, libc::POLLIN));
-        drop(process::poll_for(&mut fds, GIVE_WAY));
+        drop(process::poll_for(&mut fds, YIELD_DURATION));
     }
     Ok(Box::new(Monitor {
         oom: driver.oom_watch(&plan.cgroup),
         container: Container {
-            owns_pids: plan.makes(libc::CLONE_NEWPID),
+            has_pid_namespace: plan.makes(libc::CLONE_NEWPID),
             spec: exec::remembered(&plan.spec),
             id: plan.container_id,
             cgroup: plan.cgroup,
@@ -162,15 +167,15 @@ pub(super) fn create(
         started_at_ms: None,
         starter: starter.map(|socket| Starter {
             socket,
-            hears: true,
+            has_exec_pipe: true,
         }),
         start_failure: None,
         buffer: Vec::new(),
-        at_rest: false,
+        is_idle: false,
     }))
 }
 
-/// Makes this process a monitor; gives the descriptor that tells of ended children.
+/// Sets this process up as a monitor, and returns a signalfd for SIGCHLD.
 fn become_monitor() -> io::Result<OwnedFd> {
     rustix::process::setsid()?;
     process::set_umask(0o022);
@@ -185,26 +190,28 @@ fn become_monitor() -> io::Result<OwnedFd> {
 
 fn read_record(dir: &OwnedFd) -> Result<Create, Failure> {
     let read = file::read_at(dir.as_fd(), records::CREATE_FILE);
-    serde_json::from_slice(&read.doing("reading create.json of the creation")?)
-        .map_err(|error| Failure::invalid("reading the creation's journal", error.to_string()))
+    serde_json::from_slice(&read.doing("reading create.json")?)
+        .map_err(|error| Failure::invalid("parsing create.json", error.to_string()))
 }
 
-/// The root that the core has mounted, if any. It is waited for in any case, so that the core does not work on it afterwards.
+/// Receives the root file system that the core has mounted, if any. Always waits for the message,
+/// so that the core is done with the root afterwards.
 fn receive_root(control: &OwnedFd, create: &Create) -> Result<Option<OwnedFd>, Failure> {
     let root = socket::receive_fd(control.as_fd());
     if root.is_none() {
-        // The core could not make it: here the error is told.
+        // The core sent no root. Prepare it here, so that any error is reported.
         root::remove_dirs(&create.rootfs)?;
         root::prepare(&create.rootfs)?;
     }
     Ok(root)
 }
 
-/// Writes the container's records; gives the monitor's socket, and the message for the core after the commit.
+/// Writes the container's state files. Returns the monitor's listening socket and the message to
+/// send to the core after the commit.
 fn write_records(dir: BorrowedFd<'_>, id: &str, pid: i32) -> io::Result<(OwnedFd, Message)> {
-    // A disk that fills up later must not keep the exit from being written.
+    // Reserve space now, so that the exit record can be written even if the disk fills up.
     file::reserve_durable_at(dir, records::EXIT_FILE, records::EXIT_RECORD_BYTES_MAX)?;
-    // ROOT is 0700; nobody else reaches the socket.
+    // The core's root directory has mode 0700, so other users cannot reach the socket.
     let listener = socket::listen(dir, records::MONITOR_SOCKET, libc::SOCK_SEQPACKET, 16)?;
     let state = State {
         container_id: id.to_owned(),
@@ -218,7 +225,7 @@ fn write_records(dir: BorrowedFd<'_>, id: &str, pid: i32) -> io::Result<(OwnedFd
     Ok((listener, Message::Ready(state)))
 }
 
-/// The point of no return: once the directory has its name, the container exists.
+/// Commits the creation by renaming the directory. The container exists from this point on.
 fn commit(dir: BorrowedFd<'_>, id: &str) -> io::Result<()> {
     let parent = file::openat(dir, "..", libc::O_RDONLY | libc::O_DIRECTORY, 0)?;
     file::rename_new(parent.as_fd(), &format!("{}{id}", records::CREATING), id)?;

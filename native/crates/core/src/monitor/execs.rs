@@ -1,8 +1,9 @@
-//! Exec processes in the container: they are the monitor's children, so that their wait status is known for certain.
+//! Runs exec processes in the container. They are children of the monitor, so it always obtains
+//! their wait status.
 
 use super::Monitor;
-use super::commands::{answer, greeting};
-use super::exit::DRAIN_MAX;
+use super::commands::{greeting, respond};
+use super::exit::DRAIN_TIMEOUT;
 use super::streams::{HostStdio, PollResults, Sink, Streams};
 use crate::records::{Attached, Message};
 use shoal_protocol::calls::{Exec, ExecExit, ExecState, Status};
@@ -16,100 +17,102 @@ use std::collections::VecDeque;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-/// Most execs of one container at once: each needs up to five descriptors.
+/// The maximum number of concurrent execs per container. Each needs up to five descriptors.
 const RUNNING_MAX: usize = 128;
-/// Ended ones that are kept to be asked about; the oldest is forgotten first.
-const ENDED_MAX: usize = 256;
-/// Longest name of an exec, in bytes.
+/// The number of exited execs that remain available for queries. The oldest is dropped first.
+const EXITED_MAX: usize = 256;
+/// The maximum length of an exec ID, in bytes.
 const ID_BYTES_MAX: usize = 128;
 
 /// Connections that wait for the start of an exec.
 pub(super) struct Waiter {
     pub(super) connection: OwnedFd,
-    /// The connection that becomes the exec's streams.
+    /// The client connection that carries the exec's streams.
     pub(super) client: Option<(Attached, OwnedFd)>,
 }
 
 /// Why a process was started.
 enum Purpose {
-    /// Somebody asked by this name.
-    Called {
+    /// A client requested the exec under this ID.
+    Requested {
         id: String,
         waiter: Option<Waiter>,
     },
     Probe,
 }
 
-/// A process whose end, output or clients are still waited for.
+/// An exec process that is still running, or that still has output or attached clients.
 pub(super) struct Running {
     purpose: Purpose,
     pid: i32,
     pidfd: OwnedFd,
-    /// Open until the program runs; its streams are taken over then.
-    beginning: Option<Beginning>,
+    /// Set until the process has called exec, at which point its streams are opened.
+    startup: Option<Startup>,
     pub(super) streams: Streams,
     started_at_ms: u64,
     failure: Option<Failure>,
-    /// Once it has ended: until when its output is waited for.
-    ended: Option<Instant>,
+    /// Set once the process has exited: the deadline for reading its remaining output.
+    drain_deadline: Option<Instant>,
 }
 
-struct Beginning {
+struct Startup {
     channel: OwnedFd,
-    ours: HostStdio,
+    host_stdio: HostStdio,
 }
 
 /// All execs of a container.
 #[derive(Default)]
 pub(super) struct Execs {
     running: Vec<Running>,
-    ended: VecDeque<ExecState>,
+    exited: VecDeque<ExecState>,
 }
 
 impl Running {
-    fn is_called(&self, wanted: &str) -> bool {
-        matches!(&self.purpose, Purpose::Called { id, .. } if id == wanted)
+    fn has_id(&self, exec_id: &str) -> bool {
+        matches!(&self.purpose, Purpose::Requested { id, .. } if id == exec_id)
     }
 
     fn is_done(&self) -> bool {
-        self.ended.is_some() && self.streams.is_drained() && self.streams.is_unattended()
+        self.drain_deadline.is_some() && self.streams.is_drained() && self.streams.has_no_clients()
     }
 }
 
 impl Execs {
-    /// Adds what has to be polled.
+    /// Appends the descriptors to poll to `fds`.
     pub(super) fn watch(&self, fds: &mut Vec<libc::pollfd>) {
         for exec in &self.running {
-            match &exec.beginning {
-                Some(beginning) => fds.push(process::watch(&beginning.channel, libc::POLLIN)),
+            match &exec.startup {
+                Some(startup) => fds.push(process::watch(&startup.channel, libc::POLLIN)),
                 None => exec.streams.watch(fds),
             }
         }
     }
 
-    /// When the output of an ended one is not waited for any more.
+    /// Returns the earliest deadline for draining the output of an exited exec.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let waited = |exec: &&Running| !exec.streams.is_drained();
+        let has_output = |exec: &&Running| !exec.streams.is_drained();
         self.running
             .iter()
-            .filter(waited)
-            .filter_map(|exec| exec.ended)
+            .filter(has_output)
+            .filter_map(|exec| exec.drain_deadline)
             .min()
     }
 
-    /// Moves what is there; an exec waits for its client for ever, as nobody else gets its output.
-    pub(super) fn turn_streams(&mut self, ready: &PollResults, buffer: &mut [u8]) {
+    /// Transfers available input and output. A stalled exec client is never dropped, because it is
+    /// the only recipient of the output.
+    pub(super) fn handle_stream_events(&mut self, ready: &PollResults, buffer: &mut [u8]) {
         for exec in &mut self.running {
-            exec.streams.turn(ready, buffer, false);
+            exec.streams.handle_ready(ready, buffer, false);
         }
-        self.settle();
+        self.remove_finished();
     }
 
-    /// Clients of those that have ended leave when there is no more output, or when it has been waited for long enough.
-    fn settle(&mut self) {
+    /// Closes the streams of exited execs whose output is drained or whose deadline has passed, and
+    /// removes the finished execs.
+    fn remove_finished(&mut self) {
         let now = Instant::now();
         for exec in &mut self.running {
-            if let Some(until) = exec.ended
+            if let Some(until) = exec.drain_deadline
                 && (now >= until || exec.streams.is_drained())
             {
                 exec.streams.finish();
@@ -118,39 +121,44 @@ impl Execs {
         self.running.retain(|exec| !exec.is_done());
     }
 
-    /// One that has not ended.
+    /// Returns the exec with this ID, or an error if it is unknown or has exited.
     pub(super) fn running(&self, id: &str) -> Result<&Running, Failure> {
-        let found = self.running.iter().find(|exec| exec.is_called(id));
-        found.filter(|exec| exec.ended.is_none()).ok_or_else(|| {
-            let task = format!("looking for exec {id}");
-            if self.knows(id) {
-                Failure::conflict(task, "it has ended")
-            } else {
-                Failure::not_found(task, format!("No such exec instance: {id}"))
-            }
-        })
+        let found = self.running.iter().find(|exec| exec.has_id(id));
+        found
+            .filter(|exec| exec.drain_deadline.is_none())
+            .ok_or_else(|| {
+                let operation = format!("looking for exec {id}");
+                if self.contains(id) {
+                    Failure::conflict(operation, "the exec has exited")
+                } else {
+                    Failure::not_found(operation, format!("No such exec instance: {id}"))
+                }
+            })
     }
 
-    fn knows(&self, id: &str) -> bool {
-        self.running.iter().any(|exec| exec.is_called(id))
-            || self.ended.iter().any(|exec| exec.exec_id == id)
+    fn contains(&self, id: &str) -> bool {
+        self.running.iter().any(|exec| exec.has_id(id))
+            || self.exited.iter().any(|exec| exec.exec_id == id)
     }
 
-    /// Ends a health check's process, if one runs.
+    /// Kills the health check process, if one is running.
     pub(super) fn kill_probe(&self) {
         for exec in &self.running {
             if matches!(exec.purpose, Purpose::Probe) {
-                // It may have ended by itself.
+                // Ignore errors: the process may already have exited.
                 drop(process::signal_pidfd(exec.pidfd.as_fd(), libc::SIGKILL));
             }
         }
     }
 
-    /// Those that run and those that have ended, oldest end first.
+    /// Lists the exited execs in the order in which they exited, followed by the running ones.
     pub(super) fn list(&self) -> Vec<ExecState> {
-        let running = self.running.iter().filter(|exec| exec.ended.is_none());
+        let running = self
+            .running
+            .iter()
+            .filter(|exec| exec.drain_deadline.is_none());
         let running = running.filter_map(|exec| match &exec.purpose {
-            Purpose::Called { id, .. } => Some(ExecState {
+            Purpose::Requested { id, .. } => Some(ExecState {
                 exec_id: id.clone(),
                 pid: exec.pid,
                 started_at_ms: exec.started_at_ms,
@@ -158,45 +166,48 @@ impl Execs {
             }),
             Purpose::Probe => None,
         });
-        self.ended.iter().cloned().chain(running).collect()
+        self.exited.iter().cloned().chain(running).collect()
     }
 
-    fn keep(&mut self, state: ExecState) {
-        if self.ended.len() >= ENDED_MAX {
-            self.ended.pop_front();
+    fn record_exit(&mut self, state: ExecState) {
+        if self.exited.len() >= EXITED_MAX {
+            self.exited.pop_front();
         }
-        self.ended.push_back(state);
+        self.exited.push_back(state);
     }
 }
 
 impl Monitor {
-    /// Starts a process that somebody asked for; the waiter hears of it later.
+    /// Starts an exec that a client requested. The result is sent to `waiter` later.
     pub(super) fn begin_exec(&mut self, exec: Exec, waiter: Waiter) -> Result<(), Failure> {
         let container = &self.container.id;
-        let task = format!("starting exec {:?} in container {container}", exec.exec_id);
-        let refuse = |code, message: String| Err(Failure::new(code, &task, message));
-        let obstacle = match self.status {
+        let operation = format!("starting exec {:?} in container {container}", exec.exec_id);
+        let refuse = |code, message: String| Err(Failure::new(code, &operation, message));
+        let problem = match self.status {
             Status::Running => None,
             Status::Paused => Some("is paused, unpause the container before exec"),
             Status::Created | Status::Stopped => Some("is not running"),
         };
-        if let Some(obstacle) = obstacle {
-            let message = format!("Container {container} {obstacle}");
+        if let Some(problem) = problem {
+            let message = format!("Container {container} {problem}");
             return refuse(FailureCode::Conflict, message);
         }
         if exec.exec_id.is_empty() || exec.exec_id.len() > ID_BYTES_MAX {
             return refuse(
                 FailureCode::Invalid,
-                format!("execId must have 1 to {ID_BYTES_MAX} bytes"),
+                format!("execId must be 1 to {ID_BYTES_MAX} bytes long"),
             );
         }
-        if self.execs.knows(&exec.exec_id) {
-            return refuse(FailureCode::AlreadyExists, "the execId is taken".into());
+        if self.execs.contains(&exec.exec_id) {
+            return refuse(
+                FailureCode::AlreadyExists,
+                "an exec with this execId already exists".into(),
+            );
         }
         if self.execs.running.len() >= RUNNING_MAX {
             return refuse(
                 FailureCode::Full,
-                format!("{RUNNING_MAX} execs are running in it already"),
+                format!("{RUNNING_MAX} execs are already running in the container"),
             );
         }
         let mut process = exec.process;
@@ -204,14 +215,14 @@ impl Monitor {
             height: size.rows,
             width: size.columns,
         });
-        let purpose = Purpose::Called {
+        let purpose = Purpose::Requested {
             id: exec.exec_id,
             waiter: Some(waiter),
         };
-        self.begin_process(&process, exec.stdin, purpose, Sink::Nowhere)
+        self.begin_process(&process, exec.stdin, purpose, Sink::Discard)
     }
 
-    /// Starts a health check's process; what it writes is kept.
+    /// Starts a health check process and captures its output.
     pub(super) fn begin_probe(&mut self, process: &Process) -> Result<(), Failure> {
         self.begin_process(
             process,
@@ -228,8 +239,8 @@ impl Monitor {
         purpose: Purpose,
         sink: Sink,
     ) -> Result<(), Failure> {
-        let task = "starting a process in a container";
-        let (stdio, ours) = HostStdio::new(process.terminal, stdin).doing(task)?;
+        let operation = "starting a process in a container";
+        let (stdio, host_stdio) = HostStdio::new(process.terminal, stdin).doing(operation)?;
         let joined = exec::begin(&ExecOptions {
             pid: self.pid,
             pidfd: self.pidfd.as_fd(),
@@ -242,7 +253,7 @@ impl Monitor {
             preserve_fds: 0,
             seccomp: self.seccomp.as_deref(),
             container_id: &self.container.id,
-            // Nobody here listens for what a filter notifies.
+            // The monitor has no listener for seccomp notifications.
             state: None,
             no_new_keyring: false,
             keep_groups: false,
@@ -251,44 +262,44 @@ impl Monitor {
             purpose,
             pid: joined.pid,
             pidfd: joined.pidfd,
-            beginning: Some(Beginning {
+            startup: Some(Startup {
                 channel: joined.channel,
-                ours,
+                host_stdio,
             }),
             streams: Streams::new(true, sink),
             started_at_ms: process::now_ms(),
             failure: None,
-            ended: None,
+            drain_deadline: None,
         });
         Ok(())
     }
 
-    pub(super) fn turn_execs(&mut self, ready: &PollResults) {
+    pub(super) fn handle_exec_events(&mut self, ready: &PollResults) {
         for index in 0..self.execs.running.len() {
-            let beginning = self.execs.running[index].beginning.as_ref();
-            let said = beginning.map_or(0, |one| ready.of(one.channel.as_raw_fd()));
-            if said != 0 {
-                self.hear_exec(index);
+            let startup = self.execs.running[index].startup.as_ref();
+            let events = startup.map_or(0, |pending| ready.events_for(pending.channel.as_raw_fd()));
+            if events != 0 {
+                self.read_exec_report(index);
             }
         }
-        self.execs.turn_streams(ready, &mut self.buffer);
+        self.execs.handle_stream_events(ready, &mut self.buffer);
     }
 
-    /// A process says why it will not become its program, or has become it.
-    fn hear_exec(&mut self, index: usize) {
+    /// Reads the startup result of an exec process, and reports it to the waiter.
+    fn read_exec_report(&mut self, index: usize) {
         let exec = &mut self.execs.running[index];
-        let Some(beginning) = exec.beginning.take() else {
+        let Some(startup) = exec.startup.take() else {
             return;
         };
-        let report = channel::next_report(beginning.channel.as_fd(), -1);
+        let report = channel::next_report(startup.channel.as_fd(), -1);
         if let Ok(Some(InitMessage::Failed { failure, .. })) = report {
             exec.failure = Some(failure);
-        } else if let Err(error) = exec.streams.open(beginning.ours) {
-            exec.failure = Some(Failure::io("taking an exec's streams over", &error));
-            // Nobody could talk to it.
+        } else if let Err(error) = exec.streams.open(startup.host_stdio) {
+            exec.failure = Some(Failure::io("opening the streams of an exec", &error));
+            // Kill the process, because its streams are unusable.
             drop(process::signal_pidfd(exec.pidfd.as_fd(), libc::SIGKILL));
         }
-        let Purpose::Called { waiter, .. } = &mut exec.purpose else {
+        let Purpose::Requested { waiter, .. } = &mut exec.purpose else {
             return;
         };
         let Some(Waiter { connection, client }) = waiter.take() else {
@@ -296,28 +307,32 @@ impl Monitor {
         };
         if let Some(failure) = &exec.failure {
             let failure = failure.clone();
-            return answer(&connection, &Message::Failed { failure });
+            return respond(&connection, &Message::Failed { failure });
         }
         let pid = exec.pid;
         if let Some((attached, socket)) = client {
             let greeting = greeting(attached.request, serde_json::json!({"pid": pid}));
-            let refused = exec.streams.attach(socket, attached.wanted, greeting);
-            debug_assert!(refused.is_ok(), "the first client of an exec has room");
+            let result = exec.streams.attach(socket, attached.wanted, greeting);
+            debug_assert!(
+                result.is_ok(),
+                "the first client of an exec cannot exceed the client limit"
+            );
         }
-        answer(&connection, &Message::ExecStarted { pid });
+        respond(&connection, &Message::ExecStarted { pid });
     }
 
-    /// A child other than init has ended.
-    pub(super) fn exec_ended(&mut self, pid: i32, status: i32) {
+    /// Handles the exit of a child other than init.
+    pub(super) fn handle_exec_exit(&mut self, pid: i32, status: i32) {
         let mut running = self.execs.running.iter();
-        let Some(index) = running.position(|exec| exec.pid == pid && exec.ended.is_none()) else {
-            // An orphan of the container whose parent was outside.
+        let Some(index) = running.position(|exec| exec.pid == pid && exec.drain_deadline.is_none())
+        else {
+            // This is not an exec, but an orphaned process that was reparented to the monitor.
             return;
         };
-        // Its last word, or the end of its channel, has not been heard when it was quick.
-        self.hear_exec(index);
+        // If the process exited quickly, its startup result has not been read yet.
+        self.read_exec_report(index);
         let exec = &mut self.execs.running[index];
-        exec.ended = Some(Instant::now() + DRAIN_MAX);
+        exec.drain_deadline = Some(Instant::now() + DRAIN_TIMEOUT);
         let started_at_ms = exec.started_at_ms;
         let failure = exec.failure.take();
         match &exec.purpose {
@@ -329,13 +344,14 @@ impl Monitor {
                     Some(failure) => Err(failure),
                     None => Ok((signals::exit_of(status).0, output)),
                 };
-                self.probe_ended(started_at_ms, result);
+                self.handle_probe_exit(started_at_ms, result);
             }
-            Purpose::Called { .. } if failure.is_some() => {
-                // It never ran: whoever asked has been told, and there is nothing to keep.
+            Purpose::Requested { .. } if failure.is_some() => {
+                // The process never started and the caller already has the error, so there is
+                // nothing to record.
                 self.execs.running.remove(index);
             }
-            Purpose::Called { id, .. } => {
+            Purpose::Requested { id, .. } => {
                 let (exit_code, signal) = signals::exit_of(status);
                 let exit = ExecExit {
                     exit_code,
@@ -343,26 +359,26 @@ impl Monitor {
                     finished_at_ms: process::now_ms(),
                 };
                 let exec_id = id.clone();
-                self.execs.keep(ExecState {
+                self.execs.record_exit(ExecState {
                     exec_id: exec_id.clone(),
                     pid: 0,
                     started_at_ms,
                     exit: Some(exit.clone()),
                 });
                 self.broadcast(&Message::ExecExit { exec_id, exit });
-                // Its output may have ended before it did.
-                self.execs.settle();
+                // The output may have been closed before the process exited.
+                self.execs.remove_finished();
             }
         }
     }
 
-    /// The container has ended, and with it all of these.
+    /// Drains the output of all execs after the container has exited, which also ends them.
     pub(super) fn finish_execs(&mut self) {
         for exec in &mut self.execs.running {
             exec.streams.drain(Duration::ZERO, &mut self.buffer);
         }
         self.execs
             .running
-            .retain(|exec| !exec.streams.is_unattended());
+            .retain(|exec| !exec.streams.has_no_clients());
     }
 }

@@ -1,7 +1,8 @@
-//! The end of a container: its last output, its exit record on disk, and only then the telling.
+//! Handles a container's exit: drains its output, writes the exit record to disk, and only then
+//! notifies the core.
 
 use super::Monitor;
-use super::commands::answer;
+use super::commands::respond;
 use super::streams::PollResults;
 use crate::records::{self, ExitRecord, Message};
 use shoal_protocol::Failure;
@@ -12,26 +13,28 @@ use shoal_runtime::sys::{file, process};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-/// Longest that output is waited for after the end, when somebody outside still holds the pipe.
-pub(super) const DRAIN_MAX: Duration = Duration::from_secs(2);
-/// Longest that the monitor stays for attached clients that have not taken everything, once everybody has been told.
-const LINGER_MAX: Duration = Duration::from_secs(30);
+/// How long to wait for remaining output after an exit, in case another process still holds the
+/// pipe open.
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the monitor keeps sending pending output to attached clients after it has reported the
+/// exit.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Monitor {
-    /// Ends what is left of a container whose first process had no pid namespace of its own.
-    pub(super) fn end_others(&mut self) {
+    /// Kills the remaining processes of a container that has no PID namespace of its own.
+    pub(super) fn kill_remaining_processes(&mut self) {
         kill::kill_rounds(&self.driver.directories(&self.container.cgroup));
         while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
-            self.exec_ended(pid, status);
+            self.handle_exec_exit(pid, status);
         }
     }
 
     pub(super) fn finish(&mut self, status: i32) -> ! {
         // Read the last messages of init.
         while self.channel.is_some() && self.start_failure.is_none() {
-            self.hear_init();
+            self.read_init_report();
         }
-        self.streams.drain(DRAIN_MAX, &mut self.buffer);
+        self.streams.drain(DRAIN_TIMEOUT, &mut self.buffer);
         self.finish_execs();
         let lost_log_records = self.streams.finish_log();
         if self.streams.has_rotated() {
@@ -54,8 +57,8 @@ impl Monitor {
             records::EXIT_FILE,
             &records::encode(&record),
         );
-        // Its place was taken at the creation, so that a full disk does not come here. What does come is told with the exit,
-        // which then lives in the core's memory alone: better than keeping it to ourselves.
+        // Space for the record was reserved at creation, so a full disk cannot cause this error.
+        // Any other error is sent along with the exit, which then exists only in the core's memory.
         let unwritten = written.err().map(|error| {
             let id = &self.container.id;
             Failure::io(format!("writing the exit record of container {id}"), &error)
@@ -67,34 +70,35 @@ impl Monitor {
         if let Some(starter) = self.starter.take() {
             let failure = self.start_failure.take().unwrap_or_else(|| {
                 Failure::system(
-                    "starting the program",
-                    "init ended before it became the program",
+                    "starting the container process",
+                    "init exited before it executed the container process",
                 )
             });
-            answer(&starter.socket, &Message::Failed { failure });
+            respond(&starter.socket, &Message::Failed { failure });
         }
         self.linger();
-        // Tear-down is not urgent: with a lower priority the start of the next container goes first.
+        // Teardown is not urgent. Lower the priority, so that the next container start takes
+        // precedence.
         process::give_way();
         process::exit_now(0)
     }
 
-    /// Lets attached clients take what they have not taken; nobody else waits for this.
+    /// Sends the remaining output to attached clients. The core does not wait for this.
     fn linger(&mut self) {
-        // Nobody is to find a monitor at work here any more.
+        // Close the core's connections, because the monitor no longer accepts commands.
         self.connections.clear();
-        let deadline = Instant::now() + LINGER_MAX;
+        let deadline = Instant::now() + LINGER_TIMEOUT;
         loop {
             let mut fds = Vec::new();
             self.streams.watch(&mut fds);
             self.execs.watch(&mut fds);
-            let left = deadline.saturating_duration_since(Instant::now());
-            if fds.is_empty() || !matches!(process::poll_for(&mut fds, left), Ok(1..)) {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if fds.is_empty() || !matches!(process::poll_for(&mut fds, remaining), Ok(1..)) {
                 return;
             }
             let ready = PollResults(fds);
-            self.streams.turn(&ready, &mut self.buffer, true);
-            self.execs.turn_streams(&ready, &mut self.buffer);
+            self.streams.handle_ready(&ready, &mut self.buffer, true);
+            self.execs.handle_stream_events(&ready, &mut self.buffer);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! A container's health: when its check runs, and what its results mean. Docker's rules, which hold on without shoald and core.
+//! Schedules a container's health checks and derives its health status, following Docker's rules.
+//! The monitor runs the checks, so they continue while shoald or the core is down.
 
 use super::Monitor;
 use crate::records::Message;
@@ -15,10 +16,10 @@ const INTERVAL_MS: u64 = 30_000;
 const TIMEOUT_MS: u64 = 30_000;
 const START_INTERVAL_MS: u64 = 5_000;
 const RETRIES: u32 = 3;
-/// Results that are kept.
+/// The number of recent results to keep.
 pub const RESULTS_MAX: usize = 5;
 /// Exit code that is reported for a check that could not be finished.
-const UNFINISHED: i32 = -1;
+const UNFINISHED_EXIT_CODE: i32 = -1;
 
 /// The health check of one container.
 pub(super) struct Health {
@@ -28,39 +29,45 @@ pub(super) struct Health {
     start_period: Duration,
     start_interval: Duration,
     retries: u32,
-    /// When the container's program began.
-    began: Option<Instant>,
+    /// When the container process started.
+    started_at: Option<Instant>,
     status: HealthStatus,
     failing_streak: u32,
     results: VecDeque<HealthResult>,
-    turn: Turn,
+    state: CheckState,
 }
 
-/// State of the check.
+/// The scheduling state of the health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum CheckState {
     /// Not started yet, or suspended while the container is paused.
     Off,
-    Waits {
+    Waiting {
         until: Instant,
     },
-    /// A check runs and is killed at `until`; `late` once that has been done.
-    Runs {
+    /// A check is running and is killed at `until`. `timed_out` is set once it has been killed.
+    InProgress {
         until: Instant,
-        late: bool,
+        timed_out: bool,
     },
-    /// A check was running when the container was paused; its result does not count.
-    Void,
+    /// A check was running when the container was paused. Its result is ignored.
+    Canceled,
 }
 
 impl Health {
-    /// The check of a container that runs `program`; None when there is none. It begins with the program.
+    /// Creates the health check for a container that runs `program`, or returns `None` if the check
+    /// is disabled. Checks start when `begin` is called.
     pub(super) fn new(check: &Healthcheck, program: &Process) -> Result<Option<Self>, Failure> {
         let Some(args) = health_command(check)? else {
             return Ok(None);
         };
-        let or =
-            |given: u64, usual: u64| Duration::from_millis(if given == 0 { usual } else { given });
+        let or_default = |configured: u64, default_ms: u64| {
+            Duration::from_millis(if configured == 0 {
+                default_ms
+            } else {
+                configured
+            })
+        };
         Ok(Some(Self {
             process: Process {
                 terminal: false,
@@ -68,70 +75,82 @@ impl Health {
                 args,
                 ..program.clone()
             },
-            interval: or(check.interval_ms, INTERVAL_MS),
-            timeout: or(check.timeout_ms, TIMEOUT_MS),
+            interval: or_default(check.interval_ms, INTERVAL_MS),
+            timeout: or_default(check.timeout_ms, TIMEOUT_MS),
             start_period: Duration::from_millis(check.start_period_ms),
-            start_interval: or(check.start_interval_ms, START_INTERVAL_MS),
+            start_interval: or_default(check.start_interval_ms, START_INTERVAL_MS),
             retries: if check.retries == 0 {
                 RETRIES
             } else {
                 check.retries
             },
-            began: None,
+            started_at: None,
             status: HealthStatus::Starting,
             failing_streak: 0,
             results: VecDeque::new(),
-            turn: Turn::Off,
+            state: CheckState::Off,
         }))
     }
 
-    /// The program runs.
+    /// Schedules the first check. Called when the container process starts.
     pub(super) fn begin(&mut self, now: Instant) {
-        self.began = Some(now);
-        self.wait(now);
+        self.started_at = Some(now);
+        self.schedule_next(now);
     }
 
-    /// Nothing is checked while the container is paused.
+    /// Suspends checks while the container is paused.
     pub(super) fn suspend(&mut self) {
-        self.turn = match self.turn {
-            Turn::Runs { .. } | Turn::Void => Turn::Void,
-            Turn::Off | Turn::Waits { .. } => Turn::Off,
+        self.state = match self.state {
+            CheckState::InProgress { .. } | CheckState::Canceled => CheckState::Canceled,
+            CheckState::Off | CheckState::Waiting { .. } => CheckState::Off,
         };
     }
 
-    /// The container is not paused any more.
+    /// Resumes checks after the container is unpaused.
     pub(super) fn resume(&mut self, now: Instant) {
-        if self.turn == Turn::Off {
-            self.wait(now);
+        if self.state == CheckState::Off {
+            self.schedule_next(now);
         }
     }
 
-    /// When something has to be done.
+    /// Returns when the next check is due, or when the running check times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        match self.turn {
-            Turn::Waits { until } | Turn::Runs { until, late: false } => Some(until),
-            Turn::Off | Turn::Void | Turn::Runs { late: true, .. } => None,
+        match self.state {
+            CheckState::Waiting { until }
+            | CheckState::InProgress {
+                until,
+                timed_out: false,
+            } => Some(until),
+            CheckState::Off
+            | CheckState::Canceled
+            | CheckState::InProgress {
+                timed_out: true, ..
+            } => None,
         }
     }
 
-    fn wait(&mut self, now: Instant) {
-        self.turn = Turn::Waits {
-            until: now + self.pause(now),
+    fn schedule_next(&mut self, now: Instant) {
+        self.state = CheckState::Waiting {
+            until: now + self.next_delay(now),
         };
     }
 
-    /// How long to wait for the next check: shorter while the container starts, and never past the end of its start period.
-    fn pause(&self, now: Instant) -> Duration {
-        let elapsed = self.began.map_or(Duration::ZERO, |began| now - began);
-        let left = self.start_period.saturating_sub(elapsed);
-        if left.is_zero() || self.status != HealthStatus::Starting {
+    /// Returns the delay before the next check. While the container is starting, this is the start
+    /// interval, capped at the end of the start period.
+    fn next_delay(&self, now: Instant) -> Duration {
+        let elapsed = self
+            .started_at
+            .map_or(Duration::ZERO, |started_at| now - started_at);
+        let remaining = self.start_period.saturating_sub(elapsed);
+        if remaining.is_zero() || self.status != HealthStatus::Starting {
             return self.interval;
         }
-        self.start_interval.min(left)
+        self.start_interval.min(remaining)
     }
 
-    /// Takes a result in; whether the status has changed.
-    fn record(&mut self, result: HealthResult, began_ago: Duration) {
+    /// Records a result and updates the status. `container_age` is how long the container had been
+    /// running when the check started.
+    fn record(&mut self, result: HealthResult, container_age: Duration) {
         let healthy = result.exit_code == 0;
         if self.results.len() >= RESULTS_MAX {
             self.results.pop_front();
@@ -141,8 +160,8 @@ impl Health {
             (self.failing_streak, self.status) = (0, HealthStatus::Healthy);
             return;
         }
-        // A container that is starting may fail until its start period is over.
-        if self.status == HealthStatus::Starting && began_ago < self.start_period {
+        // Failures during the start period do not count while the container is still starting.
+        if self.status == HealthStatus::Starting && container_age < self.start_period {
             return;
         }
         self.failing_streak = self.failing_streak.saturating_add(1);
@@ -159,7 +178,7 @@ impl Health {
         }
     }
 
-    /// All that is known, for somebody who has heard nothing yet.
+    /// Returns the messages that bring a new subscriber up to date.
     pub(super) fn messages(&self) -> Vec<Message> {
         if self.results.is_empty() {
             return vec![self.message(None)];
@@ -170,34 +189,41 @@ impl Health {
 }
 
 impl Monitor {
-    /// Begins a check that is due, and ends one that takes too long.
+    /// Starts a check that is due, or kills one that has timed out.
     pub(super) fn check_health(&mut self) {
         let now = Instant::now();
         let Some(health) = &mut self.health else {
             return;
         };
-        match health.turn {
-            Turn::Waits { until } if now >= until => {
-                health.turn = Turn::Runs {
+        match health.state {
+            CheckState::Waiting { until } if now >= until => {
+                health.state = CheckState::InProgress {
                     until: now + health.timeout,
-                    late: false,
+                    timed_out: false,
                 };
                 let process = health.process.clone();
                 let started_at_ms = process::now_ms();
                 if let Err(failure) = self.begin_probe(&process) {
-                    self.probe_ended(started_at_ms, Err(failure));
+                    self.handle_probe_exit(started_at_ms, Err(failure));
                 }
             }
-            Turn::Runs { until, late: false } if now >= until => {
-                health.turn = Turn::Runs { until, late: true };
+            CheckState::InProgress {
+                until,
+                timed_out: false,
+            } if now >= until => {
+                health.state = CheckState::InProgress {
+                    until,
+                    timed_out: true,
+                };
                 self.execs.kill_probe();
             }
             _ => {}
         }
     }
 
-    /// A check has ended with its exit code and output, or could not be started.
-    pub(super) fn probe_ended(
+    /// Records the result of a check: its exit code and output, or the error that prevented it from
+    /// starting.
+    pub(super) fn handle_probe_exit(
         &mut self,
         started_at_ms: u64,
         result: Result<(i32, String), Failure>,
@@ -206,25 +232,33 @@ impl Monitor {
         let Some(health) = &mut self.health else {
             return;
         };
-        let before = std::mem::replace(&mut health.turn, Turn::Off);
+        let previous_state = std::mem::replace(&mut health.state, CheckState::Off);
         if self.status == Status::Running {
-            health.wait(now);
+            health.schedule_next(now);
         }
-        if before == Turn::Void {
+        if previous_state == CheckState::Canceled {
             return;
         }
         let (exit_code, output) = match result {
-            Ok((_, output)) if matches!(before, Turn::Runs { late: true, .. }) => {
-                let limit = go_duration(health.timeout);
+            Ok((_, output))
+                if matches!(
+                    previous_state,
+                    CheckState::InProgress {
+                        timed_out: true,
+                        ..
+                    }
+                ) =>
+            {
+                let limit = format_go_duration(health.timeout);
                 let text = if output.is_empty() {
                     format!("Health check exceeded timeout ({limit})")
                 } else {
                     format!("Health check exceeded timeout ({limit}): {output}")
                 };
-                (UNFINISHED, text)
+                (UNFINISHED_EXIT_CODE, text)
             }
-            Ok(ended) => ended,
-            Err(failure) => (UNFINISHED, failure.to_string()),
+            Ok(outcome) => outcome,
+            Err(failure) => (UNFINISHED_EXIT_CODE, failure.to_string()),
         };
         let ended_at_ms = process::now_ms();
         let result = HealthResult {
@@ -233,18 +267,18 @@ impl Monitor {
             exit_code,
             output,
         };
-        let ran = Duration::from_millis(ended_at_ms.saturating_sub(started_at_ms));
-        let began_ago = health
-            .began
-            .map_or(Duration::ZERO, |began| (now - began).saturating_sub(ran));
-        health.record(result, began_ago);
+        let check_duration = Duration::from_millis(ended_at_ms.saturating_sub(started_at_ms));
+        let container_age = health.started_at.map_or(Duration::ZERO, |started_at| {
+            (now - started_at).saturating_sub(check_duration)
+        });
+        health.record(result, container_age);
         let message = health.message(health.results.back());
         self.broadcast(&message);
     }
 }
 
-/// As Go prints a duration: `1m30s`, `500ms`.
-fn go_duration(duration: Duration) -> String {
+/// Formats a duration as Go does, for example `1m30s` or `500ms`.
+fn format_go_duration(duration: Duration) -> String {
     let ms = duration.as_millis();
     if ms < 1000 {
         return format!("{ms}ms");

@@ -1,6 +1,8 @@
-//! One monitor a container: it makes the container, owns its output, knows its real wait status and outlives the core.
+//! The per-container monitor process. It creates the container, handles its output, collects its
+//! wait status, and keeps running if the core exits.
 //!
-//! A fork of the zygote without exec: one thread, memory shared with its siblings. It outlives the zygote, which never waits for it.
+//! The zygote forks each monitor without an exec, so a monitor is single-threaded and shares memory
+//! with the other monitors. The zygote never waits for a monitor, and a monitor can outlive it.
 
 mod clients;
 mod commands;
@@ -28,17 +30,19 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-/// Most connections at once; the core needs one for events and one a command.
+/// The maximum number of concurrent connections. The core uses one for events and one per command.
 const CONNECTIONS_MAX: usize = 16;
-/// A reader that takes nothing for this long loses its connection.
+/// A peer that reads nothing for this long is disconnected.
 const SEND_TIMEOUT_MS: u32 = 1_000;
-/// Bytes of output read at once. What no program has written costs no memory.
+/// The size of the output read buffer. Pages that are never written use no memory.
 const READ_BYTES: usize = 64 * 1024;
-/// A monitor that nothing has happened to for this long gives back what it does not need. Shorter lives do not pay for it.
-const REST_AFTER: Duration = Duration::from_millis(20);
+/// After this long without activity, the monitor releases unused memory. Containers that exit
+/// sooner avoid that cost.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// The whole life of a monitor. Over `control` it gets its directory (`CreateHandoff`) and the container's root, through `network` the container's
-/// network namespace, where the zygote makes it.
+/// The entry point of a monitor. It receives its state directory (`CreateHandoff`) and the
+/// container's root over `control`. If the zygote creates the network namespace, that arrives over
+/// `network`.
 pub fn run(layout: &Layout, control: OwnedFd, network: Option<OwnedFd>) -> ! {
     match create::create(layout, &control, network) {
         Ok(mut monitor) => {
@@ -46,8 +50,8 @@ pub fn run(layout: &Layout, control: OwnedFd, network: Option<OwnedFd>) -> ! {
             monitor.serve()
         }
         Err(failure) => {
-            // When the core is gone too, the next one rolls this creation back.
-            commands::answer(&control, &Message::Failed { failure });
+            // If the core has exited too, the next core rolls back this creation.
+            commands::respond(&control, &Message::Failed { failure });
             process::exit_now(1)
         }
     }
@@ -56,7 +60,7 @@ pub fn run(layout: &Layout, control: OwnedFd, network: Option<OwnedFd>) -> ! {
 struct Connection {
     socket: OwnedFd,
     subscribed: bool,
-    /// It is taken out of the list when nobody goes through that any more.
+    /// Marks the connection for removal once the list is no longer being iterated.
     closed: bool,
 }
 
@@ -73,18 +77,20 @@ impl Connection {
 /// The parts of the plan that the monitor keeps.
 struct Container {
     id: String,
-    /// It has a pid namespace of its own, in which the kernel ends every process with the first one.
-    owns_pids: bool,
+    /// Whether the container has its own PID namespace, in which the kernel kills all processes
+    /// when init exits.
+    has_pid_namespace: bool,
     cgroup: String,
-    /// As exec processes need it (`exec::remembered`).
+    /// The parts of the spec that exec processes need.
     spec: Spec,
 }
 
-/// Connection that waits for the program to run.
+/// The connection that waits for the container process to start.
 struct Starter {
     socket: OwnedFd,
-    /// It has the other end of the program's `exec` pipe, and is told only when the start fails.
-    hears: bool,
+    /// The peer detects a successful start through the `exec` pipe, so it is notified only of a
+    /// failure.
+    has_exec_pipe: bool,
 }
 
 struct Monitor {
@@ -94,13 +100,13 @@ struct Monitor {
     pid: i32,
     pidfd: OwnedFd,
     children: OwnedFd,
-    /// Init's end of the channel is open until exec; None afterwards.
+    /// The channel to init. It closes when init calls exec, and is `None` afterwards.
     channel: Option<OwnedFd>,
     listener: OwnedFd,
     connections: Vec<Connection>,
     streams: Streams,
     execs: Execs,
-    /// None without a health check.
+    /// `None` if the container has no health check.
     health: Option<Health>,
     seccomp: Option<Cow<'static, Filter>>,
     oom: Option<OomWatch>,
@@ -108,21 +114,23 @@ struct Monitor {
     started_at_ms: Option<u64>,
     starter: Option<Starter>,
     start_failure: Option<Failure>,
-    /// For output; empty while nothing happens.
+    /// The buffer for reading output. It is freed while the monitor is idle.
     buffer: Vec<u8>,
-    /// It has given back what it does not need.
-    at_rest: bool,
+    /// Whether unused memory has been released since the last activity.
+    is_idle: bool,
 }
 
 impl Monitor {
-    /// Until the container has ended and that is on disk and told.
+    /// Runs the event loop until the container has exited and the exit has been recorded and
+    /// reported.
     fn serve(&mut self) -> ! {
-        while self.turn().is_ok() {}
-        // poll itself failed: without it nothing can be watched. The core sees the connection close and takes over.
+        while self.poll_once().is_ok() {}
+        // poll(2) failed, so the monitor cannot continue. The core sees the connection close and
+        // kills the container.
         process::exit_now(1)
     }
 
-    fn turn(&mut self) -> io::Result<()> {
+    fn poll_once(&mut self) -> io::Result<()> {
         let mut fds: Vec<_> = std::iter::once(&self.children)
             .chain(&self.channel)
             .chain((self.connections.len() < CONNECTIONS_MAX).then_some(&self.listener))
@@ -132,58 +140,65 @@ impl Monitor {
             .collect();
         self.streams.watch(&mut fds);
         self.execs.watch(&mut fds);
-        let left = |at: Instant| at.saturating_duration_since(Instant::now());
-        let rest = (!self.at_rest).then_some(REST_AFTER);
-        let happened = match self.deadline().map(left).into_iter().chain(rest).min() {
-            Some(longest) => process::poll_for(&mut fds, longest)?,
+        let time_until = |at: Instant| at.saturating_duration_since(Instant::now());
+        let idle_timeout = (!self.is_idle).then_some(IDLE_TIMEOUT);
+        let ready_count = match self
+            .deadline()
+            .map(time_until)
+            .into_iter()
+            .chain(idle_timeout)
+            .min()
+        {
+            Some(timeout) => process::poll_for(&mut fds, timeout)?,
             None => process::poll(&mut fds, -1)?,
         };
-        if happened > 0 {
-            self.at_rest = false;
+        if ready_count > 0 {
+            self.is_idle = false;
             if self.buffer.is_empty() {
                 self.buffer = vec![0; READ_BYTES];
             }
-        } else if !self.at_rest {
-            self.rest();
+        } else if !self.is_idle {
+            self.enter_idle();
         }
         let ready = PollResults(fds);
 
-        self.streams.turn(&ready, &mut self.buffer, true);
+        self.streams.handle_ready(&ready, &mut self.buffer, true);
         if self.streams.has_rotated() {
             self.broadcast(&Message::Rotated);
         }
-        self.turn_execs(&ready);
+        self.handle_exec_events(&ready);
         if let Some(channel) = &self.channel
-            && ready.of(channel.as_raw_fd()) != 0
+            && ready.events_for(channel.as_raw_fd()) != 0
         {
-            self.hear_init();
+            self.read_init_report();
         }
         if let Some(oom) = &self.oom
-            && ready.of(oom.poll_entry().fd) != 0
+            && ready.events_for(oom.poll_entry().fd) != 0
         {
-            self.out_of_memory();
+            self.handle_oom_event();
         }
         for index in 0..self.connections.len() {
-            if ready.of(self.connections[index].socket.as_raw_fd()) != 0 {
+            if ready.events_for(self.connections[index].socket.as_raw_fd()) != 0 {
                 self.command(index);
             }
         }
         self.connections.retain(|connection| !connection.closed);
-        // Descriptors opened from here on were not polled: they have to wait for the next turn.
-        if ready.of(self.listener.as_raw_fd()) != 0
+        // Descriptors opened after this point were not polled, so they are handled in the next
+        // iteration.
+        if ready.events_for(self.listener.as_raw_fd()) != 0
             && let Ok(socket) = socket::accept(self.listener.as_fd())
         {
             drop(socket::set_timeouts(socket.as_fd(), SEND_TIMEOUT_MS));
             self.connections.push(Connection::new(socket, false));
         }
-        if ready.of(self.children.as_raw_fd()) != 0 {
+        if ready.events_for(self.children.as_raw_fd()) != 0 {
             self.reap();
         }
         self.check_health();
         Ok(())
     }
 
-    /// When something has to be done though nothing happens.
+    /// Returns the earliest timer deadline.
     fn deadline(&self) -> Option<Instant> {
         let health = self.health.as_ref().and_then(Health::deadline);
         [self.streams.deadline(), self.execs.deadline(), health]
@@ -192,24 +207,25 @@ impl Monitor {
             .min()
     }
 
-    /// Nothing happens: there is a monitor for every container, for as long as it runs.
-    fn rest(&mut self) {
-        self.at_rest = true;
+    /// Releases unused memory. This matters because every running container has its own monitor.
+    fn enter_idle(&mut self) {
+        self.is_idle = true;
         affinity::restore();
         self.buffer = Vec::new();
-        self.streams.rest();
+        self.streams.release_buffers();
         memory::give_back();
     }
 
-    /// Init failed to start the program, or has become it.
-    fn hear_init(&mut self) {
+    /// Reads init's report: either it failed to start the container process, or it has called exec.
+    fn read_init_report(&mut self) {
         let Some(channel) = &self.channel else {
             return;
         };
         if let Ok(Some(InitMessage::Failed { failure, .. })) =
             channel::next_report(channel.as_fd(), -1)
         {
-            // The answer waits for the exit record: who hears of the failure finds the container stopped.
+            // Respond only after the exit record is written, so that the caller sees the container
+            // as stopped.
             self.start_failure = Some(failure);
             return;
         }
@@ -220,8 +236,8 @@ impl Monitor {
         if let Some(starter) = self.starter.take() {
             let started_at_ms = process::now_ms();
             (self.status, self.started_at_ms) = (Status::Running, Some(started_at_ms));
-            if !starter.hears {
-                commands::answer(&starter.socket, &Message::Started { started_at_ms });
+            if !starter.has_exec_pipe {
+                commands::respond(&starter.socket, &Message::Started { started_at_ms });
             }
             if let Some(health) = &mut self.health {
                 health.begin(Instant::now());
@@ -229,35 +245,38 @@ impl Monitor {
         }
     }
 
-    fn out_of_memory(&mut self) {
+    fn handle_oom_event(&mut self) {
         let Some(oom) = &self.oom else { return };
         if !oom.consume() {
             self.oom = None;
             return;
         }
-        // v1 also fires when the group is removed, v2 on every change of the counters.
+        // Check the counter, because cgroup v1 also notifies when the cgroup is removed, and v2 on
+        // every counter change.
         if self.driver.oom_kills(&self.container.cgroup) > 0 {
             self.broadcast(&Message::Oom);
             self.oom = None;
         }
     }
 
-    /// Takes every ended child; ends the monitor once init is among them.
+    /// Reaps all exited children. If init is among them, the monitor records the exit and
+    /// terminates.
     fn reap(&mut self) {
-        // Only empties the descriptor; waitpid knows more than it.
+        // Only drain the signalfd; waitpid reports which children have exited.
         process::next_signal(self.children.as_fd());
-        let mut ended = None;
+        let mut init_status = None;
         while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
             if pid == self.pid {
-                ended = Some(status);
+                init_status = Some(status);
             } else {
-                self.exec_ended(pid, status);
+                self.handle_exec_exit(pid, status);
             }
         }
-        // Last, as the kernel ends every other process of the container before its init.
-        if let Some(status) = ended {
-            if !self.container.owns_pids {
-                self.end_others();
+        // Handle init last, because the kernel terminates all other processes of the container
+        // before it.
+        if let Some(status) = init_status {
+            if !self.container.has_pid_namespace {
+                self.kill_remaining_processes();
             }
             self.finish(status);
         }

@@ -1,10 +1,11 @@
-//! The streams of one program: its output to a sink and to the attached clients, their input to its stdin.
+//! The standard streams of one process. Output goes to a sink and to the attached clients, and
+//! client input goes to stdin.
 
 use super::clients::Client;
 use crate::logs::framer::Framer;
 use crate::logs::record::{Stream, Timestamp};
 use crate::logs::sink::LogSink;
-use crate::records::Wanted;
+use crate::records::RequestedStreams;
 use shoal_protocol::calls::ConsoleSize;
 use shoal_runtime::streams::{Stdio, Streams as Pipes};
 use shoal_runtime::sys::process::{self, poll_entry};
@@ -14,34 +15,35 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::time::{Duration, Instant};
 
-/// Reads of one stream in a row, so that a program that never pauses does not starve commands.
-const READS_IN_A_ROW: usize = 8;
-/// Most clients attached to one program.
+/// The maximum number of consecutive reads from one stream, so that continuous output does not
+/// starve commands.
+const CONSECUTIVE_READS_MAX: usize = 8;
+/// The maximum number of clients attached to one process.
 pub(super) const CLIENTS_MAX: usize = 64;
-/// Most bytes of a health check's output that are kept; docker's figure.
+/// The maximum number of bytes of health check output to keep, as in Docker.
 const CAPTURE_BYTES_MAX: usize = 4096;
 
-/// Where a program's output goes besides its clients.
+/// Where output goes in addition to the attached clients.
 pub(super) enum Sink {
-    Nowhere,
+    Discard,
     Log(Box<LogSink>),
-    /// The beginning of it, and whether there was more.
+    /// The first bytes of the output, and whether it was truncated.
     Capture(Vec<u8>, bool),
 }
 
-/// Our ends of a program's streams.
+/// The monitor's ends of a process's standard streams.
 pub(super) enum HostStdio {
     Pipes(Pipes),
-    /// The socket at which the master of its terminal is, once the program runs.
+    /// The socket over which the process sends the master of its terminal.
     Console(OwnedFd),
 }
 
 impl HostStdio {
-    /// The streams of a process and our ends of them.
+    /// Creates the standard streams, and returns the process's ends and the monitor's ends.
     pub(super) fn new(terminal: bool, stdin: bool) -> io::Result<(Stdio, Self)> {
         if terminal {
-            let (ours, console_socket) = socket::pair()?;
-            return Ok((Stdio::Terminal { console_socket }, Self::Console(ours)));
+            let (host_end, console_socket) = socket::pair()?;
+            return Ok((Stdio::Terminal { console_socket }, Self::Console(host_end)));
         }
         let input = stdin.then(file::pipe).transpose()?.unzip();
         let (output, errors) = (file::pipe()?, file::pipe()?);
@@ -50,8 +52,11 @@ impl HostStdio {
             stdout,
             stderr,
         };
-        let theirs = Stdio::Fds(ends(input.0, output.1, errors.1));
-        Ok((theirs, Self::Pipes(ends(input.1, output.0, errors.0))))
+        let process_stdio = Stdio::Fds(ends(input.0, output.1, errors.1));
+        Ok((
+            process_stdio,
+            Self::Pipes(ends(input.1, output.0, errors.0)),
+        ))
     }
 }
 
@@ -68,34 +73,35 @@ impl Output {
 }
 
 struct Input {
-    to: File,
+    writer: File,
     pending: Vec<u8>,
-    /// Closes once `pending` is written.
-    ending: bool,
-    /// The pipe has been enlarged, or that has been tried.
+    /// Whether to close stdin once `pending` has been written.
+    closing: bool,
+    /// Whether enlarging the pipe has already been attempted.
     enlarged: bool,
 }
 
-/// The size of a stdin pipe once it has been full. The default of 64 KiB makes the monitor and the program take turns for each read.
+/// The size to which a stdin pipe grows once it has filled up. With the default of 64 KiB, every
+/// read causes a context switch between the monitor and the process.
 const INPUT_PIPE_BYTES: usize = 1024 * 1024;
 
-/// A program's streams while somebody may still write to or read from it.
+/// The open standard streams of a process, and its attached clients.
 pub(super) struct Streams {
     terminal: Option<OwnedFd>,
     outputs: Vec<Output>,
     input: Option<Input>,
-    /// The end of a client's input is the end of stdin.
-    once: bool,
+    /// Whether stdin closes when a client closes its input (Docker's `StdinOnce`).
+    stdin_once: bool,
     clients: Vec<Client>,
     pub(super) sink: Sink,
 }
 
-/// Results of poll(2) by descriptor. Descriptors opened after the poll are not in it.
+/// The results of poll(2), by descriptor. Descriptors opened after the poll are not included.
 pub(super) struct PollResults(pub(super) Vec<libc::pollfd>);
 
 impl PollResults {
-    /// Events of a descriptor; none when it was not watched.
-    pub(super) fn of(&self, fd: RawFd) -> i16 {
+    /// Returns the events for a descriptor, or 0 if it was not polled.
+    pub(super) fn events_for(&self, fd: RawFd) -> i16 {
         self.0
             .iter()
             .find(|polled| polled.fd == fd)
@@ -104,19 +110,19 @@ impl PollResults {
 }
 
 impl Streams {
-    /// Streams that have no ends yet.
-    pub(super) fn new(once: bool, sink: Sink) -> Self {
+    /// Creates streams without descriptors. Call `open` to add them.
+    pub(super) fn new(stdin_once: bool, sink: Sink) -> Self {
         Self {
             terminal: None,
             outputs: Vec::new(),
             input: None,
-            once,
+            stdin_once,
             clients: Vec::new(),
             sink,
         }
     }
 
-    /// Takes the program's other ends over.
+    /// Takes ownership of the monitor's ends of the streams.
     pub(super) fn open(&mut self, ends: HostStdio) -> io::Result<()> {
         let output = |stream, from: OwnedFd| -> io::Result<Output> {
             file::set_nonblocking(from.as_fd())?;
@@ -126,12 +132,12 @@ impl Streams {
                 framer: Framer::default(),
             })
         };
-        let input = |to: OwnedFd| -> io::Result<Input> {
-            file::set_nonblocking(to.as_fd())?;
+        let input = |writer: OwnedFd| -> io::Result<Input> {
+            file::set_nonblocking(writer.as_fd())?;
             Ok(Input {
-                to: File::from(to),
+                writer: File::from(writer),
                 pending: Vec::new(),
-                ending: false,
+                closing: false,
                 enlarged: false,
             })
         };
@@ -158,7 +164,8 @@ impl Streams {
         self.terminal.is_some()
     }
 
-    /// Changes the size of the terminal; the kernel tells the programs in its foreground. False without a terminal.
+    /// Resizes the terminal, which makes the kernel signal its foreground processes. Returns false
+    /// if there is no terminal.
     pub(super) fn resize(&self, size: ConsoleSize) -> io::Result<bool> {
         let Some(master) = &self.terminal else {
             return Ok(false);
@@ -167,11 +174,12 @@ impl Streams {
         Ok(true)
     }
 
-    /// Adds a client, which is sent `greeting` first; gives it back when there are too many.
+    /// Attaches a client and sends it `greeting`. Returns the socket as the error if there are too
+    /// many clients.
     pub(super) fn attach(
         &mut self,
         socket: OwnedFd,
-        mut wanted: Wanted,
+        mut wanted: RequestedStreams,
         greeting: Vec<u8>,
     ) -> Result<(), OwnedFd> {
         if self.clients.len() >= CLIENTS_MAX {
@@ -182,24 +190,24 @@ impl Streams {
         Ok(())
     }
 
-    /// Nobody is attached any more.
-    pub(super) fn is_unattended(&self) -> bool {
+    /// Returns whether no client is attached.
+    pub(super) fn has_no_clients(&self) -> bool {
         self.clients.is_empty()
     }
 
-    /// No output comes any more.
+    /// Returns whether all output streams have ended.
     pub(super) fn is_drained(&self) -> bool {
         self.outputs.is_empty()
     }
 
-    fn is_held_up(&self) -> bool {
+    fn is_backpressured(&self) -> bool {
         self.clients.iter().any(Client::has_pending_output)
     }
 
-    fn log_wanted(&self) -> Option<(RawFd, i16)> {
+    fn log_poll_interest(&self) -> Option<(RawFd, i16)> {
         match &self.sink {
-            Sink::Log(log) => log.wanted(),
-            Sink::Nowhere | Sink::Capture(..) => None,
+            Sink::Log(log) => log.poll_interest(),
+            Sink::Discard | Sink::Capture(..) => None,
         }
     }
 
@@ -209,17 +217,21 @@ impl Streams {
             .is_some_and(|input| !input.pending.is_empty())
     }
 
-    /// Adds what has to be polled.
+    /// Appends the descriptors to poll to `fds`.
     pub(super) fn watch(&self, fds: &mut Vec<libc::pollfd>) {
-        // An output that waits for a client is not watched at all: poll would tell its end over and over.
-        if !self.is_held_up() {
+        // Do not poll the outputs while a client is behind, because poll would report a hangup over
+        // and over.
+        if !self.is_backpressured() {
             fds.extend(self.outputs.iter().map(Output::watch));
         }
-        fds.extend(self.log_wanted().map(|(fd, events)| poll_entry(fd, events)));
+        fds.extend(
+            self.log_poll_interest()
+                .map(|(fd, events)| poll_entry(fd, events)),
+        );
         if let Some(input) = &self.input
             && self.stdin_is_full()
         {
-            fds.push(poll_entry(input.to.as_raw_fd(), libc::POLLOUT));
+            fds.push(poll_entry(input.writer.as_raw_fd(), libc::POLLOUT));
         }
         let full = self.stdin_is_full();
         fds.extend(
@@ -229,93 +241,102 @@ impl Streams {
         );
     }
 
-    /// When the slowest client will be dropped.
+    /// Returns when the longest-stalled client will be dropped.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.clients.iter().filter_map(Client::deadline).min()
     }
 
-    /// Moves what is there in every direction. Clients that are stalled too long are dropped when `impatient`.
-    pub(super) fn turn(&mut self, ready: &PollResults, buffer: &mut [u8], impatient: bool) {
+    /// Transfers available input and output. With `drop_stalled`, clients that have been stalled
+    /// for too long are disconnected.
+    pub(super) fn handle_ready(
+        &mut self,
+        ready: &PollResults,
+        buffer: &mut [u8],
+        drop_stalled: bool,
+    ) {
         let now = Instant::now();
-        if let Some((fd, _)) = self.log_wanted()
-            && ready.of(fd) != 0
+        if let Some((fd, _)) = self.log_poll_interest()
+            && ready.events_for(fd) != 0
             && let Sink::Log(log) = &mut self.sink
         {
-            log.turn();
+            log.handle_ready();
         }
         if let Some(input) = &self.input
-            && ready.of(input.to.as_raw_fd()) != 0
+            && ready.events_for(input.writer.as_raw_fd()) != 0
         {
-            self.feed();
+            self.flush_stdin();
         }
         for index in 0..self.clients.len() {
             self.serve(index, ready, buffer, now);
         }
         self.read_ready(ready, buffer, false);
         self.clients.retain(|client| {
-            let late = impatient && client.deadline().is_some_and(|deadline| now >= deadline);
-            !late && !client.is_gone()
+            let timed_out =
+                drop_stalled && client.deadline().is_some_and(|deadline| now >= deadline);
+            !timed_out && !client.is_finished()
         });
     }
 
     fn serve(&mut self, index: usize, ready: &PollResults, buffer: &mut [u8], now: Instant) {
         let client = &mut self.clients[index];
-        let happened = ready.of(client.fd());
-        if happened & libc::POLLOUT != 0 {
+        let events = ready.events_for(client.fd());
+        if events & libc::POLLOUT != 0 {
             client.flush(now);
         }
-        if happened & (libc::POLLIN | libc::POLLHUP | libc::POLLERR) == 0 {
+        if events & (libc::POLLIN | libc::POLLHUP | libc::POLLERR) == 0 {
             return;
         }
-        if happened & (libc::POLLHUP | libc::POLLERR) != 0 {
+        if events & (libc::POLLHUP | libc::POLLERR) != 0 {
             client.hang_up();
         }
-        let wanted = client.feeds_stdin();
+        let feeds_stdin = client.feeds_stdin();
         match client.receive(buffer) {
             None => {}
-            Some([]) if wanted => self.end_of_client_input(index),
-            Some(bytes) if wanted => {
+            Some([]) if feeds_stdin => self.end_of_client_input(index),
+            Some(bytes) if feeds_stdin => {
                 if let Some(input) = &mut self.input {
                     input.pending.extend_from_slice(bytes);
-                    self.feed();
+                    self.flush_stdin();
                 }
             }
-            // Not asked for.
+            // Discard input from a client that is not attached to stdin.
             Some(_) => {}
         }
     }
 
-    /// As docker does: with `once` stdin ends too; without, a client that pipes into a program that others use is done.
+    /// Handles the end of a client's input as Docker does. With `stdin_once`, stdin is closed.
+    /// Otherwise, stdin stays open for other clients and this client is disconnected.
     fn end_of_client_input(&mut self, index: usize) {
         if self.terminal.is_some() {
             return;
         }
-        if !self.once {
-            self.clients[index].leave();
+        if !self.stdin_once {
+            self.clients[index].close_after_flush();
             return;
         }
         if let Some(input) = &mut self.input {
-            input.ending = true;
-            self.feed();
+            input.closing = true;
+            self.flush_stdin();
         }
     }
 
-    fn feed(&mut self) {
+    fn flush_stdin(&mut self) {
         let Some(input) = &mut self.input else { return };
         let mut written = 0;
         while written < input.pending.len() {
-            match input.to.write(&input.pending[written..]) {
+            match input.writer.write(&input.pending[written..]) {
                 Ok(length) => written += length,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     if std::mem::replace(&mut input.enlarged, true) {
                         break;
                     }
-                    // It fails for a terminal and above the kernel's limit; the size then stays.
-                    let _ = rustix::pipe::fcntl_setpipe_size(&input.to, INPUT_PIPE_BYTES);
+                    // This fails for a terminal and above the kernel's limit, in which case the
+                    // size is unchanged.
+                    let _ = rustix::pipe::fcntl_setpipe_size(&input.writer, INPUT_PIPE_BYTES);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(_) => {
-                    // The program reads no more.
+                    // The process has closed its stdin.
                     self.input = None;
                     return;
                 }
@@ -326,67 +347,69 @@ impl Streams {
             return;
         }
         input.pending = Vec::new();
-        if input.ending {
+        if input.closing {
             self.input = None;
         }
     }
 
-    /// Reads the streams that have something. Stdout comes first: a program that fails tells its error last.
-    fn read_ready(&mut self, ready: &PollResults, buffer: &mut [u8], all: bool) {
+    /// Reads the output streams that are ready. Stdout comes first, because a failing process
+    /// usually prints its error last.
+    fn read_ready(&mut self, ready: &PollResults, buffer: &mut [u8], force: bool) {
         let mut index = 0;
         while index < self.outputs.len() {
-            let has_data = ready.of(self.outputs[index].from.as_raw_fd()) != 0;
-            if has_data && !self.read(index, buffer, all) {
-                self.end(index);
+            let has_data = ready.events_for(self.outputs[index].from.as_raw_fd()) != 0;
+            if has_data && !self.read(index, buffer, force) {
+                self.close_output(index);
             } else {
                 index += 1;
             }
         }
     }
 
-    /// Reads what is there; false at the end of the stream. `all`: whether or not a client is behind.
-    fn read(&mut self, index: usize, buffer: &mut [u8], all: bool) -> bool {
-        for _ in 0..READS_IN_A_ROW {
-            if !all && self.is_held_up() {
+    /// Reads the available output, and returns false at the end of the stream. With `force`, it
+    /// reads even if a client is behind.
+    fn read(&mut self, index: usize, buffer: &mut [u8], force: bool) -> bool {
+        for _ in 0..CONSECUTIVE_READS_MAX {
+            if !force && self.is_backpressured() {
                 return true;
             }
             match self.outputs[index].from.read(buffer) {
                 Ok(0) => return false,
                 Ok(length) => {
-                    self.put(index, &buffer[..length]);
-                    if length < buffer.len() && !all {
+                    self.dispatch_output(index, &buffer[..length]);
+                    if length < buffer.len() && !force {
                         return true;
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return true,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // A terminal's master says EIO once nobody has the other side open.
+                // A terminal master returns EIO once all descriptors of the other side are closed.
                 Err(_) => return false,
             }
         }
         true
     }
 
-    fn put(&mut self, index: usize, bytes: &[u8]) {
+    fn dispatch_output(&mut self, index: usize, bytes: &[u8]) {
         let output = &mut self.outputs[index];
         match &mut self.sink {
-            Sink::Nowhere => {}
+            Sink::Discard => {}
             Sink::Log(log) => output.framer.push(bytes, &mut |pieces| {
                 log.write(output.stream, pieces, Timestamp::now());
             }),
-            Sink::Capture(kept, more) => {
-                let room = CAPTURE_BYTES_MAX - kept.len();
-                kept.extend_from_slice(&bytes[..bytes.len().min(room)]);
-                *more |= bytes.len() > room;
+            Sink::Capture(output_bytes, truncated) => {
+                let room = CAPTURE_BYTES_MAX - output_bytes.len();
+                output_bytes.extend_from_slice(&bytes[..bytes.len().min(room)]);
+                *truncated |= bytes.len() > room;
             }
         }
         let now = Instant::now();
         for client in &mut self.clients {
-            client.give(output.stream, bytes, self.terminal.is_some(), now);
+            client.send_output(output.stream, bytes, self.terminal.is_some(), now);
         }
     }
 
-    fn end(&mut self, index: usize) {
+    fn close_output(&mut self, index: usize) {
         let mut output = self.outputs.remove(index);
         if let Sink::Log(log) = &mut self.sink {
             output.framer.finish(&mut |pieces| {
@@ -395,14 +418,14 @@ impl Streams {
         }
     }
 
-    /// The last bytes of an ended program: until every writer is gone, or `timeout` when somebody else holds the pipe.
-    /// Slow clients are not waited for; what they have not taken stays pending.
+    /// Reads the remaining output of an exited process, until all writers have closed or `timeout`
+    /// expires. It does not wait for slow clients, whose output stays pending.
     pub(super) fn drain(&mut self, timeout: Duration, buffer: &mut [u8]) {
         let deadline = Instant::now() + timeout;
         while !self.outputs.is_empty() {
             let mut fds: Vec<libc::pollfd> = self.outputs.iter().map(Output::watch).collect();
-            let left = deadline.saturating_duration_since(Instant::now());
-            if !matches!(process::poll_for(&mut fds, left), Ok(1..)) {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if !matches!(process::poll_for(&mut fds, remaining), Ok(1..)) {
                 break;
             }
             self.read_ready(&PollResults(fds), buffer, true);
@@ -410,34 +433,34 @@ impl Streams {
         self.finish();
     }
 
-    /// The output in a capturing sink, with docker's mark when there was more.
+    /// Returns the captured output. If it was truncated, "..." is appended, as in Docker.
     pub(super) fn captured(&mut self) -> String {
-        let Sink::Capture(kept, more) = &mut self.sink else {
+        let Sink::Capture(output_bytes, truncated) = &mut self.sink else {
             return String::new();
         };
-        let mut text = String::from_utf8_lossy(kept).into_owned();
-        if *more {
+        let mut text = String::from_utf8_lossy(output_bytes).into_owned();
+        if *truncated {
             text.push_str("...");
         }
         text
     }
 
-    /// Nothing is moved for now: buffers are made again when something is.
-    pub(super) fn rest(&mut self) {
+    /// Frees buffers while the streams are idle.
+    pub(super) fn release_buffers(&mut self) {
         if let Sink::Log(log) = &mut self.sink {
-            log.rest();
+            log.release_buffers();
         }
     }
 
-    /// Whether a file of the log has been rotated away since this was asked last.
+    /// Returns whether the log has been rotated since the last call.
     pub(super) fn has_rotated(&mut self) -> bool {
         match &mut self.sink {
             Sink::Log(log) => log.has_rotated(),
-            Sink::Nowhere | Sink::Capture(..) => false,
+            Sink::Discard | Sink::Capture(..) => false,
         }
     }
 
-    /// The log is complete; gives how many records of it were lost.
+    /// Flushes the log, and returns the number of lost records.
     pub(super) fn finish_log(&mut self) -> u64 {
         match &mut self.sink {
             Sink::Log(log) => log.finish(),
@@ -445,15 +468,16 @@ impl Streams {
         }
     }
 
-    /// Nothing more is read: what is held of a line is written, and clients leave once they have what is pending.
+    /// Stops reading, logs any partial lines, and disconnects each client once its pending output
+    /// is sent.
     pub(super) fn finish(&mut self) {
         while !self.outputs.is_empty() {
-            self.end(0);
+            self.close_output(0);
         }
         self.input = None;
         for client in &mut self.clients {
-            client.leave();
+            client.close_after_flush();
         }
-        self.clients.retain(|client| !client.is_gone());
+        self.clients.retain(|client| !client.is_finished());
     }
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn exit_record_survives_the_way_to_disk() {
+fn exit_record_round_trips_through_json() {
     let record = ExitRecord {
         exit: Exit {
             exit_code: 3,
@@ -22,7 +22,7 @@ fn exit_record_survives_the_way_to_disk() {
     assert_eq!(back, Message::Exit { record, unwritten });
 }
 #[test]
-fn the_longest_exit_record_fits_what_is_set_aside() {
+fn largest_exit_record_fits_the_reserved_space() {
     let record = ExitRecord {
         exit: Exit {
             exit_code: i32::MIN,

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn gather_reads_the_kernels_tables() {
+fn gather_parses_proc_files() {
     let stat = "cpu  1 2 3 4 5 6 7 8 900 900\ncpu0 1 2 3\ncpu1 1 2 3\nintr 5\n";
     assert_eq!((system_cpu_ns(stat), online_cpus(stat)), (360_000_000, 2));
     assert_eq!(

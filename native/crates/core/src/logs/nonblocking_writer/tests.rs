@@ -12,7 +12,7 @@ fn parse_message_round_trips_a_message() {
         assert!(message.has_room(piece));
         message.add(piece);
     }
-    assert_eq!((message.records, message.held), (3, 304));
+    assert_eq!((message.records, message.output_bytes), (3, 304));
     let (stream, now, pieces) = parse_message(&message.bytes).expect("a message");
     assert_eq!((stream, now), (Stream::Stderr, NOW));
     assert_eq!(pieces, [&b"one\n"[..], b"", &[0xff; 300]]);
