@@ -84,7 +84,7 @@ impl ParsedArgs {
         match self.text(long) {
             None | Some("") => Ok(None),
             Some(value) => value.parse().map(Some).map_err(|_| {
-                format!("invalid value {value:?} for --{long}: it is not a number that fits")
+                format!("invalid value {value:?} for --{long}: not a number, or out of range")
             }),
         }
     }
@@ -139,7 +139,9 @@ pub fn parse(
 
 fn find<'a>(flags: &'a [Flag], name: &str) -> Option<&'a Flag> {
     let is_short = |flag: &Flag| flag.short.is_some_and(|short| name.chars().eq([short]));
-    flags.iter().find(|one| one.long == name || is_short(one))
+    flags
+        .iter()
+        .find(|candidate| candidate.long == name || is_short(candidate))
 }
 
 fn require_value(flag: &Flag, next: Option<&String>) -> Result<String, String> {

@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::error::CliError;
-use crate::store::{ContainerDir, Identity, Record};
+use crate::store::{ContainerDir, ProcessIdentity, Record};
 use serde::Serialize;
 use shoal_protocol::oci::Status;
 use shoal_protocol::{Doing, Failure};
@@ -81,14 +81,14 @@ impl Container {
     }
 
     /// Returns the init process, or the standard "container not running" error.
-    pub fn running_init(&self) -> Result<Identity, CliError> {
+    pub fn running_init(&self) -> Result<ProcessIdentity, CliError> {
         self.record
             .running_init()
             .ok_or_else(|| CliError::new("container not running"))
     }
 
     /// Like `running_init`, but also opens a pidfd, which is safe against PID reuse.
-    pub fn open_init_pidfd(&self) -> Result<(Identity, OwnedFd), CliError> {
+    pub fn open_init_pidfd(&self) -> Result<(ProcessIdentity, OwnedFd), CliError> {
         let not_running = || CliError::new("container not running");
         let init = self.record.init.ok_or_else(not_running)?;
         let init_pidfd = match process::pidfd(init.pid) {

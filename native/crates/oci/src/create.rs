@@ -1,4 +1,5 @@
-//! Making a container: from a bundle to a waiting init and a record, or to nothing at all.
+//! Creates a container from a bundle. On success, there is a state record and a waiting init
+//! process. On failure, everything is rolled back.
 
 use crate::args::ParsedArgs;
 use crate::bundle::Bundle;
@@ -6,7 +7,7 @@ use crate::context::{Context, absolute};
 use crate::error::CliError;
 use crate::foreground::write_pid_file;
 use crate::resctrl::Assignment;
-use crate::store::{ContainerDir, Identity, Record, START_SOCKET, check_id};
+use crate::store::{ContainerDir, ProcessIdentity, Record, START_SOCKET, check_id};
 use shoal_logs::record::Timestamp;
 use shoal_protocol::Doing;
 use shoal_protocol::oci::{Process, Seccomp, Status};
@@ -22,7 +23,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-/// Values of the flags of `create` and `run`.
+/// The parsed flags of `create` and `run`.
 pub struct Request {
     pub id: String,
     pub bundle: Option<String>,
@@ -31,15 +32,15 @@ pub struct Request {
     pub preserve_fds: u32,
     pub no_pivot: bool,
     pub no_new_keyring: bool,
-    /// The container goes on without this command: `create`, or `run --detach`.
+    /// Whether the container outlives this command, as with `create` or `run --detach`.
     pub detach: bool,
-    /// The container waits for `start`.
-    pub waits: bool,
+    /// Whether init waits for the `start` command.
+    pub waits_for_start: bool,
 }
 
 impl Request {
-    /// Reads the flags; paths are from the working directory of now.
-    pub fn read(parsed: &ParsedArgs, waits: bool) -> Result<Self, CliError> {
+    /// Parses the flags. Relative paths are resolved against the current working directory.
+    pub fn read(parsed: &ParsedArgs, waits_for_start: bool) -> Result<Self, CliError> {
         Ok(Self {
             id: parsed.operands[0].clone(),
             bundle: parsed.text("bundle").map(str::to_owned),
@@ -48,25 +49,28 @@ impl Request {
             preserve_fds: parsed.number("preserve-fds")?.unwrap_or(0),
             no_pivot: parsed.is_enabled("no-pivot"),
             no_new_keyring: parsed.is_enabled("no-new-keyring"),
-            detach: waits || parsed.is_enabled("detach"),
-            waits,
+            detach: waits_for_start || parsed.is_enabled("detach"),
+            waits_for_start,
         })
     }
 }
 
-/// A container that has been made; its lock is held.
+/// A newly created container, whose lock is still held.
 pub struct NewContainer {
     pub state_dir: ContainerDir,
     pub record: Record,
     pub init: CreatedInit,
-    /// Where the master of a foreground terminal arrives.
+    /// The socket that receives the terminal master when running in the foreground.
     pub console: Option<OwnedFd>,
-    /// The filter's section, when it notifies an agent.
-    pub notifying: Option<Seccomp>,
+    /// The seccomp configuration, if the filter sends notifications to an agent.
+    pub notify_config: Option<Seccomp>,
 }
 
-/// Makes the container. When it fails nothing is left behind.
-pub fn make(context: &Context<'_>, request: &Request) -> Result<NewContainer, CliError> {
+/// Creates the container, and rolls back all changes on failure.
+pub fn create_container(
+    context: &Context<'_>,
+    request: &Request,
+) -> Result<NewContainer, CliError> {
     let mut bundle = Bundle::read(request.bundle.as_deref(), request.config.as_deref())?;
     let process = &mut bundle.spec.process;
     check_process(process)?;
@@ -100,11 +104,11 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<NewContainer, Cl
     for warning in plan.warnings() {
         context.log.warning(&warning);
     }
-    // Hooks and relative paths of the configuration start from the bundle.
+    // Hooks and relative paths in the configuration use the bundle as their working directory.
     rustix::process::chdir(&bundle.path).doing(format_args!("entering bundle {}", bundle.path))?;
 
     let state_dir = context.root.reserve(&request.id)?;
-    let mut draft = Creation {
+    let mut creation = Creation {
         request,
         plan: &plan,
         state_dir,
@@ -114,25 +118,25 @@ pub fn make(context: &Context<'_>, request: &Request) -> Result<NewContainer, Cl
         resctrl,
         init: None,
     };
-    match draft.build(context, &layout, &bundle, preserve_fds, seccomp.as_ref()) {
+    match creation.build(context, &layout, &bundle, preserve_fds, seccomp.as_ref()) {
         Ok((record, init, console)) => Ok(NewContainer {
-            state_dir: draft.state_dir,
+            state_dir: creation.state_dir,
             record,
             init,
             console,
-            notifying: seccomp
+            notify_config: seccomp
                 .as_ref()
                 .filter(|filter| filter.notifies())
                 .and_then(|_| plan.spec.linux.seccomp.clone()),
         }),
-        Err(stop) => {
-            draft.undo(context);
-            Err(stop)
+        Err(err) => {
+            creation.roll_back(context);
+            Err(err)
         }
     }
 }
 
-/// A container that is being made.
+/// The state of a container creation in progress.
 struct Creation<'a> {
     request: &'a Request,
     plan: &'a Plan,
@@ -162,7 +166,7 @@ impl Creation<'_> {
             created: Timestamp::now().rfc3339(),
             annotations: spec.annotations.clone(),
             init: None,
-            creator: Identity::of(i32::try_from(std::process::id()).unwrap_or(0))?,
+            creator: ProcessIdentity::of(i32::try_from(std::process::id()).unwrap_or(0))?,
             boot_id: self.state_dir.boot_id()?,
             cgroup: if context.cgroups_disabled {
                 String::new()
@@ -179,7 +183,7 @@ impl Creation<'_> {
         };
         self.state_dir.write(&record)?;
         let (stdio, console) = request.outputs.stdio(spec.process.terminal)?;
-        let start_gate = if request.waits {
+        let start_gate = if request.waits_for_start {
             StartGate::Socket {
                 dir: self.state_dir.dir(),
                 name: START_SOCKET,
@@ -222,48 +226,52 @@ impl Creation<'_> {
         self.init = Some(init.pid);
         log.debug(|| {
             format!(
-                "child process in init(): process {} has built its root",
+                "child process in init(): process {} has set up its root filesystem",
                 init.pid
             )
         });
-        record.init = Some(Identity::of(init.pid)?);
+        record.init = Some(ProcessIdentity::of(init.pid)?);
         self.state_dir.write(&record)?;
-        request.outputs.announce(init.pid, init.pidfd.as_fd())?;
+        request
+            .outputs
+            .publish_process(init.pid, init.pidfd.as_fd())?;
         Ok((record, init, console))
     }
 
-    /// Takes back whatever was made so far; what cannot be taken back is told.
-    fn undo(self, context: &Context<'_>) {
-        let mut undone = Vec::new();
+    /// Rolls back everything created so far. Rollback failures are logged as warnings.
+    fn roll_back(self, context: &Context<'_>) {
+        let mut results = Vec::new();
         if let Some(pid) = self.init {
-            // Not waited for yet, so that the number is its own.
+            // The child has not been reaped yet, so its PID cannot have been reused.
             process::end_child(pid);
-            // Only a group that the creation has made is this container's to remove.
-            undone.push(self.driver.remove(&self.plan.cgroup));
-            undone.extend(self.scope.as_ref().map(Scope::stop));
+            // Remove the cgroup only if this creation got far enough to own it.
+            results.push(self.driver.remove(&self.plan.cgroup));
+            results.extend(self.scope.as_ref().map(Scope::stop));
         }
-        undone.extend(self.resctrl.as_ref().map(Assignment::remove));
-        undone.push(self.state_dir.remove());
-        for failure in undone.into_iter().filter_map(Result::err) {
+        results.extend(self.resctrl.as_ref().map(Assignment::remove));
+        results.push(self.state_dir.remove());
+        for failure in results.into_iter().filter_map(Result::err) {
             context.log.warning(&failure.to_string());
         }
     }
 }
 
-/// Checks of a process before anything is made of it, as runc, crun and the specification ask.
+/// Validates a process configuration up front, as runc, crun and the OCI specification require.
 pub fn check_process(process: &Process) -> Result<(), CliError> {
     if process.cwd.is_empty() {
         return Err(
-            "reading process.cwd: Cwd property must not be empty; name an absolute path".into(),
+            "reading process.cwd: Cwd property must not be empty; specify an absolute path".into(),
         );
     }
     if process.args.is_empty() {
-        return Err("reading process.args: args must not be empty; give the command to run".into());
+        return Err(
+            "reading process.args: args must not be empty; specify the command to run".into(),
+        );
     }
     Ok(())
 }
 
-/// Where the caller wants a new process's terminal, pidfd and pid.
+/// The destinations that the caller specified for a new process's terminal, pidfd and PID.
 pub struct Outputs {
     console_socket: Option<PathBuf>,
     pidfd_socket: Option<PathBuf>,
@@ -280,19 +288,21 @@ impl Outputs {
         })
     }
 
-    /// Refuses a terminal that nobody would get, and a socket that nothing would come to, in the words that runc's callers know.
+    /// Rejects a detached terminal without a console socket, and a console socket that would not be
+    /// used. The messages match runc's.
     pub fn check_terminal(&self, terminal: bool, detach: bool) -> Result<(), CliError> {
         match (detach && terminal, &self.console_socket) {
-        (true, None) => Err("cannot allocate tty if runc will detach without setting console socket; name one by --console-socket".into()),
+        (true, None) => Err("cannot allocate tty if runc will detach without setting console socket; specify one with --console-socket".into()),
         (false, Some(path)) => Err(format!(
-            "cannot use console socket if runc will not detach or allocate tty; leave out --console-socket {}",
+            "cannot use console socket if runc will not detach or allocate tty; remove --console-socket {}",
             path.display()
         ).into()),
         _ => Ok(()),
     }
     }
 
-    /// Where the standard streams go, and where a foreground terminal's master will arrive.
+    /// Returns the stdio configuration and, for a foreground terminal, the socket that will receive
+    /// the terminal master.
     pub fn stdio(&self, terminal: bool) -> Result<(Stdio, Option<OwnedFd>), CliError> {
         if !terminal {
             return Ok((Stdio::Inherit, None));
@@ -301,12 +311,13 @@ impl Outputs {
             let console_socket = connect("--console-socket", path)?;
             return Ok((Stdio::Terminal { console_socket }, None));
         }
-        let (ours, console_socket) = socket::pair().doing("making a socket for the terminal")?;
-        Ok((Stdio::Terminal { console_socket }, Some(ours)))
+        let (receiver, console_socket) =
+            socket::pair().doing("creating a socket for the terminal")?;
+        Ok((Stdio::Terminal { console_socket }, Some(receiver)))
     }
 
-    /// Sends a descriptor of the new process and writes its pid, where those are wanted.
-    pub fn announce(&self, pid: i32, pidfd: BorrowedFd<'_>) -> Result<(), CliError> {
+    /// Sends the pidfd of the new process and writes its PID file, if the caller requested them.
+    pub fn publish_process(&self, pid: i32, pidfd: BorrowedFd<'_>) -> Result<(), CliError> {
         if let Some(path) = &self.pidfd_socket {
             let socket = connect("--pidfd-socket", path)?;
             let sent = socket::send_with_fds(socket.as_fd(), b"pidfd", &[pidfd]);

@@ -1,18 +1,18 @@
-//! Why a command ends early: one line for the user, and the exit code.
+//! The error type of the CLI: a one-line message and an exit code.
 
 use shoal_protocol::Failure;
 
-/// The end of a command that did not do what it was asked.
+/// An error that terminates a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CliError {
     pub message: String,
     pub exit_code: u8,
-    /// The message is whole as it is, without the command's name before it.
+    /// Whether to print the message as is, without the command name as a prefix.
     pub bare: bool,
 }
 
 impl CliError {
-    /// An ordinary failure: exit code 1.
+    /// Creates an error with exit code 1.
     pub fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -21,7 +21,7 @@ impl CliError {
         }
     }
 
-    /// As `new`, with a message that nothing is put before.
+    /// Like `new`, but the message is printed without a prefix.
     pub fn bare(message: impl Into<String>) -> Self {
         Self {
             bare: true,

@@ -1,4 +1,5 @@
-//! Waiting for a program in the foreground: signals go on to it, its terminal is carried, what it leaves behind is reaped.
+//! Waits for a foreground process while forwarding signals, relaying terminal I/O and reaping
+//! orphans.
 
 use crate::terminal::Terminal;
 use shoal_protocol::{Doing, Failure};
@@ -7,19 +8,19 @@ use shoal_runtime::sys::{file, process};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Signals that are about this process and not about the program.
-const OWN: [i32; 3] = [libc::SIGCHLD, libc::SIGPIPE, libc::SIGURG];
-/// Signals that cannot be waited for: not blockable, and the two that the C library keeps for itself.
+/// Signals that concern the runtime itself and are not forwarded.
+const NOT_FORWARDED: [i32; 3] = [libc::SIGCHLD, libc::SIGPIPE, libc::SIGURG];
+/// Signals that cannot be watched: SIGKILL and SIGSTOP cannot be blocked, and libc reserves 32 and 33.
 const UNWATCHED: [i32; 4] = [libc::SIGKILL, libc::SIGSTOP, 32, 33];
 const SIGNAL_MAX: i32 = 64;
 
-/// Every signal held back, to be read from a descriptor.
+/// Blocks signals and reads them from a signalfd.
 pub struct ForegroundWait {
     signals: OwnedFd,
 }
 
 impl ForegroundWait {
-    /// Holds signals back from now on; to be done before the program is made, so that none is lost.
+    /// Starts blocking signals. Call this before creating the process, so that no signal is lost.
     pub fn begin() -> Result<Self, Failure> {
         let watched: Vec<i32> = (1..=SIGNAL_MAX)
             .filter(|signal| !UNWATCHED.contains(signal))
@@ -30,36 +31,39 @@ impl ForegroundWait {
             .doing("watching signals")
     }
 
-    /// Waits until the child `pid` has ended; gives its exit code, 128+signal when one killed it.
+    /// Waits for the child `pid` to exit. Returns its exit code, or 128 plus the signal number if a
+    /// signal killed it.
     pub fn wait(
         &self,
         pid: i32,
         pidfd: BorrowedFd<'_>,
         mut terminal: Option<&mut Terminal>,
     ) -> Result<u8, Failure> {
-        let doing = "waiting for the container's program";
+        let operation = "waiting for the container's process";
         loop {
-            if let Some(code) = reap(pid).doing(doing)? {
+            if let Some(code) = reap(pid).doing(operation)? {
                 if let Some(terminal) = terminal {
                     terminal.drain();
                 }
                 return Ok(code as u8);
             }
             let none = process::poll_entry(-1, 0);
-            let [master, stdin] = terminal.as_deref().map_or([none; 2], Terminal::polled);
-            let own = process::watch(&self.signals, libc::POLLIN);
-            let mut fds = [own, master, stdin];
-            process::poll(&mut fds, -1).doing(doing)?;
+            let [master, stdin] = terminal
+                .as_deref()
+                .map_or([none; 2], Terminal::poll_entries);
+            let signal_entry = process::watch(&self.signals, libc::POLLIN);
+            let mut fds = [signal_entry, master, stdin];
+            process::poll(&mut fds, -1).doing(operation)?;
             if let Some(terminal) = terminal.as_deref_mut() {
-                terminal.carry(&fds[1..]);
+                terminal.relay(&fds[1..]);
             }
             while let Some(signal) = process::next_signal(self.signals.as_fd()) {
                 if signal == libc::SIGWINCH
                     && let Some(terminal) = terminal.as_deref()
                 {
                     terminal.resize();
-                } else if !OWN.contains(&signal) {
-                    // It may have ended a moment ago.
+                } else if !NOT_FORWARDED.contains(&signal) {
+                    // Ignore errors, because the process may have just exited.
                     drop(process::signal_pidfd(pidfd, signal));
                 }
             }
@@ -67,34 +71,34 @@ impl ForegroundWait {
     }
 }
 
-/// Reaps every child that has ended; the exit code when `pid` is among them.
+/// Reaps all exited children. Returns the exit code of `pid` if it is one of them.
 fn reap(pid: i32) -> io::Result<Option<i32>> {
-    while let (ended @ 1.., status) = process::wait(-1, libc::WNOHANG)? {
-        if ended == pid {
+    while let (exited @ 1.., status) = process::wait(-1, libc::WNOHANG)? {
+        if exited == pid {
             return Ok(Some(signals::exit_of(status).0));
         }
     }
     Ok(None)
 }
 
-/// Writes a process id so that it is read whole or not at all.
+/// Writes a PID file atomically.
 pub fn write_pid_file(path: &std::path::Path, pid: i32) -> Result<(), Failure> {
-    let writing = format!("writing --pid-file {}", path.display());
+    let operation = format!("writing --pid-file {}", path.display());
     let name = path
         .file_name()
         .and_then(|name| name.to_str())
-        .ok_or_else(|| Failure::invalid(&writing, "it names no file"))?;
+        .ok_or_else(|| Failure::invalid(&operation, "the path has no file name"))?;
     let dir = path.parent().and_then(|dir| dir.to_str()).unwrap_or("/");
-    let dir = file::open_dir(dir).doing(&writing)?;
-    let draft = format!(".{name}");
+    let dir = file::open_dir(dir).doing(&operation)?;
+    let temp_name = format!(".{name}");
     let fd = file::openat(
         dir.as_fd(),
-        &draft,
+        &temp_name,
         libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC | libc::O_NOFOLLOW,
         0o644,
     )
-    .doing(&writing)?;
+    .doing(&operation)?;
     io::Write::write_all(&mut std::fs::File::from(fd), pid.to_string().as_bytes())
-        .doing(&writing)?;
-    file::rename(dir.as_fd(), &draft, name).doing(writing)
+        .doing(&operation)?;
+    file::rename(dir.as_fd(), &temp_name, name).doing(operation)
 }

@@ -1,40 +1,40 @@
-//! Help and version texts, made from the table of commands.
+//! Generates the help and version output from the command table.
 
 use crate::args::{self, Kind};
 use crate::command_table::{COMMANDS, Command, GLOBAL};
 use std::fmt::Write;
 
-/// Description of the program, in the words by which callers know an OCI runtime.
+/// The program description. Callers recognize an OCI runtime by this wording.
 const ABOUT: &str = "Open Container Initiative runtime of Shoal";
-/// The runtime specification that is followed.
+/// The version of the OCI runtime specification that is implemented.
 pub const SPEC_VERSION: &str = "1.2.1";
 
-/// The help of the whole program.
+/// Returns the top-level help text.
 pub fn program(name: &str) -> String {
     let mut text = format!(
         "NAME:\n   {name} - {ABOUT}\n\nUSAGE:\n   {name} [OPTION...] COMMAND [OPTION...] [ARGUMENT...]\n\nCOMMANDS:\n"
     );
     for command in COMMANDS {
-        push(&mut text, command.name, command.about);
+        push_row(&mut text, command.name, command.about);
     }
     for (name, about) in [
         (
             "serve",
-            "run as the resident core of a node: serve --root DIR --socket PATH [--cgroup-parent PATH]",
+            "run as the long-running core process of a node: serve --root DIR --socket PATH [--cgroup-parent PATH]",
         ),
         (
             "init",
-            "run as the first process of a machine: init [--keep] [--restart] -- COMMAND [ARG...]",
+            "run as the init process of a machine: init [--keep] [--restart] -- COMMAND [ARG...]",
         ),
     ] {
-        push(&mut text, name, about);
+        push_row(&mut text, name, about);
     }
     text.push_str("\nGLOBAL OPTIONS:\n");
     flags(&mut text, GLOBAL);
     text
 }
 
-/// The help of one command.
+/// Returns the help text for a command.
 pub fn command(name: &str, command: &Command) -> String {
     let mut text = format!(
         "NAME:\n   {name} {} - {}\n\nUsage: {name} [OPTION...] {} {}\n\nOPTIONS:\n",
@@ -44,7 +44,7 @@ pub fn command(name: &str, command: &Command) -> String {
     text
 }
 
-/// The lines of `--version`, as callers of runc and crun take them apart.
+/// Returns the `--version` output, in the format that callers of runc and crun parse.
 pub fn version(name: &str) -> String {
     format!(
         "{name} version {}\ncommit: {}\nspec: {SPEC_VERSION}\n+SECCOMP +APPARMOR +SELINUX +CAP +EBPF +JSON\n",
@@ -53,7 +53,7 @@ pub fn version(name: &str) -> String {
     )
 }
 
-/// The commit that the build was told of.
+/// The commit ID that was provided at build time.
 pub const COMMIT: Option<&str> = option_env!("SHOAL_COMMIT");
 
 fn flags(text: &mut String, table: &[&'static str]) {
@@ -67,11 +67,11 @@ fn flags(text: &mut String, table: &[&'static str]) {
         if let Some(short) = flag.short {
             write!(left, ", -{short}{value}").expect("writing to a string");
         }
-        push(text, &left, flag.help);
+        push_row(text, &left, flag.help);
     }
 }
 
-fn push(text: &mut String, left: &str, right: &str) {
+fn push_row(text: &mut String, left: &str, right: &str) {
     writeln!(text, "   {left:<32}  {right}").expect("writing to a string");
 }
 

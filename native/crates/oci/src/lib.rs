@@ -1,4 +1,5 @@
-//! The OCI command line: create, start, state, kill, delete, run, exec and the rest, as runc and crun have them; works with no core running.
+//! A runc- and crun-compatible OCI command line (create, start, state, kill, delete, run, exec and
+//! others). It does not need a running core.
 
 mod args;
 mod bundle;
@@ -23,23 +24,24 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Exit code of a command line that cannot be read.
+/// The exit code for an invalid command line.
 const EXIT_USAGE: u8 = 1;
 
-/// Runs one command; `args` begins with the program's own name. Errors go to the log and standard error, one line each.
+/// Runs one command. `args` starts with the program name. Each error is written as one line to the
+/// log and to standard error.
 pub fn main(args: impl Iterator<Item = OsString>) -> ExitCode {
     let words = args
         .map(OsString::into_string)
         .collect::<Result<Vec<_>, _>>()
         .map_err(|arg| format!("argument {arg:?} is not valid UTF-8"));
     let code = words.and_then(|words| run(&words));
-    ExitCode::from(code.unwrap_or_else(|complaint| {
-        Log::stderr().error(&complaint);
+    ExitCode::from(code.unwrap_or_else(|message| {
+        Log::stderr().error(&message);
         EXIT_USAGE
     }))
 }
 
-/// Fails while there is no log yet.
+/// Returns `Err` only for errors that occur before the log is open.
 fn run(words: &[String]) -> Result<u8, String> {
     let name = words
         .first()
@@ -47,10 +49,14 @@ fn run(words: &[String]) -> Result<u8, String> {
         .filter(|name| !name.is_empty())
         .unwrap_or("shoal-core");
     let args = words.get(1..).unwrap_or_default();
-    // Before anything is opened.
-    let wanted = args.iter().any(|word| word.contains("-preserve-fds"))
+    // Count the inherited file descriptors before this process opens any of its own.
+    let passes_fds = args.iter().any(|word| word.contains("-preserve-fds"))
         || std::env::var_os("LISTEN_FDS").is_some();
-    let inherited_fds = if wanted { context::inherited_fds() } else { 0 };
+    let inherited_fds = if passes_fds {
+        context::inherited_fds()
+    } else {
+        0
+    };
     let global = args::parse(command_table::GLOBAL, args, true)?;
     if global.is_enabled("version") {
         return Ok(print(&help::version(name)));
@@ -70,13 +76,13 @@ fn run(words: &[String]) -> Result<u8, String> {
         global.text("log-format"),
         global.is_enabled("debug"),
     )?;
-    let done = (|| -> Result<u8, CliError> {
+    let result = (|| -> Result<u8, CliError> {
         if word == "version" {
             return Ok(print(&help::version(name)));
         }
         let Some(command) = command_table::find(word) else {
             return Err(
-                format!("No help topic for '{word}': it is no command; see {name} --help").into(),
+                format!("No help topic for '{word}': unknown command; see {name} --help").into(),
             );
         };
         let parsed = args::parse(command.flags, rest, command.stop_at_operand)?;
@@ -87,9 +93,9 @@ fn run(words: &[String]) -> Result<u8, String> {
         let context = Context::new(name, &global, &log, inherited_fds)?;
         commands::run(&context, command.name, &parsed)
     })();
-    Ok(done.unwrap_or_else(|stop| {
-        log.error(&stop.message);
-        stop.exit_code
+    Ok(result.unwrap_or_else(|err| {
+        log.error(&err.message);
+        err.exit_code
     }))
 }
 

@@ -1,4 +1,5 @@
-//! Where errors, warnings and debug lines go: standard error, a file in the formats that podman, containerd and docker parse, syslog or the journal.
+//! Logs errors, warnings and debug messages to standard error, a file, syslog or journald. The file
+//! formats are the ones that Podman, containerd and Docker parse.
 
 use serde_json::json;
 use shoal_logs::record::Timestamp;
@@ -9,7 +10,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixDatagram;
 
-/// Severity of a line, as the priority of syslog(3).
+/// The severity of a message, as a syslog(3) priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Level {
     Error = 3,
@@ -18,7 +19,7 @@ pub enum Level {
 }
 
 impl Level {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Debug => "debug",
             Self::Warning => "warning",
@@ -27,7 +28,7 @@ impl Level {
     }
 }
 
-/// User-level messages of syslog(3).
+/// The syslog(3) facility for user-level messages.
 const FACILITY_USER: u8 = 1 << 3;
 
 enum Sink {
@@ -37,7 +38,7 @@ enum Sink {
     Journal(UnixDatagram, String),
 }
 
-/// One log for the life of the command.
+/// The logger for a command.
 pub struct Log {
     sink: Sink,
     json: bool,
@@ -45,7 +46,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// The log before its flags are known.
+    /// Creates a logger for use before the logging flags are parsed.
     pub fn stderr() -> Self {
         Self {
             sink: Sink::Stderr,
@@ -54,52 +55,53 @@ impl Log {
         }
     }
 
-    /// The log that `--log`, `--log-format` and `--debug` ask for. `to` is a path, `file:PATH`, `syslog:NAME` or `journald:NAME`.
-    pub fn open(to: Option<&str>, format: Option<&str>, debug: bool) -> Result<Self, String> {
+    /// Creates a logger from `--log`, `--log-format` and `--debug`. `target` is a path,
+    /// `file:PATH`, `syslog:NAME` or `journald:NAME`.
+    pub fn open(target: Option<&str>, format: Option<&str>, debug: bool) -> Result<Self, String> {
         let json = match format {
             None | Some("" | "text") => false,
             Some("json") => true,
             Some(other) => {
                 return Err(format!(
-                    "invalid --log-format {other:?}: it is text or json"
+                    "invalid --log-format {other:?}: expected text or json"
                 ));
             }
         };
-        let sink = match to {
+        let sink = match target {
             None | Some("") => Sink::Stderr,
-            Some(to) => sink(to)?,
+            Some(target) => sink(target)?,
         };
         Ok(Self { sink, json, debug })
     }
 
-    /// Says why the command failed; always on standard error too, as one line.
+    /// Logs an error. It is always also written to standard error, as one line.
     pub fn error(&self, message: &str) {
-        self.line(Level::Error, message);
+        self.write_line(Level::Error, message);
         if !matches!(self.sink, Sink::Stderr) {
             to_stderr(&format!("{}\n", one_line(message)));
         }
     }
 
-    /// Says what was not as asked and does not stop the command.
+    /// Logs a problem that does not stop the command.
     pub fn warning(&self, message: &str) {
-        self.line(Level::Warning, message);
+        self.write_line(Level::Warning, message);
     }
 
-    /// Says what is being done, when `--debug` asks for it; `message` is made only then.
+    /// Logs a debug message. `message` is evaluated only if `--debug` is set.
     pub fn debug(&self, message: impl FnOnce() -> String) {
         if self.debug {
-            self.line(Level::Debug, &message());
+            self.write_line(Level::Debug, &message());
         }
     }
 
-    fn line(&self, level: Level, message: &str) {
+    fn write_line(&self, level: Level, message: &str) {
         let message = one_line(message);
         match &self.sink {
             Sink::Stderr if !self.json && level == Level::Error => {
                 to_stderr(&format!("{message}\n"));
             }
             Sink::Stderr => to_stderr(&self.formatted(level, &message)),
-            // A log that cannot be written to must not fail the command.
+            // A failed log write must not fail the command.
             Sink::File(file) => {
                 drop((&*file).write_all(self.formatted(level, &message).as_bytes()))
             }
@@ -124,23 +126,26 @@ impl Log {
         };
         let time = now.rfc3339();
         if self.json {
-            let line = json!({"level": level.word(), "msg": message, "time": time});
+            let line = json!({"level": level.as_str(), "msg": message, "time": time});
             return format!("{line}\n");
         }
         let quoted = message.replace('\\', "\\\\").replace('"', "\\\"");
-        format!("time=\"{time}\" level={} msg=\"{quoted}\"\n", level.word())
+        format!(
+            "time=\"{time}\" level={} msg=\"{quoted}\"\n",
+            level.as_str()
+        )
     }
 }
 
-fn sink(to: &str) -> Result<Sink, String> {
-    let (kind, value) = match to.split_once(':') {
-        Some((kind, value)) if !to.starts_with(['/', '.']) => (kind, value),
-        _ => ("file", to),
+fn sink(target: &str) -> Result<Sink, String> {
+    let (kind, value) = match target.split_once(':') {
+        Some((kind, value)) if !target.starts_with(['/', '.']) => (kind, value),
+        _ => ("file", target),
     };
     let datagram = |path: &str| -> Result<UnixDatagram, String> {
         let socket = UnixDatagram::unbound()
-            .map_err(|error| format!("--log {to:?}: {}", describe(&error)))?;
-        // Nobody listening means that nobody wants to know.
+            .map_err(|error| format!("--log {target:?}: {}", describe(&error)))?;
+        // Ignore connection errors. If no logging daemon is listening, messages are dropped.
         drop(socket.connect(path));
         Ok(socket)
     };
@@ -158,12 +163,13 @@ fn sink(to: &str) -> Result<Sink, String> {
             value.to_owned(),
         )),
         other => Err(format!(
-            "invalid --log {to:?}: {other:?} is not one of file, syslog and journald"
+            "invalid --log {target:?}: {other:?} is not one of file, syslog and journald"
         )),
     }
 }
 
-/// Control characters would make two lines of one, or talk to the reader's terminal.
+/// Escapes control characters, which could split the line or send escape sequences to the reader's
+/// terminal.
 fn one_line(message: &str) -> String {
     let mut line = String::with_capacity(message.len());
     for letter in message.trim_end().chars() {
@@ -177,7 +183,7 @@ fn one_line(message: &str) -> String {
 }
 
 fn to_stderr(text: &str) {
-    // There is nowhere left to complain to.
+    // Ignore errors, because there is nowhere else to report them.
     drop(std::io::stderr().write_all(text.as_bytes()));
 }
 

@@ -1,5 +1,8 @@
-//! Intel's (and others') resource control: the class of service and the monitoring group of a container in resctrl (config-linux.md
-//! "IntelRdt" of runtime-spec 1.3; the kernel's Documentation/filesystems/resctrl.rst).
+//! Manages a container's class of service and monitoring group in resctrl (Intel RDT and
+//! equivalents).
+//!
+//! See "IntelRdt" in config-linux.md of runtime-spec 1.3, and the kernel's
+//! Documentation/filesystems/resctrl.rst.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -10,106 +13,113 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Files that resctrl itself has in each directory of a group.
-const OWN_NAMES: [&str; 6] = [".", "..", "info", "mon_groups", "mon_data", "tasks"];
-/// linux.intelRdt.closID for the group that every process is in from its beginning.
+/// Names that resctrl uses in a group's directory, and that therefore cannot name a class.
+const RESERVED_NAMES: [&str; 6] = [".", "..", "info", "mon_groups", "mon_data", "tasks"];
+/// The value of linux.intelRdt.closID that selects the default group, in which every process
+/// starts.
 const DEFAULT_CLASS: &str = "/";
 
-/// Where a container is in resctrl.
+/// A container's class and monitoring group in resctrl.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Assignment {
     root: PathBuf,
-    /// The directory of its class.
+    /// The directory of the class.
     class: PathBuf,
-    /// Whether the class ends with the container: it has been made for it, under its own id.
+    /// Whether the class was created for this container, under its ID, and is removed with it.
     owned: bool,
-    /// The directory in which the container is counted by itself.
+    /// The directory of the container's own monitoring group.
     monitor: Option<PathBuf>,
-    /// Lines that the class gets.
+    /// The schemata lines to apply to the class.
     schemata: Vec<String>,
 }
 
-/// Where resctrl is mounted, by /proc/self/mountinfo.
+/// Finds the resctrl mount point in the contents of /proc/self/mountinfo.
 pub fn mount_point(mountinfo: &str) -> Option<PathBuf> {
     let mut mounts = proc::mounts(mountinfo).into_iter();
     Some(mounts.find(|mount| mount.kind == "resctrl")?.point)
 }
 
 impl Assignment {
-    /// Checks what a configuration asks for against what the machine has at `root`. Nothing is made yet; every refusal names its field.
-    pub fn plan(root: Option<PathBuf>, id: &str, wanted: &IntelRdt) -> Result<Self, Failure> {
-        let refuse = |field: &str, why: String| {
+    /// Validates the configuration against the resctrl filesystem at `root`, without creating
+    /// anything. Errors name the invalid field.
+    pub fn plan(root: Option<PathBuf>, id: &str, requested: &IntelRdt) -> Result<Self, Failure> {
+        let reject = |field: &str, reason: String| {
             Err(Failure::invalid(
                 format!("reading linux.intelRdt{field}"),
-                why,
+                reason,
             ))
         };
         let Some(root) = root else {
-            return refuse(
+            return reject(
                 "",
-                "intelRdt is specified in config, but Intel RDT is not enabled: resctrl is mounted nowhere; leave it out".to_owned(),
+                "intelRdt is specified in config, but Intel RDT is not enabled: resctrl is not mounted; remove linux.intelRdt".to_owned(),
             );
         };
-        let name = match wanted.clos_id.as_str() {
+        let name = match requested.clos_id.as_str() {
             "" => id,
-            given => given,
+            clos_id => clos_id,
         };
-        if name != DEFAULT_CLASS && (OWN_NAMES.contains(&name) || name.contains(['/', '\0', '\n']))
+        if name != DEFAULT_CLASS
+            && (RESERVED_NAMES.contains(&name) || name.contains(['/', '\0', '\n']))
         {
-            return refuse(".closID", format!("invalid intelRdt.ClosID {name:?}"));
+            return reject(".closID", format!("invalid intelRdt.ClosID {name:?}"));
         }
-        check_machine(&root, wanted)?;
-        let schemata = lines(wanted)?;
+        check_host_support(&root, requested)?;
+        let schemata = schemata_lines(requested)?;
         let class = match name {
             DEFAULT_CLASS => root.clone(),
             name => root.join(name),
         };
-        let there = class.is_dir();
-        if !wanted.clos_id.is_empty() && !there && schemata.is_empty() {
-            return refuse(
+        let is_present = class.is_dir();
+        if !requested.clos_id.is_empty() && !is_present && schemata.is_empty() {
+            return reject(
                 ".closID",
                 format!(
-                    "class {name:?} is not there, and must be where no schema says what it is; make it, or give linux.intelRdt.schemata"
+                    "class {name:?} does not exist and no schema is specified; create the class or set linux.intelRdt.schemata"
                 ),
             );
         }
-        let monitor = wanted
+        let monitor = requested
             .enable_monitoring
             .then(|| class.join("mon_groups").join(id));
         let assignment = Self {
-            owned: wanted.clos_id.is_empty() && !there,
+            owned: requested.clos_id.is_empty() && !is_present,
             root,
             class,
             monitor,
             schemata,
         };
-        if there && !wanted.clos_id.is_empty() {
-            assignment.compare()?;
+        if is_present && !requested.clos_id.is_empty() {
+            assignment.check_schemata_match()?;
         }
         Ok(assignment)
     }
 
-    /// A class of others is as it is: a container that wants it otherwise is refused.
-    fn compare(&self) -> Result<(), Failure> {
-        let has = self.read("schemata")?;
-        let missing = self.schemata.iter().find(|line| !holds(&has, line));
+    /// Checks that an existing class has the requested schemata. A shared class is never modified.
+    fn check_schemata_match(&self) -> Result<(), Failure> {
+        let current = self.read("schemata")?;
+        let missing = self
+            .schemata
+            .iter()
+            .find(|line| !schemata_contain(&current, line));
         missing.map_or(Ok(()), |line| {
             Err(Failure::invalid(
                 "reading linux.intelRdt",
                 format!(
-                    "schema {line:?} is not what class {} has: {}; give another closID, or none of the schemas",
+                    "schema {line:?} does not match the schemata of class {}: {}; use another closID or remove the schemas",
                     self.class.display(),
-                    has.trim().replace('\n', ", ")
+                    current.trim().replace('\n', ", ")
                 ),
             ))
         })
     }
 
-    /// Makes what is missing, and puts the container's first process there. What was made is taken back by `remove`.
+    /// Creates any missing groups and adds the container's init process to them. `remove` undoes
+    /// this.
     pub fn enter(&self, pid: i32) -> Result<(), Failure> {
-        let made = self.make_dir(&self.class)?;
-        if made || self.owned {
+        let created = self.make_dir(&self.class)?;
+        if created || self.owned {
             self.set(&self.schemata)?;
         }
         if let Some(monitor) = &self.monitor {
@@ -118,16 +128,17 @@ impl Assignment {
         self.join(pid)
     }
 
-    /// Puts a process there, and what it will start.
+    /// Adds a process to the class and monitoring group. Its future children inherit them.
     pub fn join(&self, pid: i32) -> Result<(), Failure> {
-        // A monitoring group takes processes of its class only.
+        // Join the class first, because a monitoring group only accepts processes of its class.
         for group in std::iter::once(&self.class).chain(&self.monitor) {
             self.write(&group.join("tasks"), &pid.to_string())?;
         }
         Ok(())
     }
 
-    /// Changes the lines of the class, in one write, of which the kernel takes all or tells which one not.
+    /// Updates the schemata of the class in a single write. The kernel applies all lines or reports
+    /// the one that it rejects.
     pub fn set(&self, lines: &[String]) -> Result<(), Failure> {
         if lines.is_empty() {
             return Ok(());
@@ -137,21 +148,23 @@ impl Assignment {
         self.write(&self.class.join("schemata"), &text)
     }
 
-    /// Takes back what `enter` has made for this container alone. Nothing to do when it is gone.
+    /// Removes the groups that `enter` created exclusively for this container. Succeeds if they are
+    /// already gone.
     pub fn remove(&self) -> Result<(), Failure> {
-        let own = match &self.monitor {
-            // Its monitoring group goes with it.
+        let group = match &self.monitor {
+            // Removing the class also removes its monitoring group.
             _ if self.owned => &self.class,
             Some(monitor) => monitor,
             None => return Ok(()),
         };
-        ignore_missing(fs::remove_dir(own))
-            .map_err(|error| self.complain(format!("removing {}", own.display()), &error))
+        ignore_missing(fs::remove_dir(group)).map_err(|error| {
+            self.failure_with_status(format!("removing {}", group.display()), &error)
+        })
     }
 
-    /// Statistics of the container, in the shape of runc's `events --stats`.
+    /// Returns the container's statistics in the format of runc's `events --stats`.
     pub fn stats(&self) -> Map<String, Value> {
-        let mut told = Map::new();
+        let mut stats_map = Map::new();
         let schemata = self.read("schemata").unwrap_or_default();
         let all = fs::read_to_string(self.root.join("schemata")).unwrap_or_default();
         for (key, text, kind) in [
@@ -161,11 +174,11 @@ impl Assignment {
             ("mem_bw_schema", &schemata, "MB"),
         ] {
             if let Some(line) = text.lines().map(str::trim).find(|line| line.contains(kind)) {
-                told.insert(key.to_owned(), json!(line));
+                stats_map.insert(key.to_owned(), json!(line));
             }
         }
         let lines: Vec<&str> = schemata.lines().map(str::trim).collect();
-        told.insert("schemata".to_owned(), json!(lines));
+        stats_map.insert("schemata".to_owned(), json!(lines));
         for (key, directory, names) in [
             (
                 "l3_cache_info",
@@ -185,15 +198,15 @@ impl Assignment {
         ] {
             let values = values(&self.root.join("info").join(directory), names);
             if !values.is_empty() {
-                told.insert(key.to_owned(), json!(values));
+                stats_map.insert(key.to_owned(), json!(values));
             }
         }
-        told.extend(self.counted());
-        told
+        stats_map.extend(self.monitoring_stats());
+        stats_map
     }
 
-    /// Counters of the monitoring group (or the class), one entry a cache.
-    fn counted(&self) -> Map<String, Value> {
+    /// Returns the counters of the monitoring group (or of the class), with one entry per cache.
+    fn monitoring_stats(&self) -> Map<String, Value> {
         let data = self
             .monitor
             .as_ref()
@@ -206,54 +219,58 @@ impl Assignment {
             .map(|entry| entry.path())
             .collect();
         caches.sort_unstable();
-        let mut told = Map::new();
+        let mut stats_map = Map::new();
         for (key, names) in [
             ("mbm_stats", &["mbm_total_bytes", "mbm_local_bytes"][..]),
             ("cmt_stats", &["llc_occupancy"]),
         ] {
-            let of = |cache: &PathBuf| {
+            let read_counters = |cache: &PathBuf| {
                 let mut counters = values(cache, names);
                 counters.retain(|_, value| value.is_number());
                 counters
             };
             let values: Vec<Map<String, Value>> = caches
                 .iter()
-                .map(of)
+                .map(read_counters)
                 .filter(|values| !values.is_empty())
                 .collect();
             if !values.is_empty() {
-                told.insert(key.to_owned(), json!(values));
+                stats_map.insert(key.to_owned(), json!(values));
             }
         }
-        told
+        stats_map
     }
 
     fn read(&self, name: &str) -> Result<String, Failure> {
         let path = self.class.join(name);
-        fs::read_to_string(&path)
-            .map_err(|error| self.complain(format!("reading {}", path.display()), &error))
+        fs::read_to_string(&path).map_err(|error| {
+            self.failure_with_status(format!("reading {}", path.display()), &error)
+        })
     }
 
-    /// Whether it was not there before.
+    /// Creates a directory. Returns false if it already exists.
     fn make_dir(&self, path: &Path) -> Result<bool, Failure> {
         match fs::create_dir(path) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-            Err(error) => Err(self.complain(format!("making {}", path.display()), &error)),
+            Err(error) => {
+                Err(self.failure_with_status(format!("creating {}", path.display()), &error))
+            }
         }
     }
 
     fn write(&self, path: &Path, text: &str) -> Result<(), Failure> {
-        // One write: the kernel takes it as a whole. It makes no files here, so that only the known ones can be opened.
+        // Use a single write, which the kernel applies atomically. resctrl does not allow creating
+        // files, so only existing ones can be opened.
         fs::write(path, text).map_err(|error| {
             let line = text.trim().replace('\n', ", ");
-            self.complain(format!("writing {line:?} to {}", path.display()), &error)
+            self.failure_with_status(format!("writing {line:?} to {}", path.display()), &error)
         })
     }
 
-    /// A failure with what resctrl says of its last command.
-    fn complain(&self, doing: String, error: &io::Error) -> Failure {
-        let mut failure = Failure::io(format!("linux.intelRdt: {doing}"), error);
+    /// Creates a failure that includes resctrl's `last_cmd_status`.
+    fn failure_with_status(&self, operation: String, error: &io::Error) -> Failure {
+        let mut failure = Failure::io(format!("linux.intelRdt: {operation}"), error);
         if let Ok(status) = fs::read_to_string(self.root.join("info/last_cmd_status")) {
             failure.message = format!(
                 "{}, last_cmd_status: {}",
@@ -265,85 +282,88 @@ impl Assignment {
     }
 }
 
-/// Refuses what the machine's resctrl does not have.
-fn check_machine(root: &Path, wanted: &IntelRdt) -> Result<(), Failure> {
+/// Rejects features that the host's resctrl does not support.
+fn check_host_support(root: &Path, requested: &IntelRdt) -> Result<(), Failure> {
     let info = root.join("info");
-    let has = |names: &[&str]| names.iter().any(|name| info.join(name).exists());
+    let has_info = |names: &[&str]| names.iter().any(|name| info.join(name).exists());
     let counts = fs::read_to_string(info.join("L3_MON/mon_features")).unwrap_or_default();
     let counts = |prefix: &str| counts.lines().any(|line| line.starts_with(prefix));
-    for (field, asked, there, what) in [
+    for (field, is_requested, is_present, feature) in [
         (
             "l3CacheSchema",
-            !wanted.l3_cache_schema.is_empty(),
-            has(&["L3", "L3CODE"]),
+            !requested.l3_cache_schema.is_empty(),
+            has_info(&["L3", "L3CODE"]),
             "RDT/CAT",
         ),
         (
             "memBwSchema",
-            !wanted.mem_bw_schema.is_empty(),
-            has(&["MB"]),
+            !requested.mem_bw_schema.is_empty(),
+            has_info(&["MB"]),
             "RDT/MBA",
         ),
         (
             "enableMonitoring",
-            wanted.enable_monitoring,
-            has(&["L3_MON"]),
+            requested.enable_monitoring,
+            has_info(&["L3_MON"]),
             "RDT monitoring",
         ),
         (
             "enableCMT",
-            wanted.enable_cmt,
+            requested.enable_cmt,
             counts("llc_occupancy"),
             "RDT/CMT",
         ),
-        ("enableMBM", wanted.enable_mbm, counts("mbm_"), "RDT/MBM"),
+        ("enableMBM", requested.enable_mbm, counts("mbm_"), "RDT/MBM"),
     ] {
-        if asked && !there {
+        if is_requested && !is_present {
             return Err(Failure::invalid(
                 format!("reading linux.intelRdt.{field}"),
-                format!("intelRdt.{field} is specified in config, but Intel {what} is not enabled"),
+                format!(
+                    "intelRdt.{field} is specified in config, but Intel {feature} is not enabled"
+                ),
             ));
         }
     }
     Ok(())
 }
 
-/// The lines that the class is to have: l3CacheSchema and memBwSchema, then schemata.
-fn lines(wanted: &IntelRdt) -> Result<Vec<String>, Failure> {
+/// Returns the schemata lines for the class: l3CacheSchema, memBwSchema, then schemata.
+fn schemata_lines(requested: &IntelRdt) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     for (field, schema) in [
-        ("l3CacheSchema", &wanted.l3_cache_schema),
-        ("memBwSchema", &wanted.mem_bw_schema),
+        ("l3CacheSchema", &requested.l3_cache_schema),
+        ("memBwSchema", &requested.mem_bw_schema),
     ] {
-        // Some write several kinds of cache into the one field, one a line.
-        let of = schema
+        // Some callers put several cache types into one field, one per line.
+        let field_lines = schema
             .lines()
             .map(str::trim)
             .filter(|line| !line.is_empty());
-        lines.extend(of.map(str::to_owned));
+        lines.extend(field_lines.map(str::to_owned));
         check_line(field, schema, true)?;
     }
-    for schema in &wanted.schemata {
+    for schema in &requested.schemata {
         check_line("schemata", schema, false)?;
         lines.extend((!schema.is_empty()).then(|| schema.clone()));
     }
     Ok(lines)
 }
 
-fn check_line(field: &str, schema: &str, several: bool) -> Result<(), Failure> {
-    let odd = |letter: char| letter.is_control() && !(several && letter == '\n');
-    if schema.is_empty() || (schema.contains(':') && !schema.contains(odd)) {
+fn check_line(field: &str, schema: &str, allow_multiline: bool) -> Result<(), Failure> {
+    let is_forbidden = |letter: char| letter.is_control() && !(allow_multiline && letter == '\n');
+    if schema.is_empty() || (schema.contains(':') && !schema.contains(is_forbidden)) {
         return Ok(());
     }
     Err(Failure::invalid(
         format!("reading linux.intelRdt.{field}"),
-        format!("{schema:?} is no line of schemata such as \"L3:0=ff;1=f\""),
+        format!("{schema:?} is not a schemata line such as \"L3:0=ff;1=f\""),
     ))
 }
 
-/// Whether the text of a `schemata` file holds all that a line says. Masks are hexadecimal, bandwidths decimal.
-fn holds(schemata: &str, line: &str) -> bool {
-    let Some((kind, wanted)) = line.split_once(':') else {
+/// Returns whether the contents of a `schemata` file include every value in `line`. Masks are
+/// hexadecimal, and bandwidths are decimal.
+fn schemata_contain(schemata: &str, line: &str) -> bool {
+    let Some((kind, requested)) = line.split_once(':') else {
         return false;
     };
     let radix = if kind.trim().starts_with("MB") {
@@ -355,25 +375,32 @@ fn holds(schemata: &str, line: &str) -> bool {
         values
             .split(';')
             .filter_map(|part| part.split_once('='))
-            .map(|(cache, value)| (cache.trim().to_owned(), number(value.trim(), radix)))
+            .map(|(cache, value)| {
+                (
+                    cache.trim().to_owned(),
+                    normalize_number(value.trim(), radix),
+                )
+            })
             .collect()
     };
-    let has: Vec<(String, String)> = schemata
+    let current: Vec<(String, String)> = schemata
         .lines()
         .filter_map(|line| line.split_once(':'))
         .filter(|(other, _)| other.trim() == kind.trim())
         .flat_map(|(_, values)| parts(values))
         .collect();
-    let wanted = parts(wanted);
-    !wanted.is_empty() && wanted.iter().all(|part| has.contains(part))
+    let requested = parts(requested);
+    !requested.is_empty() && requested.iter().all(|part| current.contains(part))
 }
 
-/// A number without its leading zeros; what is none stays as it is.
-fn number(text: &str, radix: u32) -> String {
+/// Normalizes a number so that leading zeros do not affect comparison. Other text is returned
+/// unchanged.
+fn normalize_number(text: &str, radix: u32) -> String {
     u64::from_str_radix(text, radix).map_or_else(|_| text.to_owned(), |value| value.to_string())
 }
 
-/// The values of these files of a directory, as far as they are there: numbers where they are decimal ones.
+/// Reads the named files in a directory, skipping missing ones. Decimal values are returned as
+/// numbers.
 fn values(directory: &Path, names: &[&str]) -> Map<String, Value> {
     let read = |name: &&str| {
         let text = fs::read_to_string(directory.join(name)).ok()?;

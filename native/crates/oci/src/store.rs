@@ -1,7 +1,10 @@
-//! The state directory: one directory a container, its record, and the lock under which commands change it.
+//! The state directory. Each container has a subdirectory that holds its record and serves as its
+//! lock.
 //!
-//! `ROOT/ID/` is made by one mkdir, so that of two creators one wins. A container exists from the moment that `state.json` is there;
-//! it is written beside and renamed, so that nobody reads half of it. A directory without it is the remains of a killed creator.
+//! `ROOT/ID/` is created with a single mkdir, so only one of two concurrent `create` commands
+//! succeeds. A container exists once `state.json` exists. That file is written under a temporary
+//! name and renamed, so readers never see a partial record. A directory without it was left behind
+//! by a `create` that was killed.
 
 use crate::resctrl::Assignment;
 use serde::{Deserialize, Serialize};
@@ -18,75 +21,78 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Longest container id, in bytes: what runc takes, and every file system.
+/// The maximum length of a container ID, in bytes. This is the limit that runc uses.
 pub const ID_BYTES_MAX: usize = 1024;
-/// The record of a container.
+/// The file that holds the container's record.
 pub const STATE_FILE: &str = "state.json";
-/// The part of the configuration that an exec process needs.
+/// The file that holds the part of the configuration that exec processes need.
 pub const EXEC_FILE: &str = "exec.json";
-/// The compiled filter, for an exec process.
+/// The file that holds the compiled seccomp filter for exec processes.
 pub const FILTER_FILE: &str = "seccomp.bpf";
-/// At which init waits for `start`; gone once it is released.
+/// The socket on which init waits for `start`. It is removed when the container starts.
 pub const START_SOCKET: &str = "start.sock";
-/// How long a command waits for another one on the same container.
+/// How long a command waits for another command to release the container's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// File systems whose contents do not outlive a boot (statfs(2)).
+/// The statfs(2) magic numbers of filesystems whose contents do not survive a reboot.
 const TMPFS_MAGIC: i64 = 0x0102_1994;
 const RAMFS_MAGIC: i64 = 0x8584_58f6;
 
-/// A process, told apart from a later one with its number.
+/// Identifies a process by PID and start time, so that PID reuse can be detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Identity {
+pub struct ProcessIdentity {
     pub pid: i32,
-    /// Field 22 of /proc/PID/stat.
+    /// The start time, from field 22 of /proc/PID/stat.
     pub start_time: u64,
 }
 
-impl Identity {
-    /// The identity of a process that is alive.
+impl ProcessIdentity {
+    /// Reads the identity of a running process.
     pub fn of(pid: i32) -> Result<Self, Failure> {
-        let start_time = proc::start_time(pid).doing(format_args!("looking at process {pid}"))?;
+        let start_time = proc::start_time(pid).doing(format_args!("inspecting process {pid}"))?;
         Ok(Self { pid, start_time })
     }
 
-    /// Whether this very process is still there and no zombie.
+    /// Returns whether this exact process still exists and is not a zombie.
     pub fn is_alive(&self) -> bool {
         proc::is_alive(self.pid, self.start_time)
     }
 }
 
-/// State of a container between commands.
+/// The container state that is persisted between commands.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Record {
     pub oci_version: String,
     pub id: String,
-    /// Absolute.
+    /// The absolute path of the bundle.
     pub bundle: String,
     pub rootfs: String,
-    /// RFC 3339 with nanoseconds.
+    /// The creation time, in RFC 3339 format with nanoseconds.
     pub created: String,
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
-    /// The container's first process; none while it is being made.
-    pub init: Option<Identity>,
-    /// The process that makes the container.
-    pub creator: Identity,
-    /// The boot in which the processes live; none where the directory cannot outlive one.
+    /// The container's init process, or `None` while the container is being created.
+    pub init: Option<ProcessIdentity>,
+    /// The process that creates the container.
+    pub creator: ProcessIdentity,
+    /// The ID of the boot in which the processes were started, or `None` if the state directory
+    /// cannot survive a reboot.
     pub boot_id: Option<String>,
-    /// The group's path below each hierarchy's mount; empty when the container has none.
+    /// The cgroup path, relative to each hierarchy's mount point. Empty if the container has no
+    /// cgroup.
     pub cgroup: String,
-    /// Whether systemd has made the group, as a scope.
+    /// Whether systemd created the cgroup as a scope.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scope: bool,
-    /// Where groups are on this machine.
+    /// The host's cgroup layout.
     pub groups: Layout,
-    /// Whether every process of the container is under a filter.
+    /// Whether the container's processes run under a seccomp filter.
     pub filtered: bool,
-    /// Whether the end of init ends everything in the container.
+    /// Whether the container has its own PID namespace, so that all its processes die when init
+    /// exits.
     pub own_pid_namespace: bool,
-    /// Where it is in resctrl (linux.intelRdt).
+    /// The resctrl assignment (linux.intelRdt).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resctrl: Option<Assignment>,
     #[serde(default)]
@@ -96,7 +102,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// The state of the specification, as hooks get it.
+    /// Returns the OCI state, which is passed to hooks.
     pub fn state(&self, status: Status) -> State {
         State {
             oci_version: self.oci_version.clone(),
@@ -111,20 +117,21 @@ impl Record {
         }
     }
 
-    /// Init, unless it is gone or of another boot.
-    pub fn running_init(&self) -> Option<Identity> {
-        let current = self.boot_id.is_none() || self.boot_id.as_deref() == proc::boot_id().ok();
-        self.init.filter(|init| current && init.is_alive())
+    /// Returns the init process, unless it has exited or belongs to an earlier boot.
+    pub fn running_init(&self) -> Option<ProcessIdentity> {
+        let is_current_boot =
+            self.boot_id.is_none() || self.boot_id.as_deref() == proc::boot_id().ok();
+        self.init.filter(|init| is_current_boot && init.is_alive())
     }
 }
 
-/// The directory of all containers.
+/// The state directory that holds all containers.
 #[derive(Debug, Clone)]
 pub struct Root {
     pub path: PathBuf,
 }
 
-/// One container's directory.
+/// The state directory of one container.
 #[derive(Debug)]
 pub struct ContainerDir {
     pub id: String,
@@ -132,24 +139,24 @@ pub struct ContainerDir {
     dir: OwnedFd,
 }
 
-/// `container "x" does not exist`, the words that podman and containerd look for.
+/// Returns the `container "x" does not exist` error. Podman and containerd match this wording.
 pub fn missing(id: &str) -> Failure {
     Failure::not_found(
-        "looking the container up",
+        "looking up the container",
         format!("container {id:?} does not exist"),
     )
 }
 
-/// Refuses an id that is not `[A-Za-z0-9_+-][A-Za-z0-9_+.-]*`.
+/// Rejects an ID that does not match `[A-Za-z0-9_+-][A-Za-z0-9_+.-]*`.
 pub fn check_id(id: &str) -> Result<(), Failure> {
     if id::is_name(id, ID_BYTES_MAX) {
         return Ok(());
     }
-    /// As much of a refused id as is worth showing.
-    const SHOWN: usize = 80;
-    let shown: String = id.chars().take(SHOWN).collect();
+    /// The maximum number of characters of an invalid ID to include in the error.
+    const SHOWN_CHARS_MAX: usize = 80;
+    let shown: String = id.chars().take(SHOWN_CHARS_MAX).collect();
     Err(Failure::invalid(
-        "checking the container id",
+        "validating the container ID",
         format!(
             "invalid container ID format: {shown:?} is not [A-Za-z0-9_+-][A-Za-z0-9_+.-]* of at most {ID_BYTES_MAX} bytes"
         ),
@@ -157,10 +164,10 @@ pub fn check_id(id: &str) -> Result<(), Failure> {
 }
 
 impl Root {
-    /// Makes the directory of a new container and locks it. Fails when the id is taken.
+    /// Creates and locks the directory of a new container. Fails if the ID is in use.
     pub fn reserve(&self, id: &str) -> Result<ContainerDir, Failure> {
         check_id(id)?;
-        let taken = || {
+        let already_exists = || {
             Failure::new(
                 FailureCode::AlreadyExists,
                 format!("creating container {id:?}"),
@@ -168,8 +175,9 @@ impl Root {
             )
         };
         let path = self.path.join(id);
-        let making = format!("making state directory {}", path.display());
-        // Once more for a creator or remover that was killed, or came between two of the steps.
+        let operation = format!("creating state directory {}", path.display());
+        // Retry if the state directory is missing, or if another command removes the container's
+        // directory between two steps.
         for _ in 0..3 {
             match std::fs::DirBuilder::new().mode(0o711).create(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -177,22 +185,22 @@ impl Root {
                         .recursive(true)
                         .mode(0o700)
                         .create(&self.path)
-                        .doing(&making)?;
+                        .doing(&operation)?;
                     continue;
                 }
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     if path.join(STATE_FILE).exists() {
-                        return Err(taken());
+                        return Err(already_exists());
                     }
                 }
-                other => other.doing(&making)?,
+                other => other.doing(&operation)?,
             }
             let dir = match file::open_dir(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                other => other.doing(&making)?,
+                other => other.doing(&operation)?,
             };
-            if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&making)? {
-                return Err(taken());
+            if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&operation)? {
+                return Err(already_exists());
             }
             let state_dir = ContainerDir {
                 id: id.to_owned(),
@@ -203,14 +211,14 @@ impl Root {
                 continue;
             }
             if path.join(STATE_FILE).exists() {
-                return Err(taken());
+                return Err(already_exists());
             }
             return Ok(state_dir);
         }
-        Err(taken())
+        Err(already_exists())
     }
 
-    /// The directory and record of a container.
+    /// Returns the directory and record of a container.
     pub fn find(&self, id: &str) -> Result<(ContainerDir, Record), Failure> {
         check_id(id)?;
         let path = self.path.join(id);
@@ -230,16 +238,18 @@ impl Root {
         Ok((state_dir, record))
     }
 
-    /// As `find`, with the lock held.
+    /// Like `find`, but also acquires the lock.
     pub fn find_locked(&self, id: &str) -> Result<(ContainerDir, Record), Failure> {
         let (state_dir, _) = self.find(id)?;
         state_dir.lock()?;
-        // A record that was read before the lock may have changed, or gone.
+        // Read the record again, because it may have changed or been deleted before the lock was
+        // acquired.
         let record = state_dir.record()?;
         Ok((state_dir, record))
     }
 
-    /// Ids of everything in the directory, in order; none when it is not there and need not be.
+    /// Returns the sorted IDs of all containers. A missing state directory is an error only if
+    /// `required` is set.
     pub fn ids(&self, required: bool) -> Result<Vec<String>, Failure> {
         let entries = match std::fs::read_dir(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !required => {
@@ -259,39 +269,39 @@ impl Root {
 }
 
 impl ContainerDir {
-    /// The directory itself.
+    /// Returns the directory's file descriptor.
     pub fn dir(&self) -> BorrowedFd<'_> {
         self.dir.as_fd()
     }
 
-    /// The id of this boot, where the directory can outlive one.
+    /// Returns the current boot ID, or `None` if the directory cannot survive a reboot.
     pub fn boot_id(&self) -> Result<Option<String>, Failure> {
         let magic = file::file_system(self.dir())
-            .doing(format_args!("looking at {}", self.path.display()))?;
+            .doing(format_args!("inspecting {}", self.path.display()))?;
         if matches!(magic, TMPFS_MAGIC | RAMFS_MAGIC) {
             return Ok(None);
         }
         proc::boot_id()
-            .map(|known| Some(known.to_owned()))
-            .doing("reading the boot's id")
+            .map(|id| Some(id.to_owned()))
+            .doing("reading the boot ID")
     }
 
-    /// Waits for the lock; fails when another command holds it for long.
+    /// Acquires the lock. Fails if another command holds it for longer than `LOCK_TIMEOUT`.
     pub fn lock(&self) -> Result<(), Failure> {
         let doing = format!("locking container {:?}", self.id);
         if file::try_lock(self.dir(), LOCK_TIMEOUT).doing(&doing)? {
             return Ok(());
         }
-        Err(Failure::conflict(doing, "another command is working on it"))
+        Err(Failure::conflict(doing, "another command holds the lock"))
     }
 
-    /// Gives the lock up, for this process and for whoever has inherited the descriptor.
+    /// Releases the lock, including for any process that inherited the descriptor.
     pub fn unlock(&self) {
-        // It can fail only for a descriptor that is none.
+        // This can fail only for an invalid descriptor.
         drop(file::unlock(self.dir()));
     }
 
-    /// The record as it is now.
+    /// Reads the current record.
     pub fn record(&self) -> Result<Record, Failure> {
         let doing = format!("reading {}", self.path.join(STATE_FILE).display());
         let bytes = match file::read_at(self.dir(), STATE_FILE) {
@@ -301,36 +311,37 @@ impl ContainerDir {
         serde_json::from_slice(&bytes).map_err(|error| Failure::invalid(doing, error.to_string()))
     }
 
-    /// Writes the record so that it is seen whole or not at all.
+    /// Writes the record atomically.
     pub fn write(&self, record: &Record) -> Result<(), Failure> {
-        const DRAFT: &str = ".state.json.new";
+        const TEMP_NAME: &str = ".state.json.new";
         let bytes = serde_json::to_vec(record).expect("a record is plain data");
-        file::write_at(self.dir(), DRAFT, &bytes)
-            .and_then(|()| file::rename(self.dir(), DRAFT, STATE_FILE))
+        file::write_at(self.dir(), TEMP_NAME, &bytes)
+            .and_then(|()| file::rename(self.dir(), TEMP_NAME, STATE_FILE))
             .doing(format_args!(
                 "writing {}",
                 self.path.join(STATE_FILE).display()
             ))
     }
 
-    /// Keeps what an exec process needs, as the bundle may be changed or gone later.
+    /// Saves what exec processes need, because the bundle may be changed or deleted later.
     pub fn write_for_exec(&self, spec: &Spec, filter: Option<&Program>) -> Result<(), Failure> {
         let bytes =
             serde_json::to_vec(&spec_for_exec(spec)).expect("a configuration is plain data");
-        self.keep(EXEC_FILE, &bytes)?;
+        self.write_file(EXEC_FILE, &bytes)?;
         match filter {
-            Some(filter) => self.keep(FILTER_FILE, &filter.to_bytes()),
+            Some(filter) => self.write_file(FILTER_FILE, &filter.to_bytes()),
             None => Ok(()),
         }
     }
 
-    fn keep(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn write_file(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         file::write_at(self.dir(), name, bytes)
             .doing(format_args!("writing {}", self.path.join(name).display()))
     }
 
-    /// The files of `write_for_exec`. A filter that cannot be read is an error: nothing runs without it.
-    pub fn for_exec(&self, filtered: bool) -> Result<(Spec, Option<Program>), Failure> {
+    /// Reads the files that `write_for_exec` saved. An unreadable filter is an error, so that no
+    /// process runs unfiltered.
+    pub fn read_for_exec(&self, filtered: bool) -> Result<(Spec, Option<Program>), Failure> {
         let read = |name: &str| {
             file::read_at(self.dir(), name)
                 .doing(format_args!("reading {}", self.path.join(name).display()))
@@ -342,40 +353,43 @@ impl ContainerDir {
         let filter = Program::from_bytes(&read(FILTER_FILE)?).ok_or_else(|| {
             Failure::invalid(
                 format!("reading {}", self.path.join(FILTER_FILE).display()),
-                "it is no filter of this version",
+                "the file is not a seccomp filter compiled by this version",
             )
         })?;
         Ok((spec, Some(filter)))
     }
 
-    /// Whether the container is still there.
+    /// Returns whether the container still exists.
     pub fn exists(&self) -> bool {
         self.path.join(STATE_FILE).exists() && !self.is_removed()
     }
 
-    /// Whether the container still waits for `start`.
+    /// Returns whether the container is still waiting for `start`.
     pub fn awaits_start(&self) -> bool {
         self.path.join(START_SOCKET).exists()
     }
 
-    /// Removes the directory; the record goes first, so that the container is gone whole.
+    /// Removes the directory. The record is removed first, so that the container disappears
+    /// atomically.
     pub fn remove(&self) -> Result<(), Failure> {
-        let removing = format!("removing state directory {}", self.path.display());
-        ignore_missing(std::fs::remove_file(self.path.join(STATE_FILE))).doing(&removing)?;
-        ignore_missing(std::fs::remove_dir_all(&self.path)).doing(removing)
+        let operation = format!("removing state directory {}", self.path.display());
+        ignore_missing(std::fs::remove_file(self.path.join(STATE_FILE))).doing(&operation)?;
+        ignore_missing(std::fs::remove_dir_all(&self.path)).doing(operation)
     }
 
     fn is_removed(&self) -> bool {
-        let now = std::fs::metadata(&self.path);
-        let ours = std::fs::metadata(file::proc_path(&self.dir));
-        match (now, ours) {
-            (Ok(now), Ok(ours)) => (now.dev(), now.ino()) != (ours.dev(), ours.ino()),
+        let at_path = std::fs::metadata(&self.path);
+        let opened = std::fs::metadata(file::proc_path(&self.dir));
+        match (at_path, opened) {
+            (Ok(at_path), Ok(opened)) => {
+                (at_path.dev(), at_path.ino()) != (opened.dev(), opened.ino())
+            }
             _ => true,
         }
     }
 }
 
-/// The configuration without what only the creation reads.
+/// Returns the configuration without the fields that are only needed at creation.
 fn spec_for_exec(spec: &Spec) -> Spec {
     let linux = &spec.linux;
     Spec {
@@ -390,7 +404,7 @@ fn spec_for_exec(spec: &Spec) -> Spec {
             personality: linux.personality.clone(),
             memory_policy: linux.memory_policy.clone(),
             mount_label: linux.mount_label.clone(),
-            // The listener's address; the rules are in the compiled filter.
+            // Keep the listener address. The rules are already in the compiled filter.
             seccomp: linux.seccomp.as_ref().map(|seccomp| oci::Seccomp {
                 syscalls: Vec::new(),
                 architectures: Vec::new(),

@@ -1,4 +1,5 @@
-//! A container's terminal on the caller's: bytes both ways, the size, and the caller's settings back at the end.
+//! Connects a container's terminal to the caller's. Relays I/O in both directions, propagates the
+//! window size, and restores the caller's settings on exit.
 
 use rustix::io::Errno;
 use rustix::stdio::{stderr, stdin, stdout};
@@ -10,26 +11,27 @@ use shoal_runtime::sys::{file, process, socket};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
-/// Bytes that are carried at once, each way.
+/// The maximum number of bytes relayed per read, in each direction.
 const CHUNK_BYTES: usize = 16 * 1024;
-/// The caller's streams, of which any may be its terminal.
+/// The caller's standard streams, any of which may be its terminal.
 const STREAMS: [fn() -> BorrowedFd<'static>; 3] = [stdin, stdout, stderr];
-/// Room for the name that comes with a terminal.
+/// The buffer size for the name that is sent along with the terminal.
 const NAME_BYTES: usize = 4096;
 
-/// The master end, and what is on its way.
+/// The terminal master and the state of the relay.
 pub struct Terminal {
     master: OwnedFd,
-    /// The caller's terminal and its settings, while they are changed.
-    changed: Option<(BorrowedFd<'static>, Termios)>,
-    /// Input that the master has not taken yet.
+    /// The caller's terminal and its original settings, to restore on drop.
+    saved_settings: Option<(BorrowedFd<'static>, Termios)>,
+    /// Input that has not been written to the master yet.
     pending: Vec<u8>,
     stdin_open: bool,
     output_open: bool,
 }
 
 impl Terminal {
-    /// Takes the master end that init has sent, sets it to the caller's size and the caller's terminal to pass every key on.
+    /// Receives the terminal master from init, sets it to the caller's window size, and puts the
+    /// caller's terminal into raw mode.
     pub fn receive(from: BorrowedFd<'_>) -> Result<Self, Failure> {
         let doing = "receiving the container's terminal";
         let mut name = [0u8; NAME_BYTES];
@@ -40,41 +42,43 @@ impl Terminal {
         file::set_nonblocking(master.as_fd()).doing(doing)?;
         let mut terminal = Self {
             master,
-            changed: None,
+            saved_settings: None,
             pending: Vec::new(),
             stdin_open: true,
             output_open: true,
         };
         terminal.resize();
-        let shown = isatty(stdout());
-        if !shown {
-            terminal.keep_line_ends();
+        let stdout_is_tty = isatty(stdout());
+        if !stdout_is_tty {
+            terminal.disable_crlf_translation();
         }
-        terminal.make_raw(shown);
+        terminal.make_raw(stdout_is_tty);
         Ok(terminal)
     }
 
-    /// Gives the container's terminal the size of the caller's, if that is one.
+    /// Copies the caller's window size to the container's terminal, if the caller has a terminal.
     pub fn resize(&self) {
         let size = STREAMS
             .iter()
             .find_map(|stream| tcgetwinsize(stream()).ok());
         if let Some(size) = size {
-            // A failure changes nothing but the looks.
+            // Ignore errors, because they only affect the display.
             tcsetwinsize(&self.master, size).ok();
         }
     }
 
-    /// Output that goes to a file or pipe ends its lines with LF, not with the CR LF that a terminal shows them by, as with runc.
-    fn keep_line_ends(&self) {
+    /// Disables the translation of LF to CR LF, as runc does, for output that goes to a file or
+    /// pipe.
+    fn disable_crlf_translation(&self) {
         if let Ok(mut settings) = tcgetattr(&self.master) {
             settings.output_modes.remove(OutputModes::ONLCR);
             tcsetattr(&self.master, OptionalActions::Now, &settings).ok();
         }
     }
 
-    /// Passes every key on. Where the output is not shown on it (`shown`), others may still write lines to it.
-    fn make_raw(&mut self, shown: bool) {
+    /// Puts the caller's terminal into raw mode. If stdout is not a terminal, output processing
+    /// stays enabled, because other processes may still write lines to the terminal.
+    fn make_raw(&mut self, stdout_is_tty: bool) {
         let found = STREAMS
             .iter()
             .find_map(|stream| Some((stream(), tcgetattr(stream()).ok()?)));
@@ -83,16 +87,17 @@ impl Terminal {
         };
         let mut raw = settings.clone();
         raw.make_raw();
-        if !shown {
+        if !stdout_is_tty {
             raw.output_modes = settings.output_modes;
         }
         if tcsetattr(terminal, OptionalActions::Now, &raw).is_ok() {
-            self.changed = Some((terminal, settings));
+            self.saved_settings = Some((terminal, settings));
         }
     }
 
-    /// Entries to poll: the master, and the caller's input while the master takes it.
-    pub fn polled(&self) -> [libc::pollfd; 2] {
+    /// Returns the poll entries for the master and for stdin. Stdin is polled only while no input
+    /// is pending.
+    pub fn poll_entries(&self) -> [libc::pollfd; 2] {
         let writing = if self.pending.is_empty() {
             0
         } else {
@@ -115,8 +120,8 @@ impl Terminal {
         ]
     }
 
-    /// Carries what `polled` said is there.
-    pub fn carry(&mut self, polled: &[libc::pollfd]) {
+    /// Relays the data that is ready, given the results of polling `poll_entries`.
+    pub fn relay(&mut self, polled: &[libc::pollfd]) {
         let [master, input] = polled else { return };
         if input.revents != 0 {
             let mut chunk = [0u8; CHUNK_BYTES];
@@ -138,12 +143,12 @@ impl Terminal {
             }
         }
         if master.revents & (libc::POLLIN | libc::POLLHUP | libc::POLLERR) != 0 {
-            self.output();
+            self.relay_output();
         }
     }
 
-    /// One chunk from the container to the caller; false when there is none now.
-    fn output(&mut self) -> bool {
+    /// Copies one chunk from the container to stdout. Returns false if no data is available.
+    fn relay_output(&mut self) -> bool {
         let mut chunk = [0u8; CHUNK_BYTES];
         match rustix::io::read(&self.master, &mut chunk) {
             Ok(0) => self.output_open = false,
@@ -154,34 +159,34 @@ impl Terminal {
                         Ok(written) => rest = &rest[written..],
                         Err(Errno::INTR) => {}
                         Err(Errno::AGAIN) => {
-                            // The write that follows tells what is wrong, if anything.
+                            // Ignore errors, because the next write reports any problem.
                             drop(process::poll(
                                 &mut [process::watch(&stdout(), libc::POLLOUT)],
                                 -1,
                             ));
                         }
-                        // Nobody reads: what the container says is lost, as with a closed pipe.
+                        // Stdout has no reader, so discard the output, as with a closed pipe.
                         Err(_) => break,
                     }
                 }
                 return true;
             }
             Err(Errno::INTR | Errno::AGAIN) => {}
-            // EIO: every slave end is closed.
+            // EIO means that all slave descriptors are closed.
             Err(_) => self.output_open = false,
         }
         false
     }
 
-    /// Carries what is left once the program has ended.
+    /// Relays the remaining output after the process has exited.
     pub fn drain(&mut self) {
-        while self.output() {}
+        while self.relay_output() {}
     }
 }
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        if let Some((terminal, settings)) = self.changed.take() {
+        if let Some((terminal, settings)) = self.saved_settings.take() {
             tcsetattr(terminal, OptionalActions::Drain, &settings).ok();
         }
     }

@@ -1,4 +1,4 @@
-//! Capabilities: names to masks, and setting exactly the sets that the configuration names.
+//! Converts capability names to bit masks and applies the configured capability sets.
 
 use rustix::io::Errno;
 use rustix::thread::{self, CapabilitySet, CapabilitySets};
@@ -6,16 +6,16 @@ use shoal_protocol::oci::Capabilities;
 use std::collections::BTreeSet;
 use std::io;
 
-/// The names of all capabilities, without `CAP_`, by number.
+/// Returns the names of all capabilities, without the `CAP_` prefix, in numeric order.
 pub fn names() -> impl Iterator<Item = &'static str> {
     let all = CapabilitySet::all().iter_names();
     all.map(|(name, _)| name)
 }
 
-/// Optional prefix of the names.
+/// The optional prefix of a capability name.
 const PREFIX: &str = "CAP_";
 
-/// The sets as bit masks.
+/// The capability sets as bit masks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Masks {
     pub bounding: u64,
@@ -25,7 +25,8 @@ pub struct Masks {
     pub ambient: u64,
 }
 
-/// Reads the names. One that does not exist is left out, as runc and crun do: a configuration for a newer kernel must still run.
+/// Converts capability names to masks. As in runc and crun, unknown names are ignored, so that a
+/// configuration written for a newer kernel still runs.
 pub fn masks(sets: &Capabilities) -> Masks {
     let mask = |names: &[String]| {
         let bits = names.iter().filter_map(|name| bit(name));
@@ -40,7 +41,7 @@ pub fn masks(sets: &Capabilities) -> Masks {
     }
 }
 
-/// The names in any of the sets that do not exist, each once, for a warning.
+/// Returns the unknown names in all sets, without duplicates.
 pub fn unknown(sets: &Capabilities) -> Vec<String> {
     let all = [
         &sets.bounding,
@@ -50,12 +51,12 @@ pub fn unknown(sets: &Capabilities) -> Vec<String> {
         &sets.ambient,
     ];
     let names = all.into_iter().flatten().filter(|name| bit(name).is_none());
-    let each: BTreeSet<String> = names.cloned().collect();
-    each.into_iter().collect()
+    let unique: BTreeSet<String> = names.cloned().collect();
+    unique.into_iter().collect()
 }
 
-/// Parts of the sets that will not hold: names that do not exist, and ambient ones that are not inheritable or permitted
-/// (capabilities(7)). For the log, in runc's words.
+/// Returns warnings, in runc's wording, for capabilities that cannot be granted: unknown names, and
+/// ambient capabilities that are not both inheritable and permitted (capabilities(7)).
 pub fn warnings(sets: &Capabilities) -> Vec<String> {
     let mut lines = Vec::new();
     let unknown = unknown(sets);
@@ -66,8 +67,8 @@ pub fn warnings(sets: &Capabilities) -> Vec<String> {
         ));
     }
     let masks = masks(sets);
-    let lost = masks.ambient & !(masks.inheritable & masks.permitted);
-    lines.extend(set_of(lost).iter_names().map(|(name, _)| {
+    let not_raisable = masks.ambient & !(masks.inheritable & masks.permitted);
+    lines.extend(to_set(not_raisable).iter_names().map(|(name, _)| {
         format!(
             "can't raise ambient capability CAP_{name}: it is not both permitted and inheritable"
         )
@@ -75,7 +76,7 @@ pub fn warnings(sets: &Capabilities) -> Vec<String> {
     lines
 }
 
-/// The bit of a capability, by its name with or without `CAP_`.
+/// Returns the bit for a capability name, with or without the `CAP_` prefix.
 fn bit(name: &str) -> Option<u64> {
     let short = match name.split_at_checked(PREFIX.len()) {
         Some((prefix, short)) if prefix.eq_ignore_ascii_case(PREFIX) => short,
@@ -87,14 +88,14 @@ fn bit(name: &str) -> Option<u64> {
         .map(|(_, capability)| capability.bits())
 }
 
-/// Drops from the bounding set what is not in it. Must be done while SETPCAP is still held.
+/// Drops all capabilities that are not in the configured bounding set. Requires CAP_SETPCAP.
 pub fn drop_bounding(masks: &Masks) -> io::Result<()> {
     for bit in (0..64).map(|number| 1 << number) {
         if masks.bounding & bit != 0 {
             continue;
         }
-        match thread::remove_capability_from_bounding_set(set_of(bit)) {
-            // Past the last capability that this kernel knows.
+        match thread::remove_capability_from_bounding_set(to_set(bit)) {
+            // This bit is beyond the last capability that the kernel supports.
             Err(Errno::INVAL) => break,
             other => other?,
         }
@@ -102,32 +103,34 @@ pub fn drop_bounding(masks: &Masks) -> io::Result<()> {
     Ok(())
 }
 
-fn set_of(mask: u64) -> CapabilitySet {
+fn to_set(mask: u64) -> CapabilitySet {
     CapabilitySet::from_bits_retain(mask)
 }
 
-/// Makes everything that is permitted effective again, as after a change of user: for the last privileged steps.
+/// Makes all permitted capabilities effective again. This is needed for the privileged steps that
+/// follow a change of user.
 pub(crate) fn raise() -> io::Result<()> {
     let mut held = thread::capabilities(None)?;
     held.effective = held.permitted;
     Ok(thread::set_capabilities(None, held)?)
 }
 
-/// Sets effective, permitted, inheritable and ambient to exactly these, less what this process may not hold.
+/// Sets the effective, permitted, inheritable and ambient sets to `masks`, limited to the
+/// capabilities that this process is permitted.
 pub fn set(masks: &Masks) -> io::Result<()> {
-    let ours = thread::capabilities(None)?.permitted.bits();
-    let permitted = masks.permitted & ours;
+    let available = thread::capabilities(None)?.permitted.bits();
+    let permitted = masks.permitted & available;
     let sets = CapabilitySets {
-        effective: set_of(masks.effective & permitted),
-        permitted: set_of(permitted),
-        inheritable: set_of(masks.inheritable & ours),
+        effective: to_set(masks.effective & permitted),
+        permitted: to_set(permitted),
+        inheritable: to_set(masks.inheritable & available),
     };
     thread::set_capabilities(None, sets)?;
     thread::clear_ambient_capability_set()?;
     let ambient = masks.ambient & masks.inheritable & permitted;
     for bit in (0..64).map(|number| 1 << number) {
         if ambient & bit != 0 {
-            thread::configure_capability_in_ambient_set(set_of(bit), true)?;
+            thread::configure_capability_in_ambient_set(to_set(bit), true)?;
         }
     }
     Ok(())

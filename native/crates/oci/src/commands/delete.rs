@@ -22,10 +22,10 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let force = parsed.is_enabled("force");
     let mut result = Ok(0);
     for id in ids(context, parsed)? {
-        if let Err(stop) = delete_container(context, &id, force) {
+        if let Err(err) = delete_container(context, &id, force) {
             // Continue with the remaining containers. Return the last error and log the earlier
             // ones.
-            if let Err(earlier) = std::mem::replace(&mut result, Err(stop)) {
+            if let Err(earlier) = std::mem::replace(&mut result, Err(err)) {
                 context.log.error(&earlier.message);
             }
         }
@@ -49,7 +49,7 @@ fn delete_container(context: &Context<'_>, id: &str, force: bool) -> Result<(), 
     let container = match container {
         // This includes a container that another command deleted while this one waited for the
         // lock.
-        Err(stop) if stop.message.ends_with("does not exist") && force => return Ok(()),
+        Err(err) if err.message.ends_with("does not exist") && force => return Ok(()),
         other => other?,
     };
     match container.status() {

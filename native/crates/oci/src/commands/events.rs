@@ -58,25 +58,25 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
         process::poll_for(&mut fds, timeout).doing(format_args!("watching container {id:?}"))?;
         if oom_watcher.is_some() && fds[1].revents != 0 {
             oom_watcher = oom_watcher.filter(OomWatch::consume);
-            let now = driver.oom_kills(path);
+            let kills = driver.oom_kills(path);
             // cgroup v1 also sends a notification when the cgroup is removed, which is not an OOM
             // event.
-            if now > last_oom_kills || container.record.running_init().is_some() {
+            if kills > last_oom_kills || container.record.running_init().is_some() {
                 print_event(&Event::<()> {
                     kind: "oom",
                     id,
                     data: None,
                 })?;
             }
-            last_oom_kills = now;
+            last_oom_kills = kills;
         }
         if fds[0].revents != 0 {
             return Ok(0);
         }
         if Instant::now() >= next_stats_time {
             next_stats_time += interval;
-            if let Err(stop) = print_stats(driver, path, &container) {
-                context.log.warning(&stop.message);
+            if let Err(err) = print_stats(driver, path, &container) {
+                context.log.warning(&err.message);
             }
         }
     }

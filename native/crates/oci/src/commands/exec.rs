@@ -23,8 +23,8 @@ const EXIT_FAILED: u8 = 255;
 
 pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     cloned_binary::ensure(context)?;
-    exec(context, parsed).map_err(|stop| CliError {
-        message: format!("exec failed: {}", stop.message),
+    exec(context, parsed).map_err(|err| CliError {
+        message: format!("exec failed: {}", err.message),
         exit_code: EXIT_FAILED,
         bare: false,
     })
@@ -41,7 +41,9 @@ fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     if !parsed.is_enabled("ignore-paused") && container.is_frozen() {
         return Err("cannot exec in a paused container (use --ignore-paused to override)".into());
     }
-    let (spec, seccomp) = container.state_dir.for_exec(container.record.filtered)?;
+    let (spec, seccomp) = container
+        .state_dir
+        .read_for_exec(container.record.filtered)?;
     let mut process_spec = match parsed.non_empty("process") {
         Some(file) => {
             oci::parse::<Process>("--process", &bundle::read_file_or_pipe(Path::new(file))?)?
@@ -103,7 +105,7 @@ fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     // Close our copy of the socket's other end. Otherwise the reader would never see EOF.
     drop(stdio);
     let finish = || -> Result<u8, CliError> {
-        outputs.announce(child.pid, child.pidfd.as_fd())?;
+        outputs.publish_process(child.pid, child.pidfd.as_fd())?;
         let Some(foreground) = &foreground else {
             return Ok(0);
         };
@@ -188,7 +190,7 @@ fn parse_gid(text: &str) -> Result<u32, CliError> {
         .map(|(gid, _)| gid)
         .ok_or_else(|| {
             CliError::new(format!(
-                "invalid value {text:?} for --additional-gids: it is not a number of 0 to {}",
+                "invalid value {text:?} for --additional-gids: expected a number from 0 to {}",
                 user::ID_MAX
             ))
         })

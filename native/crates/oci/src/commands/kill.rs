@@ -41,7 +41,7 @@ fn signal_container(container: &Container, signal: i32, all: bool) -> Result<(),
         Err(_) if all || (is_sigkill && shares_pid_namespace && has_processes(container)) => {
             return signal_all(container, signal);
         }
-        Err(stop) => return Err(stop),
+        Err(err) => return Err(err),
     };
     if all || (is_sigkill && shares_pid_namespace) {
         signal_all(container, signal)?;

@@ -44,10 +44,10 @@ fn reports(context: &Context<'_>) -> Result<Vec<StateReport>, CliError> {
         match Container::find(context, &id) {
             Ok(container) => reports.push(container.report()),
             // The container's record has not been written yet, or it was just deleted.
-            Err(stop) if stop.message.ends_with("does not exist") => {}
-            Err(stop) => context
+            Err(err) if err.message.ends_with("does not exist") => {}
+            Err(err) => context
                 .log
-                .warning(&format!("container {id:?}: {}", stop.message)),
+                .warning(&format!("container {id:?}: {}", err.message)),
         }
     }
     Ok(reports)

@@ -21,14 +21,15 @@ use std::os::fd::AsFd;
 pub fn create(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     cloned_binary::ensure(context)?;
     let request = Request::read(parsed, true)?;
-    create::make(context, &request).map_err(|stop| with_command_prefix(context, "create", stop))?;
+    create::create_container(context, &request)
+        .map_err(|err| with_command_prefix(context, "create", err))?;
     Ok(0)
 }
 
 /// Creates and starts a container. Unless detached, also waits for it to exit and removes it.
 pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     cloned_binary::ensure(context)?;
-    run_sealed(context, parsed).map_err(|stop| with_command_prefix(context, "run", stop))
+    run_sealed(context, parsed).map_err(|err| with_command_prefix(context, "run", err))
 }
 
 fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
@@ -41,8 +42,8 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
         }
         Some(ForegroundWait::begin()?)
     };
-    let created = create::make(context, &request)?;
-    let (init, console, notifying) = (created.init, created.console, created.notifying);
+    let created = create::create_container(context, &request)?;
+    let (init, console, notify_config) = (created.init, created.console, created.notify_config);
     let container = Container::new(created.state_dir, created.record);
     let (pid, keep) = (init.pid, parsed.is_enabled("keep"));
     let start_and_wait = || -> Result<u8, CliError> {
@@ -54,7 +55,7 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
             .map(|console| Terminal::receive(console.as_fd()))
             .transpose()?;
         let state = container.record.state(Status::Created);
-        let agent = notifying.as_ref().map(|seccomp| Agent {
+        let agent = notify_config.as_ref().map(|seccomp| Agent {
             seccomp,
             state: &state,
         });
@@ -97,12 +98,12 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
     result
 }
 
-fn with_command_prefix(context: &Context<'_>, command: &str, stop: CliError) -> CliError {
-    if stop.bare {
-        return stop;
+fn with_command_prefix(context: &Context<'_>, command: &str, err: CliError) -> CliError {
+    if err.bare {
+        return err;
     }
     CliError {
-        message: format!("{} {command} failed: {}", context.name, stop.message),
-        ..stop
+        message: format!("{} {command} failed: {}", context.name, err.message),
+        ..err
     }
 }

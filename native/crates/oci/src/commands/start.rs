@@ -37,7 +37,7 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
 /// listener is passed to the seccomp agent.
 fn release(container: &Container) -> Result<(), CliError> {
     let saved_config = match container.record.filtered {
-        true => Some(container.state_dir.for_exec(true)?),
+        true => Some(container.state_dir.read_for_exec(true)?),
         false => None,
     };
     let seccomp = saved_config.as_ref().and_then(|(spec, filter)| {

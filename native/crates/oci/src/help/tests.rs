@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn help_names_every_command_and_flag() {
+fn help_lists_every_command_and_flag() {
     let whole = program("x");
     for entry in COMMANDS {
         assert!(whole.contains(entry.name));
@@ -25,7 +25,7 @@ fn help_names_every_command_and_flag() {
 }
 
 #[test]
-fn version_is_read_like_runcs() {
+fn version_output_uses_the_runc_format() {
     let text = version("runc");
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("runc version 0."));

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn formats_are_what_callers_parse() {
+fn log_formats_match_what_callers_parse() {
     let json = Log {
         sink: Sink::Stderr,
         json: true,
@@ -26,12 +26,12 @@ fn formats_are_what_callers_parse() {
 }
 
 #[test]
-fn one_line_has_no_control_characters() {
+fn one_line_escapes_control_characters() {
     assert_eq!(one_line("a\nb\u{1b}[1m\n"), "a\\nb\\u{1b}[1m");
 }
 
 #[test]
-fn open_refuses_what_it_does_not_know() {
+fn open_rejects_unknown_formats_and_targets() {
     assert!(Log::open(None, Some("xml"), false).is_err());
     assert!(Log::open(Some("nope:/x"), None, false).is_err());
     assert!(Log::open(Some("/nonexistent/dir/x"), None, false).is_err());

@@ -1,11 +1,12 @@
-//! Tests of resource control, in a directory of plain files: no machine of ours has resctrl.
+//! Tests resctrl support against a directory of regular files, because the test hosts do not have
+//! resctrl.
 
 use super::*;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// A directory with the files that resctrl has on a machine with L3, MB and their counters.
+/// A fake resctrl directory for a host that supports L3 and MB allocation and monitoring.
 struct Fake(PathBuf);
 
 impl Fake {
@@ -36,7 +37,7 @@ impl Fake {
         fs::read_to_string(self.0.join(path)).expect(path)
     }
 
-    /// A class that somebody else has made.
+    /// Creates a class that the container does not own.
     fn class(&self, name: &str, schemata: &str) {
         fs::create_dir_all(self.0.join(name).join("mon_groups")).expect("a class");
         self.put(&format!("{name}/schemata"), schemata);
@@ -46,7 +47,7 @@ impl Fake {
         Assignment::plan(Some(self.0.clone()), "box", wanted)
     }
 
-    /// The kernel removes a group with all that is in it.
+    /// Empties a group. The real resctrl removes a group's files along with its directory.
     fn empty(&self, group: &str) {
         for entry in fs::read_dir(self.0.join(group)).expect(group).flatten() {
             let path = entry.path();
@@ -74,7 +75,7 @@ fn wanted(clos_id: &str, schemata: &[&str]) -> IntelRdt {
 }
 
 #[test]
-fn a_class_of_its_own_is_made_with_all_its_lines_and_removed() {
+fn a_dedicated_class_is_created_with_its_schemata_and_removed() {
     let fake = Fake::new();
     let wanted = IntelRdt {
         l3_cache_schema: "L3:0=f".into(),
@@ -86,7 +87,7 @@ fn a_class_of_its_own_is_made_with_all_its_lines_and_removed() {
     assignment.enter(77).expect("entered");
     assert_eq!(fake.get("box/tasks"), "77");
     assert_eq!(fake.get("box/schemata"), "L3:0=f\nMB:0=20\nL2:0=3\n");
-    // As a later command reads it.
+    // Round-trip through JSON, as a later command would.
     let text = serde_json::to_string(&assignment).expect("json");
     let read: Assignment = serde_json::from_str(&text).expect("an assignment");
     read.set(&["MB:0=30".to_owned()]).expect("changed");
@@ -100,7 +101,7 @@ fn a_class_of_its_own_is_made_with_all_its_lines_and_removed() {
 }
 
 #[test]
-fn a_class_of_others_must_be_there_and_as_it_is_said_to_be_and_stays() {
+fn a_shared_class_must_exist_with_matching_schemata_and_is_kept() {
     let fake = Fake::new();
     let refused = fake.plan(&wanted("gold", &[])).expect_err("not there");
     assert!(
@@ -124,7 +125,7 @@ fn a_class_of_others_must_be_there_and_as_it_is_said_to_be_and_stays() {
         assert!(refused.message.contains(other), "{refused}");
         assert_eq!(refused.to_string().lines().count(), 1, "{refused}");
     }
-    // One that a configuration describes is made, and stays for the others that name it.
+    // A named class with schemata is created, and is kept for other containers that use it.
     let assignment = fake.plan(&wanted("silver", &["L3:0=1"])).expect("new");
     assignment.enter(8).expect("entered");
     assert_eq!(fake.get("silver/schemata"), "L3:0=1\n");
@@ -133,7 +134,7 @@ fn a_class_of_others_must_be_there_and_as_it_is_said_to_be_and_stays() {
 }
 
 #[test]
-fn the_default_class_and_a_monitoring_group() {
+fn the_default_class_supports_a_monitoring_group() {
     let fake = Fake::new();
     let assignment = fake
         .plan(&IntelRdt {
@@ -165,7 +166,7 @@ fn the_default_class_and_a_monitoring_group() {
 }
 
 #[test]
-fn what_the_machine_or_the_kernel_does_not_have_is_refused_by_field() {
+fn unsupported_features_are_rejected_with_the_field_name() {
     let none = Assignment::plan(None, "box", &IntelRdt::default()).expect_err("no resctrl");
     assert!(
         none.doing.contains("linux.intelRdt") && none.message.contains("not enabled"),
@@ -206,11 +207,11 @@ fn what_the_machine_or_the_kernel_does_not_have_is_refused_by_field() {
 }
 
 #[test]
-fn a_refusal_of_the_kernel_has_its_own_words() {
+fn kernel_errors_include_last_cmd_status() {
     let fake = Fake::new();
     fake.put("info/last_cmd_status", "Mask out of range\n");
     let assignment = fake.plan(&wanted("", &["L3:0=1"])).expect("planned");
-    // A directory where the file would be stands for a write that is refused.
+    // A directory in place of the file simulates a rejected write.
     fs::create_dir_all(fake.0.join("box/schemata")).expect("a hurdle");
     let failure = assignment.enter(1).expect_err("refused");
     assert!(
@@ -223,7 +224,7 @@ fn a_refusal_of_the_kernel_has_its_own_words() {
 }
 
 #[test]
-fn mount_point_is_found_by_its_file_system() {
+fn mount_point_is_found_by_filesystem_type() {
     let text = "24 1 0:5 / /sys rw - sysfs sysfs rw\n25 24 0:9 / /sys/fs/res\\040ctrl rw,relatime shared:3 - resctrl resctrl rw\n";
     assert_eq!(mount_point(text), Some("/sys/fs/res ctrl".into()));
     assert_eq!(

@@ -17,7 +17,8 @@ impl Drop for Scratch {
 }
 
 fn record(id: &str) -> Record {
-    let creator = Identity::of(i32::try_from(std::process::id()).expect("pid")).expect("self");
+    let creator =
+        ProcessIdentity::of(i32::try_from(std::process::id()).expect("pid")).expect("self");
     Record {
         oci_version: "1.2.1".into(),
         id: id.into(),
@@ -40,7 +41,7 @@ fn record(id: &str) -> Record {
 }
 
 #[test]
-fn ids_are_names_and_no_paths() {
+fn ids_must_be_names_and_not_paths() {
     for good in ["a", "web.1", "_x", "+", "-a", &"x".repeat(ID_BYTES_MAX)] {
         check_id(good).expect(good);
     }
@@ -88,7 +89,7 @@ fn an_id_is_reserved_once_and_found_when_it_has_a_record() {
 }
 
 #[test]
-fn the_remains_of_a_killed_creator_are_taken_over() {
+fn a_directory_left_by_a_killed_create_is_reused() {
     let scratch = Scratch::new("remains");
     drop(scratch.0.reserve("a").expect("reserved"));
     let state_dir = scratch.0.reserve("a").expect("taken over");
@@ -96,9 +97,9 @@ fn the_remains_of_a_killed_creator_are_taken_over() {
 }
 
 #[test]
-fn a_process_of_another_start_time_or_boot_is_not_init() {
+fn a_process_with_another_start_time_or_boot_id_is_not_init() {
     let mut other = record("a");
-    other.init = other.init.map(|init| Identity {
+    other.init = other.init.map(|init| ProcessIdentity {
         start_time: init.start_time + 1,
         ..init
     });

@@ -2,7 +2,7 @@ use super::*;
 use shoal_seccomp::docker::DOCKERS_CAPABILITIES;
 
 #[test]
-fn masks_of_dockers_fourteen_is_known() {
+fn masks_converts_the_14_docker_default_capabilities() {
     let read = masks(&Capabilities {
         bounding: DOCKERS_CAPABILITIES.map(str::to_owned).to_vec(),
         ..Capabilities::default()
@@ -11,7 +11,7 @@ fn masks_of_dockers_fourteen_is_known() {
 }
 
 #[test]
-fn masks_leaves_unknown_names_out_and_unknown_tells_them() {
+fn masks_ignores_unknown_names_and_unknown_lists_them() {
     let sets = Capabilities {
         permitted: vec!["CAP_NOPE".into(), "cap_kill".into()],
         effective: vec!["CAP_NOPE".into()],
@@ -23,7 +23,7 @@ fn masks_leaves_unknown_names_out_and_unknown_tells_them() {
 }
 
 #[test]
-fn warnings_tell_what_will_not_be_held() {
+fn warnings_list_capabilities_that_cannot_be_granted() {
     let named = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let sets = Capabilities {
         permitted: named(&["CAP_KILL", "CAP_CHOWN", "CAP_NOPE"]),

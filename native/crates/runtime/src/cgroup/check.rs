@@ -1,17 +1,17 @@
-//! The resources of a configuration checked as a whole, before any group is made.
+//! Validates `linux.resources` before any cgroup is created.
 
 use shoal_protocol::{
     Failure,
     oci::{BlockIo, Cpu, Memory, Resources},
 };
 
-/// Kernel limits of block weights and of swappiness.
+/// The kernel's limits for block I/O weights and swappiness.
 const WEIGHT: std::ops::RangeInclusive<u16> = 10..=1000;
 const SWAPPINESS_MAX: u64 = 100;
-/// Most entries of one list: each is a write.
+/// The maximum number of block device entries, each of which requires a write.
 const ENTRIES_MAX: usize = 4096;
 
-/// Refuses values that no layout could keep, naming the field.
+/// Rejects values that are invalid on every cgroup layout. Errors name the field.
 pub fn check(resources: &Resources) -> Result<(), Failure> {
     resources.memory.iter().try_for_each(memory)?;
     resources.cpu.iter().try_for_each(cpu)?;
@@ -20,7 +20,7 @@ pub fn check(resources: &Resources) -> Result<(), Failure> {
         if !is_page_size(&page.page_size) {
             return refuse(
                 &format!("hugepageLimits[{index}].pageSize"),
-                format!("{:?} is no size like 2MB", page.page_size),
+                format!("{:?} is not a page size such as 2MB", page.page_size),
             );
         }
     }
@@ -29,14 +29,14 @@ pub fn check(resources: &Resources) -> Result<(), Failure> {
             if priority.name.is_empty() || priority.name.contains([' ', '\n', '/']) {
                 return refuse(
                     &format!("network.priorities[{index}].name"),
-                    format!("{:?} is no interface name", priority.name),
+                    format!("{:?} is not a valid interface name", priority.name),
                 );
             }
         }
     }
     for name in resources.rdma.keys() {
         if name.is_empty() || name.contains([' ', '\n']) {
-            return refuse("rdma", format!("{name:?} is no device name"));
+            return refuse("rdma", format!("{name:?} is not a valid device name"));
         }
     }
     for (name, value) in &resources.unified {
@@ -52,17 +52,19 @@ pub fn check(resources: &Resources) -> Result<(), Failure> {
         {
             return refuse(
                 "unified",
-                format!("{name:?} = {value:?} is how the runtime drives the group, not a limit"),
+                format!(
+                    "{name:?} = {value:?} is not a limit; the runtime manages this cgroup file"
+                ),
             );
         }
     }
     super::devices::rules(&resources.devices).map(drop)
 }
 
-fn refuse(field: &str, why: String) -> Result<(), Failure> {
+fn refuse(field: &str, reason: String) -> Result<(), Failure> {
     Err(Failure::invalid(
         format!("reading linux.resources.{field}"),
-        why,
+        reason,
     ))
 }
 
@@ -75,7 +77,10 @@ fn memory(memory: &Memory) -> Result<(), Failure> {
         if value.is_some_and(|value| value < -1) {
             return refuse(
                 field,
-                format!("{} is no limit (-1 is none)", value.unwrap_or(0)),
+                format!(
+                    "{} is not a valid limit (use -1 for unlimited)",
+                    value.unwrap_or(0)
+                ),
             );
         }
     }
@@ -100,12 +105,12 @@ fn memory(memory: &Memory) -> Result<(), Failure> {
 
 fn cpu(cpu: &Cpu) -> Result<(), Failure> {
     for (field, value) in [("cpu.cpus", &cpu.cpus), ("cpu.mems", &cpu.mems)] {
-        let wrong = |text: &&String| {
+        let is_invalid = |text: &&String| {
             text.bytes()
                 .any(|letter| !(letter.is_ascii_digit() || b",- :/".contains(&letter)))
         };
-        if let Some(text) = value.as_ref().filter(wrong) {
-            return refuse(field, format!("{text:?} is no list like 0-3,7"));
+        if let Some(text) = value.as_ref().filter(is_invalid) {
+            return refuse(field, format!("{text:?} is not a list such as 0-3,7"));
         }
     }
     if let Some(idle) = cpu.idle.filter(|idle| !(0..=1).contains(idle)) {
@@ -121,11 +126,11 @@ fn block_io(io: &BlockIo) -> Result<(), Failure> {
             .flat_map(|device| device.weight.iter().chain(&device.leaf_weight)),
     );
     for weight in weights {
-        // 0 is unset, as runc has it.
+        // As in runc, 0 means unset.
         if *weight != 0 && !WEIGHT.contains(weight) {
             return refuse(
                 "blockIO",
-                format!("weight {weight} is not within 10 and 1000"),
+                format!("weight {weight} is not between 10 and 1000"),
             );
         }
     }
@@ -134,24 +139,24 @@ fn block_io(io: &BlockIo) -> Result<(), Failure> {
     if entries > ENTRIES_MAX {
         return refuse(
             "blockIO",
-            format!("{entries} devices are over the limit of {ENTRIES_MAX}"),
+            format!("{entries} devices exceed the limit of {ENTRIES_MAX}"),
         );
     }
     Ok(())
 }
 
-/// Settings of the configuration that have no effect, in words for a log.
+/// Returns warnings for settings that have no effect.
 pub fn warnings(resources: &Resources) -> Vec<String> {
-    let mut said = Vec::new();
+    let mut messages = Vec::new();
     if let Some(memory) = &resources.memory {
         if memory.kernel.is_some() {
-            said.push("linux.resources.memory.kernel: kernel memory settings are ignored and will be removed".into());
+            messages.push("linux.resources.memory.kernel: kernel memory settings are ignored and will be removed".into());
         }
         if memory.use_hierarchy == Some(false) {
-            said.push("linux.resources.memory.useHierarchy: false is ignored; kernels since 5.11 always account hierarchically".into());
+            messages.push("linux.resources.memory.useHierarchy: false is ignored; kernels since 5.11 always account hierarchically".into());
         }
     }
-    said
+    messages
 }
 
 fn is_page_size(text: &str) -> bool {

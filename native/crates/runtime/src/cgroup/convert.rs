@@ -1,17 +1,20 @@
-//! Values that the configuration gives in the terms of control groups v1, in the terms of v2.
+//! Converts cgroup v1 resource values to their cgroup v2 equivalents.
 
-/// The `cpu.weight` (1..10000) of v1 shares (2..262144): the curve of runc 1.4 and crun 1.23, on which the least, the
-/// default (1024 is 100) and the most of both sides meet. Before, both used a straight line, which made 39 of the default.
-pub fn weight_of_shares(shares: u64) -> u64 {
+/// Converts v1 CPU shares (2..262144) to `cpu.weight` (1..10000), using the curve of runc 1.4 and
+/// crun 1.23.
+///
+/// The curve maps the minimum, the default (1024 to 100) and the maximum to each other. Earlier
+/// versions of both runtimes used a linear formula, which mapped the default to 39.
+pub fn shares_to_weight(shares: u64) -> u64 {
     match shares {
         0..=2 => 1,
         262_144.. => 10_000,
         _ => {
-            // Exact: shares are below 2^18.
+            // The conversion is exact, because shares are below 2^18.
             #[expect(clippy::cast_precision_loss, reason = "below 2^18")]
-            let l = (shares as f64).log2();
-            let exponent = (l * l + 125.0 * l) / 612.0 - 7.0 / 34.0;
-            // The curve stays within 1..10000 between the ends above.
+            let log_shares = (shares as f64).log2();
+            let exponent = (log_shares * log_shares + 125.0 * log_shares) / 612.0 - 7.0 / 34.0;
+            // For the shares that reach this arm, the result is within 1..10000.
             #[expect(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,
@@ -23,21 +26,23 @@ pub fn weight_of_shares(shares: u64) -> u64 {
     }
 }
 
-/// The `io.weight` (1..10000) of a v1 block weight (10..1000), on a straight line as runc and crun have it.
+/// Converts a v1 block I/O weight (10..1000) to `io.weight` (1..10000) linearly, as runc and crun
+/// do.
 pub fn io_weight(weight: u16) -> u64 {
     1 + u64::from(weight.clamp(10, 1000) - 10) * 9999 / 990
 }
 
-/// The swap alone that v2 limits, of v1's memory plus swap. None is no change. Refused as runc refuses it.
-pub fn swap_alone(swap: Option<i64>, limit: Option<i64>) -> Result<Option<i64>, &'static str> {
+/// Converts a v1 memory-plus-swap limit to a v2 swap-only limit. `None` means no change. Rejects
+/// the same values as runc.
+pub fn swap_only_limit(swap: Option<i64>, limit: Option<i64>) -> Result<Option<i64>, &'static str> {
     match (swap, limit) {
-        // Without a limit of memory there is none of both.
+        // If memory is unlimited, swap is unlimited too.
         (None | Some(0), Some(-1)) => Ok(Some(-1)),
         (None | Some(0), _) => Ok(None),
         (Some(swap), _) if swap < 0 => Ok(Some(-1)),
         (Some(_), None | Some(0)) => Err("unable to set swap limit without memory limit"),
         (Some(_), Some(limit)) if limit < 0 => {
-            Err("a swap limit has no meaning where memory is unlimited")
+            Err("cannot set a swap limit when memory is unlimited")
         }
         (Some(swap), Some(limit)) if swap < limit => {
             Err("memory+swap limit should be >= memory limit")
@@ -46,8 +51,8 @@ pub fn swap_alone(swap: Option<i64>, limit: Option<i64>) -> Result<Option<i64>, 
     }
 }
 
-/// A limit in v2's words, where -1 is `max`.
-pub fn or_max(value: i64) -> String {
+/// Formats a limit for cgroup v2, where -1 is written as `max`.
+pub fn format_limit(value: i64) -> String {
     if value < 0 {
         "max".to_owned()
     } else {

@@ -1,10 +1,10 @@
-//! Reads from mountinfo which control group layout the machine has.
+//! Detects the host's cgroup layout from mountinfo.
 
 use crate::proc;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// As the systemd project names them; hybrid is driven as v1.
+/// The cgroup mode, as systemd defines it. Hybrid mode uses the v1 driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
@@ -14,7 +14,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// The word of the frame contract.
+    /// Returns the name that the core's protocol uses for this mode.
     pub fn name(self) -> &'static str {
         match self {
             Self::V1 => "v1",
@@ -24,7 +24,8 @@ impl Mode {
     }
 }
 
-/// One v1 hierarchy: its mount and the controllers on it; one without any has its name in their place (`name=systemd`).
+/// A cgroup v1 hierarchy: its mount point and controllers. A hierarchy without controllers lists
+/// its name instead (`name=systemd`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hierarchy {
     pub mount: PathBuf,
@@ -32,13 +33,13 @@ pub struct Hierarchy {
 }
 
 impl Hierarchy {
-    /// Whether the controller is on it.
+    /// Returns whether the controller is attached to this hierarchy.
     pub fn has(&self, controller: &str) -> bool {
         self.controllers.iter().any(|name| name == controller)
     }
 }
 
-/// Every hierarchy that can be used.
+/// The cgroup hierarchies that are available on the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
     pub mode: Mode,
@@ -63,22 +64,24 @@ const CONTROLLERS: [&str; 14] = [
     "misc",
 ];
 
-/// The layout that a /proc/self/mountinfo shows.
+/// Parses the cgroup layout from the contents of /proc/self/mountinfo.
 pub fn layout(mountinfo: &str) -> Layout {
     let mut hierarchies: Vec<Hierarchy> = Vec::new();
     let mut named: Vec<Hierarchy> = Vec::new();
     let mut unified: Option<PathBuf> = None;
     for mount in proc::mounts(mountinfo) {
-        let is_better = |known: &PathBuf| usual(&mount.point) && !usual(known);
+        let is_better =
+            |existing: &PathBuf| is_standard_mount(&mount.point) && !is_standard_mount(existing);
         if mount.kind == "cgroup2" && unified.as_ref().is_none_or(is_better) {
             unified = Some(mount.point);
         } else if mount.kind == "cgroup" {
-            let controllers = among(&mount.options, |option| CONTROLLERS.contains(&option));
+            let controllers =
+                filter_options(&mount.options, |option| CONTROLLERS.contains(&option));
             if controllers.is_empty() {
-                let names = among(&mount.options, |option| option.starts_with("name="));
-                note(&mut named, mount.point, names);
+                let names = filter_options(&mount.options, |option| option.starts_with("name="));
+                record_mount(&mut named, mount.point, names);
             } else {
-                note(&mut hierarchies, mount.point, controllers);
+                record_mount(&mut hierarchies, mount.point, controllers);
             }
         }
     }
@@ -87,7 +90,7 @@ pub fn layout(mountinfo: &str) -> Layout {
         (false, Some(_)) => Mode::Hybrid,
         _ => Mode::V1,
     };
-    // By themselves they make no machine one of v1.
+    // Named hierarchies alone do not make this a cgroup v1 host.
     if !hierarchies.is_empty() {
         hierarchies.extend(named);
     }
@@ -98,35 +101,38 @@ pub fn layout(mountinfo: &str) -> Layout {
     }
 }
 
-fn among(options: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
+fn filter_options(options: &str, predicate: impl Fn(&str) -> bool) -> Vec<String> {
     options
         .split(',')
-        .filter(|option| wanted(option))
+        .filter(|option| predicate(option))
         .map(str::to_owned)
         .collect()
 }
 
-/// Takes a mount of a hierarchy down, or of one that is known already the usual one.
-fn note(hierarchies: &mut Vec<Hierarchy>, mount: PathBuf, controllers: Vec<String>) {
+/// Records a hierarchy's mount. If the hierarchy is mounted more than once, prefers the mount under
+/// /sys/fs/cgroup.
+fn record_mount(hierarchies: &mut Vec<Hierarchy>, mount: PathBuf, controllers: Vec<String>) {
     if controllers.is_empty() {
         return;
     }
     match hierarchies
         .iter_mut()
-        .find(|known| known.controllers == controllers)
+        .find(|existing| existing.controllers == controllers)
     {
-        Some(known) if usual(&mount) && !usual(&known.mount) => known.mount = mount,
+        Some(existing) if is_standard_mount(&mount) && !is_standard_mount(&existing.mount) => {
+            existing.mount = mount
+        }
         Some(_) => {}
         None => hierarchies.push(Hierarchy { mount, controllers }),
     }
 }
 
-/// The path of the v2 group in the text of a /proc/PID/cgroup.
-pub fn own_unified(text: &str) -> Option<&str> {
+/// Returns the cgroup v2 path from the contents of /proc/PID/cgroup.
+pub fn parse_unified_path(text: &str) -> Option<&str> {
     text.lines().find_map(|line| line.strip_prefix("0::"))
 }
 
-fn usual(mount: &std::path::Path) -> bool {
+fn is_standard_mount(mount: &std::path::Path) -> bool {
     mount.starts_with("/sys/fs/cgroup")
 }
 

@@ -1,6 +1,6 @@
 //! Files and values of control group v1 controllers for the limits of a configuration.
 
-use super::convert::or_max;
+use super::convert::format_limit;
 use super::settings::{Write, asked};
 use shoal_protocol::oci::{BlockIo, Cpu, Memory, Resources};
 
@@ -110,7 +110,7 @@ fn cpuset(cpu: &Cpu) -> Vec<Write> {
 pub fn pids(resources: &Resources) -> Vec<Write> {
     let limit = resources.pids.as_ref().and_then(|pids| pids.limit);
     Vec::from_iter(limit.map(|limit| {
-        let value = or_max(if limit == 0 { 1 } else { limit });
+        let value = format_limit(if limit == 0 { 1 } else { limit });
         Write::new("pids.limit", "pids.max", value).skip_if(limit < 0)
     }))
 }

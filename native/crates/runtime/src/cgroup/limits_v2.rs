@@ -1,6 +1,6 @@
 //! Files and values of a control group v2 for the limits of a configuration.
 
-use super::convert::{io_weight, or_max, swap_alone, weight_of_shares};
+use super::convert::{format_limit, io_weight, shares_to_weight, swap_only_limit};
 use super::limits_v1;
 use super::settings::{Write, asked};
 use shoal_protocol::{
@@ -77,18 +77,18 @@ fn memory(memory: &Memory, held: &CurrentLimits) -> Result<Vec<Write>, Failure> 
         None => (None, limit),
         swap => (swap, limit.or(held.memory_limit())),
     };
-    let swap = swap_alone(wanted, against)
+    let swap = swap_only_limit(wanted, against)
         .map_err(|why| Failure::invalid("reading linux.resources.memory.swap", why))?;
     let writes = [
         // Without swap there is nothing to limit when none or all of it is asked for.
         swap.map(|swap| {
-            Write::new("memory.swap", "memory.swap.max", or_max(swap)).skip_if(swap <= 0)
+            Write::new("memory.swap", "memory.swap.max", format_limit(swap)).skip_if(swap <= 0)
         }),
         limit.map(|limit| {
-            Write::new("memory.limit", "memory.max", or_max(limit)).skip_if(limit < 0)
+            Write::new("memory.limit", "memory.max", format_limit(limit)).skip_if(limit < 0)
         }),
         asked(memory.reservation).map(|low| {
-            Write::new("memory.reservation", "memory.low", or_max(low)).skip_if(low < 0)
+            Write::new("memory.reservation", "memory.low", format_limit(low)).skip_if(low < 0)
         }),
     ];
     Ok(writes.into_iter().flatten().collect())
@@ -99,7 +99,7 @@ fn cpu(cpu: &Cpu, held: &CurrentLimits) -> Vec<Write> {
     let shares = asked(cpu.shares).filter(|_| cpu.idle != Some(1));
     [
         (cpu.idle).map(|idle| Write::new("cpu.idle", "cpu.idle", idle).skip_if(idle == 0)),
-        shares.map(|shares| Write::new("cpu.shares", "cpu.weight", weight_of_shares(shares))),
+        shares.map(|shares| Write::new("cpu.shares", "cpu.weight", shares_to_weight(shares))),
         quota(cpu, held),
         (cpu.burst).map(|us| Write::new("cpu.burst", "cpu.max.burst", us).skip_if(us == 0)),
     ]
@@ -117,7 +117,7 @@ fn quota(cpu: &Cpu, held: &CurrentLimits) -> Option<Write> {
     let mut before = held.cpu_max.split_whitespace();
     let (quota_before, period_before) = (before.next(), before.next());
     let limited = quota.is_some_and(|quota| quota > 0);
-    let quota = quota.map_or(quota_before.unwrap_or("max").to_owned(), or_max);
+    let quota = quota.map_or(quota_before.unwrap_or("max").to_owned(), format_limit);
     let period = period.map_or(period_before.unwrap_or("100000").to_owned(), |us| {
         us.to_string()
     });

@@ -74,7 +74,7 @@ pub fn check(path: &str) -> Result<Vec<String>, Failure> {
 
 /// The group in which the caller's own lies, on pure v2; else the root.
 fn beside(own: &str) -> &str {
-    match detect::own_unified(own) {
+    match detect::parse_unified_path(own) {
         Some(path) if own.lines().count() == 1 => path.rsplit_once('/').map_or("", |(dir, _)| dir),
         _ => "",
     }

@@ -297,7 +297,7 @@ impl Driver for V2 {
         }
         let text = std::fs::read_to_string(format!("/proc/{init}/cgroup"))
             .doing(format_args!("reading /proc/{init}/cgroup"))?;
-        match detect::own_unified(&text) {
+        match detect::parse_unified_path(&text) {
             // Init's own group, if it is the container's or below it: nobody else's.
             Some(of_init) if Path::new(of_init).starts_with(path) => self.clone_target(of_init),
             _ => self.clone_target(path),
@@ -307,7 +307,7 @@ impl Driver for V2 {
     fn attach(&self, path: &str, pid: i32) -> Result<(), Failure> {
         // Writing what is already so would wait for every processor (an RCU grace period).
         let there = std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
-            .is_ok_and(|text| detect::own_unified(&text) == Some(path));
+            .is_ok_and(|text| detect::parse_unified_path(&text) == Some(path));
         if there {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn check_names_the_field_of_a_value_that_nothing_could_keep() {
+fn check_names_the_field_of_an_invalid_value() {
     for (json, field) in [
         (r#"{"memory":{"limit":-2}}"#, "memory.limit"),
         (r#"{"memory":{"swappiness":101}}"#, "memory.swappiness"),
@@ -46,7 +46,7 @@ fn check_names_the_field_of_a_value_that_nothing_could_keep() {
 }
 
 #[test]
-fn check_takes_what_runc_takes() {
+fn check_accepts_what_runc_accepts() {
     for json in [
         "{}",
         r#"{"memory":{"limit":-1,"swap":-1,"swappiness":0,"kernel":5}}"#,

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn layout_tells_the_three_apart() {
+fn layout_distinguishes_v1_hybrid_and_v2() {
     let v1 = "30 25 0:26 / /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory\n\
                   31 25 0:27 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n\
                   32 25 0:28 / /sys/fs/cgroup/systemd rw - cgroup cgroup rw,xattr,name=systemd\n";
@@ -22,7 +22,7 @@ fn layout_tells_the_three_apart() {
 }
 
 #[test]
-fn layout_prefers_the_usual_mount_of_a_hierarchy() {
+fn layout_prefers_the_standard_mount_of_a_hierarchy() {
     let read = layout(
         "1 1 0:1 / /tmp/odd rw - cgroup cgroup rw,memory\n2 1 0:1 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n",
     );
@@ -33,7 +33,7 @@ fn layout_prefers_the_usual_mount_of_a_hierarchy() {
 }
 
 #[test]
-fn a_layout_is_read_back_also_from_arrays() {
+fn a_layout_also_deserializes_from_arrays() {
     let read = layout("1 1 0:1 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n");
     let written = serde_json::to_string(&read).expect("text");
     assert_eq!(
