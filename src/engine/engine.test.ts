@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { emptyRun } from "../image/format/config.ts";
+import { emptyImageConfig } from "../image/format/config.ts";
 import { signalName } from "../lib/signals.ts";
 import type { ImageConfig } from "../model/image.ts";
 import { withDefaultLog } from "../model/log-options.ts";
@@ -19,7 +19,11 @@ import { findUser } from "./oci/user.ts";
 import { instantNs } from "./rfc3339.ts";
 
 const spec = (over: Partial<ContainerSpec> = {}) => ({ ...aTaskSpec().container, ...over });
-const image = (over: Partial<ImageConfig> = {}) => ({ ...emptyRun, command: ["sh"], ...over });
+const image = (over: Partial<ImageConfig> = {}) => ({
+  ...emptyImageConfig,
+  command: ["sh"],
+  ...over,
+});
 
 function made(
   over: Partial<ContainerSpec> = {},
@@ -55,7 +59,7 @@ describe("what is executed", () => {
   });
 
   test("nothing at all is refused", () => {
-    expect(() => argumentsOf(emptyRun, spec())).toThrow("no command specified");
+    expect(() => argumentsOf(emptyImageConfig, spec())).toThrow("no command specified");
   });
 
   test("environment: image over defaults, spec over image, a bare name removes", () => {

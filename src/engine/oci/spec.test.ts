@@ -1,6 +1,6 @@
 /** Goal: a user's container gets what dockerd 28 would configure for it. How: tables of options and the part of the OCI configuration that they change. */
 import { describe, expect, test } from "vitest";
-import { emptyRun } from "../../image/format/config.ts";
+import { emptyImageConfig } from "../../image/format/config.ts";
 import type { DeviceMapping, HostConfig, HostResources } from "../../model/host-config.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
@@ -78,7 +78,7 @@ async function made({ host = {}, spec = {}, limits = {}, more = {} }: Wanted): P
   const mounts = spec.mounts ?? [];
   return ociSpec({
     containerId: "c",
-    image: { ...emptyRun, command: ["sh"] },
+    image: { ...emptyImageConfig, command: ["sh"] },
     spec: { ...aTaskSpec().container, ...spec },
     limits: { nanoCpus: 0, memoryBytes: 0, pids: 0, ...limits },
     user: { uid: 0, gid: 0, additionalGids: [0], home: "/root" },
@@ -108,7 +108,7 @@ test("without options it is what a task gets", async () => {
   expect(plain).toEqual(
     ociSpec({
       containerId: "c",
-      image: { ...emptyRun, command: ["sh"] },
+      image: { ...emptyImageConfig, command: ["sh"] },
       spec: aTaskSpec().container,
       limits: null,
       user: { uid: 0, gid: 0, additionalGids: [0], home: "/root" },

@@ -1,7 +1,7 @@
 /** An engine over a fake core, with everything that a disk would hold in memory: the daemon can end and begin again in it. */
 
 import type { CreateRequest } from "../../backend/containers.ts";
-import { emptyRun } from "../../image/format/config.ts";
+import { emptyImageConfig } from "../../image/format/config.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
@@ -138,7 +138,7 @@ export class EngineWorld {
 function images(): ImageStore {
   const image = {
     ...{ id: "sha256:1", os: "linux", architecture: "amd64", variant: "" },
-    config: { ...emptyRun, command: ["sh"] },
+    config: { ...emptyImageConfig, command: ["sh"] },
   } as unknown as Image;
   const find = (reference: string) => (["busybox", image.id].includes(reference) ? image : null);
   const store: Partial<ImageStore> = {

@@ -25,25 +25,25 @@ import { expandWord, type Variables } from "../dockerfile/expand.ts";
 import { requireBuiltInFrontend } from "../dockerfile/frontend.ts";
 import { type Instruction, readInstruction } from "../dockerfile/instructions.ts";
 import { instructionCharactersMax, instructionsMax } from "../dockerfile/limits.ts";
-import { onLine, ParseFailure, parseError } from "../dockerfile/parse-error.ts";
+import { ParseFailure, parseError, withLineNumber } from "../dockerfile/parse-error.ts";
 import { parseFile } from "../dockerfile/parser.ts";
 import {
   afterStep,
   type StageState,
-  scratch,
-  variablesOf,
+  scratchState,
+  stageVariables,
   withArguments,
-  withPath,
+  withDefaultPath,
 } from "../dockerfile/stage-state.ts";
 import {
   type Dockerfile,
   findStage,
   readDockerfile,
+  requiredStages,
   type Stage,
-  stagesFor,
 } from "../dockerfile/stages.ts";
 import { stepNames } from "../dockerfile/step-names.ts";
-import { emptyRun } from "../format/config.ts";
+import { emptyImageConfig } from "../format/config.ts";
 import type { ImageWork } from "../format/image-store.ts";
 import { type Platform, parsePlatform, platformName } from "../format/platform.ts";
 import { canonicalName, familiar, parseReference, withDefaultTag } from "../format/reference.ts";
@@ -191,7 +191,7 @@ export class Build {
     await this.#betweenSteps();
     const known = platformArguments(this.#options.platform, target, this.#target);
     const globalArgs = evaluateGlobalArgs(file, args, known);
-    const needed = stagesFor(file, target, globalArgs);
+    const needed = requiredStages(file, target, globalArgs);
     // The classic builder builds every stage up to the target. BuildKit builds only the stages that
     // the target depends on.
     const stages = client === null ? file.stages.slice(0, (needed.at(-1)?.index ?? 0) + 1) : needed;
@@ -283,7 +283,7 @@ export class Build {
    * stage.
    */
   #baseImageName(stage: Stage, file: Dockerfile, globalArgs: Variables): string | null {
-    const base = onLine(stage.line, () => expandWord(stage.base, globalArgs, file.escape));
+    const base = withLineNumber(stage.line, () => expandWord(stage.base, globalArgs, file.escape));
     const earlier = findStage(file.stages, base, stage.index);
     if (base === "scratch" || earlier?.name === base.toLowerCase()) return null;
     try {
@@ -333,7 +333,7 @@ export class Build {
           throw failure("invalid", `stage ${from} is not built before it is copied from`);
         }
         const image = await this.#resolveImage(
-          onLine(0, () => expandWord(from, globalArgs, file.escape)),
+          withLineNumber(0, () => expandWord(from, globalArgs, file.escape)),
         );
         return this.#options.images.layerDirectories(image);
       },
@@ -406,7 +406,7 @@ export class Build {
 
   async #initialState(stage: Stage, file: Dockerfile, globalArgs: Variables): Promise<StageState> {
     const expand = (word: string) =>
-      onLine(stage.line, () => expandWord(word, globalArgs, file.escape));
+      withLineNumber(stage.line, () => expandWord(word, globalArgs, file.escape));
     const base = expand(stage.base);
     if (base === "") throw parseError(stage.line, `base name (${stage.base}) should not be blank`);
     const fresh = { hasCommand: false, args: new Map() };
@@ -423,7 +423,7 @@ export class Build {
     if (built !== undefined) return { ...built, ...fresh, parentId: built.imageId };
     const platform = expand(stage.platform ?? "") || this.#request.platform;
     if (base === "scratch") {
-      return scratch(emptyRun, parsePlatform(platform ?? "", this.#options.platform));
+      return scratchState(emptyImageConfig, parsePlatform(platform ?? "", this.#options.platform));
     }
     const known = this.#options.images.find(base)?.id;
     const image = await this.#resolveImage(base, platform);
@@ -438,7 +438,7 @@ export class Build {
       container: _container,
       ...imageFile
     } = image;
-    const config = withPath(imageFile.config);
+    const config = withDefaultPath(imageFile.config);
     // The classic builder does not create a new image for a FROM instruction.
     const reusesBaseImage = config === imageFile.config || this.#request.client === null;
     const imageId = reusesBaseImage ? id : null;
@@ -458,7 +458,7 @@ export class Build {
     const { kind, text, line } = instruction;
     if (kind === "run") return await runInstruction(layerBuilder, state, instruction);
     if (kind === "copy" || kind === "add") return await copyFiles(layerBuilder, state, instruction);
-    const variables = variablesOf(state);
+    const variables = stageVariables(state);
     if (kind === "arg") {
       const found = evaluateArg(
         instruction,
@@ -477,7 +477,7 @@ export class Build {
       escape: file.escape,
       hasCommand,
     });
-    if (kind === "stopsignal") onLine(line, () => signalName(next.stopSignal ?? ""));
+    if (kind === "stopsignal") withLineNumber(line, () => signalName(next.stopSignal ?? ""));
     if (kind === "workdir") {
       const updated = { ...state, file: { ...state.file, config: next } };
       const directory = next.workingDir;

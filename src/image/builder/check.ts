@@ -3,8 +3,8 @@
 import type { BuildRequest, CheckedDockerfile, DescribedDockerfile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { platformArguments } from "../dockerfile/build-arguments.ts";
-import { adviceOn } from "../dockerfile/lint.ts";
-import { outlineOf, targetsOf } from "../dockerfile/outline.ts";
+import { lintDockerfile } from "../dockerfile/lint.ts";
+import { buildOutline, listTargets } from "../dockerfile/outline.ts";
 import { ParseFailure } from "../dockerfile/parse-error.ts";
 import { type Platform, parsePlatform } from "../format/platform.ts";
 import { openSource, type SourceDependencies } from "./source.ts";
@@ -22,7 +22,7 @@ export async function checkDockerfile(
   const { dockerfile: text } = await openSource(request, dependencies);
   const file = request.dockerfile || "Dockerfile";
   try {
-    return { file, text, advice: adviceOn(text), error: null };
+    return { file, text, advice: lintDockerfile(text), error: null };
   } catch (error) {
     if (!(error instanceof ParseFailure)) throw error;
     const { message, line } = error;
@@ -42,5 +42,9 @@ export async function describeDockerfile(
     target,
     parsePlatform(request.platform ?? "", platform),
   );
-  return { text, targets: targetsOf(text), outline: outlineOf(text, target, args, platformArgs) };
+  return {
+    text,
+    targets: listTargets(text),
+    outline: buildOutline(text, target, args, platformArgs),
+  };
 }

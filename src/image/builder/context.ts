@@ -13,8 +13,8 @@ import { indexedArchive } from "../../io/tar/tar-entries.ts";
 import { failure } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
 import { type IgnoreMatcher, parseIgnore } from "../dockerfile/ignore.ts";
-import { sourceText } from "../dockerfile/source-text.ts";
-import { compressionOf } from "../format/compression.ts";
+import { decodeSourceText } from "../dockerfile/source-text.ts";
+import { detectCompression } from "../format/compression.ts";
 import { peeked } from "../store/content/archive-spool.ts";
 
 /** Maximum size of a Dockerfile or `.dockerignore` file, in bytes. */
@@ -44,7 +44,7 @@ export async function unpackFiles(
   const location = { destination: directory, into: "/", merge };
   const fields = { digest: null, diffId: null, devices: "skip", ...location } as const;
   const { head, all } = await peeked(archive);
-  const digests = compressionOf(head) === "none" ? new Map<string, string>() : null;
+  const digests = detectCompression(head) === "none" ? new Map<string, string>() : null;
   let isComplete = digests !== null;
   const recordDigest = (path: string, digest: string | null) => {
     isComplete &&= digest !== null && digests !== null && digests.size < digestsMax;
@@ -106,7 +106,7 @@ async function readTextFile(directory: string, path: string): Promise<string | n
       `${path} is ${size} bytes, which exceeds the limit of ${textBytesMax} bytes`,
     );
   }
-  return sourceText(await readFile(found));
+  return decodeSourceText(await readFile(found));
 }
 
 interface Removal {

@@ -1,8 +1,8 @@
 /** Verifies that an image's configuration records only the steps that produced its layers. */
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
-import { scratch } from "../dockerfile/stage-state.ts";
-import { emptyRun, parseConfig, writeConfig } from "../format/config.ts";
+import { scratchState } from "../dockerfile/stage-state.ts";
+import { emptyImageConfig, parseConfig, writeConfig } from "../format/config.ts";
 import { withInlineCache } from "./shared-steps.ts";
 
 const digest = (letter: string) => `sha256:${letter.repeat(64)}`;
@@ -15,7 +15,7 @@ const step = (key: string, diffId: string | null) => ({
 
 test("omits steps whose layers are not in the image and round-trips the rest", () => {
   const platform = { os: "linux", architecture: "amd64", variant: "" };
-  const empty = scratch(emptyRun, platform);
+  const empty = scratchState(emptyImageConfig, platform);
   const state = { ...empty, file: { ...empty.file, diffIds: [digest("a")] } };
   const steps = [step("a", digest("a")), step("b", digest("b")), step("c", null)];
   const { file, imageId } = withInlineCache(state, steps);

@@ -9,8 +9,8 @@ import type { NativeCore } from "../../engine/native-core.ts";
 import { fileArchive } from "../../io/tar/tar-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
-import { sourceText } from "../dockerfile/source-text.ts";
-import { compressionOf } from "../format/compression.ts";
+import { decodeSourceText } from "../dockerfile/source-text.ts";
+import { detectCompression } from "../format/compression.ts";
 import type { Downloader } from "../registry-client/http/download.ts";
 import { peeked } from "../store/content/archive-spool.ts";
 import {
@@ -100,13 +100,13 @@ async function fetchContext(
     );
     if (isArchive(head)) return await unpack(all);
     await mkdir(directory, { mode: 0o755 });
-    const text = sourceText(await readAll(all));
+    const text = decodeSourceText(await readAll(all));
     return { text, context: { directory, digests: null } };
   });
 }
 
 function isArchive(head: Uint8Array): boolean {
-  if (compressionOf(head) !== "none") return true;
+  if (detectCompression(head) !== "none") return true;
   // Every tar header contains NUL bytes, and a Dockerfile never does.
   return head.byteLength >= tarHeadBytes && head.subarray(0, tarHeadBytes).includes(0);
 }
@@ -158,7 +158,10 @@ async function loadClientTextFiles(
     if (file.sizeBytes > textBytesMax) {
       throw failure("invalid", `${file.path} exceeds the limit of ${textBytesMax} bytes`);
     }
-    found.set(file.path, sourceText(await readAll(report.transfer(progressLabel, file.content()))));
+    found.set(
+      file.path,
+      decodeSourceText(await readAll(report.transfer(progressLabel, file.content()))),
+    );
   }
   return found;
 }

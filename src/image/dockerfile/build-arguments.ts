@@ -3,7 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { derivedLookup, type Escape, expandWord, type Lookup, type Variables } from "./expand.ts";
 import type { Instruction } from "./instructions.ts";
-import { onLine } from "./parse-error.ts";
+import { withLineNumber } from "./parse-error.ts";
 import type { Dockerfile } from "./stages.ts";
 
 /** Proxy variables need no ARG, and are excluded from the image history and from cache keys. */
@@ -72,7 +72,7 @@ export function evaluateArg(
     const defaultValue = () =>
       value === null
         ? (inherited.get(name) ?? null)
-        : onLine(instruction.line, () => expandWord(value, visible, escapeToken));
+        : withLineNumber(instruction.line, () => expandWord(value, visible, escapeToken));
     found.set(name, buildArgs.get(name) ?? defaultValue());
   }
   return found;

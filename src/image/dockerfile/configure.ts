@@ -4,7 +4,7 @@ import type { ImageConfig } from "../../model/image.ts";
 import { type Escape, expandWord, expandWords, type Lookup } from "./expand.ts";
 import type { Command, Instruction } from "./instructions.ts";
 import { exposedPortsMax } from "./limits.ts";
-import { onLine, Refusal } from "./parse-error.ts";
+import { Refusal, withLineNumber } from "./parse-error.ts";
 
 const defaultShell: readonly string[] = ["/bin/sh", "-c"];
 
@@ -41,7 +41,7 @@ export function applyConfigInstruction(
   },
 ): ImageConfig {
   const { variables, escape: escapeToken } = options;
-  return onLine(instruction.line, () => {
+  return withLineNumber(instruction.line, () => {
     const expand = (word: string) => expandWord(word, variables, escapeToken);
     switch (instruction.kind) {
       case "env":

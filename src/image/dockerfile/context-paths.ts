@@ -1,6 +1,6 @@
 /** Determines which context files a build reads, so that the client can skip the rest. */
 import type { Instruction } from "./instructions.ts";
-import { onLine } from "./parse-error.ts";
+import { withLineNumber } from "./parse-error.ts";
 import { readRunMount } from "./run-mount.ts";
 
 /**
@@ -32,7 +32,7 @@ function contextSources(instruction: Instruction): readonly string[] {
   }
   if (instruction.kind !== "run") return [];
   return instruction.mounts.flatMap((mount) => {
-    const { type, from, source } = onLine(instruction.line, () =>
+    const { type, from, source } = withLineNumber(instruction.line, () =>
       readRunMount(mount, (word) => word),
     );
     return type === "bind" && from === null ? [source] : [];

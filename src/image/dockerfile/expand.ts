@@ -9,7 +9,7 @@ import {
   wordCharactersMax,
 } from "./limits.ts";
 import { Refusal } from "./parse-error.ts";
-import { anyOne, literal, matchEnds, type Part, run } from "./pattern.ts";
+import { anyCharacter, anySequence, literal, matchEnds, type PatternToken } from "./pattern.ts";
 
 /** The budget cost per character of splitting a string into characters. */
 const splitSteps = 8;
@@ -288,16 +288,16 @@ class WordSplitter {
   }
 }
 
-function parsePattern(text: string): readonly Part[] {
+function parsePattern(text: string): readonly PatternToken[] {
   const chars = [...text];
   if (chars.length > patternCharactersMax) {
     throw new Refusal(`a pattern has more than ${patternCharactersMax} characters`);
   }
-  const parts: Part[] = [];
+  const parts: PatternToken[] = [];
   for (let index = 0; index < chars.length; index++) {
     const char = chars[index] ?? "";
-    if (char === "*") parts.push(run);
-    else if (char === "?") parts.push(anyOne);
+    if (char === "*") parts.push(anySequence);
+    else if (char === "?") parts.push(anyCharacter);
     else if (char === "\\") parts.push(literal(chars[++index] ?? "\\"));
     else parts.push(literal(char));
   }

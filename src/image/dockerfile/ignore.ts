@@ -4,15 +4,15 @@ import { failure } from "../../lib/errors.ts";
 import type { WorkBudget } from "../../lib/work-budget.ts";
 import { ignoreCharactersMax } from "./limits.ts";
 import { Refusal } from "./parse-error.ts";
-import { isPathPattern, namePattern, pathBudget } from "./path-match.ts";
-import { matchesWhole, type Part } from "./pattern.ts";
+import { isPathPattern, parseNamePattern, pathBudget } from "./path-match.ts";
+import { matchesWhole, type PatternToken } from "./pattern.ts";
 
 interface Rule {
   /**
    * The path segments. A string is a literal name, and a list is a glob. Null is `**`, which
    * matches any number of segments and is never last.
    */
-  readonly names: readonly (string | readonly Part[] | null)[];
+  readonly names: readonly (string | readonly PatternToken[] | null)[];
   /** True for a `!` rule, which re-includes paths that earlier rules excluded. */
   readonly isException: boolean;
 }
@@ -69,7 +69,7 @@ function parseRule(line: string): readonly Rule[] {
   // A trailing `**` is equivalent to `*`: it must match at least one segment, and matching a
   // directory covers its contents.
   if (parts.at(-1) === "**") parts[parts.length - 1] = "*";
-  const compile = (part: string) => (isPathPattern(part) ? namePattern(part) : part);
+  const compile = (part: string) => (isPathPattern(part) ? parseNamePattern(part) : part);
   try {
     return [{ names: parts.map((part) => (part === "**" ? null : compile(part))), isException }];
   } catch (error) {

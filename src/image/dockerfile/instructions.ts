@@ -1,14 +1,17 @@
-/** Instructions of a Dockerfile with their meaning; variables are still in them (BuildKit frontend/dockerfile/instructions). */
+/**
+ * Converts parsed Dockerfile nodes to typed instructions. Variables are not expanded yet (BuildKit
+ * frontend/dockerfile/instructions).
+ */
 
 import { goDurationNs } from "../../lib/go-duration.ts";
 import type { HealthConfig } from "../../model/task.ts";
 import { type HeredocText, heredocContent, parseHeredoc } from "./heredoc.ts";
 import { type Flags, readFlags } from "./instruction-flags.ts";
 import { namesMax } from "./limits.ts";
-import { onLine, Refusal } from "./parse-error.ts";
+import { Refusal, withLineNumber } from "./parse-error.ts";
 import type { Node } from "./parser.ts";
 
-/** A program with its arguments, or text for the image's shell. */
+/** A command in exec form (an argument list) or shell form (text for the image's shell). */
 export type Command =
   | { readonly kind: "exec"; readonly args: readonly string[] }
   | { readonly kind: "shell"; readonly text: string };
@@ -16,7 +19,7 @@ export type Command =
 export interface CopyInstruction {
   readonly kind: "copy" | "add";
   readonly sources: readonly string[];
-  /** Files that stand in the Dockerfile itself. */
+  /** The heredocs that are copied as files. */
   readonly texts: readonly HeredocText[];
   readonly target: string;
   readonly from: string | null;
@@ -24,21 +27,24 @@ export interface CopyInstruction {
   readonly chmod: string | null;
   readonly checksum: string | null;
   readonly keepsParents: boolean;
-  /** Of a repository that ADD fetches. */
+  /** True for `ADD --keep-git-dir`, which keeps the `.git` directory of a repository. */
   readonly keepsHistory: boolean;
   readonly exclude: readonly string[];
-  /** Null: as usual, archives of the context are unpacked, and fetched ones are not. */
+  /**
+   * The `--unpack` flag. If null, archives from the context are extracted and downloaded ones are
+   * not.
+   */
   readonly unpack: boolean | null;
 }
 export interface RunInstruction {
   readonly kind: "run";
   readonly command: Command;
-  /** A script with its own interpreter, which is run as a file. */
+  /** A heredoc that starts with a shebang and is executed as a file. */
   readonly script: { readonly name: string; readonly text: string } | null;
   readonly mounts: readonly string[];
   readonly network: "default" | "none" | "host";
 }
-export type Meaning =
+export type InstructionBody =
   | CopyInstruction
   | RunInstruction
   | { readonly kind: "env" | "label"; readonly pairs: readonly (readonly [string, string])[] }
@@ -56,16 +62,16 @@ export type Meaning =
       readonly kind: "workdir" | "user" | "stopsignal" | "maintainer";
       readonly value: string;
     };
-export type Instruction = Meaning & {
+export type Instruction = InstructionBody & {
   readonly line: number;
   readonly lastLine: number;
   readonly text: string;
 };
 
-/** Reads one instruction other than FROM. Throws ShoalError("invalid") with its line. */
+/** Parses any instruction other than FROM. Throws ShoalError("invalid") with the line number. */
 export function readInstruction(node: Node): Instruction {
   const { line, lastLine, text } = node;
-  return onLine(line, () => ({ ...meaningOf(node), line, lastLine, text }));
+  return withLineNumber(line, () => ({ ...parseInstructionBody(node), line, lastLine, text }));
 }
 
 const copyFlags = {
@@ -75,15 +81,18 @@ const copyFlags = {
   exclude: "list",
 } as const;
 
-function meaningOf(node: Node): Meaning {
+function parseInstructionBody(node: Node): InstructionBody {
   const { name, args } = node;
   switch (name) {
     case "run":
-      return runOf(node);
+      return parseRun(node);
     case "copy":
-      return copyOf(node, readFlags(node.flags, { ...copyFlags, from: "text", parents: "flag" }));
+      return parseCopy(
+        node,
+        readFlags(node.flags, { ...copyFlags, from: "text", parents: "flag" }),
+      );
     case "add":
-      return copyOf(
+      return parseCopy(
         node,
         readFlags(node.flags, {
           ...copyFlags,
@@ -93,32 +102,32 @@ function meaningOf(node: Node): Meaning {
         }),
       );
     case "healthcheck":
-      return { kind: name, health: healthOf(node) };
+      return { kind: name, health: parseHealthCheck(node) };
     default:
       readFlags(node.flags, {});
   }
   switch (name) {
     case "env":
     case "label":
-      return { kind: name, pairs: pairsOf(name, args) };
+      return { kind: name, pairs: parsePairs(name, args) };
     case "arg":
-      needsArguments(node);
+      requireArguments(node);
       checkNameCount(name, args.length);
-      return { kind: name, args: args.map(argumentOf) };
+      return { kind: name, args: args.map(parseArgDeclaration) };
     case "cmd":
     case "entrypoint":
-      return { kind: name, command: args.length === 0 ? null : commandOf(node) };
+      return { kind: name, command: args.length === 0 ? null : parseCommand(node) };
     case "expose":
-      needsArguments(node);
+      requireArguments(node);
       return { kind: name, ports: args.join(" ") };
     case "onbuild":
-      return { kind: name, trigger: triggerOf(node) };
+      return { kind: name, trigger: parseOnBuild(node) };
     case "shell":
-      needsArguments(node);
+      requireArguments(node);
       if (!node.isJson) throw new Refusal("SHELL requires the arguments to be in JSON form");
       return { kind: name, shell: args };
     case "volume":
-      needsArguments(node);
+      requireArguments(node);
       if (args.some((path) => path.trim() === "")) {
         throw new Refusal("VOLUME specified can not be an empty string");
       }
@@ -138,7 +147,7 @@ function meaningOf(node: Node): Meaning {
   }
 }
 
-function needsArguments({ name, args }: Node): void {
+function requireArguments({ name, args }: Node): void {
   if (args.length === 0) throw new Refusal(`${name.toUpperCase()} requires at least one argument`);
 }
 
@@ -147,25 +156,25 @@ function checkNameCount(instruction: string, count: number): void {
   throw new Refusal(`${instruction.toUpperCase()} can set at most ${namesMax} names`);
 }
 
-function commandOf({ args, isJson }: Node): Command {
+function parseCommand({ args, isJson }: Node): Command {
   return isJson ? { kind: "exec", args } : { kind: "shell", text: args.join(" ") };
 }
 
-function pairsOf(name: string, args: readonly string[]): readonly (readonly [string, string])[] {
+function parsePairs(name: string, args: readonly string[]): readonly (readonly [string, string])[] {
   if (args.length === 0) {
     throw new Refusal(`${name.toUpperCase()} requires at least one argument`);
   }
   checkNameCount(name, args.length / 2);
   const pairs: (readonly [string, string])[] = [];
-  for (let at = 0; at < args.length; at += 2) {
-    const key = args[at] ?? "";
+  for (let index = 0; index < args.length; index += 2) {
+    const key = args[index] ?? "";
     if (key === "") throw new Refusal(`${name.toUpperCase()} names can not be blank`);
-    pairs.push([key, args[at + 1] ?? ""]);
+    pairs.push([key, args[index + 1] ?? ""]);
   }
   return pairs;
 }
 
-function argumentOf(word: string) {
+function parseArgDeclaration(word: string) {
   const equals = word.indexOf("=");
   if (equals === 0) throw new Refusal("ARG names can not be blank");
   return equals < 0
@@ -173,9 +182,9 @@ function argumentOf(word: string) {
     : { name: word.slice(0, equals), value: word.slice(equals + 1) };
 }
 
-function runOf(node: Node): RunInstruction {
+function parseRun(node: Node): RunInstruction {
   const flags = readFlags(node.flags, { mount: "list", network: "text", security: "text" });
-  needsArguments(node);
+  requireArguments(node);
   const network = flags.text("network") ?? "default";
   if (network !== "default" && network !== "none" && network !== "host") {
     throw new Refusal(`unsupported network mode "${network}"`);
@@ -183,11 +192,11 @@ function runOf(node: Node): RunInstruction {
   const security = flags.text("security") ?? "sandbox";
   if (security !== "sandbox") throw new Refusal(`security "${security}" is not allowed here`);
   const base = { kind: "run", mounts: flags.list("mount"), network } as const;
-  const command = commandOf(node);
+  const command = parseCommand(node);
   const [first] = node.heredocs;
   if (first === undefined || command.kind === "exec") return { ...base, command, script: null };
   if (parseHeredoc(command.text) === null) {
-    // The shell knows heredocs itself.
+    // The shell handles these heredocs, so append them to the command.
     const texts = node.heredocs.map(({ text, name }) => `\n${text}${name}`);
     const text = command.text + texts.join("");
     return { ...base, command: { kind: "shell", text }, script: null };
@@ -197,7 +206,7 @@ function runOf(node: Node): RunInstruction {
   return { ...base, command: { kind: "shell", text }, script };
 }
 
-function copyOf({ name, args, heredocs }: Node, flags: Flags): CopyInstruction {
+function parseCopy({ name, args, heredocs }: Node, flags: Flags): CopyInstruction {
   const command = name.toUpperCase();
   const target = args.at(-1);
   if (target === undefined || args.length < 2) {
@@ -208,10 +217,10 @@ function copyOf({ name, args, heredocs }: Node, flags: Flags): CopyInstruction {
   if (heredocs.length > 0 && parseHeredoc(target) !== null) {
     throw new Refusal(`${command} cannot accept a heredoc as a destination`);
   }
-  const isText = (word: string) => heredocs.length > 0 && parseHeredoc(word) !== null;
+  const isHeredoc = (word: string) => heredocs.length > 0 && parseHeredoc(word) !== null;
   return {
     kind: name === "add" ? "add" : "copy",
-    sources: args.slice(0, -1).filter((word) => !isText(word)),
+    sources: args.slice(0, -1).filter((word) => !isHeredoc(word)),
     texts: heredocs,
     target,
     from: flags.text("from"),
@@ -225,7 +234,7 @@ function copyOf({ name, args, heredocs }: Node, flags: Flags): CopyInstruction {
   };
 }
 
-function triggerOf({ trigger, text }: Node): string {
+function parseOnBuild({ trigger, text }: Node): string {
   if (trigger === null) throw new Refusal("ONBUILD requires at least one argument");
   const name = trigger.name.toUpperCase();
   if (name === "ONBUILD") {
@@ -234,20 +243,20 @@ function triggerOf({ trigger, text }: Node): string {
   if (name === "FROM" || name === "MAINTAINER") {
     throw new Refusal(`${name} isn't allowed as an ONBUILD trigger`);
   }
-  const heredocs = trigger.heredocs.map((one) => `\n${one.text}${one.name}`);
+  const heredocs = trigger.heredocs.map((heredoc) => `\n${heredoc.text}${heredoc.name}`);
   return text.replace(/^\s*onbuild\s*/i, "") + heredocs.join("");
 }
 
-function healthOf(node: Node): HealthConfig {
-  const times = ["interval", "timeout", "start-period", "start-interval"] as const;
+function parseHealthCheck(node: Node): HealthConfig {
+  const durationFlags = ["interval", "timeout", "start-period", "start-interval"] as const;
   const flags = readFlags(node.flags, {
     retries: "text",
-    ...Object.fromEntries(times.map((name) => [name, "text" as const])),
+    ...Object.fromEntries(durationFlags.map((name) => [name, "text" as const])),
   });
-  const [interval, timeout, startPeriod, startInterval] = times.map((name) => {
-    const given = flags.text(name);
-    const ns = given === null ? 0 : goDurationNs(given);
-    if (ns === null) throw new Refusal(`invalid duration "${given}" of --${name}`);
+  const [interval, timeout, startPeriod, startInterval] = durationFlags.map((name) => {
+    const duration = flags.text(name);
+    const ns = duration === null ? 0 : goDurationNs(duration);
+    if (ns === null) throw new Refusal(`invalid duration "${duration}" of --${name}`);
     if (ns < 0 || (ns > 0 && ns < 1_000_000)) {
       throw new Refusal(`Interval "${name}" cannot be less than 1ms`);
     }
@@ -255,10 +264,10 @@ function healthOf(node: Node): HealthConfig {
   });
   const retries = flags.text("retries") ?? "0";
   if (!/^\d{1,9}$/.test(retries)) {
-    throw new Refusal(`--retries cannot be negative or no number (${retries})`);
+    throw new Refusal(`--retries cannot be negative or non-numeric (${retries})`);
   }
   return {
-    test: healthTest(node),
+    test: parseHealthTest(node),
     intervalNs: interval ?? 0,
     timeoutNs: timeout ?? 0,
     startPeriodNs: startPeriod ?? 0,
@@ -267,8 +276,8 @@ function healthOf(node: Node): HealthConfig {
   };
 }
 
-function healthTest(node: Node): readonly string[] {
-  needsArguments(node);
+function parseHealthTest(node: Node): readonly string[] {
+  requireArguments(node);
   const [kind = "", ...command] = node.args;
   const type = kind.toUpperCase();
   if (type === "NONE") {

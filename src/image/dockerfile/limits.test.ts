@@ -1,20 +1,23 @@
-/** Goal: a Dockerfile or ignore file past a limit is refused with the limit's name, and odd ones within the limits are read. */
+/**
+ * Verifies that a Dockerfile or ignore file that exceeds a limit is rejected with that limit named,
+ * and that unusual files within the limits are accepted.
+ */
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
-import { emptyRun } from "../format/config.ts";
+import { emptyImageConfig } from "../format/config.ts";
 import { evaluateGlobalArgs } from "./build-arguments.ts";
 import { applyConfigInstruction } from "./configure.ts";
 import { parseIgnore } from "./ignore.ts";
-import { afterStep, scratch, variablesOf } from "./stage-state.ts";
+import { afterStep, scratchState, stageVariables } from "./stage-state.ts";
 import { readDockerfile } from "./stages.ts";
 
 /** Applies the instructions of the first stage to an empty image, and returns its configuration. */
 function build(text: string) {
   const file = readDockerfile(text);
   evaluateGlobalArgs(file, new Map(), new Map());
-  let state = scratch(emptyRun, { os: "linux", architecture: "amd64", variant: "" });
+  let state = scratchState(emptyImageConfig, { os: "linux", architecture: "amd64", variant: "" });
   for (const instruction of file.stages[0]?.instructions ?? []) {
-    const options = { variables: variablesOf(state), escape: file.escape, hasCommand: false };
+    const options = { variables: stageVariables(state), escape: file.escape, hasCommand: false };
     const config = applyConfigInstruction(state.file.config, instruction, options);
     state = afterStep(state, instruction.text, config, {
       key: "",
@@ -55,7 +58,7 @@ test.each([
   ["ports", `${from}EXPOSE ${"1-65535 ".repeat(8_000)}`, "at most 131070 ports"],
   ["ONBUILD", `${from}${"ONBUILD ".repeat(8_000)}USER a`, "Chaining ONBUILD"],
   ["a duration", `${from}HEALTHCHECK --interval=${"111s".repeat(40)}! CMD x`, "invalid duration"],
-])("too much of %s is refused", (_, text, message) => {
+])("rejects input that exceeds the limit on %s", (_, text, message) => {
   expect(() => build(text)).toThrow(message);
 });
 
@@ -68,7 +71,7 @@ test("long runs of whitespace and many variables in one instruction take linear 
   expect([user, env.length, env[1]]).toEqual(["u", 19_001, "v0=2"]);
 });
 
-test("ignore patterns are limited in size, and in the work for one path", () => {
+test("limits the size of ignore patterns and the work to match one path", () => {
   expect(() => parseIgnore("some/file\n".repeat(30_000))).toThrow("more than 250000 characters");
   const isIgnored = parseIgnore(`**/*${"a".repeat(100)}b\n`.repeat(1_000));
   expect(isIgnored("src/index.ts")).toBe(false);

@@ -1,28 +1,37 @@
-/** The limits of Dockerfiles and ignore files, each with its unit. */
+/** Limits on Dockerfiles and ignore files. */
 
-/** Most lines of a Dockerfile, including comments and heredocs. */
+/** Maximum number of lines in a Dockerfile, including comments and heredocs. */
 export const linesMax = 200_000;
-/** Longest line, in characters. */
+/** Maximum length of a line, in characters. */
 export const lineCharactersMax = 65_535;
-/** Most instructions of a Dockerfile, and most ONBUILD triggers of a base image. */
+/** Maximum number of instructions in a Dockerfile, and of ONBUILD triggers in a base image. */
 export const instructionsMax = 5_000;
-/** Most characters of all instructions together, without comments and heredocs. */
+/** Maximum total length of all instructions in characters, excluding comments and heredocs. */
 export const instructionCharactersMax = 1_000_000;
-/** Most stages of a Dockerfile. */
+/** Maximum number of stages in a Dockerfile. */
 export const stagesMax = 1_000;
-/** Longest text that one word may become. Variables that refer to each other can double with each line. */
+/**
+ * Maximum length of a word after expansion. Variables that refer to each other can double in size
+ * with each line.
+ */
 export const wordCharactersMax = 1_000_000;
-/** Longest pattern in `${name#pattern}`, in characters. */
+/** Maximum length of the pattern in `${name#pattern}`, in characters. */
 export const patternCharactersMax = 256;
-/** Deepest nesting of `${name:-${other:-…}}`. */
+/** Maximum nesting depth of `${name:-${other:-…}}`. */
 export const expansionDepthMax = 100;
-/** Most steps for the variables of one instruction. Copying a character is one step, and matching it takes more. */
+/**
+ * Maximum work to expand the variables of one instruction, in steps. Copying a character costs one
+ * step, and matching it costs more.
+ */
 export const expansionStepsMax = 16_000_000;
-/** Most names that one ENV, LABEL or ARG sets. */
+/** Maximum number of names that one ENV, LABEL or ARG can set. */
 export const namesMax = 20_000;
-/** Most ports that one EXPOSE names: every port with TCP and UDP. */
+/** Maximum number of ports in one EXPOSE, enough for every TCP and UDP port. */
 export const exposedPortsMax: number = 2 * 65_535;
-/** Most characters of all patterns in an ignore file, or in the `--exclude` flags of one instruction. */
+/**
+ * Maximum total length in characters of the patterns in an ignore file, or in the `--exclude` flags
+ * of one instruction.
+ */
 export const ignoreCharactersMax = 250_000;
-/** Most steps for matching one path against all patterns. */
+/** Maximum work to match one path against all patterns, in steps. */
 export const pathStepsMax = 4_000_000;

@@ -1,6 +1,9 @@
-/** Goal: `docker build --check` advises as BuildKit does. The wording is that of BuildKit's linter. */
+/**
+ * Verifies that `docker build --check` reports the same warnings as BuildKit's linter, with the
+ * same wording.
+ */
 import { expect, test } from "vitest";
-import { adviceOn } from "./lint.ts";
+import { lintDockerfile } from "./lint.ts";
 
 test.each([
   ['FROM a\nRUN b\nCMD ["c"]', []],
@@ -59,6 +62,8 @@ test.each([
   ["# check=skip=StageNameCasing;error=true\nFROM a AS B", []],
   ["# check=skip=all\nFROM a as B", []],
 ])("%j", (text, wanted) => {
-  const advice = adviceOn(text).map(({ rule, detail, first }) => `${first} ${rule}: ${detail}`);
+  const advice = lintDockerfile(text).map(
+    ({ rule, detail, first }) => `${first} ${rule}: ${detail}`,
+  );
   expect(advice).toEqual(wanted);
 });

@@ -1,15 +1,18 @@
-/** Advice about a Dockerfile, by BuildKit's rules and in its words (frontend/dockerfile/linter); rules that need the base image are left out. */
+/**
+ * Lints a Dockerfile with BuildKit's rules and wording (frontend/dockerfile/linter). Rules that
+ * need the base image are not implemented.
+ */
 
 import { derivedLookup, expandWord } from "./expand.ts";
-import { onLine } from "./parse-error.ts";
+import { withLineNumber } from "./parse-error.ts";
 import { type Node, parseFile } from "./parser.ts";
 import { readDockerfile } from "./stages.ts";
 
-export interface Advice {
+export interface LintWarning {
   readonly rule: string;
   readonly description: string;
   readonly detail: string;
-  /** Lines, counted from 1. */
+  /** The first line that the warning refers to, starting at 1. */
   readonly first: number;
   readonly last: number;
 }
@@ -38,149 +41,157 @@ type Rule = keyof typeof descriptions;
 const secretName =
   /(?:_|^)(?:apikey|auth|credentials?|key|password|pword|passwd|secret|token)(?:_|$)/i;
 const harmlessName = /(?:_|^)(?:public|file|version)(?:_|$)/i;
-const onceInStage: ReadonlySet<string> = new Set(["cmd", "entrypoint", "healthcheck"]);
+const oncePerStage: ReadonlySet<string> = new Set(["cmd", "entrypoint", "healthcheck"]);
 const platformNames = ["PLATFORM", "OS", "ARCH", "VARIANT"].flatMap((name) => [
   `BUILD${name}`,
   `TARGET${name}`,
 ]);
 
-/** The advice in the order of the lines, but what `# check=skip=` names. Throws ShoalError("invalid") where a build would. */
-export function adviceOn(text: string): readonly Advice[] {
+/**
+ * Returns the warnings in line order, except those disabled by `# check=skip=`. Throws
+ * ShoalError("invalid") if the Dockerfile does not parse.
+ */
+export function lintDockerfile(text: string): readonly LintWarning[] {
   readDockerfile(text);
   const { nodes, escape: escapeToken } = parseFile(text);
-  const advice: Advice[] = [];
-  const say = (rule: Rule, { line, lastLine }: Node, detail: string) =>
-    advice.push({ rule, description: descriptions[rule], detail, first: line, last: lastLine });
-  adviseOnCase(nodes, say);
+  const warnings: LintWarning[] = [];
+  const warn = (rule: Rule, { line, lastLine }: Node, detail: string) =>
+    warnings.push({ rule, description: descriptions[rule], detail, first: line, last: lastLine });
+  lintCasing(nodes, warn);
   const fromArgs = new Map(platformNames.map((name) => [name, ""]));
   const stageNames = new Set<string>();
-  let stage: StageAdvice | null = null;
+  let stage: StageLinter | null = null;
   for (const node of nodes) {
     if (node.name === "from") {
-      stage = new StageAdvice(say);
-      adviseOnFrom(node, stageNames, say);
+      stage = new StageLinter(warn);
+      lintFrom(node, stageNames, warn);
       const missing = new Set<string>();
-      const recording = derivedLookup(fromArgs, (name) => {
+      const recordingLookup = derivedLookup(fromArgs, (name) => {
         if (!fromArgs.has(name)) missing.add(name);
         return fromArgs.get(name);
       });
-      onLine(node.line, () => expandWord(node.args[0] ?? "", recording, escapeToken));
+      withLineNumber(node.line, () => expandWord(node.args[0] ?? "", recordingLookup, escapeToken));
       for (const name of missing) {
-        say("UndefinedArgInFrom", node, `FROM argument '${name}' is not declared`);
+        warn("UndefinedArgInFrom", node, `FROM argument '${name}' is not declared`);
       }
-    } else if (stage !== null) stage.look(node);
+    } else if (stage !== null) stage.lint(node);
     else for (const arg of node.args) fromArgs.set(arg.split("=", 1)[0] ?? "", "");
   }
   const skipped = skippedRules(text);
-  return advice
+  return warnings
     .filter(({ rule }) => !skipped.has("all") && !skipped.has(rule.toLowerCase()))
     .sort((a, b) => a.first - b.first);
 }
 
-type Say = (rule: Rule, node: Node, detail: string) => void;
+type Warn = (rule: Rule, node: Node, detail: string) => void;
 
-/** Looks at the instructions of one stage. */
-class StageAdvice {
-  readonly #say: Say;
-  readonly #once = new Map<string, Node>();
-  #hasDirectory = false;
+/** Lints the instructions of one stage. */
+class StageLinter {
+  readonly #warn: Warn;
+  readonly #lastOccurrence = new Map<string, Node>();
+  #hasWorkdir = false;
   #hasShell = false;
 
-  constructor(say: Say) {
-    this.#say = say;
+  constructor(warn: Warn) {
+    this.#warn = warn;
   }
 
-  look(node: Node): void {
+  lint(node: Node): void {
     const { name, args, isJson } = node;
-    const word = wordOf(node);
-    const before = this.#once.get(name);
-    if (onceInStage.has(name)) {
-      const why = `Multiple ${word} instructions should not be used in the same stage because only the last one will be used`;
-      if (before !== undefined) this.#say("MultipleInstructionsDisallowed", before, why);
-      this.#once.set(name, node);
+    const word = getKeyword(node);
+    const previous = this.#lastOccurrence.get(name);
+    if (oncePerStage.has(name)) {
+      const detail = `Multiple ${word} instructions should not be used in the same stage because only the last one will be used`;
+      if (previous !== undefined) this.#warn("MultipleInstructionsDisallowed", previous, detail);
+      this.#lastOccurrence.set(name, node);
     }
     if (name === "shell") this.#hasShell = true;
     if ((name === "cmd" || name === "entrypoint") && !isJson && !this.#hasShell) {
-      const why = `JSON arguments recommended for ${word} to prevent unintended behavior related to OS signals`;
-      this.#say("JSONArgsRecommended", node, why);
+      const detail = `JSON arguments recommended for ${word} to prevent unintended behavior related to OS signals`;
+      this.#warn("JSONArgsRecommended", node, detail);
     }
     if (name === "maintainer") {
-      const why = "Maintainer instruction is deprecated in favor of using label";
-      this.#say("MaintainerDeprecated", node, why);
+      const detail = "Maintainer instruction is deprecated in favor of using label";
+      this.#warn("MaintainerDeprecated", node, detail);
     }
-    if (name === "workdir") this.#directory(node);
-    if (name === "env" || name === "label") this.#pairs(node);
-    if (name === "arg") for (const arg of args) this.#secret("ARG", arg.split("=", 1)[0], node);
+    if (name === "workdir") this.#lintWorkdir(node);
+    if (name === "env" || name === "label") this.#lintPairs(node);
+    if (name === "arg")
+      for (const arg of args) this.#lintSecretName("ARG", arg.split("=", 1)[0], node);
   }
 
-  #directory(node: Node): void {
+  #lintWorkdir(node: Node): void {
     const [path = ""] = node.args;
-    if (!this.#hasDirectory && !path.startsWith("/")) {
-      const why = `Relative workdir ${JSON.stringify(path)} can have unexpected results if the base image changes`;
-      this.#say("WorkdirRelativePath", node, why);
+    if (!this.#hasWorkdir && !path.startsWith("/")) {
+      const detail = `Relative workdir ${JSON.stringify(path)} can have unexpected results if the base image changes`;
+      this.#warn("WorkdirRelativePath", node, detail);
     }
-    this.#hasDirectory = true;
+    this.#hasWorkdir = true;
   }
 
-  #pairs(node: Node): void {
+  #lintPairs(node: Node): void {
     const [word = "", first = ""] = node.text.trim().split(/\s+/);
     if (!first.includes("=")) {
-      const why = `"${word} key=value" should be used instead of legacy "${word} key value" format`;
-      this.#say("LegacyKeyValueFormat", node, why);
+      const detail = `"${word} key=value" should be used instead of legacy "${word} key value" format`;
+      this.#warn("LegacyKeyValueFormat", node, detail);
     }
     if (node.name !== "env") return;
-    for (let at = 0; at < node.args.length; at += 2) this.#secret("ENV", node.args[at], node);
+    for (let index = 0; index < node.args.length; index += 2)
+      this.#lintSecretName("ENV", node.args[index], node);
   }
 
-  #secret(word: string, name = "", node: Node): void {
+  #lintSecretName(word: string, name = "", node: Node): void {
     if (!secretName.test(name) || harmlessName.test(name)) return;
-    const why = `Do not use ARG or ENV instructions for sensitive data (${word} ${JSON.stringify(name)})`;
-    this.#say("SecretsUsedInArgOrEnv", node, why);
+    const detail = `Do not use ARG or ENV instructions for sensitive data (${word} ${JSON.stringify(name)})`;
+    this.#warn("SecretsUsedInArgOrEnv", node, detail);
   }
 }
 
-function adviseOnFrom(node: Node, names: Set<string>, say: Say): void {
-  const [, as = "", name = ""] = node.args;
+function lintFrom(node: Node, names: Set<string>, warn: Warn): void {
+  const [, asKeyword = "", name = ""] = node.args;
   if (name === "") return;
-  const word = wordOf(node);
+  const word = getKeyword(node);
   const lower = name.toLowerCase();
-  if (name !== lower) say("StageNameCasing", node, `Stage name '${name}' should be lowercase`);
-  if ((word === "from") !== (as === "as") && /^(from|FROM)$/.test(word)) {
-    say("FromAsCasing", node, `'${as}' and '${word}' keywords' casing do not match`);
+  if (name !== lower) warn("StageNameCasing", node, `Stage name '${name}' should be lowercase`);
+  if ((word === "from") !== (asKeyword === "as") && /^(from|FROM)$/.test(word)) {
+    warn("FromAsCasing", node, `'${asKeyword}' and '${word}' keywords' casing do not match`);
   }
   if (lower === "scratch" || lower === "context") {
-    const why = `Stage name should not use the same name as reserved stage ${JSON.stringify(lower)}`;
-    say("ReservedStageName", node, why);
+    const detail = `Stage name should not use the same name as reserved stage ${JSON.stringify(lower)}`;
+    warn("ReservedStageName", node, detail);
   }
   if (names.has(lower)) {
-    const why = `Duplicate stage name ${JSON.stringify(lower)}, stage names should be unique`;
-    say("DuplicateStageName", node, why);
+    const detail = `Duplicate stage name ${JSON.stringify(lower)}, stage names should be unique`;
+    warn("DuplicateStageName", node, detail);
   }
   names.add(lower);
 }
 
-function adviseOnCase(nodes: readonly Node[], say: Say): void {
+function lintCasing(nodes: readonly Node[], warn: Warn): void {
   const first = nodes.findIndex(({ name }) => name === "from");
-  const words = nodes.slice(first).map((node) => ({ node, word: wordOf(node) }));
+  const words = nodes.slice(first).map((node) => ({ node, word: getKeyword(node) }));
   const lower = words.filter(({ word }) => word === word.toLowerCase()).length;
   const upper = words.filter(({ word }) => word === word.toUpperCase()).length;
-  const [casing, as] =
+  const [casing, toMajorityCase] =
     lower > upper
       ? (["lowercase", (word: string) => word.toLowerCase()] as const)
       : (["uppercase", (word: string) => word.toUpperCase()] as const);
   for (const { node, word } of words) {
-    if (word === as(word)) continue;
-    const why = `Command '${word}' should match the case of the command majority (${casing})`;
-    say("ConsistentInstructionCasing", node, why);
+    if (word === toMajorityCase(word)) continue;
+    const detail = `Command '${word}' should match the case of the command majority (${casing})`;
+    warn("ConsistentInstructionCasing", node, detail);
   }
 }
 
-/** The instruction's name as it is written. */
-function wordOf({ text }: Node): string {
+/** Returns the instruction keyword in its original case. */
+function getKeyword({ text }: Node): string {
   return text.trim().split(/\s/, 1)[0] ?? "";
 }
 
-/** `# check=skip=JSONArgsRecommended,StageNameCasing;error=true`, in lower case. */
+/**
+ * Returns the lowercase names of the rules skipped by a directive such as `#
+ * check=skip=JSONArgsRecommended,StageNameCasing;error=true`.
+ */
 function skippedRules(text: string): ReadonlySet<string> {
   const head = /^(?:#.*\n)*/.exec(text)?.[0] ?? "";
   const options = /^#\s*check\s*=(.*)$/im.exec(head)?.[1] ?? "";

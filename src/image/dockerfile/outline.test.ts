@@ -1,6 +1,6 @@
-/** Goal: a Dockerfile tells its targets and what they can be given, as BuildKit has it. */
+/** Verifies that the targets and outline of a Dockerfile match BuildKit's. */
 import { expect, test } from "vitest";
-import { outlineOf, targetsOf } from "./outline.ts";
+import { buildOutline, listTargets } from "./outline.ts";
 
 const text = `ARG VERSION=1
 # UNUSED is for another stage
@@ -21,8 +21,8 @@ ARG KIND=small
 RUN --mount=type=secret,target=/run/secrets/late cat /run/secrets/late
 `;
 
-test("targets have their comments; the last one is the default", () => {
-  expect(targetsOf(text).map(({ first, last, ...target }) => [first, target])).toEqual([
+test("lists targets with their comments, and marks the last as the default", () => {
+  expect(listTargets(text).map(({ first, last, ...target }) => [first, target])).toEqual([
     [
       6,
       {
@@ -47,8 +47,8 @@ test("targets have their comments; the last one is the default", () => {
   ]);
 });
 
-test("an outline has the arguments of the stages that the target needs, with what the user gave", () => {
-  const { args, secrets, agents } = outlineOf(text, "", new Map([["KIND", "big"]]), new Map());
+test("an outline lists the arguments of the required stages with the user's values", () => {
+  const { args, secrets, agents } = buildOutline(text, "", new Map([["KIND", "big"]]), new Map());
   expect(args.map(({ name, value, description }) => [name, value, description])).toEqual([
     ["VERSION", "1", ""],
     ["IMAGE", "alpine:1", ""],
@@ -61,8 +61,8 @@ test("an outline has the arguments of the stages that the target needs, with wha
   expect(agents.map(({ name, isRequired }) => [name, isRequired])).toEqual([["default", false]]);
 });
 
-test("an outline of a named target is of that one alone", () => {
-  const { name, description, args } = outlineOf(text, "other", new Map(), new Map());
+test("an outline of a named target covers only that target", () => {
+  const { name, description, args } = buildOutline(text, "other", new Map(), new Map());
   expect([name, description]).toEqual(["other", ""]);
   expect(args.map(({ name }) => name)).toEqual(["UNUSED"]);
 });

@@ -1,30 +1,33 @@
-/** The targets of a Dockerfile, and the arguments and secrets that a target takes, with the comments on them (BuildKit frontend/subrequests). */
+/**
+ * Describes the targets of a Dockerfile and the arguments and secrets that a target accepts, using
+ * their comments (BuildKit frontend/subrequests).
+ */
 import { evaluateArg, evaluateGlobalArgs } from "./build-arguments.ts";
 import { expandWord, type Variables } from "./expand.ts";
 import type { Instruction } from "./instructions.ts";
-import { onLine } from "./parse-error.ts";
+import { withLineNumber } from "./parse-error.ts";
 import { readRunMount } from "./run-mount.ts";
-import { type Dockerfile, readDockerfile, type Stage, stagesFor } from "./stages.ts";
+import { type Dockerfile, readDockerfile, requiredStages, type Stage } from "./stages.ts";
 
-export interface Lines {
-  /** Counted from 1. */
+export interface LineRange {
+  /** Line numbers start at 1. */
   readonly first: number;
   readonly last: number;
 }
-export interface Target extends Lines {
-  /** Empty: it has none. */
+export interface Target extends LineRange {
+  /** The stage name, or empty for an unnamed stage. */
   readonly name: string;
   readonly isDefault: boolean;
   readonly description: string;
   readonly base: string;
   readonly platform: string | null;
 }
-export interface Argument extends Lines {
+export interface Argument extends LineRange {
   readonly name: string;
   readonly value: string | null;
   readonly description: string;
 }
-export interface Lent extends Lines {
+export interface SecretRequirement extends LineRange {
   readonly name: string;
   readonly isRequired: boolean;
 }
@@ -32,92 +35,107 @@ export interface Outline {
   readonly name: string;
   readonly description: string;
   readonly args: readonly Argument[];
-  readonly secrets: readonly Lent[];
-  readonly agents: readonly Lent[];
+  readonly secrets: readonly SecretRequirement[];
+  readonly agents: readonly SecretRequirement[];
 }
 
-export function targetsOf(text: string): readonly Target[] {
+export function listTargets(text: string): readonly Target[] {
   const { stages } = readDockerfile(text);
   const lines = text.split("\n");
-  return stages.map(({ name, base, platform, line, lastLine }, at) => ({
+  return stages.map(({ name, base, platform, line, lastLine }, index) => ({
     name,
-    isDefault: at === stages.length - 1,
+    isDefault: index === stages.length - 1,
     description: commentsBefore(lines, line).get(name) ?? "",
     ...{ base, platform, first: line, last: lastLine },
   }));
 }
 
-/** The arguments, secrets and agents of the stages that `target` needs. `known`: variables that FROM sees beside its ARGs. */
-export function outlineOf(
+/**
+ * Returns the arguments, secrets and SSH agents of the stages that `target` needs. `predefined`
+ * holds the variables that FROM sees in addition to the global ARGs.
+ */
+export function buildOutline(
   text: string,
   target: string,
-  given: Variables,
-  known: Variables,
+  buildArgs: Variables,
+  predefined: Variables,
 ): Outline {
   const file = readDockerfile(text);
-  const global = evaluateGlobalArgs(file, given, known);
-  const stages = stagesFor(file, target, global);
+  const globalArgs = evaluateGlobalArgs(file, buildArgs, predefined);
+  const stages = requiredStages(file, target, globalArgs);
   const lines = text.split("\n");
   const noVariables: Variables = new Map();
   const args = new Map<string, Argument>();
-  const lent = { secret: new Map<string, Lent>(), ssh: new Map<string, Lent>() };
-  const declare = (instruction: Instruction, inherited: Variables, seen: Variables) => {
+  const requirements = {
+    secret: new Map<string, SecretRequirement>(),
+    ssh: new Map<string, SecretRequirement>(),
+  };
+  const declare = (instruction: Instruction, inherited: Variables, inScope: Variables) => {
     if (instruction.kind !== "arg") return;
     const { line: first, lastLine: last } = instruction;
     const comments = commentsBefore(lines, first);
-    for (const [name, value] of evaluateArg(instruction, given, inherited, seen, file.escape)) {
+    for (const [name, value] of evaluateArg(
+      instruction,
+      buildArgs,
+      inherited,
+      inScope,
+      file.escape,
+    )) {
       const description = comments.get(name) ?? "";
       args.set(name, args.get(name) ?? { name, value, description, first, last });
     }
   };
-  const used = namesInBases(file, stages, global);
+  const used = argsUsedByFrom(file, stages, globalArgs);
   for (const arg of file.args) {
     const names = arg.kind === "arg" ? arg.args.map(({ name }) => name) : [];
-    if (names.some((name) => used.has(name))) declare(arg, known, global);
+    if (names.some((name) => used.has(name))) declare(arg, predefined, globalArgs);
   }
   for (const { instructions } of stages) {
     for (const instruction of instructions) {
-      declare(instruction, global, noVariables);
-      for (const [kind, one] of lentTo(instruction)) {
-        const before = lent[kind].get(one.name);
-        const isRequired = one.isRequired || before?.isRequired === true;
-        lent[kind].set(one.name, { ...(before ?? one), isRequired });
+      declare(instruction, globalArgs, noVariables);
+      for (const [kind, requirement] of findSecretMounts(instruction)) {
+        const before = requirements[kind].get(requirement.name);
+        const isRequired = requirement.isRequired || before?.isRequired === true;
+        requirements[kind].set(requirement.name, { ...(before ?? requirement), isRequired });
       }
     }
   }
-  const wanted = stages.at(-1);
-  const name = wanted?.name ?? "";
-  const inOrder = <T extends Lines>(found: ReadonlyMap<string, T>) =>
+  const targetStage = stages.at(-1);
+  const name = targetStage?.name ?? "";
+  const inOrder = <T extends LineRange>(found: ReadonlyMap<string, T>) =>
     [...found.values()].sort((a, b) => a.first - b.first);
   return {
     name,
-    description: commentsBefore(lines, wanted?.line ?? 0).get(name) ?? "",
+    description: commentsBefore(lines, targetStage?.line ?? 0).get(name) ?? "",
     args: inOrder(args),
-    secrets: inOrder(lent.secret),
-    agents: inOrder(lent.ssh),
+    secrets: inOrder(requirements.secret),
+    agents: inOrder(requirements.ssh),
   };
 }
 
-/** Arguments that the FROMs of these stages name, and those that these stand on. */
-function namesInBases(
+/**
+ * Returns the arguments that the FROM lines of these stages reference, directly or through the
+ * defaults of other arguments.
+ */
+function argsUsedByFrom(
   { args, escape: escapeToken }: Dockerfile,
   stages: readonly Stage[],
-  global: Variables,
+  globalArgs: Variables,
 ): ReadonlySet<string> {
-  const asked = new AskedNames(global);
-  for (const { base } of stages) expandWord(base, asked, escapeToken);
-  // An argument sees only those before it.
+  const recorder = new RecordingVariables(globalArgs);
+  for (const { base } of stages) expandWord(base, recorder, escapeToken);
+  // Iterate backwards, because an argument can only reference earlier ones.
   for (const arg of args.toReversed()) {
     if (arg.kind !== "arg") continue;
     for (const { name, value } of arg.args.toReversed()) {
-      if (asked.names.has(name)) expandWord(value ?? "", asked, escapeToken);
+      if (recorder.names.has(name)) expandWord(value ?? "", recorder, escapeToken);
     }
   }
-  return asked.names;
+  return recorder.names;
 }
 
-/** Remembers the names that are asked for. */
-class AskedNames extends Map<string, string> implements Variables {
+/** A variable map that records the names that are looked up. */
+class RecordingVariables extends Map<string, string> implements Variables {
   readonly names = new Set<string>();
 
   override get(name: string): string | undefined {
@@ -126,24 +144,26 @@ class AskedNames extends Map<string, string> implements Variables {
   }
 }
 
-function lentTo(instruction: Instruction): readonly (readonly ["secret" | "ssh", Lent])[] {
+function findSecretMounts(
+  instruction: Instruction,
+): readonly (readonly ["secret" | "ssh", SecretRequirement])[] {
   if (instruction.kind !== "run") return [];
   const { line: first, lastLine: last } = instruction;
   return instruction.mounts.flatMap((text) => {
-    const { type, id, target, isRequired } = onLine(first, () =>
+    const { type, id, target, isRequired } = withLineNumber(first, () =>
       readRunMount(text, (word) => word),
     );
     if (type !== "secret" && type !== "ssh") return [];
-    const usual = type === "ssh" ? "default" : (target.split("/").at(-1) ?? "");
-    return [[type, { name: id || usual, isRequired, first, last }] as const];
+    const defaultId = type === "ssh" ? "default" : (target.split("/").at(-1) ?? "");
+    return [[type, { name: id || defaultId, isRequired, first, last }] as const];
   });
 }
 
 /** Returns the comments directly above a line by their first word: `# NAME describes the name`. The topmost one counts. */
 function commentsBefore(lines: readonly string[], line: number): ReadonlyMap<string, string> {
   const comments = new Map<string, string>();
-  for (let at = line - 2; at >= 0; at--) {
-    const text = lines[at]?.trim() ?? "";
+  for (let index = line - 2; index >= 0; index--) {
+    const text = lines[index]?.trim() ?? "";
     if (!text.startsWith("#")) break;
     const comment = text.slice(1).trim();
     const space = comment.indexOf(" ");

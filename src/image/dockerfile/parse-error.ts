@@ -1,7 +1,7 @@
-/** Refusals of a Dockerfile, by line. */
+/** Dockerfile errors that carry a line number. */
 import { ShoalError } from "../../lib/errors.ts";
 
-/** A line of a Dockerfile that cannot be meant: `dockerfile parse error on line 3: …`. */
+/** An invalid line in a Dockerfile, reported as `dockerfile parse error on line 3: …`. */
 export class ParseFailure extends ShoalError {
   readonly line: number;
   constructor(line: number, message: string) {
@@ -14,8 +14,8 @@ export function parseError(line: number, message: string): ShoalError {
   return new ParseFailure(line, message);
 }
 
-/** Runs `work`, whose refusals say nothing of a line, for the instruction on `line`. */
-export function onLine<T>(line: number, work: () => T): T {
+/** Runs `work`, and converts any Refusal that it throws to a parse error on `line`. */
+export function withLineNumber<T>(line: number, work: () => T): T {
   try {
     return work();
   } catch (error) {
@@ -24,5 +24,5 @@ export function onLine<T>(line: number, work: () => T): T {
   }
 }
 
-/** A refusal that does not know its line yet. */
+/** A Dockerfile error that has no line number yet. `withLineNumber` adds it. */
 export class Refusal extends Error {}

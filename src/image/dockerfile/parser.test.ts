@@ -1,11 +1,14 @@
-/** Goal: Dockerfiles mean what they mean to docker. How: BuildKit's own cases, and editors' line ends and encodings. */
+/**
+ * Verifies that Dockerfiles parse as they do in Docker, using BuildKit's test cases and various
+ * line endings and encodings.
+ */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type Escape, expandWord, expandWords } from "./expand.ts";
 import { Refusal } from "./parse-error.ts";
 import { type Node, parseFile } from "./parser.ts";
-import { sourceText } from "./source-text.ts";
+import { decodeSourceText } from "./source-text.ts";
 
 const data = join(process.env["SHOAL_SHARED"] ?? "../shared", "data/dockerfile");
 const folder = existsSync(data) ? data : "";
@@ -13,7 +16,7 @@ const missing = folder === "" ? " (skipped: no shared/data/dockerfile beside the
 const cases = (name: string) => (folder === "" ? ["none"] : readdirSync(join(folder, name)));
 const read = (...path: readonly string[]) => readFileSync(join(folder, ...path));
 
-/** As BuildKit prints its tree. */
+/** Formats a node the way BuildKit prints its syntax tree. */
 function printed(node: Node): string {
   const flags = node.flags.length === 0 ? "" : ` [${node.flags.map(quoted).join(" ")}]`;
   if (node.trigger !== null) return `(${node.name}${flags} ${printed(node.trigger)})`;
@@ -25,25 +28,25 @@ function printed(node: Node): string {
   );
   return `(${[node.name + flags, ...args].join(" ")})`;
 }
-/** As Go's %q. */
+/** Quotes a string like Go's %q. */
 function quoted(text: string): string {
   return JSON.stringify(text).replace("\\u0000", "\\x00");
 }
 
 describe(`BuildKit's Dockerfiles${missing}`, () => {
   test.skipIf(missing !== "").each(cases("testfiles"))("%s", (name) => {
-    const { nodes } = parseFile(sourceText(read("testfiles", name, "Dockerfile")));
+    const { nodes } = parseFile(decodeSourceText(read("testfiles", name, "Dockerfile")));
     expect(`${nodes.map(printed).join("\n")}\n`).toBe(String(read("testfiles", name, "result")));
   });
-  test.skipIf(missing !== "").each(cases("testfiles-negative"))("%s is refused", (name) => {
-    const text = sourceText(read("testfiles-negative", name, "Dockerfile"));
+  test.skipIf(missing !== "").each(cases("testfiles-negative"))("rejects %s", (name) => {
+    const text = decodeSourceText(read("testfiles-negative", name, "Dockerfile"));
     expect(() => parseFile(text)).toThrow();
   });
 });
 
 describe(`BuildKit's expansions${missing}`, () => {
   const lines = (name: string) => (folder === "" ? [] : String(read(name)).split("\n"));
-  test.skipIf(missing !== "")("words with variables", () => {
+  test.skipIf(missing !== "")("expands variables in words", () => {
     const variables = new Map(
       Object.entries({ PWD: "/home", SHELL: "bash", KOREAN: "한국어", NULL: "" }),
     );
@@ -56,7 +59,7 @@ describe(`BuildKit's expansions${missing}`, () => {
     }
     expect(wrong).toEqual([]);
   });
-  test.skipIf(missing !== "")("lines that are split", () => {
+  test.skipIf(missing !== "")("splits lines into words", () => {
     const variables = new Map<string, string>();
     const wrong: string[] = [];
     for (const line of lines("wordsTest")) {
@@ -90,15 +93,15 @@ test.each([
   ["old Macintosh line ends", plain.replaceAll("\n", "\r"), "utf8"],
   ["UTF-16, as PowerShell writes it", `\ufeff${plain}`, "utf16le"],
   ["no line end at its end", plain.trimEnd(), "utf8"],
-] as const)("a file with %s", (_name, text, encoding) => {
-  const { nodes } = parseFile(sourceText(Buffer.from(text, encoding)));
+] as const)("parses a file with %s", (_name, text, encoding) => {
+  const { nodes } = parseFile(decodeSourceText(Buffer.from(text, encoding)));
   expect(nodes.map(({ args, line }) => [line, ...args])).toEqual([
     [1, "a"],
     [2, "echo x   y"],
   ]);
 });
 
-test("heredocs: names, tabs, quotes, several of one line, and in triggers", () => {
+test("parses heredoc names, tabs, quotes, several heredocs on one line, and heredocs in triggers", () => {
   const text =
     'RUN <<-EOF cat\n\ta\n\tEOF\nCOPY <<one <<"two" /x/\n1\none\n$2\ntwo\nONBUILD RUN <<E\nb\nE\nRUN echo "<<no"\n';
   const { nodes } = parseFile(text);
@@ -122,11 +125,11 @@ test.each([
   ["# escape=x\nFROM a", "invalid escape token 'x' does not match ` or \\"],
   ["# escape=`\n# escape=`\nFROM a", "only one escape parser directive can be used"],
   [`FROM a\nRUN ${"x".repeat(70_000)}`, "line 2: dockerfile line greater than max allowed size"],
-])("%j is refused with its line", (text, message) => {
+])("rejects %j with its line number", (text, message) => {
   expect(() => parseFile(text)).toThrow(message);
 });
 
-test("the other escape character, and patterns that would take a long time elsewhere", () => {
+test("supports the backtick escape character, and matches pathological patterns quickly", () => {
   const backtick: Escape = "`";
   const { nodes, escape: found } = parseFile("# escape=`\nFROM a `\n  as b\nRUN dir c:\\\n");
   expect(found).toBe(backtick);

@@ -1,4 +1,4 @@
-/** A Dockerfile as instructions with their raw arguments (BuildKit frontend/dockerfile/parser). */
+/** Parses a Dockerfile into nodes with raw arguments (BuildKit frontend/dockerfile/parser). */
 
 import { failure } from "../../lib/errors.ts";
 import type { Escape } from "./expand.ts";
@@ -9,35 +9,35 @@ import {
   lineCharactersMax,
   linesMax,
 } from "./limits.ts";
-import { onLine, parseError, Refusal } from "./parse-error.ts";
-import { builderFlags, nameValues, quotedWords } from "./raw-words.ts";
+import { parseError, Refusal, withLineNumber } from "./parse-error.ts";
+import { parseNameValues, splitFlags, splitQuotedWords } from "./raw-words.ts";
 
 export interface Node {
-  /** Lower case. */
+  /** The instruction name in lowercase. */
   readonly name: string;
   readonly flags: readonly string[];
-  /** Names and values in turn for ENV and LABEL. */
+  /** The arguments. For ENV and LABEL, names and values alternate. */
   readonly args: readonly string[];
-  /** The arguments were a JSON array. */
+  /** True if the arguments were written as a JSON array. */
   readonly isJson: boolean;
   readonly heredocs: readonly HeredocText[];
-  /** Of ONBUILD. */
+  /** The nested instruction of ONBUILD. */
   readonly trigger: Node | null;
-  /** In one line, without comments. */
+  /** The instruction joined into one line, without comments. */
   readonly text: string;
   readonly line: number;
-  /** The line that it ends in. */
+  /** The line on which the instruction ends. */
   readonly lastLine: number;
 }
 export interface ParsedFile {
   readonly nodes: readonly Node[];
   readonly escape: Escape;
-  /** The frontend that `# syntax=` names; empty: none. */
+  /** The frontend named by `# syntax=`, or empty if there is none. */
   readonly syntax: string;
   readonly warnings: readonly string[];
 }
 
-/** Parses the text of a Dockerfile. Throws ShoalError("invalid") with the line. */
+/** Parses the text of a Dockerfile. Throws ShoalError("invalid") with the line number. */
 export function parseFile(text: string): ParsedFile {
   const reader = new Reader(text);
   const nodes: Node[] = [];
@@ -51,9 +51,9 @@ export function parseFile(text: string): ParsedFile {
   return { nodes, escape: reader.escape, syntax, warnings };
 }
 
-/** Parses one instruction, such as the trigger that an image keeps. */
+/** Parses a single instruction, such as an ONBUILD trigger stored in an image. */
 export function parseLine(text: string, escapeToken: Escape, line: number): Node {
-  return onLine(line, () => nodeOf(text, escapeToken, line));
+  return withLineNumber(line, () => parseNode(text, escapeToken, line));
 }
 
 class Reader {
@@ -61,11 +61,14 @@ class Reader {
   syntax = "";
   readonly warnings: string[] = [];
   readonly #lines: readonly string[];
-  #at = 0;
+  #lineIndex = 0;
   readonly #directives = new Set<string>();
   #inDirectives = true;
   #characters = 0;
-  /** The index of the last line with each text, built when a heredoc delimiter is first looked up. */
+  /**
+   * Maps the text of each line to the index of its last occurrence. Built when a heredoc delimiter
+   * is first looked up.
+   */
   #lastLines: ReadonlyMap<string, number> | null = null;
 
   constructor(text: string) {
@@ -76,54 +79,63 @@ class Reader {
   }
 
   next(): Node | null {
-    while (this.#at < this.#lines.length) {
-      const start = this.#at + 1;
-      const line = this.#joined();
+    while (this.#lineIndex < this.#lines.length) {
+      const start = this.#lineIndex + 1;
+      const line = this.#readLogicalLine();
       if (line.trim() === "") continue;
       this.#characters += line.length;
       if (this.#characters > instructionCharactersMax) {
         const limit = `${instructionCharactersMax} characters without comments and heredocs`;
         throw parseError(start, `the instructions of a Dockerfile can have at most ${limit}`);
       }
-      const lastLine = this.#at;
-      const node = { ...onLine(start, () => nodeOf(line, this.escape, start)), lastLine };
+      const lastLine = this.#lineIndex;
+      const node = {
+        ...withLineNumber(start, () => parseNode(line, this.escape, start)),
+        lastLine,
+      };
       const subject = node.trigger ?? node;
-      const mayHave = ["add", "copy", "run"].includes(subject.name);
-      return mayHave && line.includes("<<") ? this.#withHeredocs(node, start) : node;
+      const allowsHeredocs = ["add", "copy", "run"].includes(subject.name);
+      return allowsHeredocs && line.includes("<<") ? this.#withHeredocs(node, start) : node;
     }
     return null;
   }
 
-  /** One instruction's lines as one. Comments and empty lines within are no part of it. */
-  #joined(): string {
-    const first = this.#take().trimStart();
+  /**
+   * Joins the continuation lines of one instruction, skipping comments and empty lines between
+   * them.
+   */
+  #readLogicalLine(): string {
+    const first = this.#readLine().trimStart();
     this.#readDirective(first);
     if (first.startsWith("#")) return "";
-    let [line, goesOn] = this.#continued(first);
-    if (goesOn && line === "") return "";
+    let [line, continues] = this.#stripContinuation(first);
+    if (continues && line === "") return "";
     let hasEmpty = false;
-    while (goesOn && this.#at < this.#lines.length) {
-      const next = this.#take();
+    while (continues && this.#lineIndex < this.#lines.length) {
+      const next = this.#readLine();
       const trimmed = next.trim();
       hasEmpty ||= trimmed === "";
       if (trimmed === "" || trimmed.startsWith("#")) continue;
-      const [more, again] = this.#continued(next);
-      line += more;
-      goesOn = again;
+      const [fragment, nextContinues] = this.#stripContinuation(next);
+      line += fragment;
+      continues = nextContinues;
     }
     if (hasEmpty) this.warnings.push(`Empty continuation line found in: ${line}`);
     return line;
   }
 
-  /** The line without the escape that continues it, and whether one did. */
-  #continued(line: string): [string, boolean] {
+  /** Strips a trailing continuation escape. Returns the line and whether it continues. */
+  #stripContinuation(line: string): [string, boolean] {
     const trimmed = line.replace(/(?<![ \t])[ \t]+$/, "");
     const before = trimmed.slice(0, -1);
-    const goesOn = trimmed.endsWith(this.escape) && !before.endsWith(this.escape);
-    return goesOn ? [before, true] : [line, false];
+    const continues = trimmed.endsWith(this.escape) && !before.endsWith(this.escape);
+    return continues ? [before, true] : [line, false];
   }
 
-  /** `# escape=` and its like count only before everything else. */
+  /**
+   * Reads a parser directive such as `# escape=`. Directives are only recognized at the top of the
+   * file.
+   */
   #readDirective(line: string): void {
     if (!this.#inDirectives) return;
     const match = /^#\s*([a-zA-Z][a-zA-Z0-9]*)\s*=(.+)$/s.exec(line);
@@ -131,48 +143,49 @@ class Reader {
     const name = match?.[1]?.toLowerCase() ?? "";
     if (!["check", "escape", "syntax"].includes(name)) return;
     if (this.#directives.has(name)) {
-      throw parseError(this.#at, `only one ${name} parser directive can be used`);
+      throw parseError(this.#lineIndex, `only one ${name} parser directive can be used`);
     }
     this.#directives.add(name);
     const value = match?.[2]?.trim() ?? "";
     if (name === "syntax") this.syntax = value;
     if (name !== "escape") return;
     if (value !== "\\" && value !== "`") {
-      throw parseError(this.#at, `invalid escape token '${value}' does not match \` or \\`);
+      throw parseError(this.#lineIndex, `invalid escape token '${value}' does not match \` or \\`);
     }
     this.escape = value;
   }
 
   #withHeredocs(node: Node, start: number): Node {
     const hasLine = (text: string) => {
-      this.#lastLines ??= new Map(this.#lines.map((line, at) => [line.trim(), at]));
-      return (this.#lastLines.get(text) ?? -1) >= this.#at;
+      this.#lastLines ??= new Map(this.#lines.map((line, index) => [line.trim(), index]));
+      return (this.#lastLines.get(text) ?? -1) >= this.#lineIndex;
     };
     const heredocs = findHeredocs(node.text, hasLine).map((heredoc) => {
       let text = "";
       let hint = "";
       for (;;) {
-        if (this.#at >= this.#lines.length) throw parseError(start, `unterminated heredoc${hint}`);
-        const line = this.#take();
+        if (this.#lineIndex >= this.#lines.length)
+          throw parseError(start, `unterminated heredoc${hint}`);
+        const line = this.#readLine();
         const end = heredoc.dropsTabs ? line.replace(/^\t+/, "") : line;
         if (end === heredoc.name) return { ...heredoc, text };
         // As in BuildKit and in shells, the delimiter must be alone on its line.
         if (end.trim() === heredoc.name) {
-          hint ||= `; line ${this.#at} has whitespace around ${heredoc.name}`;
+          hint ||= `; line ${this.#lineIndex} has whitespace around ${heredoc.name}`;
         }
         text += `${line}\n`;
       }
     });
     const { trigger } = node;
-    const whole = { ...node, heredocs, lastLine: this.#at };
-    return trigger === null ? whole : { ...whole, trigger: { ...trigger, heredocs } };
+    const withBodies = { ...node, heredocs, lastLine: this.#lineIndex };
+    return trigger === null ? withBodies : { ...withBodies, trigger: { ...trigger, heredocs } };
   }
 
-  #take(): string {
-    const line = this.#lines[this.#at++] ?? "";
+  #readLine(): string {
+    const line = this.#lines[this.#lineIndex++] ?? "";
     if (line.length > lineCharactersMax) {
       throw parseError(
-        this.#at,
+        this.#lineIndex,
         `dockerfile line greater than max allowed size of ${lineCharactersMax}`,
       );
     }
@@ -180,10 +193,10 @@ class Reader {
   }
 }
 
-function nodeOf(text: string, escapeToken: Escape, line: number, isTrigger = false): Node {
+function parseNode(text: string, escapeToken: Escape, line: number, isTrigger = false): Node {
   const [, word = "", rest = ""] = /^\s*(\S+)\s*([\s\S]*)$/.exec(text) ?? [];
   const name = word.toLowerCase();
-  const { flags, after } = builderFlags(rest);
+  const { flags, after } = splitFlags(rest);
   const args = after.trim();
   const lines = { line, lastLine: line };
   const base = {
@@ -200,40 +213,43 @@ function nodeOf(text: string, escapeToken: Escape, line: number, isTrigger = fal
     case "entrypoint":
     case "run":
     case "shell": {
-      const list = jsonList(args);
+      const list = parseJsonArray(args);
       return { ...base, args: list ?? (args === "" ? [] : [args]), isJson: list !== null };
     }
     case "add":
     case "copy":
     case "volume": {
-      const list = jsonList(args);
-      return { ...base, args: list ?? blankSeparated(args), isJson: list !== null };
+      const list = parseJsonArray(args);
+      return { ...base, args: list ?? splitAtWhitespace(args), isJson: list !== null };
     }
     case "env":
     case "label":
-      return { ...base, args: nameValues(name.toUpperCase(), args, escapeToken) };
+      return { ...base, args: parseNameValues(name.toUpperCase(), args, escapeToken) };
     case "arg":
-      return { ...base, args: quotedWords(args, escapeToken) };
+      return { ...base, args: splitQuotedWords(args, escapeToken) };
     case "expose":
     case "from":
-      return { ...base, args: blankSeparated(args) };
+      return { ...base, args: splitAtWhitespace(args) };
     case "healthcheck": {
       const [, kind = "", command = ""] = /^(\S*)\s*([\s\S]*)$/.exec(args) ?? [];
-      const list = jsonList(command);
+      const list = parseJsonArray(command);
       const commands = list ?? (command === "" ? [] : [command]);
       return { ...base, args: kind === "" ? [] : [kind, ...commands], isJson: list !== null };
     }
     case "onbuild":
-      // A trigger that is ONBUILD itself is refused later, so its own trigger is not parsed.
+      // A nested ONBUILD is rejected later, so its own trigger is not parsed.
       if (args === "" || isTrigger) return { ...base, args: [] };
-      return { ...base, args: [], trigger: nodeOf(args, escapeToken, line, true) };
+      return { ...base, args: [], trigger: parseNode(args, escapeToken, line, true) };
     default:
       return { ...base, args: args === "" ? [] : [args] };
   }
 }
 
-/** Null for text that is no JSON, which is meant for a shell. */
-function jsonList(text: string): readonly string[] | null {
+/**
+ * Parses the JSON array form. Returns null if the text is not valid JSON, which means it is the
+ * shell form.
+ */
+function parseJsonArray(text: string): readonly string[] | null {
   if (!text.startsWith("[")) return null;
   let list: unknown;
   try {
@@ -246,6 +262,6 @@ function jsonList(text: string): readonly string[] | null {
   throw new Refusal("when using JSON array syntax, arrays must be comprised of strings only");
 }
 
-function blankSeparated(text: string): readonly string[] {
+function splitAtWhitespace(text: string): readonly string[] {
   return text.split(/\s+/).filter((word) => word !== "");
 }

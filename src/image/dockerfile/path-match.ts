@@ -1,34 +1,34 @@
-/** File names with `*`, `?` and `[a-z]`, as Go's filepath.Match takes them. */
+/** File name patterns with `*`, `?` and `[a-z]`, following Go's filepath.Match. */
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { failure } from "../../lib/errors.ts";
 import { WorkBudget } from "../../lib/work-budget.ts";
 import { pathStepsMax } from "./limits.ts";
 import { Refusal } from "./parse-error.ts";
-import { anyOne, literal, type Part, run } from "./pattern.ts";
+import { anyCharacter, anySequence, literal, type PatternToken } from "./pattern.ts";
 
-/** Whether `text` has a character that makes it a pattern. */
+/** Returns true if `text` contains a wildcard or an escape character. */
 export function isPathPattern(text: string): boolean {
   return /[*?[\\]/.test(text);
 }
 
-/** The parts of a pattern for one name between slashes. Throws a Refusal for a broken one. */
-export function namePattern(text: string): readonly Part[] {
+/** Parses the pattern for one path segment. Throws a Refusal if it is malformed. */
+export function parseNamePattern(text: string): readonly PatternToken[] {
   const chars = [...text];
-  const parts: Part[] = [];
-  for (let at = 0; at < chars.length; at++) {
-    const char = chars[at] ?? "";
+  const parts: PatternToken[] = [];
+  for (let index = 0; index < chars.length; index++) {
+    const char = chars[index] ?? "";
     if (char === "*") {
-      // Two runs in a row are one.
-      if (parts.at(-1) !== run) parts.push(run);
-    } else if (char === "?") parts.push(anyOne);
+      // Consecutive stars are equivalent to one.
+      if (parts.at(-1) !== anySequence) parts.push(anySequence);
+    } else if (char === "?") parts.push(anyCharacter);
     else if (char === "\\") {
-      const next = chars[++at];
+      const next = chars[++index];
       if (next === undefined) throw new Refusal(`syntax error in pattern: ${text}`);
       parts.push(literal(next));
     } else if (char === "[") {
-      const found = readClass(chars, at + 1, text);
-      parts.push({ kind: "one", fits: found.fits, steps: found.steps });
-      at = found.end;
+      const charClass = readClass(chars, index + 1, text);
+      parts.push({ kind: "one", fits: charClass.fits, steps: charClass.steps });
+      index = charClass.end;
     } else parts.push(literal(char));
   }
   return parts;
@@ -44,27 +44,30 @@ export function pathBudget(path: string): WorkBudget {
   );
 }
 
-/** `^a-z\]]`, from behind the opening bracket on; `end` is the closing one. */
+/**
+ * Parses a character class such as `[^a-z\]]`, starting after the opening bracket. The returned
+ * `end` is the index of the closing bracket.
+ */
 function readClass(chars: readonly string[], start: number, text: string) {
   const ranges: (readonly [string, string])[] = [];
   const negated = chars[start] === "^";
-  let at = negated ? start + 1 : start;
-  const take = () => {
-    if (chars[at] === "\\") at++;
-    const char = chars[at++];
+  let index = negated ? start + 1 : start;
+  const readChar = () => {
+    if (chars[index] === "\\") index++;
+    const char = chars[index++];
     if (char === undefined) throw new Refusal(`syntax error in pattern: ${text}`);
     return char;
   };
-  while (chars[at] !== "]" || ranges.length === 0) {
-    const low = take();
+  while (chars[index] !== "]" || ranges.length === 0) {
+    const low = readChar();
     let high = low;
-    if (chars[at] === "-") {
-      at++;
-      high = take();
+    if (chars[index] === "-") {
+      index++;
+      high = readChar();
     }
     ranges.push([low, high]);
   }
   const fits = (char: string) =>
     ranges.some(([low, high]) => low <= char && char <= high) !== negated;
-  return { fits, steps: ranges.length, end: at };
+  return { fits, steps: ranges.length, end: index };
 }

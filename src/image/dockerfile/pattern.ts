@@ -1,75 +1,85 @@
-/** Patterns with `*` and `?`, matched in time that grows with text and pattern alone: a hostile one cannot hold the daemon. */
+/**
+ * Matches patterns with `*` and `?`. The time is bounded by the product of text and pattern length,
+ * so a malicious pattern cannot block the daemon.
+ */
 import type { WorkBudget } from "../../lib/work-budget.ts";
 
-/** One part of a pattern. */
-export type Part =
+/**
+ * One element of a pattern: `run` matches any sequence of characters, and `one` matches a single
+ * character.
+ */
+export type PatternToken =
   | { readonly kind: "run" }
   | { readonly kind: "one"; readonly fits: (char: string) => boolean; readonly steps?: number };
 
-export const run: Part = { kind: "run" };
-export const anyOne: Part = { kind: "one", fits: () => true };
+export const anySequence: PatternToken = { kind: "run" };
+export const anyCharacter: PatternToken = { kind: "one", fits: () => true };
 
-/** The part that fits `char` alone. */
-export function literal(char: string): Part {
+/** Returns a token that matches only `char`. */
+export function literal(char: string): PatternToken {
   return { kind: "one", fits: (other) => other === char };
 }
 
-/** The ends of all matches that begin at `start`, nearest first; with `floating` also of those that begin later. */
+/**
+ * Returns the end positions of all matches that begin at `start`, in ascending order. With
+ * `floating`, matches may also begin later.
+ */
 export function matchEnds(
-  pattern: readonly Part[],
+  pattern: readonly PatternToken[],
   text: readonly string[],
   start: number,
   budget: WorkBudget,
   floating = false,
 ): readonly number[] {
   const ends: number[] = [];
-  // One flag for each position in the pattern that the text so far can have led to.
+  // One flag per pattern position, set if the text read so far can reach that position.
   const reached: boolean[] = new Array(pattern.length + 1).fill(false);
   reached[0] = true;
-  for (let at = start; ; at++) {
+  for (let textIndex = start; ; textIndex++) {
     budget.spend(reached.length);
     // A `*` may match nothing.
-    for (let place = 0; place < pattern.length; place++) {
-      if (reached[place] && pattern[place]?.kind === "run") reached[place + 1] = true;
+    for (let patternIndex = 0; patternIndex < pattern.length; patternIndex++) {
+      if (reached[patternIndex] && pattern[patternIndex]?.kind === "run")
+        reached[patternIndex + 1] = true;
     }
-    if (reached[pattern.length]) ends.push(at);
-    const char = text[at];
+    if (reached[pattern.length]) ends.push(textIndex);
+    const char = text[textIndex];
     if (char === undefined || !reached.includes(true)) return ends;
     reached[pattern.length] = false;
-    for (let place = pattern.length - 1; place >= 0; place--) {
-      const part = pattern[place];
-      if (!reached[place] || part?.kind !== "one") continue;
-      reached[place] = false;
-      if (part.fits(char)) reached[place + 1] = true;
+    for (let patternIndex = pattern.length - 1; patternIndex >= 0; patternIndex--) {
+      const token = pattern[patternIndex];
+      if (!reached[patternIndex] || token?.kind !== "one") continue;
+      reached[patternIndex] = false;
+      if (token.fits(char)) reached[patternIndex + 1] = true;
     }
     if (floating) reached[0] = true;
   }
 }
 
-/** Returns whether the pattern matches all of `chars`. Only the latest `*` is ever retried. */
+/** Returns true if the pattern matches all of `chars`. Backtracks only to the most recent `*`. */
 export function matchesWhole(
-  pattern: readonly Part[],
+  pattern: readonly PatternToken[],
   chars: readonly string[],
   budget: WorkBudget,
 ): boolean {
-  let place = 0;
-  let retryPlace = -1;
-  let retryAt = 0;
-  for (let at = 0; at < chars.length; ) {
-    const part = pattern[place];
-    budget.spend(part?.kind === "one" ? (part.steps ?? 1) : 1);
-    if (part?.kind === "run") {
-      retryPlace = ++place;
-      retryAt = at;
-    } else if (part?.fits(chars[at] ?? "")) {
-      place += 1;
-      at += 1;
-    } else if (retryPlace < 0) return false;
+  let patternIndex = 0;
+  let retryPatternIndex = -1;
+  let retryTextIndex = 0;
+  for (let textIndex = 0; textIndex < chars.length; ) {
+    const token = pattern[patternIndex];
+    budget.spend(token?.kind === "one" ? (token.steps ?? 1) : 1);
+    if (token?.kind === "run") {
+      retryPatternIndex = ++patternIndex;
+      retryTextIndex = textIndex;
+    } else if (token?.fits(chars[textIndex] ?? "")) {
+      patternIndex += 1;
+      textIndex += 1;
+    } else if (retryPatternIndex < 0) return false;
     else {
-      place = retryPlace;
-      at = ++retryAt;
+      patternIndex = retryPatternIndex;
+      textIndex = ++retryTextIndex;
     }
   }
-  while (pattern[place]?.kind === "run") place += 1;
-  return place === pattern.length;
+  while (pattern[patternIndex]?.kind === "run") patternIndex += 1;
+  return patternIndex === pattern.length;
 }

@@ -1,9 +1,15 @@
-/** Arguments of a Dockerfile's instructions, split but not yet expanded: quotes and escapes stay. */
+/**
+ * Splits the arguments of Dockerfile instructions without expanding them. Quotes and escapes are
+ * preserved.
+ */
 import type { Escape } from "./expand.ts";
 import { Refusal } from "./parse-error.ts";
 
-/** The flags before an instruction's arguments, and the text behind them. */
-export function builderFlags(line: string): {
+/**
+ * Splits off the flags that precede an instruction's arguments, and returns them with the remaining
+ * text.
+ */
+export function splitFlags(line: string): {
   readonly flags: readonly string[];
   readonly after: string;
 } {
@@ -22,17 +28,17 @@ export function builderFlags(line: string): {
   return { flags, after: rest };
 }
 
-/** Words between blanks that nothing quotes. */
-export function quotedWords(line: string, escapeToken: Escape): readonly string[] {
+/** Splits a line at unquoted whitespace. */
+export function splitQuotedWords(line: string, escapeToken: Escape): readonly string[] {
   const words: string[] = [];
   let word = "";
   let quote = "";
   const chars = [...line];
-  for (let at = 0; at < chars.length; at++) {
-    const char = chars[at] ?? "";
+  for (let index = 0; index < chars.length; index++) {
+    const char = chars[index] ?? "";
     if (char === escapeToken && quote !== "'") {
-      // One at the end of the line stands for nothing.
-      if (at + 1 < chars.length) word += char + chars[++at];
+      // An escape character at the end of the line is dropped.
+      if (index + 1 < chars.length) word += char + chars[++index];
     } else if (quote === "" && /\s/.test(char)) {
       if (word !== "") words.push(word);
       word = "";
@@ -45,13 +51,15 @@ export function quotedWords(line: string, escapeToken: Escape): readonly string[
   return word === "" ? words : [...words, word];
 }
 
-/** Names and values in turn, of `a=1 b="2 3"` or of the old form `a rest of the line`. */
-export function nameValues(
+/**
+ * Parses `a=1 b="2 3"`, or the legacy form `a rest of the line`, into alternating names and values.
+ */
+export function parseNameValues(
   instruction: string,
   line: string,
   escapeToken: Escape,
 ): readonly string[] {
-  const words = quotedWords(line, escapeToken);
+  const words = splitQuotedWords(line, escapeToken);
   const [first] = words;
   if (first === undefined) return [];
   if (!first.includes("=")) {

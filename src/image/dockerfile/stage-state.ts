@@ -1,47 +1,53 @@
-/** An image in the making: its configuration and history after each instruction of a stage. */
+/** The state of a stage being built: its image configuration and history after each instruction. */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Image, ImageConfig } from "../../model/image.ts";
 import type { Lookup } from "./expand.ts";
 import { checkConfigSize, imageSize } from "./image-size.ts";
 
-/** An image's configuration as its store writes it. */
+/** An image configuration in the form that the store writes. */
 export type ImageFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes">;
 
 export interface StageState {
   readonly file: ImageFile;
-  /** The image that this is, unchanged; null: it is none yet. */
+  /** The ID of the stored image that is identical to this state, or null if there is none yet. */
   readonly imageId: string | null;
-  /** The image that this stage began with; null: none. */
+  /** The base image of the stage, or null if there is none. */
   readonly parentId: string | null;
-  /** Stands for all that its files depend on. */
+  /** The cache key, which covers everything that the stage's files depend on. */
   readonly key: string;
-  /** The cache key of the last step that changed no file, once the configuration is too large to hash for each step. */
+  /**
+   * The cache key of the last step that changed no files. Set only once the configuration is too
+   * large to hash for each step.
+   */
   readonly configKey?: string;
-  /** This stage has a CMD of its own. */
+  /** True if this stage has its own CMD. */
   readonly hasCommand: boolean;
-  /** Declared so far; null: without a value. */
+  /** The ARGs declared so far. An argument without a value maps to null. */
   readonly args: ReadonlyMap<string, string | null>;
 }
-/** The result of a step; equal steps have equal times, so that equal builds make equal images. */
+/**
+ * The result of a step. A cached step keeps its timestamp, so that identical builds produce
+ * identical images.
+ */
 export interface StepResult {
   readonly key: string;
-  /** Null: no file has changed. */
+  /** The layer that the step created, or null if no files changed. */
   readonly diffId: string | null;
   readonly createdAt: InstantMs;
 }
 
-/** How images say that a Dockerfile made them; tools look for it. */
+/** The comment that marks an image as built from a Dockerfile. External tools check for it. */
 export const buildComment = "buildkit.dockerfile.v0";
-const usualPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/** The configuration with a PATH for its commands, where its image has none. */
-export function withPath(config: ImageConfig): ImageConfig {
+/** Adds the default PATH to a configuration that has none. */
+export function withDefaultPath(config: ImageConfig): ImageConfig {
   const hasPath = config.env.some((entry) => entry.startsWith("PATH="));
-  return hasPath ? config : { ...config, env: [...config.env, usualPath] };
+  return hasPath ? config : { ...config, env: [...config.env, defaultPath] };
 }
 
-/** The state of `FROM scratch`. */
-export function scratch(
+/** Returns the state after `FROM scratch`. */
+export function scratchState(
   empty: ImageConfig,
   platform: Pick<ImageFile, "os" | "architecture" | "variant">,
 ): StageState {
@@ -52,7 +58,7 @@ export function scratch(
     comment: "",
     ...{ os, architecture, variant },
     diffIds: [],
-    config: { ...withPath(empty), workingDir: "/" },
+    config: { ...withDefaultPath(empty), workingDir: "/" },
     history: [],
   };
   return {
@@ -65,7 +71,10 @@ export function scratch(
   };
 }
 
-/** The state with another configuration and one more line of history. Throws ShoalError("invalid") if that is too large. */
+/**
+ * Returns the state with the new configuration and an added history entry. Throws
+ * ShoalError("invalid") if the result is too large.
+ */
 export function afterStep(
   state: StageState,
   createdBy: string,
@@ -91,13 +100,16 @@ export function afterStep(
   };
 }
 
-/** The image without its times: the same for equal steps. */
-export function timeless(file: ImageFile): ImageFile {
+/** Removes the timestamps from an image, so that identical steps produce identical results. */
+export function withoutTimestamps(file: ImageFile): ImageFile {
   const history = file.history.map((step) => ({ ...step, createdAt: null }));
   return { ...file, createdAt: null, history };
 }
 
-/** Returns the stage's arguments with those of one more ARG. RUN records them in the history, so the image's size limit applies. */
+/**
+ * Adds the values of an ARG to the stage's arguments. RUN records them in the history, so the image
+ * size limit applies.
+ */
 export function withArguments(
   args: StageState["args"],
   added: StageState["args"],
@@ -110,18 +122,21 @@ export function withArguments(
   return all;
 }
 
-/** Lookups of one instruction that scan the environment. Later ones use an index. */
+/**
+ * The number of lookups per instruction that scan the environment linearly. Further lookups use an
+ * index.
+ */
 const scansMax = 8;
 
 /** Returns the variables that one instruction sees. ENV takes precedence over ARG. */
-export function variablesOf({
+export function stageVariables({
   file,
   args,
 }: Pick<StageState, "args"> & { readonly file: Pick<ImageFile, "config"> }): Lookup {
   const { env } = file.config;
   let scans = 0;
   let index: ReadonlyMap<string, string> | null = null;
-  const entryOf = (name: string) => {
+  const findEntry = (name: string) => {
     if (scans++ < scansMax) {
       return env.findLast((entry) => entry[name.length] === "=" && entry.startsWith(name));
     }
@@ -132,14 +147,17 @@ export function variablesOf({
     get: (name) =>
       name === ""
         ? undefined
-        : (entryOf(name)?.slice(name.length + 1) ?? args.get(name) ?? undefined),
+        : (findEntry(name)?.slice(name.length + 1) ?? args.get(name) ?? undefined),
   };
 }
 
-/** The arguments that a command finds in its environment, where ENV does not have them. */
-export function argumentsOf({ file, args }: StageState): readonly string[] {
-  const known = new Set(file.config.env.map((entry) => entry.split("=", 1)[0]));
+/**
+ * Returns the ARGs to add to a command's environment, as `NAME=value`. Those overridden by ENV are
+ * omitted.
+ */
+export function argEnvironment({ file, args }: StageState): readonly string[] {
+  const envNames = new Set(file.config.env.map((entry) => entry.split("=", 1)[0]));
   return [...args].flatMap(([name, value]) =>
-    value === null || known.has(name) ? [] : [`${name}=${value}`],
+    value === null || envNames.has(name) ? [] : [`${name}=${value}`],
   );
 }

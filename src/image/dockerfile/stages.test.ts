@@ -1,4 +1,7 @@
-/** Goal: a build runs the stages that its target needs, with the variables that docker gives them. */
+/**
+ * Verifies that a build runs the stages that its target needs, with the same variables as in
+ * Docker.
+ */
 import { expect, test } from "vitest";
 import type { ImageConfig } from "../../model/image.ts";
 import {
@@ -9,7 +12,7 @@ import {
   unusedArguments,
 } from "./build-arguments.ts";
 import { applyConfigInstruction } from "./configure.ts";
-import { readDockerfile, stagesFor } from "./stages.ts";
+import { readDockerfile, requiredStages } from "./stages.ts";
 
 const none = new Map<string, string>();
 const empty: ImageConfig = {
@@ -44,17 +47,19 @@ test.each([
   ["3", [3]],
   ["base", [0]],
 ])("target %j needs stages %j", (target, wanted) => {
-  const found = stagesFor(readDockerfile(stages), target, none);
+  const found = requiredStages(readDockerfile(stages), target, none);
   expect(found.map(({ index }) => index)).toEqual(wanted);
 });
 
-test("a stage is found by a variable, an image by a number", () => {
+test("a variable in FROM can name a stage, but a number in FROM names an image", () => {
   const file = readDockerfile("ARG B=one\nFROM x AS one\nFROM $B AS two\nFROM 0 AS three");
   const needed = (target: string) =>
-    stagesFor(file, target, new Map([["B", "one"]])).map(({ name }) => name);
+    requiredStages(file, target, new Map([["B", "one"]])).map(({ name }) => name);
   expect(needed("two")).toEqual(["one", "two"]);
   expect(needed("three")).toEqual(["three"]);
-  expect(() => stagesFor(file, "four", none)).toThrow('target stage "four" could not be found');
+  expect(() => requiredStages(file, "four", none)).toThrow(
+    'target stage "four" could not be found',
+  );
 });
 
 test.each([
@@ -71,11 +76,11 @@ test.each([
   ["FROM a\nONBUILD ONBUILD RUN x", "line 2: Chaining ONBUILD"],
   ["FROM a\nVOLUME", "line 2: VOLUME requires at least one argument"],
   ["ARG a", "file with no instructions"],
-])("%j is refused", (text, message) => {
-  expect(() => stagesFor(readDockerfile(text), "", none)).toThrow(message);
+])("rejects %j", (text, message) => {
+  expect(() => requiredStages(readDockerfile(text), "", none)).toThrow(message);
 });
 
-test("ARG: what is given, the default, what stands before FROM, or nothing", () => {
+test("ARG takes the build argument, then its default, then the global value, or stays unset", () => {
   const platform = { os: "linux", architecture: "amd64", variant: "" };
   const global = new Map([...platformArguments(platform, ""), ["G", "global"]]);
   const [stage] = readDockerfile("FROM a\nARG A=1 B=$A-$E C G TARGETARCH D=x").stages;
@@ -95,7 +100,7 @@ test("ARG: what is given, the default, what stands before FROM, or nothing", () 
   expect([...proxyVariables(all)]).toEqual([["http_proxy", "p"]]);
 });
 
-test("SOURCE_DATE_EPOCH is a time, and needs no ARG", () => {
+test("SOURCE_DATE_EPOCH is parsed as a time and needs no ARG", () => {
   const given = new Map([["SOURCE_DATE_EPOCH", "60"]]);
   expect([
     parseSourceDateEpoch(given),
@@ -103,7 +108,7 @@ test("SOURCE_DATE_EPOCH is a time, and needs no ARG", () => {
     unusedArguments(given, []),
   ]).toEqual([60_000, null, []]);
   expect(() => parseSourceDateEpoch(new Map([["SOURCE_DATE_EPOCH", "now"]]))).toThrow(
-    "no number of seconds",
+    "not a number of seconds",
   );
 });
 
@@ -127,7 +132,7 @@ test.each([
   expect(applyConfigInstruction(config, instruction, options)).toEqual({ ...config, ...change });
 });
 
-test("an entrypoint takes an inherited command away, and not the stage's own", () => {
+test("ENTRYPOINT clears an inherited command, but not one set in the same stage", () => {
   const [stage] = readDockerfile('FROM a\nENTRYPOINT ["e"]').stages;
   const instruction = stage?.instructions[0];
   if (instruction === undefined) throw new Error("no instruction");

@@ -1,38 +1,38 @@
-/** The stages of a Dockerfile, and those that a target needs. */
+/** Splits a Dockerfile into stages, and determines which stages a target needs. */
 
 import { failure } from "../../lib/errors.ts";
 import { type Escape, expandWord, type Variables } from "./expand.ts";
 import { readFlags } from "./instruction-flags.ts";
 import { type Instruction, readInstruction } from "./instructions.ts";
 import { stagesMax } from "./limits.ts";
-import { onLine, parseError, Refusal } from "./parse-error.ts";
+import { parseError, Refusal, withLineNumber } from "./parse-error.ts";
 import { type ParsedFile, parseFile } from "./parser.ts";
 import { readRunMount } from "./run-mount.ts";
 
 export interface Stage {
   readonly index: number;
-  /** Lower case; empty: none. */
+  /** The stage name in lowercase, or empty for an unnamed stage. */
   readonly name: string;
-  /** An image, an earlier stage or `scratch`, with its variables. */
+  /** The base image, an earlier stage or `scratch`. Variables are not expanded yet. */
   readonly base: string;
   readonly platform: string | null;
   readonly line: number;
   readonly lastLine: number;
-  /** Its FROM. */
+  /** The text of the FROM instruction. */
   readonly text: string;
   readonly instructions: readonly Instruction[];
 }
 export interface Dockerfile {
-  /** The ARGs before the first FROM, which only FROM sees. */
+  /** The ARGs before the first FROM, which are visible to FROM instructions. */
   readonly args: readonly Instruction[];
   readonly stages: readonly Stage[];
   readonly escape: Escape;
-  /** The frontend that it asks for; empty: none. */
+  /** The frontend named by `# syntax=`, or empty if there is none. */
   readonly syntax: string;
   readonly warnings: readonly string[];
 }
 
-/** Parses a Dockerfile whole. Throws ShoalError("invalid") with the line. */
+/** Parses a complete Dockerfile. Throws ShoalError("invalid") with the line number. */
 export function readDockerfile(text: string): Dockerfile {
   const file: ParsedFile = parseFile(text);
   const args: Instruction[] = [];
@@ -42,10 +42,10 @@ export function readDockerfile(text: string): Dockerfile {
       if (stages.length === stagesMax) {
         throw parseError(node.line, `a Dockerfile can have at most ${stagesMax} stages`);
       }
-      const from = onLine(node.line, () => fromOf(node.args, node.flags));
+      const from = withLineNumber(node.line, () => parseFrom(node.args, node.flags));
       const { line, lastLine, text: original } = node;
-      const place = { line, lastLine, text: original };
-      stages.push({ index: stages.length, ...from, ...place, instructions: [] });
+      const location = { line, lastLine, text: original };
+      stages.push({ index: stages.length, ...from, ...location, instructions: [] });
       continue;
     }
     const instruction = readInstruction(node);
@@ -53,7 +53,7 @@ export function readDockerfile(text: string): Dockerfile {
     if (stage !== undefined) stage.instructions.push(instruction);
     else if (instruction.kind === "arg") args.push(instruction);
     else {
-      onLine(node.line, () => {
+      withLineNumber(node.line, () => {
         throw new Refusal("no build stage in current context");
       });
     }
@@ -63,11 +63,11 @@ export function readDockerfile(text: string): Dockerfile {
   return { args, stages, escape: file.escape, syntax, warnings };
 }
 
-function fromOf(args: readonly string[], flags: readonly string[]) {
+function parseFrom(args: readonly string[], flags: readonly string[]) {
   const platform = readFlags(flags, { platform: "text" }).text("platform");
-  const [base, as, name, more] = args;
-  const isNamed = as?.toLowerCase() === "as" && name !== undefined && more === undefined;
-  if (base === undefined || (as !== undefined && !isNamed)) {
+  const [base, asKeyword, name, extra] = args;
+  const isNamed = asKeyword?.toLowerCase() === "as" && name !== undefined && extra === undefined;
+  if (base === undefined || (asKeyword !== undefined && !isNamed)) {
     throw new Refusal("FROM requires either one or three arguments");
   }
   const lower = (name ?? "").toLowerCase();
@@ -79,22 +79,28 @@ function fromOf(args: readonly string[], flags: readonly string[]) {
   return { base, platform, name: lower };
 }
 
-/** The stage that a name or a number means, of those before `before`; the last of one name. Null: none. */
+/**
+ * Finds a stage by name or index among the stages before index `before`. If names repeat, the last
+ * one wins. Returns null if there is no match.
+ */
 export function findStage(
   stages: readonly Stage[],
   reference: string,
   before: number,
 ): Stage | null {
   const wanted = reference.toLowerCase();
-  for (let at = before - 1; at >= 0 && wanted !== ""; at--) {
-    if (stages[at]?.name === wanted) return stages[at] ?? null;
+  for (let index = before - 1; index >= 0 && wanted !== ""; index--) {
+    if (stages[index]?.name === wanted) return stages[index] ?? null;
   }
   const isNumber = /^\d+$/.test(reference) && Number(reference) < before;
   return isNumber ? (stages[Number(reference)] ?? null) : null;
 }
 
-/** The stages that `target` needs, itself last; empty: the last one. `variables` are those that FROM sees. */
-export function stagesFor(
+/**
+ * Returns the stages that `target` depends on, followed by the target. An empty `target` selects
+ * the last stage. `variables` are those visible to FROM.
+ */
+export function requiredStages(
   { stages, escape: escapeToken }: Dockerfile,
   target: string,
   variables: Variables,
@@ -104,29 +110,30 @@ export function stagesFor(
     throw failure("invalid", `target stage ${JSON.stringify(target)} could not be found`);
   }
   const needed = new Set<Stage>();
-  const need = (stage: Stage) => {
+  const addWithDependencies = (stage: Stage) => {
     if (needed.has(stage)) return;
     needed.add(stage);
-    const base = onLine(stage.line, () => expandWord(stage.base, variables, escapeToken));
-    const references = new Set([base, ...stage.instructions.flatMap(sourcesOf)]);
+    const base = withLineNumber(stage.line, () => expandWord(stage.base, variables, escapeToken));
+    const references = new Set([base, ...stage.instructions.flatMap(referencedSources)]);
     for (const reference of references) {
       const found = findStage(stages, reference, stage.index);
-      // A number means an image where an image is asked for.
-      if (found !== null && !(reference === base && found.name !== base.toLowerCase())) need(found);
+      // In FROM, a number is an image name and not a stage index.
+      if (found !== null && !(reference === base && found.name !== base.toLowerCase()))
+        addWithDependencies(found);
     }
   };
-  need(wanted);
+  addWithDependencies(wanted);
   return stages.filter((stage) => needed.has(stage));
 }
 
-/** Stages or images that an instruction takes files from. */
-function sourcesOf(instruction: Instruction): readonly string[] {
+/** Returns the stages or images that an instruction reads files from. */
+function referencedSources(instruction: Instruction): readonly string[] {
   if (instruction.kind === "copy" || instruction.kind === "add") {
     return instruction.from === null ? [] : [instruction.from];
   }
   if (instruction.kind !== "run") return [];
   return instruction.mounts.flatMap((mount) => {
-    const { from } = onLine(instruction.line, () => readRunMount(mount, (word) => word));
+    const { from } = withLineNumber(instruction.line, () => readRunMount(mount, (word) => word));
     return from === null ? [] : [from];
   });
 }

@@ -1,38 +1,44 @@
-/** Names of the steps of a build that change files, as BuildKit has them: `[build 2/5] RUN make`. */
+/** Names the build steps that change files, in BuildKit's format: `[build 2/5] RUN make`. */
 import type { Instruction } from "./instructions.ts";
 import type { Stage } from "./stages.ts";
 
-const layered = new Set(["run", "copy", "add", "workdir"]);
+const layerKinds = new Set(["run", "copy", "add", "workdir"]);
 
-/** By the instruction, or the stage for its FROM. `imageOf` says the image that a stage begins with; null: none. */
+/**
+ * Returns the step names, keyed by instruction, or by stage for FROM. `getBaseImage` returns a
+ * stage's base image, or null if it has none.
+ */
 export function stepNames(
   stages: readonly Stage[],
-  isAlone: boolean,
-  imageOf: (stage: Stage) => string | null,
+  isSingleStage: boolean,
+  getBaseImage: (stage: Stage) => string | null,
 ): ReadonlyMap<Instruction | Stage, string> {
   const names = new Map<Instruction | Stage, string>();
   for (const stage of stages) {
-    const image = imageOf(stage);
-    const steps = stage.instructions.filter(({ kind }) => layered.has(kind));
+    const image = getBaseImage(stage);
+    const steps = stage.instructions.filter(({ kind }) => layerKinds.has(kind));
     const total = steps.length + (image === null ? 0 : 1);
-    const prefix = isAlone ? "" : `${stage.name || `stage-${stage.index}`} `;
-    let at = 0;
+    const prefix = isSingleStage ? "" : `${stage.name || `stage-${stage.index}`} `;
+    let stepNumber = 0;
     const name = (text: string) => {
-      const number = String(++at).padStart(String(total).length);
+      const number = String(++stepNumber).padStart(String(total).length);
       return `[${prefix}${number}/${total}] ${text}`;
     };
     if (image !== null) names.set(stage, name(`FROM ${image}`));
-    for (const step of steps) names.set(step, name(textOf(step)));
+    for (const step of steps) names.set(step, name(formatInstruction(step)));
   }
   return names;
 }
 
-/** The instruction in one line; of a text that stands in the Dockerfile its begin. */
-function textOf(instruction: Instruction): string {
+/**
+ * Formats an instruction on one line. For RUN with a heredoc, the first line of the script is
+ * appended.
+ */
+function formatInstruction(instruction: Instruction): string {
   const text = instruction.text.replace(/^\S+/, (name) => name.toUpperCase());
   if (instruction.kind !== "run" || !text.includes("<<")) return text;
   const { script, command } = instruction;
-  const whole = script?.text ?? (command.kind === "shell" ? command.text : "");
-  const [first = "", ...more] = whole.trim().split("\n");
-  return `${text} (${first}${more.length > 0 ? "..." : ""})`;
+  const body = script?.text ?? (command.kind === "shell" ? command.text : "");
+  const [first = "", ...remainingLines] = body.trim().split("\n");
+  return `${text} (${first}${remainingLines.length > 0 ? "..." : ""})`;
 }

@@ -1,11 +1,14 @@
-/** Goal: an image of a container runs as the container did. How: an image, a request and changes, and the configuration that comes of them. */
+/**
+ * Verifies that a committed image runs like its container. Each case combines an image, a request
+ * and changes, and checks the resulting configuration.
+ */
 import { expect, test } from "vitest";
 import type { ImageConfig } from "../../model/image.ts";
-import { committedRun } from "./committed.ts";
-import { emptyRun } from "./config.ts";
+import { computeCommitConfig } from "./committed.ts";
+import { emptyImageConfig } from "./config.ts";
 
 const base: ImageConfig = {
-  ...emptyRun,
+  ...emptyImageConfig,
   env: ["A=1", "B=1"],
   entrypoint: ["e"],
   command: ["c"],
@@ -29,6 +32,6 @@ test.each<[string, Partial<ImageConfig> | null, readonly string[], Partial<Image
   ["the request's entrypoint", { entrypoint: ["x"] }, [], { entrypoint: ["x"], command: [] }],
   ["ports join", { exposedPorts: ["81/tcp"] }, [], { exposedPorts: ["80/tcp", "81/tcp"] }],
 ])("%s", (_name, given, changes, want) => {
-  const run = committedRun(base, given && { ...emptyRun, ...given }, changes);
+  const run = computeCommitConfig(base, given && { ...emptyImageConfig, ...given }, changes);
   expect(run).toEqual({ ...base, ...want });
 });

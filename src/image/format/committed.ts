@@ -1,4 +1,7 @@
-/** Configuration of an image that is made of a container: the container's own, with what the request gives over it (moby daemon/commit.go). */
+/**
+ * Computes the configuration of a committed image: the container's settings, overridden by the
+ * request (moby daemon/commit.go).
+ */
 
 import type { Container } from "../../model/container.ts";
 import { declaredVolumes } from "../../model/declared-volumes.ts";
@@ -6,8 +9,8 @@ import type { ImageConfig } from "../../model/image.ts";
 import { withVariables } from "../dockerfile/configure.ts";
 import { applyChanges } from "./changes.ts";
 
-/** The settings that a container runs with, as an image's configuration. Instructions for builds (ONBUILD) end with the image that had them. */
-export function containerRun(container: Container, image: ImageConfig): ImageConfig {
+/** Returns a container's settings as an image configuration. ONBUILD triggers are not inherited. */
+export function containerToImageConfig(container: Container, image: ImageConfig): ImageConfig {
   const { spec, host } = container;
   return {
     ...image,
@@ -26,40 +29,45 @@ export function containerRun(container: Container, image: ImageConfig): ImageCon
   };
 }
 
-/** `given` over the container's configuration, then `changes`: instructions of a Dockerfile. */
-export function committedRun(
+/**
+ * Merges `overrides` into the container's configuration, then applies the Dockerfile instructions
+ * in `changes`.
+ */
+export function computeCommitConfig(
   base: ImageConfig,
-  given: ImageConfig | null,
+  overrides: ImageConfig | null,
   changes: readonly string[],
 ): ImageConfig {
-  const run = given === null ? base : mergedRun(given, base);
-  const changed = applyChanges(run, changes);
-  const sets = (name: string) =>
+  const merged = overrides === null ? base : mergeConfigs(overrides, base);
+  const changed = applyChanges(merged, changes);
+  const hasInstruction = (name: string) =>
     changes.some((text) => new RegExp(`^\\s*${name}\\b`, "i").test(text));
-  // A command is for the entrypoint that it was written with.
-  return sets("ENTRYPOINT") && !sets("CMD") ? { ...changed, command: [] } : changed;
+  // A new entrypoint clears the command, which was written for the old entrypoint.
+  return hasInstruction("ENTRYPOINT") && !hasInstruction("CMD")
+    ? { ...changed, command: [] }
+    : changed;
 }
 
-function mergedRun(given: ImageConfig, base: ImageConfig): ImageConfig {
-  const ownEntrypoint = given.entrypoint.length > 0;
+function mergeConfigs(overrides: ImageConfig, base: ImageConfig): ImageConfig {
+  const overridesEntrypoint = overrides.entrypoint.length > 0;
   return {
     ...base,
-    env: withVariables(base.env, pairsOf(given.env)),
-    entrypoint: ownEntrypoint ? given.entrypoint : base.entrypoint,
-    command: given.command.length > 0 || ownEntrypoint ? given.command : base.command,
-    workingDir: given.workingDir || base.workingDir,
-    user: given.user || base.user,
-    labels: { ...base.labels, ...given.labels },
-    stopSignal: given.stopSignal ?? base.stopSignal,
-    exposedPorts: union(base.exposedPorts, given.exposedPorts),
-    volumes: union(base.volumes, given.volumes),
-    health: given.health ?? base.health,
-    shell: given.shell.length > 0 ? given.shell : base.shell,
-    onBuild: given.onBuild,
+    env: withVariables(base.env, envToPairs(overrides.env)),
+    entrypoint: overridesEntrypoint ? overrides.entrypoint : base.entrypoint,
+    command: overrides.command.length > 0 || overridesEntrypoint ? overrides.command : base.command,
+    workingDir: overrides.workingDir || base.workingDir,
+    user: overrides.user || base.user,
+    labels: { ...base.labels, ...overrides.labels },
+    stopSignal: overrides.stopSignal ?? base.stopSignal,
+    exposedPorts: union(base.exposedPorts, overrides.exposedPorts),
+    volumes: union(base.volumes, overrides.volumes),
+    health: overrides.health ?? base.health,
+    shell: overrides.shell.length > 0 ? overrides.shell : base.shell,
+    onBuild: overrides.onBuild,
   };
 }
 
-function pairsOf(env: readonly string[]): readonly (readonly [string, string])[] {
+function envToPairs(env: readonly string[]): readonly (readonly [string, string])[] {
   return env
     .filter((entry) => entry.includes("="))
     .map((entry) => [entry.slice(0, entry.indexOf("=")), entry.slice(entry.indexOf("=") + 1)]);

@@ -1,8 +1,8 @@
-/** Compressions that docker takes, told from the first bytes. */
+/** Detects the compression formats that Docker accepts from their magic bytes. */
 
 export type Compression = "none" | "gzip" | "bzip2" | "xz" | "zstd";
 
-/** How many bytes tell a compression. */
+/** The number of bytes needed to detect the compression. */
 export const compressionHeadBytes = 6;
 
 const magics: readonly (readonly [Compression, readonly number[]])[] = [
@@ -12,11 +12,11 @@ const magics: readonly (readonly [Compression, readonly number[]])[] = [
   ["zstd", [0x28, 0xb5, 0x2f, 0xfd]],
 ];
 
-/** The compression of what begins with `head`. */
-export function compressionOf(head: Uint8Array): Compression {
-  const known = magics.find(([, magic]) => magic.every((byte, at) => head[at] === byte));
-  if (known !== undefined) return known[0];
-  // Magic numbers 0x184D2A50 to 0x184D2A5F begin zstd frames that carry no content.
+/** Returns the compression of a stream that starts with `head`. */
+export function detectCompression(head: Uint8Array): Compression {
+  const match = magics.find(([, magic]) => magic.every((byte, index) => head[index] === byte));
+  if (match !== undefined) return match[0];
+  // Magic numbers 0x184D2A50 to 0x184D2A5F start skippable zstd frames.
   const skippable =
     (head[0] ?? 0) >> 4 === 5 && head[1] === 0x2a && head[2] === 0x4d && head[3] === 0x18;
   return skippable ? "zstd" : "none";

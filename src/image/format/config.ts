@@ -1,4 +1,7 @@
-/** An image's configuration (OCI image-spec config.md, docker's v1 format is the same): read from JSON, and written for an import. */
+/**
+ * Parses and serializes image configurations (OCI image-spec config.md, which matches Docker's v1
+ * format).
+ */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -10,67 +13,71 @@ import { isDigest } from "./content-store.ts";
 import { listOf, parseJson, parseStoredJson, recordOf, recordOrNull, stringOr } from "./json.ts";
 import { type Platform, platformName, platformRank } from "./platform.ts";
 
-/** An image without what only its store knows: id, tags, sizes. */
+/** An image without the fields that only the store knows, such as its ID, tags and size. */
 export type ConfigFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes" | "parentId">;
 
-/** Most layers that one image may have; overlayfs and docker's own limit is near it. */
+/** Maximum number of layers in an image. This is close to the limits of overlayfs and Docker. */
 export const layersMax = 127;
-/** Others than Shoal pass over it. */
+/** The field that holds the inline build cache. Other tools ignore it. */
 const stepsField = "shoal.build.steps.v1";
 
-/** Parses and checks a configuration. `what` names it in errors. Throws ShoalError("invalid"). */
-export function parseConfig(bytes: Uint8Array, what: string): ConfigFile {
-  return configOf(parseJson(bytes, what), what);
+/**
+ * Parses and validates a configuration. `label` identifies it in error messages. Throws
+ * ShoalError("invalid").
+ */
+export function parseConfig(bytes: Uint8Array, label: string): ConfigFile {
+  return parseConfigJson(parseJson(bytes, label), label);
 }
 
 /** Parses the configuration of an image that this node already has. */
-export function parseStoredConfig(bytes: Uint8Array, what: string): ConfigFile {
-  return configOf(parseStoredJson(bytes, what), what);
+export function parseStoredConfig(bytes: Uint8Array, label: string): ConfigFile {
+  return parseConfigJson(parseStoredJson(bytes, label), label);
 }
 
-function configOf(value: unknown, what: string): ConfigFile {
-  const json = recordOf(value, what);
-  const rootfs = recordOf(json["rootfs"], `${what}: rootfs`);
+function parseConfigJson(value: unknown, label: string): ConfigFile {
+  const json = recordOf(value, label);
+  const rootfs = recordOf(json["rootfs"], `${label}: rootfs`);
   if (rootfs["type"] !== undefined && rootfs["type"] !== "layers") {
-    throw failure("invalid", `${what}: rootfs type ${JSON.stringify(rootfs["type"])} is unknown`);
+    throw failure("invalid", `${label}: rootfs type ${JSON.stringify(rootfs["type"])} is unknown`);
   }
-  const diffIds = listOf(rootfs["diff_ids"] ?? [], `${what}: rootfs.diff_ids`);
+  const diffIds = listOf(rootfs["diff_ids"] ?? [], `${label}: rootfs.diff_ids`);
   for (const id of diffIds) {
-    if (!isDigest(id)) throw failure("invalid", `${what}: ${id} is not a sha256 digest`);
+    if (!isDigest(id)) throw failure("invalid", `${label}: ${id} is not a sha256 digest`);
   }
   if (diffIds.length > layersMax) {
     throw failure(
       "invalid",
-      `${what}: it has ${diffIds.length} layers, more than ${layersMax} can be mounted`,
+      `${label}: the image has ${diffIds.length} layers, but at most ${layersMax} can be mounted`,
     );
   }
-  const run = recordOrNull(json["config"], `${what}: config`) ?? {};
+  const settings = recordOrNull(json["config"], `${label}: config`) ?? {};
   return {
-    createdAt: instantOf(json["created"]),
+    createdAt: parseInstant(json["created"]),
     author: stringOr(json["author"], ""),
     comment: stringOr(json["comment"], ""),
     os: stringOr(json["os"], ""),
     architecture: stringOr(json["architecture"], ""),
     variant: stringOr(json["variant"], ""),
     diffIds,
-    config: parseRun(run, what),
-    history: parseHistory(json["history"], what),
+    config: parseRuntimeSettings(settings, label),
+    history: parseHistory(json["history"], label),
     ...parseContainer(json),
     ...parseSteps(json[stepsField]),
   };
 }
 
-/** The configuration as bytes; parseConfig of them gives the same value. */
+/** Serializes a configuration. This is the inverse of `parseConfig`. */
 export function writeConfig(file: ConfigFile): Uint8Array {
   const { config } = file;
-  const set = (names: readonly string[]) =>
+  const toJsonSet = (names: readonly string[]) =>
     names.length === 0 ? undefined : Object.fromEntries(names.map((name) => [name, {}]));
-  const time = (at: InstantMs | null) => (at === null ? undefined : new Date(at).toISOString());
+  const formatTime = (instant: InstantMs | null) =>
+    instant === null ? undefined : new Date(instant).toISOString();
   const json = {
     architecture: file.architecture,
     ...(file.variant === "" ? {} : { variant: file.variant }),
     os: file.os,
-    created: time(file.createdAt),
+    created: formatTime(file.createdAt),
     author: file.author || undefined,
     comment: file.comment || undefined,
     container: file.container?.id,
@@ -83,8 +90,8 @@ export function writeConfig(file: ConfigFile): Uint8Array {
       User: config.user,
       Labels: config.labels,
       StopSignal: config.stopSignal ?? undefined,
-      ExposedPorts: set(config.exposedPorts),
-      Volumes: set(config.volumes),
+      ExposedPorts: toJsonSet(config.exposedPorts),
+      Volumes: toJsonSet(config.volumes),
       Healthcheck: config.health === null ? undefined : writeHealth(config.health),
       Shell: config.shell.length === 0 ? undefined : config.shell,
       OnBuild: config.onBuild.length === 0 ? undefined : config.onBuild,
@@ -92,7 +99,7 @@ export function writeConfig(file: ConfigFile): Uint8Array {
     },
     rootfs: { type: "layers", diff_ids: file.diffIds },
     history: file.history.map((step) => ({
-      created: time(step.createdAt),
+      created: formatTime(step.createdAt),
       created_by: step.createdBy || undefined,
       comment: step.comment || undefined,
       empty_layer: step.emptyLayer || undefined,
@@ -110,8 +117,8 @@ export function writeNewConfig(file: ConfigFile): Uint8Array {
   return bytes;
 }
 
-/** The settings of an image that has no configuration. */
-export const emptyRun: ImageConfig = {
+/** The runtime settings of an image that specifies none. */
+export const emptyImageConfig: ImageConfig = {
   env: [],
   entrypoint: [],
   command: [],
@@ -127,7 +134,7 @@ export const emptyRun: ImageConfig = {
   argsEscaped: false,
 };
 
-/** A health check as configurations have it; docker leaves out what is 0. */
+/** Serializes a health check. As in Docker, zero values are omitted. */
 function writeHealth(health: HealthConfig): object {
   return {
     Test: health.test.length === 0 ? undefined : health.test,
@@ -139,7 +146,10 @@ function writeHealth(health: HealthConfig): object {
   };
 }
 
-/** Null when the image suits `wanted`, a platform or an architecture of any variant; otherwise docker's refusal. */
+/**
+ * Returns Docker's error message if the image does not match `wanted`, otherwise null. `wanted` is
+ * a platform, or an architecture with any variant.
+ */
 export function platformProblem(
   image: Platform,
   reference: string,
@@ -153,51 +163,61 @@ export function platformProblem(
   return `image with reference ${reference} was found but its platform (${platformName(image)}) does not match the specified platform (${platformName(platform)})`;
 }
 
-/** Throws ShoalError("not-found") unless each image is for one of `platforms` and each platform has an image. */
+/**
+ * Throws ShoalError("not-found") unless every image matches one of `platforms` and every platform
+ * has an image.
+ */
 export function requirePlatforms(
   images: ReadonlyMap<string, Platform>,
   platforms: readonly Platform[],
 ): void {
-  const named = [...images];
+  const entries = [...images];
   const problems = [
-    ...named.map(([name, image]) => platforms.map((one) => platformProblem(image, name, one))),
-    ...platforms.map((one) => named.map(([name, image]) => platformProblem(image, name, one))),
+    ...entries.map(([name, image]) =>
+      platforms.map((platform) => platformProblem(image, name, platform)),
+    ),
+    ...platforms.map((platform) =>
+      entries.map(([name, image]) => platformProblem(image, name, platform)),
+    ),
   ];
   const [problem] = problems.find((row) => row.length > 0 && !row.includes(null)) ?? [];
   if (problem) throw failure("not-found", problem);
 }
 
-function parseRun(run: Readonly<Record<string, unknown>>, what: string): ImageConfig {
+function parseRuntimeSettings(
+  settings: Readonly<Record<string, unknown>>,
+  label: string,
+): ImageConfig {
   const keys = (value: unknown, field: string) =>
-    Object.keys(recordOrNull(value, `${what}: config.${field}`) ?? {});
-  const labels = recordOrNull(run["Labels"], `${what}: config.Labels`) ?? {};
+    Object.keys(recordOrNull(value, `${label}: config.${field}`) ?? {});
+  const labels = recordOrNull(settings["Labels"], `${label}: config.Labels`) ?? {};
   return {
-    env: listOf(run["Env"] ?? [], `${what}: config.Env`),
-    entrypoint: listOf(run["Entrypoint"] ?? [], `${what}: config.Entrypoint`),
-    command: listOf(run["Cmd"] ?? [], `${what}: config.Cmd`),
-    workingDir: stringOr(run["WorkingDir"], ""),
-    user: stringOr(run["User"], ""),
+    env: listOf(settings["Env"] ?? [], `${label}: config.Env`),
+    entrypoint: listOf(settings["Entrypoint"] ?? [], `${label}: config.Entrypoint`),
+    command: listOf(settings["Cmd"] ?? [], `${label}: config.Cmd`),
+    workingDir: stringOr(settings["WorkingDir"], ""),
+    user: stringOr(settings["User"], ""),
     labels: Object.fromEntries(Object.entries(labels).map(([key, value]) => [key, String(value)])),
-    stopSignal: stringOr(run["StopSignal"], "") || null,
-    exposedPorts: keys(run["ExposedPorts"], "ExposedPorts"),
-    volumes: keys(run["Volumes"], "Volumes"),
-    health: parseHealth(run["Healthcheck"], `${what}: config.Healthcheck`),
-    shell: listOf(run["Shell"] ?? [], `${what}: config.Shell`),
-    onBuild: listOf(run["OnBuild"] ?? [], `${what}: config.OnBuild`),
-    argsEscaped: run["ArgsEscaped"] === true,
+    stopSignal: stringOr(settings["StopSignal"], "") || null,
+    exposedPorts: keys(settings["ExposedPorts"], "ExposedPorts"),
+    volumes: keys(settings["Volumes"], "Volumes"),
+    health: parseHealth(settings["Healthcheck"], `${label}: config.Healthcheck`),
+    shell: listOf(settings["Shell"] ?? [], `${label}: config.Shell`),
+    onBuild: listOf(settings["OnBuild"] ?? [], `${label}: config.OnBuild`),
+    argsEscaped: settings["ArgsEscaped"] === true,
   };
 }
 
-function parseHealth(value: unknown, what: string): HealthConfig | null {
-  const health = recordOrNull(value, what);
+function parseHealth(value: unknown, label: string): HealthConfig | null {
+  const health = recordOrNull(value, label);
   if (health === null) return null;
   const count = (field: string) => {
     const number = health[field] ?? 0;
     if (typeof number === "number" && number >= 0 && Number.isInteger(number)) return number;
-    throw failure("invalid", `${what}.${field}: ${JSON.stringify(number)} is not a whole number`);
+    throw failure("invalid", `${label}.${field}: ${JSON.stringify(number)} is not a whole number`);
   };
   return {
-    test: listOf(health["Test"] ?? [], `${what}.Test`),
+    test: listOf(health["Test"] ?? [], `${label}.Test`),
     intervalNs: count("Interval"),
     timeoutNs: count("Timeout"),
     startPeriodNs: count("StartPeriod"),
@@ -206,13 +226,13 @@ function parseHealth(value: unknown, what: string): HealthConfig | null {
   };
 }
 
-function parseHistory(value: unknown, what: string): Image["history"] {
+function parseHistory(value: unknown, label: string): Image["history"] {
   if (value === undefined || value === null) return [];
-  if (!Array.isArray(value)) throw failure("invalid", `${what}: history is not a list`);
+  if (!Array.isArray(value)) throw failure("invalid", `${label}: history is not a list`);
   return value.map((step: unknown) => {
-    const record = recordOf(step, `${what}: history`);
+    const record = recordOf(step, `${label}: history`);
     return {
-      createdAt: instantOf(record["created"]),
+      createdAt: parseInstant(record["created"]),
       createdBy: stringOr(record["created_by"], ""),
       comment: stringOr(record["comment"], ""),
       emptyLayer: record["empty_layer"] === true,
@@ -226,7 +246,9 @@ function parseContainer(json: Readonly<Record<string, unknown>>): Pick<ConfigFil
   return id === "" ? {} : { container: { id, image: stringOr(config?.Image, "") } };
 }
 
-/** Steps of the image's build; those that cannot be read only cost time, so they are passed over. */
+/**
+ * Parses the inline build cache. Malformed steps are skipped, because they only cause cache misses.
+ */
 function parseSteps(value: unknown): Pick<ConfigFile, "buildSteps"> {
   if (!Array.isArray(value)) return {};
   const steps = value.filter(
@@ -239,7 +261,7 @@ function parseSteps(value: unknown): Pick<ConfigFile, "buildSteps"> {
   return { buildSteps: steps };
 }
 
-function instantOf(value: unknown): InstantMs | null {
+function parseInstant(value: unknown): InstantMs | null {
   if (typeof value !== "string") return null;
   const ms = Date.parse(value);
   return Number.isNaN(ms) ? null : (ms as InstantMs);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { applyChanges } from "./changes.ts";
-import { emptyRun, parseConfig, platformProblem, writeConfig } from "./config.ts";
+import { emptyImageConfig, parseConfig, platformProblem, writeConfig } from "./config.ts";
 import { archivePath, parseDockerManifest, parseIndex, parseOciManifest } from "./manifest.ts";
 import { familiar, familiarName, parseReference, withDefaultTag } from "./reference.ts";
 
@@ -160,7 +160,7 @@ describe("changes", () => {
     ],
     ['HEALTHCHECK CMD ["a"]', { health: { ...noHealth, test: ["CMD", "a"] } }],
   ])("%s", (text, want) => {
-    expect(applyChanges(emptyRun, [text])).toEqual({ ...emptyRun, ...want });
+    expect(applyChanges(emptyImageConfig, [text])).toEqual({ ...emptyImageConfig, ...want });
   });
 
   test.each([
@@ -174,6 +174,6 @@ describe("changes", () => {
     ["HEALTHCHECK --interval=1 CMD x", 'invalid duration "1" of --interval'],
     ["HEALTHCHECK x", 'Unknown type "X" in HEALTHCHECK (try CMD)'],
   ])("%s is refused", (text, message) => {
-    expect(() => applyChanges(emptyRun, [text])).toThrow(message);
+    expect(() => applyChanges(emptyImageConfig, [text])).toThrow(message);
   });
 });

@@ -2,7 +2,7 @@
 import { pipeline } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { tarEnd, tarFile } from "../../io/tar/tar-entry.ts";
-import { compressionHeadBytes, compressionOf } from "../format/compression.ts";
+import { compressionHeadBytes, detectCompression } from "../format/compression.ts";
 import { type ContentStore, type Digest, hexOf } from "../format/content-store.ts";
 import { canonicalName, familiarName, parseReference } from "../format/reference.ts";
 import type { Descriptor } from "../format/registry.ts";
@@ -101,7 +101,7 @@ async function savedLayer(content: ContentStore, layer: LayerRecord): Promise<Sa
   const { digest, size } = blob ?? { digest: diffId, size: bytes };
   const plain = { mediaType: types.layer, digest: diffId, size: bytes };
   const open = () => content.open(digest, 0);
-  const compression = compressionOf(await headOf(await open()));
+  const compression = detectCompression(await headOf(await open()));
   if (compression === "none") return { descriptor: plain, open };
   if (compression === "gzip") {
     return {

@@ -12,7 +12,7 @@ import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import { applyChanges } from "../format/changes.ts";
-import { emptyRun, platformProblem, requirePlatforms } from "../format/config.ts";
+import { emptyImageConfig, platformProblem, requirePlatforms } from "../format/config.ts";
 import type { Digest } from "../format/content-store.ts";
 import { historyOf } from "../format/history.ts";
 import type {
@@ -383,7 +383,7 @@ class DiskImageStore implements ImageStore {
       layer: archive,
       parent: null,
       platform,
-      run: applyChanges(emptyRun, options.changes),
+      run: applyChanges(emptyImageConfig, options.changes),
       author: "",
       comment: options.message,
       createdBy: "",

@@ -5,7 +5,7 @@ import type { ContainerBackend, ContainerFiles } from "../../backend/containers.
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
-import { committedRun, containerRun } from "../../image/format/committed.ts";
+import { computeCommitConfig, containerToImageConfig } from "../../image/format/committed.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { familiar, parseReference, withDefaultTag } from "../../image/format/reference.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
@@ -33,7 +33,11 @@ export function createCommit(context: CommitContext): ContainerBackend["commit"]
     const options = {
       parentId: image.id,
       container: { id: container.id, image: container.imageRef },
-      run: committedRun(containerRun(container, image.config), request.config, request.changes),
+      run: computeCommitConfig(
+        containerToImageConfig(container, image.config),
+        request.config,
+        request.changes,
+      ),
       author,
       comment,
       createdBy: container.args.join(" "),

@@ -9,7 +9,7 @@ import { expandWord } from "../../dockerfile/expand.ts";
 import { parseMode } from "../../dockerfile/file-mode.ts";
 import type { CopyInstruction, Instruction } from "../../dockerfile/instructions.ts";
 import { Refusal } from "../../dockerfile/parse-error.ts";
-import { afterStep, type StageState, variablesOf } from "../../dockerfile/stage-state.ts";
+import { afterStep, type StageState, stageVariables } from "../../dockerfile/stage-state.ts";
 import { readLayeredFile } from "../../store/layers/layered-files.ts";
 import { fetchRepository } from "../git.ts";
 import { isGitAddress, isHttpUrl } from "../remote.ts";
@@ -54,7 +54,7 @@ async function executeCopy(
   copy: CopyInstruction & Instruction,
 ): Promise<StageState> {
   const { native, work, run, escape: escapeToken } = layerBuilder.context;
-  const variables = variablesOf(state);
+  const variables = stageVariables(state);
   const expand = (word: string) => expandWord(word, variables, escapeToken);
   const directories = work.layerDirectories(state.file.diffIds);
   const mode = copy.chmod === null ? null : expand(copy.chmod);

@@ -14,9 +14,9 @@ import { TimeSlices } from "../../../lib/time-slices.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
 import { resolvePath } from "../../dockerfile/configure.ts";
 import { type HeredocText, heredocContent } from "../../dockerfile/heredoc.ts";
-import { isPathPattern, namePattern, pathBudget } from "../../dockerfile/path-match.ts";
+import { isPathPattern, parseNamePattern, pathBudget } from "../../dockerfile/path-match.ts";
 import { matchesWhole } from "../../dockerfile/pattern.ts";
-import { compressionOf } from "../../format/compression.ts";
+import { detectCompression } from "../../format/compression.ts";
 import type { Downloader } from "../../registry-client/http/download.ts";
 import { download } from "../remote.ts";
 
@@ -75,7 +75,7 @@ async function expandPattern(root: string, pattern: string): Promise<readonly st
   let paths: readonly string[] = ["/"];
   for (const part of pattern.split("/").slice(1)) {
     if (paths.length === 0) break;
-    const parts = namePattern(part);
+    const parts = parseNamePattern(part);
     const next: string[] = [];
     for (const path of paths) {
       const directory = await resolveWithin(root, path);
@@ -165,7 +165,7 @@ async function looksLikeArchive(path: string): Promise<boolean> {
   try {
     const head = Buffer.alloc(512);
     await file.read(head, 0, head.byteLength, 0);
-    return compressionOf(head) !== "none" || head.toString("latin1", 257, 262) === "ustar";
+    return detectCompression(head) !== "none" || head.toString("latin1", 257, 262) === "ustar";
   } finally {
     await file.close();
   }

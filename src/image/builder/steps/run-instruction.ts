@@ -7,13 +7,13 @@ import { packed, unpackStream } from "../../../io/native/archives.ts";
 import { commandLine } from "../../dockerfile/configure.ts";
 import { expandWord } from "../../dockerfile/expand.ts";
 import type { Instruction, RunInstruction } from "../../dockerfile/instructions.ts";
-import { onLine } from "../../dockerfile/parse-error.ts";
+import { withLineNumber } from "../../dockerfile/parse-error.ts";
 import { type RunMount, readRunMount } from "../../dockerfile/run-mount.ts";
 import {
   afterStep,
-  argumentsOf,
+  argEnvironment,
   type StageState,
-  variablesOf,
+  stageVariables,
 } from "../../dockerfile/stage-state.ts";
 import { CommandFailure } from "../report.ts";
 import { findSources } from "./copy-sources.ts";
@@ -33,9 +33,9 @@ export async function runInstruction(
   run: RunInstruction & Instruction,
 ): Promise<StageState> {
   const { escape: escapeToken, work, cacheMounts, proxies, images } = layerBuilder.context;
-  const variables = variablesOf(state);
+  const variables = stageVariables(state);
   const { config } = state.file;
-  const mounts = onLine(run.line, () =>
+  const mounts = withLineNumber(run.line, () =>
     run.mounts.map((text) =>
       readRunMount(text, (word) => expandWord(word, variables, escapeToken)),
     ),
@@ -45,7 +45,7 @@ export async function runInstruction(
     script === null
       ? commandLine(run.command, config)
       : commandLine({ kind: "shell", text: script }, config);
-  const env = argumentsOf(state);
+  const env = argEnvironment(state);
   const { workingDir, user } = config;
   const commandInputs = {
     args,

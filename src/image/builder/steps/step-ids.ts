@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { imageSize } from "../../dockerfile/image-size.ts";
 import type { Instruction } from "../../dockerfile/instructions.ts";
-import { type StageState, timeless } from "../../dockerfile/stage-state.ts";
+import { type StageState, withoutTimestamps } from "../../dockerfile/stage-state.ts";
 import { writeConfig } from "../../format/config.ts";
 import { digestOf } from "../../store/content/content-store.ts";
 
@@ -37,7 +37,7 @@ export function configStepKey(
   after: StageState,
   inputs: readonly unknown[],
 ): { readonly key: string; readonly isChained: boolean } {
-  const hashConfig = ({ file }: StageState) => digestOf(writeConfig(timeless(file)));
+  const hashConfig = ({ file }: StageState) => digestOf(writeConfig(withoutTimestamps(file)));
   if (before.configKey === undefined && imageSize(after.file) <= hashedBytesMax) {
     return { key: hashConfig(after), isChained: false };
   }

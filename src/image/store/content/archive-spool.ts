@@ -7,7 +7,11 @@ import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { createTarDecoder } from "modern-tar";
 import { failure, messageOf, ShoalError } from "../../../lib/errors.ts";
-import { type Compression, compressionHeadBytes, compressionOf } from "../../format/compression.ts";
+import {
+  type Compression,
+  compressionHeadBytes,
+  detectCompression,
+} from "../../format/compression.ts";
 import { archivePath, documentBytesMax } from "../../format/manifest.ts";
 import type { Descriptor } from "../../format/registry.ts";
 
@@ -30,7 +34,7 @@ export interface SpooledFile {
 
 /** A spooled layer in the words of manifests; null for a compression that these do not know. */
 export function layerBlob({ head, digest, size }: SpooledFile): Descriptor | null {
-  const compression = compressionOf(head);
+  const compression = detectCompression(head);
   const mediaType = layerTypes[compression];
   return mediaType === null ? null : { mediaType, digest, size };
 }
@@ -65,7 +69,7 @@ export async function spoolArchive(
 ): Promise<SpooledArchive> {
   try {
     const { head, all } = await peeked(archive);
-    const compression = compressionOf(head);
+    const compression = detectCompression(head);
     const plain = compression === "none" || compression === "gzip";
     const contents = plain
       ? await readEntries(compression === "gzip" ? gunzipped(all) : all, directory)

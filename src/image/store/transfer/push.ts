@@ -7,7 +7,7 @@ import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { PushedTag } from "../../../model/registry.ts";
-import { compressionOf } from "../../format/compression.ts";
+import { detectCompression } from "../../format/compression.ts";
 import { parseStoredConfig } from "../../format/config.ts";
 import { type Digest, hexOf } from "../../format/content-store.ts";
 import { familiar, familiarName, parseReference, type Reference } from "../../format/reference.ts";
@@ -221,7 +221,7 @@ async function compressed(
   { catalog: { content }, hold, directory }: PushParts,
   blob: Descriptor,
 ): Promise<Descriptor> {
-  const kind = compressionOf(await headOf(await content.open(blob.digest, 0)));
+  const kind = detectCompression(await headOf(await content.open(blob.digest, 0)));
   if (kind === "zstd") return { ...blob, mediaType: `${ociTypes.layer}+zstd` };
   if (kind !== "none") return { ...blob, mediaType: dockerTypes.layer };
   const gzip = createGzip();
