@@ -2,8 +2,8 @@
 import { mkdtemp, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { ImageBackend } from "../src/backend/backend.ts";
 import type { ContainerBackend } from "../src/backend/containers.ts";
+import type { ImageBackend } from "../src/backend/images.ts";
 import type { ContainerRequest } from "../src/engine/containers/request.ts";
 import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
 import { systemClock } from "../src/io/host/system-clock.ts";

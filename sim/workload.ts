@@ -1,4 +1,6 @@
 /** Clients at random managers: they create, change and remove what a swarm holds, try again as the daemon's backend does, and keep what was acknowledged. */
+
+import { nsPerMs } from "../src/lib/clock.ts";
 import { messageOf, ShoalError } from "../src/lib/errors.ts";
 import { attachContainer, detachContainers } from "../src/manager/control/attachments.ts";
 import { commit } from "../src/manager/control/commit.ts";
@@ -11,7 +13,7 @@ import {
   updateService,
 } from "../src/manager/control/services.ts";
 import { testServiceSpec, testTaskSpec } from "../src/manager/testing/rows.ts";
-import { defaultUpdate, nsPerMs } from "../src/model/defaults.ts";
+import { defaultUpdate } from "../src/model/defaults.ts";
 import type { NetworkSpec } from "../src/model/network.ts";
 import type { NodeSpec } from "../src/model/node.ts";
 import {

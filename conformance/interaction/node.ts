@@ -1,5 +1,6 @@
 /** One peer of a transcript: a core, its storage, its state machine, and the work of its append and apply threads. */
 import { assert, present } from "../../src/lib/assert.ts";
+import type { RaftConfig } from "../../src/raft/config.ts";
 import { createRaft } from "../../src/raft/core.ts";
 import type { EventState, RaftEvent } from "../../src/raft/events.ts";
 import { EMPTY_MEMBERSHIP, encodeMembershipChange } from "../../src/raft/membership.ts";
@@ -8,7 +9,6 @@ import type {
   MembershipChange,
   Message,
   PeerId,
-  RaftConfig,
   RaftCore,
   Ready,
   SavedState,

@@ -1,6 +1,7 @@
 /** The world of one transcript: nodes, a bag of messages between them, and the 21 directives that act on both. */
 import { assert, present } from "../../src/lib/assert.ts";
 import { EMPTY_STATE } from "../../src/raft/bootstrap.ts";
+import type { RaftConfig } from "../../src/raft/config.ts";
 import { RAFT_DEFAULTS } from "../../src/raft/limits.ts";
 import { isMember, isVoter } from "../../src/raft/membership.ts";
 import { isReply } from "../../src/raft/state.ts";
@@ -9,7 +10,6 @@ import type {
   Message,
   PeerId,
   ProposeResult,
-  RaftConfig,
   SavedState,
 } from "../../src/raft/types.ts";
 import type { Argument, Command } from "../grammar.ts";

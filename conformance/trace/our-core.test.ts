@@ -2,10 +2,11 @@
 import { describe, expect, test } from "vitest";
 import { assert } from "../../src/lib/assert.ts";
 import { EMPTY_STATE } from "../../src/raft/bootstrap.ts";
+import type { RaftConfig } from "../../src/raft/config.ts";
 import { LEAVE_JOINT } from "../../src/raft/membership.ts";
 import { Cluster, type CrashPoint } from "../../src/raft/testing/cluster.ts";
 import { encodeTraceEvent, type TraceEvent } from "../../src/raft/trace-events.ts";
-import type { MembershipChange, PeerId, RaftConfig } from "../../src/raft/types.ts";
+import type { MembershipChange, PeerId } from "../../src/raft/types.ts";
 import { checkTrace, describeViolation, OUR_RULES, type Violation } from "./check.ts";
 
 const ids: readonly PeerId[] = ["a", "b", "c", "d", "e"];

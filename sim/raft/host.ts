@@ -11,13 +11,13 @@ import {
   type RaftDriver,
   type RaftDriverOptions,
 } from "../../src/manager/raft-driver.ts";
+import type { RaftConfig } from "../../src/raft/config.ts";
 import { createRaft } from "../../src/raft/core.ts";
 import { RAFT_DEFAULTS } from "../../src/raft/limits.ts";
 import type {
   Entry,
   Message,
   PeerId,
-  RaftConfig,
   RaftCore,
   Snapshot,
   Storage,

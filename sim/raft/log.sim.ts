@@ -1,6 +1,7 @@
 // Goal: what the simulator found in the log stays found. Method: each sequence of events again, by hand, on the simulated disk.
 import { expect, test } from "vitest";
-import { openLogOn, type RaftLog } from "../../src/io/raft-log/raft-log.ts";
+import { openLogOn } from "../../src/io/raft-log/raft-log.ts";
+import type { RaftLog } from "../../src/io/raft-log/segmented-log.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import type { Entry, Snapshot } from "../../src/raft/types.ts";
 import { createRandom } from "../random.ts";

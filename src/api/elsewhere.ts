@@ -7,7 +7,7 @@ import {
   type ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
-import type { ElsewhereBackend, PlaceOfContainer } from "../backend/backend.ts";
+import type { ElsewhereBackend, PlaceOfContainer } from "../backend/services.ts";
 import { failure, ShoalError, statusOf } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import { type TaskRequest, taskRequestOf, withReference } from "./task-requests.ts";

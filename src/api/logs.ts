@@ -1,6 +1,6 @@
 /** Logs as docker streams them: frames of stdout and stderr, each line with its time and details in front (moby httputils/write_log_stream.go, stdcopy). */
 
-import type { LogsQuery, TaskLogLine } from "../backend/backend.ts";
+import type { LogsQuery, TaskLogLine } from "../backend/logs.ts";
 import { failure } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import { parseTimestamp, withNineDigits } from "./convert/time.ts";

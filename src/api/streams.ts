@@ -10,15 +10,12 @@ import {
   ServerResponse,
 } from "node:http";
 import type { Duplex, Readable, Writable } from "node:stream";
-import type { FastifyInstance } from "fastify";
-import { failure, ShoalError, statusOf } from "../lib/errors.ts";
+import { ShoalError, statusOf } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
-import type { ApiContext } from "./context.ts";
 import { filledHead, heldOutput, losesEarlyOutput } from "./held-output.ts";
 import { jsonBodyBytesMax } from "./limits.ts";
-import { openStream } from "./reply.ts";
-import { parseQuery, type Query, readJson, readJsonBody } from "./request.ts";
+import { parseQuery, type Query, readJsonBody } from "./request.ts";
 import { versionOf, withoutVersion } from "./version.ts";
 
 /** Both ways to a client. */
@@ -176,51 +173,6 @@ export class Upgrades {
       socket.end();
     }
   }
-}
-
-/** A route for both kinds of clients. */
-export function streamRoute(
-  app: FastifyInstance,
-  { upgrades, closing }: ApiContext,
-  path: string,
-  handler: StreamHandler,
-): void {
-  upgrades.add("POST", path, handler);
-  app.post(path, async (request, reply) => {
-    await handler({
-      part: (name) => (request.params as Readonly<Record<string, string>>)[name] ?? "",
-      query: parseQuery(request.url),
-      version: versionOf(request.originalUrl),
-      json: () => readJson(request),
-      open(contentType) {
-        openStream(reply, contentType, closing);
-        const { headers } = request.raw;
-        const hasBody =
-          "transfer-encoding" in headers || Number(headers["content-length"] ?? 0) > 0;
-        // Options of a library, which docker does not read; input has no such type.
-        const speaks = hasBody && !/^application\/json\b/.test(headers["content-type"] ?? "");
-        return {
-          input: speaks && !request.raw.readableEnded ? request.raw : null,
-          output: reply.raw,
-        };
-      },
-      empty: (status) => void reply.code(status).send(),
-    });
-    return reply;
-  });
-}
-
-/** A route for WebSockets alone. */
-export function webSocketRoute(
-  app: FastifyInstance,
-  { upgrades }: ApiContext,
-  path: string,
-  handler: StreamHandler,
-): void {
-  upgrades.add("GET", path, handler);
-  app.get(path, async () => {
-    throw failure("invalid", "this address is for WebSockets: the request asks for no upgrade");
-  });
 }
 
 function match(

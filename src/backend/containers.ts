@@ -5,7 +5,7 @@ import type { ContainerRestart, EndpointConfig, HostConfig } from "../model/host
 import type { ImageConfig } from "../model/image.ts";
 import type { Limits } from "../model/resources.ts";
 import type { ContainerSpec, TaskSpec } from "../model/task.ts";
-import type { LogsQuery, TaskLogLine } from "./backend.ts";
+import type { LogsQuery, TaskLogLine } from "./logs.ts";
 
 /** Character cells. */
 export interface TerminalSize {

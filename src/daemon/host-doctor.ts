@@ -9,9 +9,8 @@ import { readCgroups, readClock, readKernel, readStorage } from "../io/host-insp
 import { messageOf } from "../lib/errors.ts";
 import type { SwarmState } from "../membership/swarm-state.ts";
 import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
-import { defaultPools } from "../overlay-net/node/default-bridge.ts";
+import { defaultBridgeSettings, defaultPools } from "../overlay-net/node/default-bridge.ts";
 import { type Config, parseConfig } from "./config/config.ts";
-import { defaultBridgeSettings } from "./config/network-settings.ts";
 
 const defaultClusterPort = 2377;
 /** The default address of the API, which is also that of the package's socket unit. */

@@ -3,6 +3,7 @@ import type { RegistryBackend } from "../backend/registry.ts";
 import { findOnManagers, managersAsPeers } from "../image/distribution/peers.ts";
 import { createTaskImages } from "../image/distribution/task-images.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
+import type { TaskImages } from "../image/format/task-images.ts";
 import type { RegistryClient } from "../image/registry-client/client.ts";
 import { type FindImage, ImageNameClient } from "../image/store/content/image-names.ts";
 import { PeerBlobs } from "../image/store/content/peer-blobs.ts";
@@ -12,7 +13,6 @@ import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
-import type { TaskImages } from "../worker/task-images.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
 
 export interface ImageSources {

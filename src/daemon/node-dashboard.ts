@@ -2,7 +2,8 @@
 
 import { readFile } from "node:fs/promises";
 import type { RequestListener } from "node:http";
-import type { Backend, DashboardBackend } from "../backend/backend.ts";
+import type { Backend } from "../backend/backend.ts";
+import type { DashboardBackend } from "../backend/system.ts";
 import { type Dashboard, openDashboard } from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";

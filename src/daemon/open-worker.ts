@@ -1,5 +1,6 @@
 /** The worker of this node: an agent over the engine's containers and the kernel's networks, opened anew for each swarm. */
 import type { Engine } from "../engine/engine.ts";
+import type { TaskImages } from "../image/format/task-images.ts";
 import { untilQuiet } from "../io/containers/clients.ts";
 import { createLoadMeter } from "../io/host/load.ts";
 import { openWorkerDb } from "../io/worker-db/worker-db.ts";
@@ -11,7 +12,6 @@ import type { Network } from "../model/network.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor } from "../worker/engine-executor.ts";
-import type { TaskImages } from "../worker/task-images.ts";
 
 export interface WorkerOpener {
   /** Opens the worker's database. Throws naming it when it is damaged. */

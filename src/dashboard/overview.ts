@@ -1,6 +1,6 @@
 /** Makes the overview that browsers get from the managers' own rows, and finds what has changed since the last. */
 
-import type { ManagerStatus } from "../backend/backend.ts";
+import type { ManagerStatus } from "../backend/nodes.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";

@@ -27,7 +27,6 @@ import { resourceUpdateOf } from "./containers/resource-update.ts";
 import type { ContainerTable, Entry } from "./containers/table.ts";
 import { checkNanoCpus, supportedChange } from "./containers/unsupported-limits.ts";
 import type { UserContainers } from "./containers/user-containers.ts";
-import type { Engine } from "./engine.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
 
 /** The longest that the end of an attached stream waits for the exit to be recorded, in milliseconds. */
@@ -38,7 +37,12 @@ export interface ControlsOptions {
   readonly table: ContainerTable;
   readonly records: ContainerRecords;
   readonly host: Pick<HostFacts, "exists" | "cgroupSupport">;
-  readonly engine: Pick<Engine, "start" | "stop" | "kill" | "remove">;
+  readonly engine: {
+    start(id: string): Promise<Container>;
+    stop(id: string, graceMs: number | null, signal?: string | null): Promise<void>;
+    kill(id: string): Promise<void>;
+    remove(id: string, force: boolean, keepsVolumes?: boolean): Promise<void>;
+  };
   readonly creator: ContainerCreator;
   readonly endpoints: ContainerEndpoints;
   readonly users: UserContainers;

@@ -32,3 +32,5 @@ export function after(at: InstantMs, durationMs: number): InstantMs {
 export function sleep(clock: Clock, durationMs: number): Promise<void> {
   return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));
 }
+
+export const nsPerMs = 1_000_000;

@@ -1,12 +1,11 @@
 /** Takes nodes into the cluster, and renews their certificates. */
 
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { Cluster } from "../model/cluster.ts";
-import { nsPerMs } from "../model/defaults.ts";
 import { featureLevels } from "../model/feature-level.ts";
 import type { Node, NodeRole } from "../model/node.ts";
 import type { Store } from "../store/types.ts";

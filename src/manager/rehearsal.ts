@@ -1,6 +1,6 @@
 /** Tries the loss of nodes on a copy of the cluster's rows: the real control loop decides, in a time of its own, and nothing is written. */
 
-import type { LossForecast } from "../backend/backend.ts";
+import type { LossForecast } from "../backend/nodes.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { silentLog } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";

@@ -1,19 +1,10 @@
 /** Where others reach this node, worked out anew for each session: machines get other addresses while they are in a swarm. */
 import { isIPv4 } from "node:net";
-import type { AdvertisedAddresses } from "../backend/backend.ts";
+import type { AdvertisedAddresses } from "../backend/swarm.ts";
 import { addressTowards, type HostInterface, ipv4Interfaces } from "../io/host/info.ts";
 import { onlyAddress } from "./addresses.ts";
-import type { SwarmState } from "./swarm-state.ts";
+import type { AskedAddresses, SwarmState } from "./swarm-state.ts";
 
-/** How a node's addresses were asked for when it came into the swarm. */
-export interface AskedAddresses {
-  /** `--advertise-addr` as it was given; empty: none was. */
-  readonly advertise: string;
-  /** `--data-path-addr` likewise. */
-  readonly dataPath: string;
-  /** The advertised address was one of this machine's own. Otherwise it is one outside that leads here, and stays. */
-  readonly here: boolean;
-}
 export interface OwnAddresses {
   /** `host:port` for managers. */
   readonly clusterAddress: string;

@@ -1,8 +1,8 @@
 /** Founding: the certificates, the state and the first rows of a cluster whose first manager is this node. */
-import type { AdvertisedAddresses, InitRequest } from "../backend/backend.ts";
+import type { AdvertisedAddresses, InitRequest } from "../backend/swarm.ts";
 import { certificateAuthority, createNodeKey } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import type { RootCa } from "../manager/ca/authority.ts";
@@ -13,7 +13,6 @@ import {
   defaultClusterSpec,
   defaultDataPathPort,
   defaultSubnetSize,
-  nsPerMs,
 } from "../model/defaults.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";

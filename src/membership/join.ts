@@ -1,6 +1,6 @@
 /** Joining a cluster: its root certificate is pinned by the token before anything secret is sent. */
 
-import type { JoinSwarmRequest } from "../backend/backend.ts";
+import type { JoinSwarmRequest } from "../backend/swarm.ts";
 import { createNodeKey } from "../io/cluster/certificates.ts";
 import { fetchRoot, requestJoin } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";

@@ -1,5 +1,5 @@
 /** The addresses of a manager that goes on alone: those that its user names, and for the rest what it had. */
-import type { AdvertisedAddresses } from "../backend/backend.ts";
+import type { AdvertisedAddresses } from "../backend/swarm.ts";
 import type { HostInterface } from "../io/host/info.ts";
 import {
   type ListenAddress,

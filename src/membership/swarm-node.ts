@@ -1,11 +1,7 @@
 /** This node's place in a swarm: none, joining, worker or manager; and the ways between them. */
 
-import type {
-  AdvertisedAddresses,
-  InitRequest,
-  JoinSwarmRequest,
-  LocalSwarm,
-} from "../backend/backend.ts";
+import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
+import type { LocalSwarm } from "../backend/system.ts";
 import { type FindImage, ImageNameServer } from "../image/store/content/image-names.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";

@@ -13,7 +13,16 @@ import type { InstantMs } from "../lib/clock.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import type { NodeRole } from "../model/node.ts";
 import type { RightsSummary } from "../wire/node-rights.ts";
-import type { AskedAddresses } from "./advertised-addresses.ts";
+
+/** How a node's addresses were asked for when it came into the swarm. */
+export interface AskedAddresses {
+  /** `--advertise-addr` as it was given; empty: none was. */
+  readonly advertise: string;
+  /** `--data-path-addr` likewise. */
+  readonly dataPath: string;
+  /** The advertised address was one of this machine's own. Otherwise it is one outside that leads here, and stays. */
+  readonly here: boolean;
+}
 
 export interface SwarmState {
   readonly version: 1;

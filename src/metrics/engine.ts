@@ -1,5 +1,5 @@
 /** The engine of one machine with dockerd's names, and what dockerd does not tell. */
-import type { SystemInfo } from "../backend/backend.ts";
+import type { SystemInfo } from "../backend/system.ts";
 import type { Histogram } from "../lib/histogram.ts";
 import type { Container } from "../model/container.ts";
 import type { MachineLoad } from "./containers.ts";

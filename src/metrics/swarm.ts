@@ -1,6 +1,6 @@
 /** The swarm as one manager knows it: nodes, services, tasks, networks and its Raft, with swarmkit's names where it has them. */
 
-import type { ServiceCounts } from "../backend/backend.ts";
+import type { ServiceCounts } from "../backend/services.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { Histogram } from "../lib/histogram.ts";
 import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";

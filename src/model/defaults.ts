@@ -6,7 +6,6 @@ import type { RestartPolicy } from "./task.ts";
 
 /** The host's address on the point-to-point uplink of a sandbox. */
 export const uplinkHostAddress = "169.254.127.1";
-export const nsPerMs = 1_000_000;
 export const nsPerSecond = 1_000_000_000;
 export const defaultStopGraceNs: number = 10 * nsPerSecond;
 export const defaultRestart: {

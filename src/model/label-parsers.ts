@@ -1,6 +1,7 @@
 /** Parsers for the values of `shoal.*` labels. */
+
+import { nsPerMs } from "../lib/clock.ts";
 import { goDurationNs } from "../lib/go-duration.ts";
-import { nsPerMs } from "./defaults.ts";
 
 export interface LabelParser<T> {
   /** Completes the sentence "expected ...". */

@@ -1,12 +1,13 @@
 /** Validation of specs before they are stored, in swarmkit's words (swarmkit manager/controlapi). Shapes were checked before. */
 
+import { nsPerMs } from "../lib/clock.ts";
 import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
 import { parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import { isSignal } from "../lib/signals.ts";
 import { checkClientAddressLabels } from "./client-address.ts";
 import type { ClusterSpec } from "./cluster.ts";
 import { parseConstraints } from "./constraint.ts";
-import { nsPerMs, nsPerSecond } from "./defaults.ts";
+import { nsPerSecond } from "./defaults.ts";
 import { validateDependsOn } from "./depends-on.ts";
 import { validateEtcEntries } from "./etc-entries.ts";
 import { sampleContainerSpec } from "./expand.ts";

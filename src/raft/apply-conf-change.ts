@@ -1,6 +1,5 @@
 /** Applies committed changes of membership (etcd's ApplyConfChange), on every member when it applies the entry. */
 import { assert, present } from "../lib/assert.ts";
-import { eventState } from "./events.ts";
 import { acceptProposals } from "./leader.ts";
 import {
   changeMembership,
@@ -10,7 +9,7 @@ import {
   LEAVE_JOINT,
 } from "./membership.ts";
 import { commitByQuorum, oweAppends, sendAppend } from "./replication.ts";
-import { becomeFollower, type RaftState, rebuildPeers } from "./state.ts";
+import { becomeFollower, eventState, type RaftState, rebuildPeers } from "./state.ts";
 import { traceMembership } from "./trace-emit.ts";
 import type { Entry } from "./types.ts";
 

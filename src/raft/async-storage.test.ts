@@ -1,12 +1,13 @@
 /** Goal: several saves and applications under way at once break no promise. Method: one core, driven by hand, save by save. */
 import { expect, test } from "vitest";
 import { present } from "../lib/assert.ts";
+import type { RaftConfig } from "./config.ts";
 import { createRaft } from "./core.ts";
 import { RAFT_DEFAULTS, SAVES_UNDER_WAY_MAX } from "./limits.ts";
 import { ABC } from "./testing/by-hand.ts";
 import { startedWith } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
-import type { Message, PeerId, RaftConfig, RaftCore, Ready } from "./types.ts";
+import type { Message, PeerId, RaftCore, Ready } from "./types.ts";
 
 function asyncCore(id: PeerId, options: Partial<RaftConfig> = {}): RaftCore {
   const config = { ...RAFT_DEFAULTS, asyncStorageWrites: true, id, random: seededRandom(3) };

@@ -1,9 +1,9 @@
 /** Goal: each switch of RaftConfig does what its docstring says. Method: the same few steps with it on and off. */
 import { expect, test } from "vitest";
+import type { RaftConfig } from "./config.ts";
 import { RAFT_DEFAULTS } from "./limits.ts";
 import { ABC, one } from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
-import type { RaftConfig } from "./types.ts";
 
 const TICKS = RAFT_DEFAULTS.electionTicks;
 

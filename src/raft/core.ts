@@ -1,8 +1,8 @@
 /** The consensus state machine: takes ticks, messages and requests, gives work to its driver. Pure: see RaftCore. */
 import { assert, present } from "../lib/assert.ts";
 import { applyConfChange, leaveJointWhenDue } from "./apply-conf-change.ts";
+import type { CreateRaft, RaftConfig } from "./config.ts";
 import { campaign, loseLeader } from "./election.ts";
-import { eventState, progressOf } from "./events.ts";
 import { checkInvariants } from "./invariants.ts";
 import {
   acceptProposals,
@@ -14,21 +14,20 @@ import {
 } from "./leader.ts";
 import { ENTRY_BYTES_MAX, SAVES_UNDER_WAY_MAX, validateConfig } from "./limits.ts";
 import { encodeMembershipChange } from "./membership.ts";
+import { progressOf } from "./progress.ts";
 import { deferredThrough } from "./quorum-first.ts";
 import { endSnapshot, flushAppends, flushSelfAck, sendDeferred } from "./replication.ts";
-import { isReply, RaftState, send } from "./state.ts";
+import { eventState, isReply, RaftState, send } from "./state.ts";
 import { step } from "./step.ts";
 import { tick, tickHeartbeat } from "./tick.ts";
 import { traceStep } from "./trace-emit.ts";
 import type {
-  CreateRaft,
   Entry,
   HardState,
   MembershipChange,
   Message,
   PeerId,
   ProposeResult,
-  RaftConfig,
   RaftCore,
   RaftStatus,
   Ready,

@@ -1,12 +1,18 @@
 /** Elections: pre-vote and vote (Raft 5.2, 5.4.1, thesis 9.6). */
 import { assert } from "../lib/assert.ts";
-import { eventState } from "./events.ts";
 import { Lease } from "./lease.ts";
 import { CAMPAIGN_SOON_TICKS_MAX } from "./limits.ts";
 import { isVoter } from "./membership.ts";
 import { jointVote } from "./quorum.ts";
 import { appendAsLeader } from "./replication.ts";
-import { becomeFollower, type RaftState, reset, send, sendAfterAppend } from "./state.ts";
+import {
+  becomeFollower,
+  eventState,
+  type RaftState,
+  reset,
+  send,
+  sendAfterAppend,
+} from "./state.ts";
 import { traceStep } from "./trace-emit.ts";
 import type { Message, PeerId } from "./types.ts";
 

@@ -1,6 +1,4 @@
 /** Events that a core reports of its decisions, for an operator's log: why it voted, why it stepped down, what it waits for. */
-import type { Progress } from "./progress.ts";
-import type { RaftState } from "./state.ts";
 import type {
   Membership,
   MembershipChange,
@@ -106,35 +104,4 @@ export interface EventState {
   readonly lastIndex: number;
   readonly lastTerm: number;
   readonly voters: readonly PeerId[];
-}
-
-/** The state of `r` for an event. Write `r.config.onEvent?.({ kind: … }, eventState(r))`: nothing is built when nobody listens. */
-export function eventState(r: RaftState): EventState {
-  const { id, term, vote, log } = r;
-  return {
-    id,
-    term,
-    vote,
-    commit: log.committed,
-    applied: log.applied,
-    lastIndex: log.lastIndex,
-    lastTerm: log.lastTerm,
-    voters: r.membership.voters,
-  };
-}
-
-/** A peer's progress as a value, for events and for the status. */
-export function progressOf(peer: Progress): PeerProgress {
-  return {
-    id: peer.id,
-    state: peer.state,
-    match: peer.match,
-    next: peer.next,
-    active: peer.active,
-    learner: peer.learner,
-    paused: peer.isPaused(),
-    pendingSnapshot: peer.pendingSnapshot,
-    inflight: peer.inflights.count,
-    inflightFull: peer.inflights.full(),
-  };
 }

@@ -1,7 +1,13 @@
 /** A follower's handling of its leader's messages: appends, heartbeats and snapshots. */
 import { assert } from "../lib/assert.ts";
-import { eventState } from "./events.ts";
-import { hearLeader, type RaftState, rebuildPeers, send, sendAfterAppend } from "./state.ts";
+import {
+  eventState,
+  hearLeader,
+  type RaftState,
+  rebuildPeers,
+  send,
+  sendAfterAppend,
+} from "./state.ts";
 import { traceMembership } from "./trace-emit.ts";
 import type { Message } from "./types.ts";
 

@@ -1,9 +1,8 @@
 /** A leader's handling of messages and requests: append replies, proposals, reads and transfers. */
 import { assert } from "../lib/assert.ts";
-import { eventState, progressOf } from "./events.ts";
 import { ENTRY_BYTES_MAX, READS_WAITING_MAX } from "./limits.ts";
 import { changeMembership, decodeMembershipChange, isJoint, leavesJoint } from "./membership.ts";
-import type { Progress } from "./progress.ts";
+import { type Progress, progressOf } from "./progress.ts";
 import type { ReadRequest } from "./read-index.ts";
 import {
   appendAsLeader,
@@ -15,7 +14,7 @@ import {
   sendDeferred,
   sendDeferredTo,
 } from "./replication.ts";
-import { type RaftState, send } from "./state.ts";
+import { eventState, type RaftState, send } from "./state.ts";
 import type { Entry, Message, PeerId, ProposeResult } from "./types.ts";
 
 const NO_BYTES = new Uint8Array(0);

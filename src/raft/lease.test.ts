@@ -1,12 +1,12 @@
 /** Goal: a leader answers reads by itself only while nobody else can lead. Method: clusters with clocks of their own, paused and skewed by hand. */
 import { describe, expect, test } from "vitest";
+import type { RaftConfig } from "./config.ts";
 import { createRaft } from "./core.ts";
 import { Lease } from "./lease.ts";
 import { LEASE_ROUNDS_MAX, RAFT_DEFAULTS } from "./limits.ts";
 import { ABC, drain } from "./testing/by-hand.ts";
 import { Cluster, startedWith } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
-import type { RaftConfig } from "./types.ts";
 
 const TICK_MS = 100;
 const TICKS = RAFT_DEFAULTS.electionTicks;

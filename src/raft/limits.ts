@@ -1,6 +1,6 @@
 /** Every limit of consensus, named with its unit, and the relations between them that must hold at start-up. */
 import { assert } from "../lib/assert.ts";
-import type { RaftConfig } from "./types.ts";
+import type { RaftConfig } from "./config.ts";
 
 /** Largest payload of one entry. A proposal above it is refused as invalid: it would stall replication behind it. */
 export const ENTRY_BYTES_MAX: number = 8 * 1024 * 1024;

@@ -1,5 +1,6 @@
 /** The leader's view of one peer: how far its log matches, and how much may be sent before it answers. */
 import { assert } from "../lib/assert.ts";
+import type { PeerProgress } from "./events.ts";
 import type { PeerId, RaftStatus } from "./types.ts";
 
 export type ProgressState = RaftStatus["progress"][number]["state"];
@@ -188,4 +189,20 @@ export class Progress {
     assert(this.match < this.next, "match is below next");
     return true;
   }
+}
+
+/** A peer's progress as a value, for events and for the status. */
+export function progressOf(peer: Progress): PeerProgress {
+  return {
+    id: peer.id,
+    state: peer.state,
+    match: peer.match,
+    next: peer.next,
+    active: peer.active,
+    learner: peer.learner,
+    paused: peer.isPaused(),
+    pendingSnapshot: peer.pendingSnapshot,
+    inflight: peer.inflights.count,
+    inflightFull: peer.inflights.full(),
+  };
 }

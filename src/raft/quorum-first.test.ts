@@ -1,10 +1,11 @@
 /** Goal: few entries go to a quorum first, the rest follow, and nobody waits in doubt. Method: small clusters, step by step. */
 import { describe, expect, test } from "vitest";
 import { EMPTY_STATE } from "./bootstrap.ts";
+import type { RaftConfig } from "./config.ts";
 import { DEFERRED_LAG_MAX, RAFT_DEFAULTS } from "./limits.ts";
 import { ABC, one } from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
-import type { Message, PeerId, RaftConfig } from "./types.ts";
+import type { Message, PeerId } from "./types.ts";
 
 const TICKS = RAFT_DEFAULTS.electionTicks;
 

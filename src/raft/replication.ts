@@ -1,12 +1,11 @@
 /** The leader's side of replication: what goes to whom, and what is committed by it. */
 import { assert, present } from "../lib/assert.ts";
-import { eventState, progressOf } from "./events.ts";
 import { SNAPSHOT_WAIT_ELECTIONS_MAX } from "./limits.ts";
 import { entryBytes } from "./log.ts";
-import type { Progress } from "./progress.ts";
+import { type Progress, progressOf } from "./progress.ts";
 import { jointCommitted, jointVote } from "./quorum.ts";
 import { deferAppends } from "./quorum-first.ts";
-import { type RaftState, send, sendAfterAppend } from "./state.ts";
+import { eventState, type RaftState, send, sendAfterAppend } from "./state.ts";
 import { traceProposal, traceStep } from "./trace-emit.ts";
 import type { Entry, PeerId } from "./types.ts";
 

@@ -2,9 +2,10 @@
 import { expect, test } from "vitest";
 import { assert } from "../lib/assert.ts";
 import { EMPTY_STATE } from "./bootstrap.ts";
+import type { RaftConfig } from "./config.ts";
 import { LEAVE_JOINT, members } from "./membership.ts";
 import { Cluster, type CrashPoint } from "./testing/cluster.ts";
-import type { MembershipChange, PeerId, RaftConfig } from "./types.ts";
+import type { MembershipChange, PeerId } from "./types.ts";
 
 const SEEDS = 300;
 const STEPS = 9_000;

@@ -1,13 +1,14 @@
 /** The state of one peer, and the transitions that all roles share. The other files of this directory work on it. */
 import { assert } from "../lib/assert.ts";
-import { eventState } from "./events.ts";
+import type { RaftConfig } from "./config.ts";
+import type { EventState } from "./events.ts";
 import type { Lease } from "./lease.ts";
 import { RaftLog } from "./log.ts";
 import { EMPTY_MEMBERSHIP, isVoter, members } from "./membership.ts";
 import { Inflights, Progress } from "./progress.ts";
 import { ReadRounds } from "./read-index.ts";
 import { traceMessage, traceStep } from "./trace-emit.ts";
-import type { Membership, Message, PeerId, RaftConfig, Ready, Role, SavedState } from "./types.ts";
+import type { Membership, Message, PeerId, Ready, Role, SavedState } from "./types.ts";
 
 /** The mutable state of one core. Only functions of src/raft write to it, one call at a time. */
 export class RaftState {
@@ -193,4 +194,19 @@ export function rebuildPeers(r: RaftState): void {
 
 function drawElectionTimeout(config: RaftConfig): number {
   return config.electionTicks + config.random.below(config.electionTicks);
+}
+
+/** The state of `r` for an event. Write `r.config.onEvent?.({ kind: … }, eventState(r))`: nothing is built when nobody listens. */
+export function eventState(r: RaftState): EventState {
+  const { id, term, vote, log } = r;
+  return {
+    id,
+    term,
+    vote,
+    commit: log.committed,
+    applied: log.applied,
+    lastIndex: log.lastIndex,
+    lastTerm: log.lastTerm,
+    voters: r.membership.voters,
+  };
 }

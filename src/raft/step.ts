@@ -7,10 +7,9 @@ import {
   inLeaderLease,
   learnCommitFromRefusal,
 } from "./election.ts";
-import { eventState } from "./events.ts";
 import { onAppend, onHeartbeat, onSnapshot } from "./follower.ts";
 import { acceptProposals, askRead, onAppendReply, onHeartbeatReply } from "./leader.ts";
-import { becomeFollower, type RaftState, sendAfterAppend } from "./state.ts";
+import { becomeFollower, eventState, type RaftState, sendAfterAppend } from "./state.ts";
 import { traceMessage } from "./trace-emit.ts";
 import type { Message, PeerId } from "./types.ts";
 

@@ -1,9 +1,8 @@
 /** One tick of a peer: heartbeats and the quorum check of a leader, the election timeout of the others. */
 import { campaign } from "./election.ts";
-import { eventState } from "./events.ts";
 import { heartbeat } from "./leader.ts";
 import { ageSnapshots, forgetActive, quorumActive, sendDeferred } from "./replication.ts";
-import { becomeFollower, type RaftState } from "./state.ts";
+import { becomeFollower, eventState, type RaftState } from "./state.ts";
 
 /** Advances time by one tick; the driver chooses its length. */
 export function tick(r: RaftState): void {

@@ -1,7 +1,9 @@
 /** Reports the steps of a core as events of trace-events.ts. Callers check first that `config.trace` is set. */
 import { present } from "../lib/assert.ts";
+import type { RaftConfig } from "./config.ts";
+import type { RaftLog } from "./log.ts";
 import { decodeMembershipChange } from "./membership.ts";
-import type { RaftState } from "./state.ts";
+import type { Progress } from "./progress.ts";
 import {
   TRACE_NOBODY,
   type TraceConfChange,
@@ -10,7 +12,19 @@ import {
   type TraceMessage,
   type TraceRole,
 } from "./trace-events.ts";
-import type { Entry, Membership, Message, Role } from "./types.ts";
+import type { Entry, Membership, Message, PeerId, Role } from "./types.ts";
+
+/** The part of a core's state that trace events record. */
+interface TracedState {
+  readonly config: RaftConfig;
+  readonly id: PeerId;
+  readonly term: number;
+  readonly vote: PeerId | null;
+  readonly role: Role;
+  readonly log: RaftLog;
+  readonly membership: Membership;
+  readonly peers: ReadonlyMap<PeerId, Progress>;
+}
 
 const ROLES: Readonly<Record<Role, TraceRole>> = {
   follower: "StateFollower",
@@ -20,13 +34,13 @@ const ROLES: Readonly<Record<Role, TraceRole>> = {
 };
 
 /** Tells of a step that no message and no entry belongs to. */
-export function traceStep(r: RaftState, name: TraceEventName): void {
+export function traceStep(r: TracedState, name: TraceEventName): void {
   if (name === "InitState") emit(r, name, { prop: { lastTerm: r.log.lastTerm } });
   else emit(r, name, {});
 }
 
 /** Tells of an entry that a leader is about to append. */
-export function traceProposal(r: RaftState, { kind, data }: Pick<Entry, "kind" | "data">): void {
+export function traceProposal(r: TracedState, { kind, data }: Pick<Entry, "kind" | "data">): void {
   if (kind !== "membership") {
     emit(r, "Replicate", {});
     return;
@@ -43,12 +57,16 @@ const ACTIONS = {
 } as const satisfies Record<string, NonNullable<TraceConfChange["changes"]>[number]["action"]>;
 
 /** Tells of a membership that is about to hold. */
-export function traceMembership(r: RaftState, { voters }: Membership): void {
+export function traceMembership(r: TracedState, { voters }: Membership): void {
   emit(r, "ApplyConfChange", { prop: { cc: { newconf: voters } } });
 }
 
 /** Tells of a message, as it is put into a Ready or before it is looked at. Pre-votes, reads and proposals are not told. */
-export function traceMessage(r: RaftState, direction: "Send" | "Receive", message: Message): void {
+export function traceMessage(
+  r: TracedState,
+  direction: "Send" | "Receive",
+  message: Message,
+): void {
   const msg = inEtcdWords(message);
   if (msg === null) return;
   const self = r.peers.get(r.id);
@@ -114,7 +132,7 @@ function inEtcdWords(message: Message): TraceMessage | null {
 }
 
 function emit(
-  r: RaftState,
+  r: TracedState,
   name: TraceEventName,
   more: Pick<TraceEvent, "msg" | "prop"> | Record<string, never>,
 ): void {

@@ -3,6 +3,7 @@ import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
 import { containerIdOf } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
+import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { type ContainerSpec, taskName } from "../model/task.ts";
@@ -11,7 +12,6 @@ import { type Networking, unconnected } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
 import { drainMsMax } from "./limits.ts";
-import type { TaskImages } from "./task-images.ts";
 
 const taskIdLabel = "com.docker.swarm.task.id";
 

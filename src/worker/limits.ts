@@ -43,21 +43,7 @@ export const lossyBeatsPerPeriod = 4;
 export const redirectsMax = 3;
 /** How often the node looks whether it has to describe itself anew. */
 export const describeMs = 20_000;
-/** How often the kernel's networks are read back and compared. */
-export const networkReconcileMs = 60_000;
-/** The time after which a difference from the kernel's networks is looked for again, before it is told. */
-export const driftConfirmMs = 1_000;
-/** How often it is tried to open a port that a process of this machine has. */
-export const takenPortMs = 10_000;
-/** Operations in one call to the core. */
-export const networkOpsMax = 20_000;
 /** How long leaving the swarm waits for the kernel's networks to be gone; the next start removes what is left. */
 export const leaveNetworksMs = 3_000;
 /** How long a task that is told to stop may go on answering its clients, within its grace. */
 export const drainMsMax = 2_000;
-/** How long a container that joins a network of the cluster waits for its node to be told of it. */
-export const placeToldMs = 20_000;
-/** How long the end of a container waits for its places on networks of the cluster to be free; then they are given back later. */
-export const placeFreedMs = 2_000;
-/** How long it takes until managers that could not be asked about a place are asked again. */
-export const placeRetryMs = 5_000;

@@ -2,11 +2,11 @@
 
 import { containerIdOf } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
-import { after, type Clock } from "../lib/clock.ts";
+import { after, type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
-import { defaultStopGraceNs, nsPerMs } from "../model/defaults.ts";
+import { defaultStopGraceNs } from "../model/defaults.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";

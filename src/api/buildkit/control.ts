@@ -1,7 +1,8 @@
 /** The services that docker's build commands call: BuildKit's control, and the bridge by which they drive a build from outside. */
 
 import type { CachedStep } from "../../backend/builds.ts";
-import { nsPerMs, uplinkHostAddress } from "../../model/defaults.ts";
+import { nsPerMs } from "../../lib/clock.ts";
+import { uplinkHostAddress } from "../../model/defaults.ts";
 import { prunableSteps, stepFilter } from "../build-cache-filters.ts";
 import type { ApiContext } from "../context.ts";
 import { goArchitecture } from "../convert/system.ts";

@@ -1,6 +1,6 @@
 /** The swarm itself from docker's JSON and back. */
 
-import type { InitRequest, JoinSwarmRequest } from "../../backend/backend.ts";
+import type { InitRequest, JoinSwarmRequest } from "../../backend/swarm.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster, ClusterSpec, ExternalCa } from "../../model/cluster.ts";
 import {

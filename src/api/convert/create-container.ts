@@ -1,8 +1,9 @@
 /** The body of `POST /containers/create`: a container's configuration with `HostConfig` and `NetworkingConfig` in it. */
 import { isIP } from "node:net";
 import type { CreateRequest } from "../../backend/containers.ts";
+import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import { nsPerMs, nsPerSecond } from "../../model/defaults.ts";
+import { nsPerSecond } from "../../model/defaults.ts";
 import { validateEtcEntries } from "../../model/etc-entries.ts";
 import type { ContainerSpec, HealthConfig, TaskSpec } from "../../model/task.ts";
 import { hostnameBytesMax, isCapability, ulimitNames } from "../../model/validate.ts";

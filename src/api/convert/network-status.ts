@@ -1,6 +1,6 @@
 /** `Status` of an inspected network: how many addresses of each subnet are in use and available. */
 
-import type { LocalNetwork } from "../../backend/backend.ts";
+import type { LocalNetwork } from "../../backend/networks.ts";
 import { contains, type Ipv4, lastOf, parseCidr, parseIpv4, sizeOf } from "../../lib/ipv4.ts";
 import type { Network } from "../../model/network.ts";
 import { isSwarmNetwork } from "./network.ts";

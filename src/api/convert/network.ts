@@ -1,6 +1,6 @@
 /** Networks from docker's JSON and back. */
 
-import type { LocalNetwork } from "../../backend/backend.ts";
+import type { LocalNetwork } from "../../backend/networks.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { encryptedOption } from "../../model/encryption.ts";

@@ -1,6 +1,6 @@
 /** Nodes from docker's JSON and back. */
 
-import type { ManagerStatus } from "../../backend/backend.ts";
+import type { ManagerStatus } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Availability, Node, NodeDescription, NodeRole, NodeSpec } from "../../model/node.ts";

@@ -1,6 +1,6 @@
 /** Services as docker's JSON tells them. */
 
-import type { ServiceCounts } from "../../backend/backend.ts";
+import type { ServiceCounts } from "../../backend/services.ts";
 import type { JobStatus, Service, UpdateStatus } from "../../model/service.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 import { writeEndpointSpec, writePort, writeServiceSpec } from "./service-spec.ts";

@@ -1,6 +1,6 @@
 /** `docker version` and `docker info`. */
 
-import type { LocalSwarm, SystemInfo } from "../../backend/backend.ts";
+import type { LocalSwarm, SystemInfo } from "../../backend/system.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { inGoWords } from "../../lib/go-errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";

@@ -17,7 +17,8 @@ import { formatLine, frame, readContainerTail, readLogsQuery, streamNumbers } fr
 import { joinProgram, streamContentType, untilDrained, withoutFrames } from "../program-stream.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, type Query, queryOf, readJson } from "../request.ts";
-import { type StreamRequest, streamRoute, webSocketRoute } from "../streams.ts";
+import { streamRoute, webSocketRoute } from "../stream-routes.ts";
+import type { StreamRequest } from "../streams.ts";
 import { readTerminalSize } from "../terminal-size.ts";
 import { clientVersion } from "../version.ts";
 

@@ -10,7 +10,7 @@ import { frame } from "../logs.ts";
 import { joinProgram, streamContentType } from "../program-stream.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
-import { streamRoute } from "../streams.ts";
+import { streamRoute } from "../stream-routes.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
 import { compareVersions, versionOf } from "../version.ts";
 

@@ -1,7 +1,7 @@
 /** Images of this node. */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
-import type { RemovedImage } from "../../backend/backend.ts";
+import type { RemovedImage } from "../../backend/images.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";

@@ -1,8 +1,7 @@
 /** Join tokens that users make. Shoal's own routes. */
 import type { FastifyInstance } from "fastify";
-import { after, type InstantMs } from "../../lib/clock.ts";
+import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import { nsPerMs } from "../../model/defaults.ts";
 import { endOf, type JoinToken } from "../../model/join-token.ts";
 import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";

@@ -1,7 +1,8 @@
 /** Networks of the swarm, and those of this node. */
 import type { FastifyInstance } from "fastify";
-import type { Backend, LocalNetwork } from "../../backend/backend.ts";
+import type { Backend } from "../../backend/backend.ts";
 import type { NetworkName } from "../../backend/containers.ts";
+import type { LocalNetwork } from "../../backend/networks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";

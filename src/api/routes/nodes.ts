@@ -1,7 +1,7 @@
 /** The nodes of the swarm. */
 
 import type { FastifyInstance } from "fastify";
-import type { ManagerStatus } from "../../backend/backend.ts";
+import type { ManagerStatus } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Node } from "../../model/node.ts";
 import type { ApiContext } from "../context.ts";

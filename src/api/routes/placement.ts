@@ -1,6 +1,6 @@
 /** Shoal's own paths about placement: where tasks would go, which would move to level the nodes, and the order to move them. */
 import type { FastifyInstance } from "fastify";
-import type { RebalanceView } from "../../backend/backend.ts";
+import type { RebalanceView } from "../../backend/services.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";

@@ -1,7 +1,7 @@
 /** Services, and why their tasks are where they are. */
 
 import type { FastifyInstance, FastifyRequest } from "fastify";
-import type { TaskExplanation } from "../../backend/backend.ts";
+import type { TaskExplanation } from "../../backend/services.ts";
 import { failure } from "../../lib/errors.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";

@@ -1,6 +1,6 @@
 /** After a disaster: a preview of a swarm with one manager, and the swarm's backup and its way back. Shoal's own routes. */
 import type { FastifyInstance } from "fastify";
-import type { RecoveryPreview } from "../../backend/backend.ts";
+import type { RecoveryPreview } from "../../backend/swarm.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { ApiContext } from "../context.ts";
 import { timeText } from "../convert/time.ts";

@@ -1,6 +1,7 @@
 /** For tests: a swarm of plain arrays behind the API. It decides nothing; tests set what it holds and read what it was asked. */
 
-import type { Backend, LogsQuery } from "../../backend/backend.ts";
+import type { Backend } from "../../backend/backend.ts";
+import type { LogsQuery } from "../../backend/logs.ts";
 import { failure } from "../../lib/errors.ts";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";
 import { fakeBuilds } from "./fake-builds.ts";

@@ -1,12 +1,9 @@
 /** For tests: the rows that a manager has, from plain arrays. */
 
-import type {
-  Backend,
-  LocalNetwork,
-  LogsQuery,
-  RebalanceView,
-  TaskLogLine,
-} from "../../backend/backend.ts";
+import type { Backend } from "../../backend/backend.ts";
+import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
+import type { LocalNetwork } from "../../backend/networks.ts";
+import type { RebalanceView } from "../../backend/services.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Network } from "../../model/network.ts";
 import { taskName } from "../../model/task.ts";

@@ -1,6 +1,8 @@
 /** For tests: what the backend of plain arrays holds. */
 
-import type { LocalNetwork, LocalSwarm, TaskLogLine } from "../../backend/backend.ts";
+import type { TaskLogLine } from "../../backend/logs.ts";
+import type { LocalNetwork } from "../../backend/networks.ts";
+import type { LocalSwarm } from "../../backend/system.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Container } from "../../model/container.ts";

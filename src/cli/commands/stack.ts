@@ -3,9 +3,9 @@
 import { dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { readYaml } from "../../daemon/yaml.ts";
+import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { decodeYaml } from "../../lib/yaml-text.ts";
-import { nsPerMs } from "../../model/defaults.ts";
 import { type Stack, stackLabel, stackOf } from "../../specs/stack/stack.ts";
 import { readStack } from "../../specs/stack/stack-file.ts";
 import { type Cli, say, warn } from "../cli.ts";

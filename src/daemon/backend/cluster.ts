@@ -1,12 +1,9 @@
 /** The swarm's part of the Engine API: reads of this manager's store, writes through its Raft. */
 
-import type {
-  Backend,
-  ManagerStatus,
-  NodeBackend,
-  SwarmBackend,
-  TaskBackend,
-} from "../../backend/backend.ts";
+import type { Backend } from "../../backend/backend.ts";
+import type { ManagerStatus, NodeBackend } from "../../backend/nodes.ts";
+import type { TaskBackend } from "../../backend/services.ts";
+import type { SwarmBackend } from "../../backend/swarm.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";

@@ -1,7 +1,7 @@
 /** Containers of tasks on any node, for the commands that docker has for containers. */
 
 import type { Duplex } from "node:stream";
-import type { ElsewhereBackend } from "../../backend/backend.ts";
+import type { ElsewhereBackend } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { openEngine } from "../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../io/cluster/listener.ts";

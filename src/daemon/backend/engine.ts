@@ -1,7 +1,8 @@
 /** The part of the Backend that one machine answers by itself: system, images, containers. */
 
-import type { Backend, SystemInfo } from "../../backend/backend.ts";
+import type { Backend } from "../../backend/backend.ts";
 import type { ContainerBackend, ContainerFiles } from "../../backend/containers.ts";
+import type { SystemInfo } from "../../backend/system.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";

@@ -1,5 +1,5 @@
 /** Answers `shoal simulate`: what the swarm would do if it lost some nodes. */
-import type { LossForecast } from "../../backend/backend.ts";
+import type { LossForecast } from "../../backend/nodes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { runInSlices, TimeSlices } from "../../lib/time-slices.ts";

@@ -1,5 +1,5 @@
 /** The join tokens that users make, behind the Engine API. */
-import type { SwarmBackend } from "../../backend/backend.ts";
+import type { SwarmBackend } from "../../backend/swarm.ts";
 import { createJoinToken, removeJoinToken } from "../../manager/control/join-tokens.ts";
 import { theCluster } from "../../manager/control/swarm.ts";
 import type { SwarmAccess } from "./secrets.ts";

@@ -1,5 +1,5 @@
 /** Networks that this node knows without a manager: docker's predefined ones, those that users made on it, and those that its tasks use. */
-import type { LocalNetwork } from "../../backend/backend.ts";
+import type { LocalNetwork } from "../../backend/networks.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";

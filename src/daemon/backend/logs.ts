@@ -1,5 +1,5 @@
 /** Service and task logs: asked of every node that runs a task, and merged as they come. */
-import type { LogsQuery, TaskLogLine } from "../../backend/backend.ts";
+import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
 import { instantNs } from "../../engine/rfc3339.ts";
 import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";

@@ -1,5 +1,5 @@
 /** Has every node try its ways to the others, and says what is wrong. */
-import type { NetworkFinding } from "../../backend/backend.ts";
+import type { NetworkFinding } from "../../backend/networks.ts";
 import { requestNetworkCheck } from "../../io/cluster/client.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";

@@ -1,6 +1,6 @@
 /** Networks of the Engine API: those of the cluster by its managers, and those of this node alone. */
 
-import type { LocalNetwork, NetworkBackend } from "../../backend/backend.ts";
+import type { LocalNetwork, NetworkBackend } from "../../backend/networks.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";

@@ -1,6 +1,6 @@
 /** Where tasks would move, and would be placed, by this manager's rows. */
 
-import type { PlacementBackend, RebalanceView } from "../../backend/backend.ts";
+import type { PlacementBackend, RebalanceView } from "../../backend/services.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";

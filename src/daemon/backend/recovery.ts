@@ -1,6 +1,6 @@
 /** A swarm after a disaster: a preview of it with this manager alone, and its backup. */
 
-import type { RecoveryPreview } from "../../backend/backend.ts";
+import type { RecoveryPreview } from "../../backend/swarm.ts";
 import { answers } from "../../io/cluster/client.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";

@@ -1,14 +1,11 @@
 /** The swarm's secrets and configs behind the Engine API. */
-import type { Backend, FileBackend } from "../../backend/backend.ts";
+import type { Backend } from "../../backend/backend.ts";
+import type { FileBackend } from "../../backend/secrets.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
-import {
-  createFile,
-  type FileTable,
-  removeFile,
-  updateFile,
-} from "../../manager/control/secrets.ts";
+import type { FileTable } from "../../manager/control/renew-file.ts";
+import { createFile, removeFile, updateFile } from "../../manager/control/secrets.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 
 /** How this manager is read and written. */

@@ -1,6 +1,6 @@
 /** Services of the Engine API, from this manager's rows. */
 
-import type { ServiceBackend, TaskExplanation } from "../../backend/backend.ts";
+import type { ServiceBackend, TaskExplanation } from "../../backend/services.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";

@@ -1,7 +1,6 @@
 /** The answers of `docker info` and `docker version` about this machine and its daemon. */
 import { hostname } from "node:os";
-import type { SystemInfo } from "../../backend/backend.ts";
-
+import type { SystemInfo } from "../../backend/system.ts";
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
 import { type Config, version } from "../config/config.ts";

@@ -15,10 +15,10 @@ import type { GenericResource } from "../../model/resources.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import { ulimitNames } from "../../model/validate.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
+import type { AddressPool, BridgeSettings } from "../../overlay-net/node/default-bridge.ts";
 import { ownPrograms } from "../program-paths.ts";
 import { noticesOf, nvidiaRuntimeOf, warningsOf } from "./dockerd-keys.ts";
 import {
-  type BridgeSettings,
   bridgeOptionsOf,
   bridgeSettingsOf,
   dnsSettingsOf,
@@ -111,12 +111,6 @@ export interface RegistryConfig {
   /** File of users; null: whoever reaches the port may push. */
   readonly passwords: string | null;
   readonly pullThrough: boolean;
-}
-export interface AddressPool {
-  /** CIDR. */
-  readonly base: string;
-  /** Prefix length of the subnets cut from it. */
-  readonly size: number;
 }
 
 const defaultConfigFile = "/etc/shoal/daemon.json";

@@ -7,34 +7,14 @@ import { formatCidr6, parseCidr6 } from "../../lib/ipv6.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
 import { enableIpv4Option, enableIpv6Option, parseBoolean } from "../../model/network-options.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
+import {
+  type BridgeSettings,
+  defaultBridgeSettings,
+} from "../../overlay-net/node/default-bridge.ts";
 import { defaultGateway, isHostAddress } from "../../overlay-net/plan/addresses.ts";
 import { driverOptionsProblem } from "../../overlay-net/plan/plan-local.ts";
 import { prefixLengthMin } from "../../overlay-net/plan/subnets.ts";
 import type { Settings } from "./settings.ts";
-
-export interface BridgeSettings {
-  /** From `bip` and `fixed-cidr`. Null: the subnet comes from the address pools. */
-  readonly ipv4: {
-    readonly subnet: string;
-    readonly gateway: string;
-    readonly addressRange: string | null;
-  } | null;
-  /** Null: IPv6 is disabled. A null subnet is chosen by the daemon. */
-  readonly ipv6: { readonly subnet: string | null } | null;
-  readonly mtu: number;
-  /** True if `icc` is false. */
-  readonly isolated: boolean;
-  /** The host address of published ports that specify none. Null: all addresses. */
-  readonly portAddress: string | null;
-}
-
-export const defaultBridgeSettings: BridgeSettings = {
-  ipv4: null,
-  ipv6: null,
-  mtu: 1500,
-  isolated: false,
-  portAddress: null,
-};
 
 const prefixLengthMax = 30;
 const mtuMin = 68;

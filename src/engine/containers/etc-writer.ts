@@ -3,7 +3,7 @@ import type { Container } from "../../model/container.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import { disablesIpv6 } from "../../model/endpoint-options.ts";
 import { legacyLinks } from "../../model/links.ts";
-import type { OciInput } from "../oci/spec.ts";
+import type { OciInput } from "../oci/input.ts";
 import { type ContainerDefaults, withHostGateways } from "./defaults.ts";
 import {
   canAskItself,

@@ -1,5 +1,5 @@
 /** Which health check a container has: the service's over the image's, as docker merges them. */
-import { nsPerMs } from "../../model/defaults.ts";
+import { nsPerMs } from "../../lib/clock.ts";
 import type { HealthConfig } from "../../model/task.ts";
 import type { NativeHealthcheck } from "../../wire/native.ts";
 

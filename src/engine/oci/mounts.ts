@@ -2,8 +2,8 @@
 import type { Mount } from "../../model/task.ts";
 import { mergeTmpfsOptions } from "../../model/tmpfs-options.ts";
 import type { OciMount } from "../../wire/oci.ts";
+import type { OciInput } from "./input.ts";
 import { isHosts } from "./namespaces.ts";
-import type { OciInput } from "./spec.ts";
 
 /** Size of /dev/shm, in bytes. */
 export const shmBytes: number = 64 * 1024 * 1024;

@@ -9,7 +9,8 @@ import { aMount, aTaskSpec } from "../../model/testing/rows.ts";
 import type { OciSpec } from "../../wire/oci.ts";
 import type { HostDevice } from "../containers/records.ts";
 import { findHostParts } from "./host-resources.ts";
-import { type OciInput, ociSpec } from "./spec.ts";
+import type { OciInput } from "./input.ts";
+import { ociSpec } from "./spec.ts";
 
 const device = (path: string, kind: "c" | "b", major: number, minor: number): HostDevice => ({
   path,

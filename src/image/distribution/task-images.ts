@@ -9,7 +9,6 @@ import type { Log } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";
 import { readRegistryAuth } from "../../model/registry-auth.ts";
 import type { NamedImage } from "../../wire/session.ts";
-import type { TaskImages } from "../../worker/task-images.ts";
 import type { ImageStore } from "../format/image-store.ts";
 import { isFromRegistry } from "../format/origin.ts";
 import {
@@ -20,6 +19,7 @@ import {
   withDefaultTag,
 } from "../format/reference.ts";
 import type { BlobSource } from "../format/registry.ts";
+import type { TaskImages } from "../format/task-images.ts";
 import type { RegistryClient } from "../registry-client/client.ts";
 import { localLookupMs, lookupMs } from "../registry-client/limits.ts";
 import { Repository } from "../registry-client/repository.ts";

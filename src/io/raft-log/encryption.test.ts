@@ -11,8 +11,9 @@ import { MemoryKeyFile } from "../testing/memory-key-file.ts";
 import { MemoryLogDisk, system } from "../testing/memory-log-disk.ts";
 import { logKey, openDataKeyCipher } from "./data-key-cipher.ts";
 import { decodeSegmentHeader, frameAt, SEGMENT_HEADER_BYTES } from "./format.ts";
-import { openLogOn, type RaftLog } from "./raft-log.ts";
+import { openLogOn } from "./raft-log.ts";
 import { segmentName } from "./recovery.ts";
+import type { RaftLog } from "./segmented-log.ts";
 import { snapshotFrame } from "./snapshot.ts";
 
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };

@@ -12,8 +12,9 @@ import { MemoryLogDisk, system } from "../testing/memory-log-disk.ts";
 import type { LogCipher } from "./cipher.ts";
 import { openDataKeyCipher } from "./data-key-cipher.ts";
 import { encodeRecord, encodeSegmentHeader, recordBytes } from "./format.ts";
-import { openLogOn, openRaftLog, type RaftLog } from "./raft-log.ts";
+import { openLogOn, openRaftLog } from "./raft-log.ts";
 import { segmentName, snapshotName } from "./recovery.ts";
+import type { RaftLog } from "./segmented-log.ts";
 
 /** Small, so that a handful of saves rotates. */
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };

@@ -2,37 +2,17 @@
 import { setImmediate } from "node:timers/promises";
 import { assert, present } from "../../lib/assert.ts";
 import type { Log } from "../../lib/log.ts";
-import type { Storage } from "../../raft/types.ts";
 import { lockDirectory } from "../files/directory-lock.ts";
 import type { LogCipher } from "./cipher.ts";
 import { encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./format.ts";
 import { type LogDisk, type LogFile, openLogDisk } from "./log-disk.ts";
 import { type Recovered, recover, type Segment, SPARE_NAME, segmentName } from "./recovery.ts";
-import { SegmentedLog } from "./segmented-log.ts";
+import { type RaftLog, SegmentedLog } from "./segmented-log.ts";
 
 /** Bytes of one segment, allocated ahead: overwriting allocated blocks syncs about twice as fast as growing a file. */
 const SEGMENT_BYTES: number = 8 * 1024 * 1024;
 /** Bytes that stay free on the device when roomFor() says yes: for the next segment and for a snapshot being replaced. */
 const FREE_MARGIN_BYTES: number = 32 * 1024 * 1024;
-
-export interface RaftLog extends Storage {
-  /**
-   * Whether `bytes` more can be proposed with the disk as it is. False when the device is nearly full (or the log has
-   * failed): refuse new work then. What is under way still fits into the segment that is allocated ahead.
-   */
-  roomFor(bytes: number): Promise<boolean>;
-  /**
-   * Index of the last entry that is not sealed with the current data key; null when there is none. While it is not
-   * null, the old key stays in the key file; a snapshot of this index or later ends that.
-   */
-  staleThrough(): number | null;
-  /**
-   * Seals what comes from now on with a new data key. Resolves when the new key is durable in the key file.
-   * Rejects with ShoalError "failed-precondition" while the last rotation is not finished, "unavailable" when the key
-   * file cannot be written (then nothing changed).
-   */
-  rotateKey(): Promise<void>;
-}
 export interface RaftLogOptions {
   readonly segmentBytes?: number;
   readonly freeMarginBytes?: number;

@@ -7,7 +7,8 @@ import { MemoryKeyFile } from "../testing/memory-key-file.ts";
 import { MemoryLogDisk, system } from "../testing/memory-log-disk.ts";
 import type { LogCipher } from "./cipher.ts";
 import { openDataKeyCipher } from "./data-key-cipher.ts";
-import { openLogOn, type RaftLog } from "./raft-log.ts";
+import { openLogOn } from "./raft-log.ts";
+import type { RaftLog } from "./segmented-log.ts";
 
 /** Small, so that a handful of saves rotates. */
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };

@@ -5,7 +5,7 @@
 import { assert, present } from "../../lib/assert.ts";
 import { type ErrorCode, failure, messageOf, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import type { HardState, SavedState, Snapshot } from "../../raft/types.ts";
+import type { HardState, SavedState, Snapshot, Storage } from "../../raft/types.ts";
 import { keyOf, type LogCipher, type LogKey } from "./cipher.ts";
 import {
   encodeRecord,
@@ -17,10 +17,28 @@ import {
 } from "./format.ts";
 import type { LogDisk, LogFile } from "./log-disk.ts";
 import { pruneOldSnapshots, retireSnapshot } from "./old-snapshots.ts";
-import type { RaftLog } from "./raft-log.ts";
 import { type Recovered, type Segment, SPARE_NAME, segmentName, snapshotName } from "./recovery.ts";
 import { encodingSnapshot } from "./snapshot.ts";
 import { bytesOf, groupOf, type SaveChange } from "./sync/group.ts";
+
+export interface RaftLog extends Storage {
+  /**
+   * Whether `bytes` more can be proposed with the disk as it is. False when the device is nearly full (or the log has
+   * failed): refuse new work then. What is under way still fits into the segment that is allocated ahead.
+   */
+  roomFor(bytes: number): Promise<boolean>;
+  /**
+   * Index of the last entry that is not sealed with the current data key; null when there is none. While it is not
+   * null, the old key stays in the key file; a snapshot of this index or later ends that.
+   */
+  staleThrough(): number | null;
+  /**
+   * Seals what comes from now on with a new data key. Resolves when the new key is durable in the key file.
+   * Rejects with ShoalError "failed-precondition" while the last rotation is not finished, "unavailable" when the key
+   * file cannot be written (then nothing changed).
+   */
+  rotateKey(): Promise<void>;
+}
 
 /** Saves and compactions that may wait for their turn; the driver bounds them by bytes long before. */
 export const WAITING_MAX = 1024;

@@ -7,7 +7,9 @@ import type { FileReference, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import type { FileTable } from "./secrets.ts";
+
+/** The two tables; their rows have one shape. */
+export type FileTable = "secrets" | "configs";
 
 /** Longest part of the old name that its later one keeps, in characters: names have at most 64. */
 const keptNameLengthMax = 55;

@@ -14,10 +14,7 @@ import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.t
 import type { ActionGroup, View } from "../../store/types.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
-import { renewFile } from "./renew-file.ts";
-
-/** The two tables; their rows have one shape. */
-export type FileTable = "secrets" | "configs";
+import { type FileTable, renewFile } from "./renew-file.ts";
 
 const nouns: Readonly<Record<FileTable, FileNoun>> = { secrets: "secret", configs: "config" };
 

@@ -1,6 +1,6 @@
 /** How many tasks of a service run and how many are to, as docker counts them (moby daemon/cluster/services.go). */
 
-import type { ServiceCounts } from "../../backend/backend.ts";
+import type { ServiceCounts } from "../../backend/services.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { ServiceMode } from "../../model/service.ts";
 import { slotKey } from "../../model/task.ts";

@@ -1,8 +1,8 @@
 /** One node's connection to the leader. */
-import type { InstantMs } from "../../lib/clock.ts";
+import { type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
-import { defaultClusterSpec, nsPerMs } from "../../model/defaults.ts";
+import { defaultClusterSpec } from "../../model/defaults.ts";
 import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
 import type { Node, NodeLoad, NodeRole } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";

@@ -3,13 +3,13 @@
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { checkRow } from "../../store/actions.ts";
-import type { Controller } from "../controller.ts";
-import { inSteps, noChange } from "../controller.ts";
+import { type Controller, inSteps, noChange } from "../controller.ts";
 import { meetsConstraints } from "./constraints.ts";
+import type { ReconcileContext } from "./context.ts";
 import { isDirty } from "./dirty.ts";
 import { createsPerDecisionMax } from "./limits.ts";
 import { stepSlots } from "./replicated.ts";
-import { isFinished, type ReconcileContext, successor } from "./restart.ts";
+import { isFinished, successor } from "./restart.ts";
 import { DecisionBuilder, desire } from "./rows.ts";
 import { serviceKeysForChange, servicesOf } from "./service-keys.ts";
 import { type Slot, slotsOf } from "./slots.ts";

@@ -6,8 +6,9 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
+import type { ReconcileContext } from "./context.ts";
 import { progressDeadlineMs } from "./limits.ts";
-import { type ReconcileContext, restartTime, startWaiting, successor } from "./restart.ts";
+import { restartTime, startWaiting, successor } from "./restart.ts";
 import { desire } from "./rows.ts";
 import { lossOf, type Slot } from "./slots.ts";
 

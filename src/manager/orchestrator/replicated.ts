@@ -1,14 +1,14 @@
 /** Controller of replicated services: so many slots, each with one task that is what the service wants. */
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { checkRow } from "../../store/actions.ts";
-import type { Controller } from "../controller.ts";
-import { inSteps, noChange } from "../controller.ts";
+import { type Controller, inSteps, noChange } from "../controller.ts";
+import type { ReconcileContext } from "./context.ts";
 import { keepDataLocations } from "./data-location.ts";
 import { isDirty } from "./dirty.ts";
 import { keepHomes } from "./homes.ts";
 import { createsPerDecision } from "./limits.ts";
 import { stepMove } from "./move.ts";
-import { isFinished, type ReconcileContext, stepSlot, successor } from "./restart.ts";
+import { isFinished, stepSlot, successor } from "./restart.ts";
 import { DecisionBuilder, desire } from "./rows.ts";
 import { freeNumbers, keepOrder } from "./scale.ts";
 import { serviceKeysForChange, servicesOf } from "./service-keys.ts";

@@ -1,34 +1,22 @@
 /** Restart policy: whether an ended task is replaced, when its replacement may run, and the replacing (swarmkit manager/orchestrator/restart). */
 
-import { after, type InstantMs } from "../../lib/clock.ts";
-import type { Random } from "../../lib/random.ts";
-import { defaultRestart, nsPerMs } from "../../model/defaults.ts";
+import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
+import { defaultRestart } from "../../model/defaults.ts";
 import { restartDelayMs } from "../../model/restart-delay.ts";
-import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import type { PastFailure, Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { failureMemoryMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
-import type { Action, View } from "../../store/types.ts";
+import type { Action } from "../../store/types.ts";
+import type { ReconcileContext } from "./context.ts";
 import { dataLocation } from "./data-location.ts";
 import { dependencyWait } from "./dependencies.ts";
 import { homeOf } from "./homes.ts";
 import { pastFailuresMax } from "./limits.ts";
-import { createTask, type DecisionBuilder, desire, type NewTask } from "./rows.ts";
+import { createTask, desire, type NewTask } from "./rows.ts";
 import { isOver, lossOf, type Slot, startTime, stoppingOf } from "./slots.ts";
 import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
-
-/** The input and output of reconciling one service. */
-export interface ReconcileContext {
-  readonly service: Service;
-  readonly view: View;
-  readonly now: InstantMs;
-  readonly random: Random;
-  readonly out: DecisionBuilder;
-  /** Whether a task differs from what its service wants now. */
-  isDirty(task: Task): boolean;
-}
 
 /**
  * Whether the policy of `task` lets it be replaced. Attempts are counted from the rows of its slot: those of its spec

@@ -1,8 +1,8 @@
 /** The tasks of a service by slot: the slot's number of a replicated service, the node of a global one. */
 
-import { after, type InstantMs } from "../../lib/clock.ts";
+import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
-import { defaultStopGraceNs, nsPerMs } from "../../model/defaults.ts";
+import { defaultStopGraceNs } from "../../model/defaults.ts";
 import { isShuttingDown } from "../../model/node.ts";
 import { isSticky, leavesStartFirst, startsFirstAtShutdown } from "../../model/placement-labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";

@@ -9,7 +9,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { isSilent, mayGiveUp, nodeGraceMs } from "../silence-policy.ts";
-import type { ReconcileContext } from "./restart.ts";
+import type { ReconcileContext } from "./context.ts";
 import { desire } from "./rows.ts";
 import { byAge, isLive, lossOf, type Slot } from "./slots.ts";
 

@@ -1,8 +1,8 @@
 /** Rolling update and rollback, planned from the rows alone: which slots to move on, and what becomes of the update (swarmkit manager/orchestrator/update). */
 
-import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
+import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
-import { defaultUpdate, nsPerMs } from "../../model/defaults.ts";
+import { defaultUpdate } from "../../model/defaults.ts";
 import {
   type Service,
   specVersionOfThisWrite,
@@ -15,8 +15,9 @@ import { isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { fitsBeside } from "./beside.ts";
+import type { ReconcileContext } from "./context.ts";
 import { progressDeadlineMs } from "./limits.ts";
-import { endedAt, type ReconcileContext, successor } from "./restart.ts";
+import { endedAt, successor } from "./restart.ts";
 import { desire } from "./rows.ts";
 import { isAhead, isLive, lossOf, type Slot, stopGraceMs } from "./slots.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";

@@ -1,6 +1,7 @@
 /** Decides whether a pending task waits for a silent node, or for the previous task of its slot. */
+
+import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
-import { nsPerMs } from "../../model/defaults.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { isSuspended, shownSlot, type Task } from "../../model/task.ts";

@@ -2,9 +2,13 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { defaultBridgeSettings } from "../../daemon/config/network-settings.ts";
 import { silentLog } from "../../lib/log.ts";
-import { chooseSubnet, defaultPools, openLocalNetwork } from "./default-bridge.ts";
+import {
+  chooseSubnet,
+  defaultBridgeSettings,
+  defaultPools,
+  openLocalNetwork,
+} from "./default-bridge.ts";
 
 test.each([
   ["the first", null, ["192.0.2.0/24"], "172.17.0.0/16"],

@@ -2,21 +2,51 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import type { AddressPool } from "../../daemon/config/config.ts";
-import {
-  type BridgeSettings,
-  defaultBridgeSettings,
-} from "../../daemon/config/network-settings.ts";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { Log } from "../../lib/log.ts";
 import { defaultGateway, firstFreeSubnet } from "../plan/addresses.ts";
-import { bridgeNameOf, freeBridgeName, overlapsHost } from "../plan/host-bridges.ts";
+import {
+  bridgeNameOf,
+  freeBridgeName,
+  type MachineNetworks,
+  overlapsHost,
+} from "../plan/host-bridges.ts";
 import { blockOf, planIpv6, subnetOfNumber } from "../plan/ipv6.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { localUplinkName } from "../plan/plan.ts";
-import type { MachineNetworks } from "../plan/plan-local.ts";
+
+export interface BridgeSettings {
+  /** From `bip` and `fixed-cidr`. Null: the subnet comes from the address pools. */
+  readonly ipv4: {
+    readonly subnet: string;
+    readonly gateway: string;
+    readonly addressRange: string | null;
+  } | null;
+  /** Null: IPv6 is disabled. A null subnet is chosen by the daemon. */
+  readonly ipv6: { readonly subnet: string | null } | null;
+  readonly mtu: number;
+  /** True if `icc` is false. */
+  readonly isolated: boolean;
+  /** The host address of published ports that specify none. Null: all addresses. */
+  readonly portAddress: string | null;
+}
+
+export const defaultBridgeSettings: BridgeSettings = {
+  ipv4: null,
+  ipv6: null,
+  mtu: 1500,
+  isolated: false,
+  portAddress: null,
+};
+
+export interface AddressPool {
+  /** CIDR. */
+  readonly base: string;
+  /** Prefix length of the subnets cut from it. */
+  readonly size: number;
+}
 
 /** Tried in this order, as docker does; `--default-address-pool` takes their place. */
 export const defaultPools: readonly AddressPool[] = [

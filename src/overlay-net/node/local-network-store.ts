@@ -10,12 +10,16 @@ import {
   gatewayNetworkName,
   gatewayNetworkSpec,
 } from "../plan/gateway-network.ts";
-import { bridgeNameOf, freeBridgeName, overlapsHost } from "../plan/host-bridges.ts";
+import {
+  bridgeNameOf,
+  freeBridgeName,
+  type MachineNetworks,
+  overlapsHost,
+} from "../plan/host-bridges.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import {
   type LocalNumbers,
   localNetworkOf,
-  type MachineNetworks,
   planLocalNetwork,
   type SubnetPool,
 } from "../plan/plan-local.ts";

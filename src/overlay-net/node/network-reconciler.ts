@@ -5,6 +5,12 @@ import { failure, messageOf } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
+import { asDumped, diffNetworks, type KernelState } from "../plan/diff.ts";
+import { gatewayNetworkName } from "../plan/gateway-network.ts";
+import { forwardsIpv6, hostInterfacesOf } from "../plan/host-interfaces.ts";
+import type { LocalNetwork } from "../plan/local-network.ts";
+import { type NetworkState, planNetworks, sandboxPrefix } from "../plan/plan.ts";
+import type { HostFirewall } from "./host-firewall.ts";
 import {
   driftConfirmMs,
   networkOpsMax,
@@ -12,13 +18,7 @@ import {
   retryMsMax,
   retryMsMin,
   takenPortMs,
-} from "../../worker/limits.ts";
-import { asDumped, diffNetworks, type KernelState } from "../plan/diff.ts";
-import { gatewayNetworkName } from "../plan/gateway-network.ts";
-import { forwardsIpv6, hostInterfacesOf } from "../plan/host-interfaces.ts";
-import type { LocalNetwork } from "../plan/local-network.ts";
-import { type NetworkState, planNetworks, sandboxPrefix } from "../plan/plan.ts";
-import type { HostFirewall } from "./host-firewall.ts";
+} from "./limits.ts";
 import { blocking, failuresOf, type NetworkFailures, noFailures } from "./network-failures.ts";
 import type { NetworkUsers } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";

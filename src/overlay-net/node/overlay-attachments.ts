@@ -7,7 +7,7 @@ import { type InterfaceSettings, planInterfaces } from "../../model/endpoint-opt
 import type { EndpointConfig } from "../../model/host-config.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { AttachableNetwork, AttachReply, AttachRequest } from "../../wire/session.ts";
-import { placeFreedMs, placeRetryMs, placeToldMs } from "../../worker/limits.ts";
+import { placeFreedMs, placeRetryMs, placeToldMs } from "./limits.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 import type { HeldPlace } from "./networks.ts";
 

@@ -11,8 +11,9 @@ import type {
 import { deviceSteps } from "./device-steps.ts";
 import { asKnown, encryptionSteps } from "./encryption.ts";
 import type { WantedHostBridge } from "./host-bridges.ts";
-import { type NetworkState, sandboxPrefix, type WantedPort, type WantedSandbox } from "./plan.ts";
+import { type NetworkState, sandboxPrefix, type WantedSandbox } from "./plan.ts";
 import { publishedPort } from "./published-ports.ts";
+import type { WantedPort } from "./wanted-port.ts";
 
 /** The kernel's state (the answer to `network-dump`). */
 export interface KernelState {

@@ -3,8 +3,21 @@ import { overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import type { NativeBridgeSettings } from "../../wire/native.ts";
 import type { LocalNetwork } from "./local-network.ts";
-import type { WantedPort } from "./plan.ts";
-import type { MachineNetworks } from "./plan-local.ts";
+import type { WantedPort } from "./wanted-port.ts";
+
+/** Routes and interfaces that a machine has beside our networks. */
+export interface MachineNetworks {
+  /** CIDR. */
+  readonly routes: readonly string[];
+  /** Names of its interfaces. */
+  readonly interfaces: readonly string[];
+  /** The addresses of the host's own interfaces with their prefix lengths. */
+  readonly connected?: readonly string[];
+  /** Automatic subnets avoid these addresses. */
+  readonly nameServers?: readonly string[];
+  /** Those of `interfaces` that are bridges of this daemon. */
+  readonly ownBridges?: readonly string[];
+}
 
 export interface WantedHostBridge {
   readonly device: string;

@@ -9,7 +9,7 @@ import {
   parseBoolean,
 } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "./addresses.ts";
-import { bridgeNameOf } from "./host-bridges.ts";
+import { bridgeNameOf, type MachineNetworks } from "./host-bridges.ts";
 import { planIpv6, subnetOfNumber } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import { parentProblem, readMacvlan } from "./plan-macvlan.ts";
@@ -51,20 +51,6 @@ export interface SubnetPool {
 }
 /** The numbers that a node gives a network for life. */
 export type LocalNumbers = Pick<LocalNetwork, "number" | "subnet" | "gateway" | "ipv6">;
-
-/** Routes and interfaces that a machine has beside our networks. */
-export interface MachineNetworks {
-  /** CIDR. */
-  readonly routes: readonly string[];
-  /** Names of its interfaces. */
-  readonly interfaces: readonly string[];
-  /** The addresses of the host's own interfaces with their prefix lengths. */
-  readonly connected?: readonly string[];
-  /** Automatic subnets avoid these addresses. */
-  readonly nameServers?: readonly string[];
-  /** Those of `interfaces` that are bridges of this daemon. */
-  readonly ownBridges?: readonly string[];
-}
 
 /** Numbers for a network that somebody asks for beside `others`, or why it cannot be. */
 export function planLocalNetwork(

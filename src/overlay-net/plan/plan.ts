@@ -4,7 +4,7 @@ import { formatIpv4, overlaps, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
-import type { NativeHostBridge, NativeMacvlan, NativeSandbox } from "../../wire/native.ts";
+import type { NativeHostBridge, NativeSandbox } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { backendsByService } from "./backends.ts";
 import { encryptedPort, planEncryption, type WantedEncryption } from "./encryption.ts";
@@ -24,6 +24,7 @@ import {
   withIpv6,
 } from "./network-user.ts";
 import { publishHost, publishIngress, type WantedPublication } from "./published-ports.ts";
+import type { WantedPort } from "./wanted-port.ts";
 
 export interface PlanInput {
   readonly nodeId: string;
@@ -46,27 +47,6 @@ export interface PlanInput {
 export interface ExistingLinks {
   readonly sandboxes: readonly Pick<NativeSandbox, "sandbox" | "ports" | "uplink">[];
   readonly bridges: readonly Pick<NativeHostBridge, "device" | "ports">[];
-}
-export interface WantedPort {
-  /** Name of the veth in the sandbox. */
-  readonly port: string;
-  readonly containerId: string;
-  /** Name of the interface in the container. */
-  readonly name: string;
-  /** `a.b.c.d/len`. */
-  readonly address: string;
-  readonly mac: string;
-  readonly mtu: number;
-  /** Where the container's default route leads; null when that is another interface's. */
-  readonly gateway: string | null;
-  /** It reaches no other such port. Absent: false. */
-  readonly isolated?: true;
-  /** Absent: it has IPv4 alone. */
-  readonly ipv6?: { readonly address: string; readonly gateway: string | null };
-  readonly linkLocal?: readonly string[];
-  readonly sysctls?: readonly string[];
-  /** Absent: it is a port of the sandbox's bridge. */
-  readonly macvlan?: NativeMacvlan;
 }
 /** One network on this node. */
 export interface WantedSandbox {

@@ -1,6 +1,7 @@
 /** A cluster of cores in one synchronous world: network, disks, crashes, and the checks that must hold after each step. */
 import { assert, present } from "../../lib/assert.ts";
 import type { Random } from "../../lib/random.ts";
+import type { RaftConfig } from "../config.ts";
 import { createRaft } from "../core.ts";
 import { RAFT_DEFAULTS } from "../limits.ts";
 import type {
@@ -8,7 +9,6 @@ import type {
   Membership,
   Message,
   PeerId,
-  RaftConfig,
   RaftCore,
   Ready,
   SavedState,

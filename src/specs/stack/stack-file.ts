@@ -6,13 +6,9 @@ import { expandVolume } from "./mounts.ts";
 import { type Dict, isDict, Part } from "./part.ts";
 import { expandPort } from "./ports.ts";
 import { unsupportedKeys } from "./schema.ts";
+import { type StackFile, sections } from "./stack.ts";
 import { type Environment, lookUp } from "./substitute.ts";
 import { type ValidationContext, validateDocument, versionOf } from "./validate.ts";
-
-const sections = ["services", "networks", "volumes", "secrets", "configs"] as const;
-type Section = (typeof sections)[number];
-/** The merged files, with every value in the long syntax. */
-export type StackFile = { readonly [S in Section]: Dict };
 
 /** Most ports in a stack after ranges are expanded: every TCP and UDP port. */
 const portsMax = 2 * 65_536;

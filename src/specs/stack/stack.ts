@@ -1,6 +1,10 @@
 /** A stack: the file that describes it, and how its name becomes part of the names in the swarm. */
-import type { Part } from "./part.ts";
-import type { StackFile } from "./stack-file.ts";
+import type { Dict, Part } from "./part.ts";
+
+export const sections = ["services", "networks", "volumes", "secrets", "configs"] as const;
+type Section = (typeof sections)[number];
+/** The merged files, with every value in the long syntax. */
+export type StackFile = { readonly [S in Section]: Dict };
 
 export const stackLabel = "com.docker.stack.namespace";
 export const imageLabel = "com.docker.stack.image";

@@ -1,5 +1,5 @@
-/** Where the images of a node's tasks come from; node/ implements it over registries and other nodes. */
-import type { ContainerSpec } from "../model/task.ts";
+/** The contract that provides the images of a node's tasks. */
+import type { ContainerSpec } from "../../model/task.ts";
 
 export interface TaskImages {
   /**

@@ -1,0 +1,18 @@
+/** The context that the orchestrators pass to each other while they reconcile a service. */
+import type { InstantMs } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Service } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
+import type { View } from "../../store/types.ts";
+import type { DecisionBuilder } from "./rows.ts";
+
+/** The input and output of reconciling one service. */
+export interface ReconcileContext {
+  readonly service: Service;
+  readonly view: View;
+  readonly now: InstantMs;
+  readonly random: Random;
+  readonly out: DecisionBuilder;
+  /** Whether a task differs from what its service wants now. */
+  isDirty(task: Task): boolean;
+}
