@@ -64,7 +64,9 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
   ): Promise<void> {
     const length = body.byteLength > 0 ? { "Content-Length": String(body.byteLength) } : {};
     const asked = request({
-      ...{ socketPath: node.socket, method, path: `/v1.41${path}` },
+      socketPath: node.socket,
+      method,
+      path: `/v1.41${path}`,
       headers: { ...headers, ...length },
     });
     await new Promise<void>((resolve) => {

@@ -43,7 +43,8 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
   test("a program that cannot start says why, with a shell's codes", async () => {
     const missing = await docker(["run", "--rm", "busybox", "nosuch"]);
     expect(missing).toMatchObject({
-      ...{ code: 127, out: "" },
+      code: 127,
+      out: "",
       err: expect.stringContaining('exec: "nosuch": executable file not found in $PATH'),
     });
     expect((await docker(["run", "--name", "failed", "busybox", "/etc/passwd"])).code).toBe(126);

@@ -58,7 +58,9 @@ test("a stack whose config file changed is deployed again: its services follow, 
     await writeFile(join(swarm.storage, "site.conf"), `${content}\n`);
     const command = "cat /site; exec sleep 1d";
     const web = {
-      ...{ image: "busybox", command: ["sh", "-c", command], stop_signal: "KILL" },
+      image: "busybox",
+      command: ["sh", "-c", command],
+      stop_signal: "KILL",
       configs: [{ source: "site", target: "/site" }],
       deploy: {
         update_config: { monitor: "300ms" },

@@ -54,14 +54,14 @@ function inAscii(code) {
  */
 async function bundle(input, file, { external = [], modules = () => false } = {}) {
   const build = await rolldown({
-    ...{ cwd: root, input, external, platform: "node", plugins: [addonFolders] },
+     cwd: root, input, external, platform: "node", plugins: [addonFolders],
     // Else V8 compiles every package at the start, whether it is used or not.
     optimization: { pifeForModuleWrappers: false },
   });
   const name = basename(file, ".cjs");
   const { output } = await build.generate({
-    ...{ format: "cjs", strict: true, comments: false },
-    ...{ entryFileNames: `${name}.cjs`, chunkFileNames: `${name}-[name].cjs` },
+     format: "cjs", strict: true, comments: false,
+     entryFileNames: `${name}.cjs`, chunkFileNames: `${name}-[name].cjs`,
   });
   await build.close();
   for (const chunk of output) {
@@ -115,7 +115,7 @@ for (const file of ["node-version.cjs", "compile-cache.cjs"]) cpSync(join(import
 // The daemon runs below to print its help, so it gets the host's addons first.
 copyAddons(process.arch);
 const manifest = {
-  ...{ name, version, description, license, engines, os, cpu: [arch] },
+   name, version, description, license, engines, os, cpu: [arch],
   type: "commonjs",
   bin: Object.fromEntries(readdirSync(bin).map((program) => [program, `bin/${program}`])),
   directories: { man: "share/man" },

@@ -289,7 +289,10 @@ export class Workload {
     const { nodeId } = random.pick(this.#cluster.machines);
     const name = `${nodeId}-${random.between(1, containersMax)}`;
     const request = {
-      ...{ network: network.id, aliases: [], address: null, mac: null },
+      network: network.id,
+      aliases: [],
+      address: null,
+      mac: null,
       container: { id: name, name, hostname: name },
     };
     return attachContainer(view, nodeId, request, random, this.#cluster.world.now()).group;

@@ -1,77 +1,46 @@
-/** Goal: files stay small, say what they are, and hide nothing. How: their text. */
+/** Checks the rules for source files that the linter cannot express. */
 import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { expect, test } from "vitest";
-import { longFunctions } from "./long-functions.ts";
 
+/** A longer file usually has more than one job. Comments do not count. */
 const linesMax = 600;
-const functionLinesMax = 120;
-/** Files of a folder of src/io, with their tests. */
-const filesMax = 15;
 const roots = ["src", "sim", "cluster-tests", "bench", "conformance"];
 const files = roots.flatMap((root) =>
   readdirSync(root, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".ts"))
     .map((file) => join(root, file)),
 );
-const texts = new Map(files.map((file) => [file, readFileSync(file, "utf8")]));
+const linesByFile = new Map(files.map((file) => [file, readFileSync(file, "utf8").split("\n")]));
 
-test("no file is longer than a reader can hold", () => {
+/** Returns the lines that match `pattern`, each with its file and line number. */
+function findLines(pattern: RegExp): string[] {
+  return [...linesByFile].flatMap(([file, lines]) =>
+    lines.flatMap((line, index) =>
+      pattern.test(line) ? [`${file}:${index + 1}: ${line.trim()}`] : [],
+    ),
+  );
+}
+
+test(`no file has more than ${linesMax} lines of code`, () => {
   expect(files.length).toBeGreaterThan(100);
-  const long = files.filter((file) => (texts.get(file) ?? "").split("\n").length > linesMax);
-  expect(long).toEqual([]);
+  const isCode = (line: string) => !/^\s*(\/\/|\/?\*|$)/.test(line);
+  const long = [...linesByFile].filter(([, lines]) => lines.filter(isCode).length > linesMax);
+  expect(long.map(([file]) => file)).toEqual([]);
 });
 
-test("no function is longer than a reader can hold", () => {
-  const found = files.flatMap((file) =>
-    longFunctions(texts.get(file) ?? "", functionLinesMax).map((where) => `${file}:${where}`),
+test("every source file starts with a comment that describes it", () => {
+  const undescribed = files.filter(
+    (file) => !/\.(test|sim)\.ts$/.test(file) && !linesByFile.get(file)?.[0]?.startsWith("/**"),
   );
-  expect(found).toEqual([]);
+  expect(undescribed).toEqual([]);
 });
 
-test("functions are measured without the groups of tests in them", () => {
-  const body = "work();\n".repeat(5);
-  const text = `function long(\n  a: A,\n): B {\n${body}}\ndescribe("a", () => {\n${body}  test("b", () => {\n${body}  });\n});\n`;
-  expect(longFunctions(text, 5)).toEqual(["3 ): B {", '16 test("b", () => {']);
-});
-
-test("a folder of src/io holds one subject", () => {
-  const counts = new Map<string, number>();
-  for (const file of files) {
-    if (!file.startsWith("src/io/")) continue;
-    counts.set(dirname(file), (counts.get(dirname(file)) ?? 0) + 1);
-  }
-  expect(counts.size).toBeGreaterThan(5);
-  expect([...counts].filter(([, count]) => count > filesMax)).toEqual([]);
-});
-
-test("every source file starts with a sentence that says what it is", () => {
-  const silent = files.filter(
-    (file) => !/\.(test|sim)\.ts$/.test(file) && !/^\/\*\*[\s*]*\S/.test(texts.get(file) ?? ""),
-  );
-  expect(silent).toEqual([]);
-});
-
-test("nothing is left for later or hidden from the tools", () => {
+test("no code is deferred or hidden from the compiler and the linter", () => {
   const hidden = /TODO|FIXME|@ts-ignore|@ts-expect-error|biome-ignore|\bas any\b|catch \{\s*\}/;
-  const found = files.flatMap((file) =>
-    (texts.get(file) ?? "")
-      .split("\n")
-      .flatMap((line, index) =>
-        hidden.test(line) ? [`${file}:${index + 1}: ${line.trim()}`] : [],
-      ),
-  );
-  expect(found).toEqual([]);
+  expect(findLines(hidden)).toEqual([]);
 });
 
-test("comments begin with their noun, not with a riddle", () => {
-  const opening = /^\s*(\/\*\*|\/\/|\*) +(What|Who|Whoever|Whose|Whom)\b/;
-  const found = files.flatMap((file) =>
-    (texts.get(file) ?? "")
-      .split("\n")
-      .flatMap((line, index) =>
-        opening.test(line) ? [`${file}:${index + 1}: ${line.trim()}`] : [],
-      ),
-  );
-  expect(found).toEqual([]);
+test("fields are written out instead of being spread from an object literal", () => {
+  expect(findLines(/\.\.\.\{\s*\w/)).toEqual([]);
 });

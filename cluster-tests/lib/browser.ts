@@ -130,7 +130,10 @@ export class Browser {
   /** The value of an expression in the page, which may be a promise. Throws what it throws. */
   async evaluate<T>(expression: string): Promise<T> {
     const { result, exceptionDetails } = (await this.#send("Runtime.evaluate", {
-      ...{ expression, awaitPromise: true, returnByValue: true, userGesture: true },
+      expression,
+      awaitPromise: true,
+      returnByValue: true,
+      userGesture: true,
     })) as { result: { value: T }; exceptionDetails?: { exception?: { description?: string } } };
     if (exceptionDetails !== undefined) {
       throw new Error(`${expression}: ${exceptionDetails.exception?.description}`);

@@ -24,9 +24,16 @@ export async function makeVirtualMembers(
   await eachAtOnce(names, names.length, async (name) => {
     await machines.create(
       {
-        ...{ name, driver: "qemu", address: null, subnet: swarm.subnet, swarm: null },
-        ...{ cluster: swarm.name, role: swarm.managers.includes(name) ? "manager" : "worker" },
-        ...{ daemonArguments: [], daemonEnvironment: [], size: { processors: 1, memoryMb: 1024 } },
+        name,
+        driver: "qemu",
+        address: null,
+        subnet: swarm.subnet,
+        swarm: null,
+        cluster: swarm.name,
+        role: swarm.managers.includes(name) ? "manager" : "worker",
+        daemonArguments: [],
+        daemonEnvironment: [],
+        size: { processors: 1, memoryMb: 1024 },
       },
       { keepOnFailure: false, progress: () => {} },
     );

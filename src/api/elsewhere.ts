@@ -88,7 +88,10 @@ export class Elsewhere {
     const { method, url } = request;
     const headers = { ...plainHeaders(request.headers), connection: "close" };
     const outgoing = openRequest({
-      ...{ method, path: url, headers, createConnection: () => tunnel },
+      method,
+      path: url,
+      headers,
+      createConnection: () => tunnel,
     });
     response.once("close", () => tunnel.destroy());
     const answer = new Promise<IncomingMessage>((resolve, reject) => {

@@ -65,9 +65,16 @@ test("output comes after the client has ended its side, as docker does at once",
     socket.once("end", () => socket.end("late"));
     socket.resume();
   });
+  const address = {
+    host: "127.0.0.1",
+    port: (raw.address() as AddressInfo).port,
+    allowHalfOpen: true,
+  };
   const client = connect({
-    ...{ host: "127.0.0.1", port: (raw.address() as AddressInfo).port, allowHalfOpen: true },
-    ...{ ca: pem("ca.crt"), cert: pem("client.crt"), key: pem("client.key") },
+    ...address,
+    ca: pem("ca.crt"),
+    cert: pem("client.crt"),
+    key: pem("client.key"),
   });
   let text = "";
   client.on("data", (chunk) => {

@@ -49,7 +49,10 @@ test("logs of a terminal have no frames", async () => {
   served.world.tasks = [{ ...task, spec }];
   served.world.logLines = [
     {
-      ...{ taskId: ids.task, serviceId: ids.service, nodeId: ids.node, stream: "stdout" },
+      taskId: ids.task,
+      serviceId: ids.service,
+      nodeId: ids.node,
+      stream: "stdout",
       time: "2026-11-20T15:00:00.5Z",
       line: Buffer.from("tick\r\n"),
     },
@@ -68,7 +71,10 @@ test("a join token is made with what its nodes become, and told once", async () 
   expect(made.status).toBe(201);
   expect(made.json()).toMatchObject({ Role: "worker", UsesMax: 2, Token: "SWMTKN-1-a-b" });
   expect(served.world.calls[0]?.value).toMatchObject({
-    ...{ role: "worker", usesMax: 2, labels: { a: "b" }, availability: null },
+    role: "worker",
+    usesMax: 2,
+    labels: { a: "b" },
+    availability: null,
   });
   const wrong = await served.call("POST", `${path}/create`, { Role: "boss" });
   expect([wrong.status, wrong.json()]).toEqual([400, { message: "unknown role boss" }]);

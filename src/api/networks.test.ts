@@ -11,7 +11,9 @@ afterEach(() => served.close());
 
 test("a network is made as it is asked for", async () => {
   const pool = {
-    ...{ Subnet: "10.9.0.0/16", IPRange: "10.9.5.0/24", Gateway: "10.9.0.9" },
+    Subnet: "10.9.0.0/16",
+    IPRange: "10.9.5.0/24",
+    Gateway: "10.9.0.9",
     AuxiliaryAddresses: { r: "10.9.5.1" },
   };
   const options = {
@@ -19,8 +21,13 @@ test("a network is made as it is asked for", async () => {
     "com.docker.network.driver.overlay.vxlanid_list": "4711",
   };
   const answer = await served.call("POST", "/networks/create", {
-    ...{ Name: "mesh", Driver: "overlay", Ingress: true, Internal: true, Labels: { a: "b" } },
-    ...{ IPAM: { Driver: "default", Options: { a: "b" }, Config: [pool] }, Options: options },
+    Name: "mesh",
+    Driver: "overlay",
+    Ingress: true,
+    Internal: true,
+    Labels: { a: "b" },
+    IPAM: { Driver: "default", Options: { a: "b" }, Config: [pool] },
+    Options: options,
   });
   expect(answer.status).toBe(201);
   expect(served.world.calls).toEqual([
@@ -58,22 +65,38 @@ test("a network is made as it is asked for", async () => {
 
 test("without a driver a network is of this node alone", async () => {
   const answer = await served.call("POST", "/networks/create", {
-    ...{ Name: "back", Internal: true, Options: { "com.docker.network.driver.mtu": "1400" } },
+    Name: "back",
+    Internal: true,
+    Options: { "com.docker.network.driver.mtu": "1400" },
     IPAM: { Config: [{ Subnet: "10.1.0.0/24" }] },
   });
   expect(answer.status).toBe(201);
   const asked = {
-    ...{ name: "back", labels: {}, driver: "bridge" as const, internal: true, attachable: false },
+    name: "back",
+    labels: {},
+    driver: "bridge" as const,
+    internal: true,
+    attachable: false,
     driverOptions: { "com.docker.network.driver.mtu": "1400" },
-    ...{ subnet: "10.1.0.0/24", gateway: null, addressRange: null, reservedAddresses: {} },
+    subnet: "10.1.0.0/24",
+    gateway: null,
+    addressRange: null,
+    reservedAddresses: {},
   };
   expect(served.world.calls).toEqual([{ name: "networks.create", value: asked }]);
   served.world.local.push({
-    ...{ id: "b1", name: "back", driver: "bridge", createdAtMs: 1, asked },
+    id: "b1",
+    name: "back",
+    driver: "bridge",
+    createdAtMs: 1,
+    asked,
     subnet: { block: "10.1.0.0/24", gateway: "10.1.0.1" },
   });
   expect((await served.call("GET", "/networks/back")).json()).toMatchObject({
-    ...{ Name: "back", Scope: "local", Driver: "bridge", Internal: true },
+    Name: "back",
+    Scope: "local",
+    Driver: "bridge",
+    Internal: true,
     IPAM: { Config: [{ Subnet: "10.1.0.0/24", Gateway: "10.1.0.1" }] },
     Options: asked.driverOptions,
   });

@@ -48,7 +48,8 @@ const documented = {
 
 const world = aWorld();
 const api = createApiServer({
-  ...{ backend: fakeBackend(world), log: silentLog },
+  backend: fakeBackend(world),
+  log: silentLog,
   acceptWebSocket: () => {
     throw new Error("nobody asks for one");
   },

@@ -345,7 +345,10 @@ describe("a heartbeat period of 5 s", () => {
     expect(
       await specAfter({ ...spec, Orchestration: { TaskHistoryRetentionLimit: 3 } }),
     ).toMatchObject({
-      ...{ ...before, ...heartbeat, heartbeatIsSet: false, taskHistoryLimit: 3 },
+      ...before,
+      ...heartbeat,
+      heartbeatIsSet: false,
+      taskHistoryLimit: 3,
     });
     expect(await specAfter({ ...spec, Dispatcher: { HeartbeatPeriod: 5e9 } })).toMatchObject({
       ...heartbeat,

@@ -87,7 +87,9 @@ export function createApiServer(options: {
     app.addHook("onResponse", async ({ method, routeOptions }, reply) => {
       const { statusCode: status } = reply.raw;
       onAnswered({
-        ...{ method, status, route: routeOptions.url ?? "" },
+        method,
+        status,
+        route: routeOptions.url ?? "",
         seconds: reply.elapsedTime / 1000,
       });
     });

@@ -72,7 +72,11 @@ it("service scale waits until as many tasks run as are wanted, and says how far 
 it("the wait for a job ends when all of its present run has completed", async () => {
   let looks = 0;
   const task = (id: string, slot: number, iteration: number, state: string): object => ({
-    ...{ ID: id, ServiceID: webService.ID, Slot: slot, NodeID: leaderNode.ID, Spec: {} },
+    ID: id,
+    ServiceID: webService.ID,
+    Slot: slot,
+    NodeID: leaderNode.ID,
+    Spec: {},
     DesiredState: "complete",
     JobIteration: { Index: iteration },
     Status: { State: state, Timestamp: "2026-01-01T00:00:00Z" },

@@ -218,8 +218,14 @@ it("rebalance shows the moves, and without --dry-run waits until they are made",
 it("join tokens are listed with what is left of them", async () => {
   await engine.close();
   const token = {
-    ...{ ID: "abc", Role: "worker", State: "usable", Uses: 1, UsesMax: 3, Labels: { a: "b" } },
-    ...{ CreatedAt: new Date(Date.now() - 65_000).toISOString(), Availability: "drain" },
+    ID: "abc",
+    Role: "worker",
+    State: "usable",
+    Uses: 1,
+    UsesMax: 3,
+    Labels: { a: "b" },
+    CreatedAt: new Date(Date.now() - 65_000).toISOString(),
+    Availability: "drain",
     ExpiresAt: new Date(Date.now() + 7_230_000).toISOString(),
   };
   engine = await FixtureEngine.open({ "GET /shoal/v1/swarm/join-tokens": { json: [token] } });

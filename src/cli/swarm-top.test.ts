@@ -11,7 +11,9 @@ const at = (secondsAgo: number) => new Date(now - secondsAgo * 1000).toISOString
 
 function node(name: string, more: object = {}): NodeJson {
   return {
-    ...{ ID: `id-${name}`, Version: { Index: 1 }, CreatedAt: at(9) },
+    ID: `id-${name}`,
+    Version: { Index: 1 },
+    CreatedAt: at(9),
     Spec: { Labels: {}, Role: "worker", Availability: "active" },
     Description: { Hostname: name, Resources: { MemoryBytes: 8 * 1024 ** 3 } },
     Status: { State: "ready" },
@@ -20,13 +22,17 @@ function node(name: string, more: object = {}): NodeJson {
 }
 const service = (name: string, running: number, wanted: number) =>
   ({
-    ...{ ID: `id-${name}`, Version: { Index: 1 } },
+    ID: `id-${name}`,
+    Version: { Index: 1 },
     Spec: { Name: name, TaskTemplate: { ContainerSpec: { Image: "nginx:1@sha256:12" } } },
     ServiceStatus: { RunningTasks: running, DesiredTasks: wanted },
   }) as unknown as ServiceJson;
 const task = (of: string, slot: number, where: string, state: string, age: number, error = "") =>
   ({
-    ...{ ID: `${of}${slot}`, ServiceID: `id-${of}`, Slot: slot, DesiredState: "running" },
+    ID: `${of}${slot}`,
+    ServiceID: `id-${of}`,
+    Slot: slot,
+    DesiredState: "running",
     ...(where !== "" && { NodeID: `id-${where}` }),
     Status: { State: state, Timestamp: at(age), Err: error },
   }) as unknown as TaskJson;

@@ -2,7 +2,9 @@
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import type { Duplex } from "node:stream";
 import { createApiServer } from "../api/server.ts";
+import type { Backend } from "../backend/backend.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import { normalized } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
@@ -10,12 +12,14 @@ import { answers } from "../io/cluster/client.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
-import { hostInfo } from "../io/host/info.ts";
+import { type HostInfo, hostInfo } from "../io/host/info.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { listenForShutdown } from "../io/init-system/shutdown-socket.ts";
+import type { Clock } from "../lib/clock.ts";
 import { messageOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import type { Random } from "../lib/random.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { copiesAside, swarmFiles } from "../membership/swarm-state.ts";
@@ -42,7 +46,18 @@ export interface Daemon {
   stop(): Promise<void>;
 }
 
-/** Starts a node. Resolves when its API answers; throws with what to do when a part cannot start. */
+/** The settings and host facts that every part of the daemon receives. */
+interface Environment {
+  readonly config: Config;
+  readonly log: Log;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly engineId: string;
+  readonly host: HostInfo;
+  readonly startedAtMs: number;
+}
+
+/** Starts a node, and resolves when its API accepts requests. */
 export async function startDaemon(
   config: Config,
   log: Log,
@@ -50,7 +65,6 @@ export async function startDaemon(
 ): Promise<Daemon> {
   const { dataRoot, execRoot } = config;
   const clock = systemClock;
-  const random = systemRandom;
   const startedAtMs = clock.now();
   for (const root of [dataRoot, execRoot]) await mkdir(root, { recursive: true, mode: 0o711 });
   const unlock = await lockDirectory(dataRoot);
@@ -58,88 +72,28 @@ export async function startDaemon(
     engineIdOf(dataRoot),
     hostInfo(dataRoot, config.coreBinary),
   ]);
+  const environment = { config, log, clock, random: systemRandom, engineId, host, startedAtMs };
 
-  let openedSwarm: SwarmNode | null = null;
-  const parts = await openEngine({
-    ...{ config, log, clock, random, engineId, host },
-    swarm: () => openedSwarm,
-  });
-  const { supervisor, native, images, repositories, files, commit, engine, networks } = parts;
-  const registries = registryClientOf(config, () => openedSwarm, log);
-  const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
-  const pulledImages = metrics?.countedImages(images) ?? images;
-  const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
-  const worker = createWorkerOpener({
-    images: sources.forTasks,
-    networks,
-    engine: metrics?.timedEngine() ?? engine,
-    ...{ clock, random, log },
-  });
-  const encryption = encryptionProbe(native);
-  const swarm: SwarmNode = createSwarmNode({
-    files: swarmFiles(dataRoot),
-    slowdown: config.slowdown,
-    clock,
-    random,
-    log,
-    describe: (place) => describeNode(config, host, place, encryption, parts.ownNetworks),
-    openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
-    taskLogs: (query, signal) => taskLogLines(engine, query, signal),
-    blobs: (...request) => sources.blobs.answer(...request),
-    findImage: sources.findImage,
-    engine: (connection) => api.takeManager(connection),
-    networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),
-    beforeLeave: () => networks.leaveCluster(),
-    onFatal,
-  });
-  openedSwarm = swarm;
-  swarm.onManager(createSwarmEvents(engine.events).follow);
-  swarm.onManager((manager) => metrics?.follow(manager));
-
-  const joiner =
-    config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
-  const shutdown = new NodeShutdown({ engine, swarm, clock, log });
-  const info = async () => {
-    const [copies, ofEngine] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
-    const warnings = [...(joiner?.warnings() ?? []), ...shutdown.warnings(), ...ofEngine];
-    const now = { appArmor: parts.appArmor.isActive, copies, warnings };
-    return systemInfo({ engineId, config, host, native, startedAtMs, networks, ...now });
-  };
-  const builds = await openBuilder({
-    ...builderParts(parts, host.architecture),
-    dataRoot,
-    pull: (request) => sources.registry.pull(request),
-    downloader: registries.downloader,
-    clock,
-    log,
-  });
-  const dashboard = new NodeDashboard(swarm, clock, log);
-  const own = createEngineBackend({ engine, images, files, commit, swarm, info });
-  const backend = {
-    dashboard,
-    registry: sources.registry,
-    builds: metrics?.countedBuilds(builds) ?? builds,
-    elsewhere: createElsewhereBackend(swarm, engine),
-    ...own,
-    containers: metrics?.timedContainers(own.containers) ?? own.containers,
-    ...createClusterBackend({
-      swarm,
-      clock,
-      random,
-      logs: createSwarmLogs(swarm, clock),
-      localNetworks: localNetworksOf(parts, worker, engineId, startedAtMs),
-    }),
-  };
+  const node = await openNode(environment, (connection) => api.takeManager(connection), onFatal);
+  const { parts, swarm, registries, metrics, joiner, shutdown, dashboard } = node;
+  const backend = await createBackend(environment, node);
   const onAnswered = metrics?.onAnswered ?? null;
   const api = createApiServer({ backend, log, clock, acceptWebSocket, onAnswered });
+
   await swarm.resume();
-  networks.start();
+  parts.networks.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const unlink = await openApiSockets(api, config, log);
   await dashboard.open(config, backend, api.answer);
   await metrics?.open(backend);
   const closeRegistry = await openRegistry({
-    ...{ config, repositories, images, client: registries, swarm, clock, log },
+    config,
+    repositories: parts.repositories,
+    images: parts.images,
+    client: registries,
+    swarm,
+    clock,
+    log,
   });
   const removePidFile = await writePidFile(config.pidFile);
   log.info({ hosts: config.hosts, version }, "API listening");
@@ -154,14 +108,111 @@ export async function startDaemon(
       await metrics?.close();
       await api.close();
       await swarm.stop();
-      networks.stop();
-      engine.close();
+      parts.networks.stop();
+      parts.engine.close();
       await registries.close();
-      native.close();
-      supervisor.close();
+      parts.native.close();
+      parts.supervisor.close();
       await unlock();
       await removePidFile();
     },
+  };
+}
+
+/** Opens the engine and connects it to the swarm. Nothing listens or joins yet. */
+async function openNode(
+  { config, log, clock, random, engineId, host }: Environment,
+  serveManager: (connection: Duplex) => void,
+  onFatal: (error: Error) => void,
+) {
+  let openedSwarm: SwarmNode | null = null;
+  const parts = await openEngine({
+    config,
+    log,
+    clock,
+    random,
+    engineId,
+    host,
+    swarm: () => openedSwarm,
+  });
+  const { native, images, engine, networks } = parts;
+  const registries = registryClientOf(config, () => openedSwarm, log);
+  const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
+  const pulledImages = metrics?.countedImages(images) ?? images;
+  const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
+  const worker = createWorkerOpener({
+    images: sources.forTasks,
+    networks,
+    engine: metrics?.timedEngine() ?? engine,
+    clock,
+    random,
+    log,
+  });
+  const encryption = encryptionProbe(native);
+  const { dataRoot } = config;
+  const swarm: SwarmNode = createSwarmNode({
+    files: swarmFiles(dataRoot),
+    slowdown: config.slowdown,
+    clock,
+    random,
+    log,
+    describe: (place) => describeNode(config, host, place, encryption, parts.ownNetworks),
+    openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
+    taskLogs: (query, signal) => taskLogLines(engine, query, signal),
+    blobs: (...request) => sources.blobs.answer(...request),
+    findImage: sources.findImage,
+    engine: serveManager,
+    networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),
+    beforeLeave: () => networks.leaveCluster(),
+    onFatal,
+  });
+  openedSwarm = swarm;
+  swarm.onManager(createSwarmEvents(engine.events).follow);
+  swarm.onManager((manager) => metrics?.follow(manager));
+  const joiner =
+    config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
+  const shutdown = new NodeShutdown({ engine, swarm, clock, log });
+  const dashboard = new NodeDashboard(swarm, clock, log);
+  return { parts, registries, metrics, sources, worker, swarm, joiner, shutdown, dashboard };
+}
+
+/** Combines the engine, the builder and the swarm into the backend that the API calls. */
+async function createBackend(
+  { config, log, clock, random, engineId, host, startedAtMs }: Environment,
+  node: Awaited<ReturnType<typeof openNode>>,
+): Promise<Backend> {
+  const { parts, registries, metrics, sources, worker, swarm, joiner, shutdown, dashboard } = node;
+  const { native, images, files, commit, engine, networks } = parts;
+  const { dataRoot } = config;
+  const info = async () => {
+    const [copies, engineWarnings] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
+    const warnings = [...(joiner?.warnings() ?? []), ...shutdown.warnings(), ...engineWarnings];
+    const status = { appArmor: parts.appArmor.isActive, copies, warnings };
+    return systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
+  };
+  const builds = await openBuilder({
+    ...builderParts(parts, host.architecture),
+    dataRoot,
+    pull: (request) => sources.registry.pull(request),
+    downloader: registries.downloader,
+    clock,
+    log,
+  });
+  const local = createEngineBackend({ engine, images, files, commit, swarm, info });
+  return {
+    dashboard,
+    registry: sources.registry,
+    builds: metrics?.countedBuilds(builds) ?? builds,
+    elsewhere: createElsewhereBackend(swarm, engine),
+    ...local,
+    containers: metrics?.timedContainers(local.containers) ?? local.containers,
+    ...createClusterBackend({
+      swarm,
+      clock,
+      random,
+      logs: createSwarmLogs(swarm, clock),
+      localNetworks: localNetworksOf(parts, worker, engineId, startedAtMs),
+    }),
   };
 }
 

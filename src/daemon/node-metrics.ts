@@ -154,7 +154,11 @@ export class NodeMetrics {
     return writeText([
       ...engineFamilies(
         {
-          ...{ info, load, containers, disk, events: engine.events.counts() },
+          info,
+          load,
+          containers,
+          disk,
+          events: engine.events.counts(),
           images: { count: images.length, layersBytes },
           volumes: volumes.length,
           process: {

@@ -42,7 +42,11 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<()
   const { signal } = closing;
   const peers = managersAsPeers(() => swarm);
   const copies = new SwarmCopies({
-    ...{ repositories, blobs: images.blobs, clock, log, signal },
+    repositories,
+    blobs: images.blobs,
+    clock,
+    log,
+    signal,
     manager: () => managerAccess(swarm),
     sources: (digest, asking) => findPeers(peers, digest, asking),
     serves: config.registry !== null,
@@ -85,7 +89,13 @@ async function openServer(
   const passwords = where.passwords === null ? null : new Passwords(resolve(where.passwords));
   const certificate = await certificateOf({ host, ...where }, swarm);
   const server = await openRegistryServer({
-    ...{ host, port, certificate, passwords, registry, clock, log },
+    host,
+    port,
+    certificate,
+    passwords,
+    registry,
+    clock,
+    log,
     routes: new RegistryRoutes(registry, uploads, blobs),
   });
   if (passwords === null && certificate !== null) {

@@ -166,7 +166,10 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   });
 
   const commit = createCommit({
-    ...{ native: patient, images, files, engine },
+    native: patient,
+    images,
+    files,
+    engine,
     directoryOf: records.directoryOf,
   });
   return {

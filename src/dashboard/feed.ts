@@ -132,9 +132,14 @@ export class Feed {
         configs.list(),
       ]);
     return {
-      ...{ nodes: nodeRows, managers, services: serviceRows, tasks: taskRows },
+      nodes: nodeRows,
+      managers,
+      services: serviceRows,
+      tasks: taskRows,
       loads: this.#loads,
-      ...{ networks: networkRows, secrets: secretRows, configs: configRows },
+      networks: networkRows,
+      secrets: secretRows,
+      configs: configRows,
     };
   }
 }

@@ -116,7 +116,8 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     const first = await serveDashboard({ world });
     const port = Number(new URL(first.origin).port);
     const second = await serveDashboard({
-      ...{ host: "127.0.0.2", port },
+      host: "127.0.0.2",
+      port,
       world: { ...world, swarm: { ...world.swarm, nodeId: "node1" } },
     });
     try {

@@ -265,7 +265,8 @@ class Site {
     this.#viewers.add(response);
     const isPacked = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
     response.writeHead(200, {
-      ...{ "content-type": "text/event-stream", "cache-control": "no-store" },
+      "content-type": "text/event-stream",
+      "cache-control": "no-store",
       ...(isPacked && { "content-encoding": "gzip" }),
     });
     if (isPacked) response.write(gzipHead);

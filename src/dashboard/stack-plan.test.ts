@@ -21,7 +21,8 @@ test("the demo's stack: its parts, and specs that the API takes", () => {
     "configs shop_start",
   ]);
   expect(parts[1]?.body).toEqual({
-    ...{ Name: "shop_password", Data: "cGFzcw==" },
+    Name: "shop_password",
+    Data: "cGFzcw==",
     Labels: { "com.docker.stack.namespace": "shop" },
   });
   expect(ignored).toEqual([]);
@@ -32,7 +33,8 @@ test("the demo's stack: its parts, and specs that the API takes", () => {
     Mode: { Replicated: { Replicas: 6 } },
     TaskTemplate: {
       ContainerSpec: {
-        ...{ Image: "shop:1", Args: ["sh", "/run/shop/start"] },
+        Image: "shop:1",
+        Args: ["sh", "/run/shop/start"],
         Env: ["NODE={{.Node.Hostname}}", "RELEASE=1", "TASK={{.Task.Slot}}"],
         Healthcheck: { Interval: 5e8, Retries: 20 },
         Secrets: [{ SecretName: "shop_password", File: { Name: "password", Mode: 0o444 } }],

@@ -172,7 +172,9 @@ class NativeEngine implements Engine {
     const runs = new ContainerRuns(parts);
     this.#users = new UserContainers({ ...parts, runs });
     this.control = new Controls({
-      ...{ ...parts, host, engine: this },
+      ...parts,
+      host,
+      engine: this,
       users: this.#users,
       endpoints: new ContainerEndpoints(parts),
       creator: new ContainerCreator({

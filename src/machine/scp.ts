@@ -49,11 +49,13 @@ export async function scp(
   const name = from.path.replace(/\/+$/, "").split("/").at(-1) ?? "";
   const sender = await start(machines, from, [
     ...["sh", "-c", sendScript, "scp"],
-    ...[from.path, recursive ? "tree" : "file"],
+    from.path,
+    recursive ? "tree" : "file",
   ]);
   const receiver = await start(machines, to, [
     ...["sh", "-c", receiveScript, "scp"],
-    ...[to.path, name === "" || name === ".." ? "." : name],
+    to.path,
+    name === "" || name === ".." ? "." : name,
   ]);
   let broken: string | null = null;
   if (receiver.child.stdin !== null) {

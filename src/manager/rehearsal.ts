@@ -55,7 +55,10 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   const write = writerOf(store, clock);
   const nodes = new StandInNodes(store, clock, write, lost);
   const loop = createControllerLoop({
-    ...{ store, clock, random, log: silentLog },
+    store,
+    clock,
+    random,
+    log: silentLog,
     controllers: [
       createSilenceController(clock),
       ...orchestratorControllers,

@@ -176,7 +176,8 @@ async function cfssl(root: RootCa, profiles: string[]): Promise<string> {
       const csr: string = asked.certificate_request;
       const [name] = asked.subject.names ?? [];
       const subject = {
-        ...{ nodeId: asked.subject.CN, clusterId: name?.O ?? "" },
+        nodeId: asked.subject.CN,
+        clusterId: name?.O ?? "",
         role: name?.OU === "swarm-manager" ? "manager" : "worker",
       } as const;
       const certificate =

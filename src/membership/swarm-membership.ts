@@ -282,7 +282,10 @@ export class SwarmMembership {
     this.#access.setManager(manager);
     const { clock, log, files } = this.#options;
     this.#releaseLock = keepManagerLock({
-      ...{ keyFile: files.keyFile, opened, clock, log },
+      keyFile: files.keyFile,
+      opened,
+      clock,
+      log,
       renew: () => this.#certificate.renewSoon(),
     });
     return manager;

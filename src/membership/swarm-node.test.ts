@@ -344,8 +344,10 @@ test("autolock: a restarted manager needs the key, takes over a new one, and lea
   const address = `127.0.0.1:${await freePort()}`;
   await first.init({
     ...initDefaults,
-    ...{ listenAddress: address, advertiseAddress: address },
-    ...{ autoLockManagers: true, spec: { autoLockManagers: true } },
+    listenAddress: address,
+    advertiseAddress: address,
+    autoLockManagers: true,
+    spec: { autoLockManagers: true },
   });
   await join2(second, tokens(first).manager, address);
   const keyOf = (node: SwarmNode) =>

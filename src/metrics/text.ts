@@ -38,7 +38,9 @@ export function family(
   samples: Iterable<readonly [labels: string, value: number]>,
 ): Family {
   return {
-    ...{ name, type, help },
+    name,
+    type,
+    help,
     samples: [...samples].map(([labels, value]) => ({ labels, value })),
   };
 }

@@ -1,4 +1,5 @@
 /** Rows of earlier releases lack fields that came later: here they get them, with the values that mean what was so then. */
+import { withDefaults } from "../lib/with-defaults.ts";
 import type { Container } from "./container.ts";
 import { nsPerSecond } from "./defaults.ts";
 import type { Network, NetworkSpec } from "./network.ts";
@@ -21,10 +22,9 @@ function completeContainerSpec(spec: ContainerSpec): ContainerSpec {
     seccomp: null,
     registryAuth: null,
     ...rest,
-    mounts: mounts.map((mount) => ({
-      ...{ createSource: false, nonRecursive: false, volume: null },
-      ...mount,
-    })),
+    mounts: mounts.map((mount) =>
+      withDefaults({ createSource: false, nonRecursive: false, volume: null }, mount),
+    ),
   };
 }
 type LaterContainerField =
@@ -84,9 +84,9 @@ export function completeNode<N extends Omit<Node, "meta">>(node: N): N {
   if ("changedVersion" in node) return node;
   const { description } = node as N;
   return {
-    ...{ ingressAddress: null, changedVersion: 0 },
+    ...laterNodeFields,
     ...(node as N),
-    description: description && { ...{ genericResources: [] }, ...description },
+    description: description && withDefaults({ genericResources: [] }, description),
   };
 }
 
@@ -101,7 +101,7 @@ export function completeContainer(record: Container): Container {
     logDriver: { name: rest.logPath === "" ? "none" : "json-file", options: {} },
     spec: specOf({ mounts, ...rest }),
     ...rest,
-    mounts: mounts.map((mount) => ({ ...{ isAnonymous: false, hostPath: null }, ...mount })),
+    mounts: mounts.map((mount) => withDefaults({ isAnonymous: false, hostPath: null }, mount)),
   };
 }
 
@@ -142,3 +142,6 @@ function specOf(record: Omit<Container, LaterContainer>): ContainerSpec {
     registryAuth: null,
   };
 }
+
+/** The defaults of the node fields that the first release did not store. */
+const laterNodeFields = { ingressAddress: null, changedVersion: 0 } as const;

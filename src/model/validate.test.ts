@@ -15,7 +15,9 @@ const container = (over: Partial<ContainerSpec>) =>
   task({ container: { ...aTaskSpec().container, ...over } });
 const bind = aMount();
 const fromPlugin = {
-  ...{ noCopy: false, subpath: "", labels: {} },
+  noCopy: false,
+  subpath: "",
+  labels: {},
   driver: { name: "netshare", options: {} },
 };
 const restart = { condition: "any", delayNs: null, maxAttempts: null, windowNs: null } as const;

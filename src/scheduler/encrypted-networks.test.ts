@@ -11,8 +11,12 @@ const viewOf = (node: Node): NodeView => nodeViewOf(node, [], instant(1_000));
 test("a task of an encrypted network waits for a node that can encrypt", () => {
   const attachments = [
     {
-      ...{ networkId: "enc", address: "10.0.9.2", prefixLength: 24, mac: "02:42:0a:00:09:02" },
-      ...{ aliases: [], encrypted: true as const },
+      networkId: "enc",
+      address: "10.0.9.2",
+      prefixLength: 24,
+      mac: "02:42:0a:00:09:02",
+      aliases: [],
+      encrypted: true as const,
     },
   ];
   const status = aStatus({ state: "pending" });

@@ -1,4 +1,5 @@
 /** Assignments of managers of earlier releases lack parts that came later: here they get them, empty. */
+import { withDefaults } from "../lib/with-defaults.ts";
 import { completeNetwork, completeTask } from "../model/complete.ts";
 import type { AssignmentSet, NetworkPeer, ToAgent } from "./session.ts";
 
@@ -16,7 +17,7 @@ export function completeAssignDiff(message: AssignDiff): AssignDiff {
 
 /** An endpoint of any release. The first manager of this one that answers tells its service and host. */
 export function completePeer(peer: NetworkPeer): NetworkPeer {
-  return { ...{ serviceId: "", hostname: "" }, ...peer };
+  return withDefaults({ serviceId: "", hostname: "" }, peer);
 }
 
 const noLaterParts = { endpoints: [], secrets: [], configs: [] } as const;

@@ -421,7 +421,9 @@ const results: NativeResults = {
     systemCpuNs: 9_000_000_000,
     onlineCpus: 2,
     memory: {
-      ...{ usageBytes: 2_097_152, inactiveFileBytes: 4096, limitBytes: 67_108_864 },
+      usageBytes: 2_097_152,
+      inactiveFileBytes: 4096,
+      limitBytes: 67_108_864,
       details: { anon: 1_048_576, inactive_file: 4096 },
     },
     pids: { current: 2, limit: 100 },

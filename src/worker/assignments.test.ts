@@ -10,7 +10,9 @@ test("an earlier manager's assignments are whole, with what came later left empt
   const { state, change } = applyComplete(noAssignments, all);
   expect([...state.tasks.values()]).toMatchObject([
     {
-      ...{ id: "t1", hostPorts: [], genericResources: [] },
+      id: "t1",
+      hostPorts: [],
+      genericResources: [],
       spec: { genericReservations: [], container: { secrets: [], configs: [], health: null } },
     },
   ]);

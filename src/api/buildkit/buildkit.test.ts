@@ -20,7 +20,9 @@ test("files, options and secrets reach the build, its steps and names come back"
   const options = { target: "t", "build-arg:A": "1", "label:l": "2", "no-cache": "" };
   const outputs = [{ type: "moby", attributes: { name: "x,y:1" } }];
   const outcome = await buildOver(served.socketPath, {
-    ...{ files, options, outputs },
+    files,
+    options,
+    outputs,
     secrets: { pw: "s" },
   });
   expect(outcome).toMatchObject({ error: null, values: { "containerimage.digest": image } });
@@ -40,7 +42,10 @@ test("files, options and secrets reach the build, its steps and names come back"
       name: "builds.lent",
       value: {
         names: ["Dockerfile 100644", "a 40755", "a/one 100644", "large 100644"],
-        ...{ args: [["A", "1"]], labels: { l: "2" }, target: "t", secret: "s" },
+        args: [["A", "1"]],
+        labels: { l: "2" },
+        target: "t",
+        secret: "s",
       },
     },
     { name: "builds.name", value: "x" },

@@ -193,7 +193,10 @@ function writeClusterSpec(spec: ClusterSpec): object {
     CAConfig: omitEmpty({
       NodeCertExpiry: spec.nodeCertExpiryNs,
       ExternalCAs: (spec.externalCas ?? []).map(({ url, options, certificatePem }) => ({
-        ...{ Protocol: "cfssl", URL: url, Options: options, CACert: certificatePem },
+        Protocol: "cfssl",
+        URL: url,
+        Options: options,
+        CACert: certificatePem,
       })),
       ForceRotate: spec.forceRotate ?? 0,
     }),

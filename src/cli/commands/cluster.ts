@@ -118,7 +118,12 @@ const status: CommandSpec = {
       renderTable(
         ["MACHINE", "ROLE", "STATE", "NODE", "MANAGER", "VERSION"],
         members.map(({ name, role, state, node }) => [
-          ...[name, role, state, node?.state ?? "-", node?.manager ?? "-", node?.version ?? "-"],
+          name,
+          role,
+          state,
+          node?.state ?? "-",
+          node?.manager ?? "-",
+          node?.version ?? "-",
         ]),
       ),
     );

@@ -107,7 +107,8 @@ async function rotate(cli: Cli, flags: Flags): Promise<void> {
   await cli.engine().json("POST", "/swarm/update", {
     query: {
       version: String(swarm.Version.Index),
-      ...{ rotateWorkerToken: "false", rotateManagerToken: "false" },
+      rotateWorkerToken: "false",
+      rotateManagerToken: "false",
       rotateManagerUnlockKey: "false",
     },
     body: { ...swarm.Spec, CAConfig },

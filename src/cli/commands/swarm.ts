@@ -320,10 +320,7 @@ const unlock: CommandSpec = {
 export const swarmGroup: GroupSpec = {
   name: "swarm",
   summary: "Manage Swarm",
-  commands: [
-    ...[backup, ca, init, join, joinToken, leave, recover, restore],
-    ...[unlock, unlockKey, update],
-  ],
+  commands: [backup, ca, init, join, joinToken, leave, recover, restore, unlock, unlockKey, update],
 };
 
 function availability(flags: Flags): string {

@@ -86,9 +86,7 @@ export function createClusterBackend(
     inspect: async () => theCluster((await current()).view),
     async update(version, spec, rotate, root) {
       const { manager, view } = await current();
-      const next = await changeOfRoot(
-        ...([theCluster(view), spec, root, manager.authority, clock.now()] as const),
-      );
+      const next = await changeOfRoot(theCluster(view), spec, root, manager.authority, clock.now());
       await change("default", (view) => ({
         // Another version than the one just read is refused, so the next root fits the present one.
         group: updateCluster(view, version, spec, rotate, random, next),

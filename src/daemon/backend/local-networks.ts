@@ -59,7 +59,10 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
   }));
   const publish = (action: string, id: string, { driver, name }: LocalNetworkSpec) =>
     options.publish({
-      ...{ type: "network", action, actorId: id, scope: "local" },
+      type: "network",
+      action,
+      actorId: id,
+      scope: "local",
       attributes: { name, type: driver },
     });
   return {

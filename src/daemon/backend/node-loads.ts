@@ -38,7 +38,9 @@ async function getJson(connection: Duplex): Promise<Answer> {
   try {
     return await new Promise((resolve, reject) => {
       const outgoing = request({
-        ...{ path: nodeLoadsPath, createConnection: () => connection, timeout: answerMsMax },
+        path: nodeLoadsPath,
+        createConnection: () => connection,
+        timeout: answerMsMax,
         headers: { connection: "close" },
       });
       outgoing.once("timeout", () => outgoing.destroy(new Error("no answer in time")));

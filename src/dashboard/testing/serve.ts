@@ -47,7 +47,11 @@ export async function serveDashboard(
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
   const signIns = fakeSignInStore(world);
   const dashboard = await openDashboard({
-    ...{ host, port, tls: null, backend, folders },
+    host,
+    port,
+    tls: null,
+    backend,
+    folders,
     signIns,
     limitConnections: () => {},
     engineApi: api.answer,
@@ -56,7 +60,8 @@ export async function serveDashboard(
     log: silentLog,
   });
   return {
-    ...{ world, origin: `http://${host}:${port}` },
+    world,
+    origin: `http://${host}:${port}`,
     signIns,
     link: () => dashboard.link(),
     async close() {

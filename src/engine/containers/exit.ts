@@ -7,7 +7,9 @@ import type { ContainerExit } from "./table.ts";
 /** Fields of a container's record that change with the end that the core tells. */
 export function endOf(exit: NativeExit): Partial<Container> {
   return {
-    ...{ state: "exited", paused: false, pid: 0 },
+    state: "exited",
+    paused: false,
+    pid: 0,
     exitCode: exit.exitCode,
     oomKilled: exit.oomKilled,
     finishedAt: exit.finishedAtMs as InstantMs,

@@ -7,7 +7,10 @@ import { withLinks } from "./links.ts";
 
 const { container: spec } = aTaskSpec();
 const database = {
-  ...{ id: "d1", name: "db1", hostname: "d1host", state: "running" },
+  id: "d1",
+  name: "db1",
+  hostname: "d1host",
+  state: "running",
   env: ["USER=me"],
   host: aHostConfig({ exposedPorts: ["5432/tcp"] }),
   networks: [{ networkId: "b", address: "172.17.0.2" }],
@@ -16,7 +19,9 @@ const database = {
 function linking(networkName: string, links: readonly string[]): Container {
   const endpoint = { networkId: "b", networkName, links } as EndpointConfig;
   return {
-    ...{ id: "w1", name: "web", spec: { ...spec, hosts: ["1.1.1.1 one"] } },
+    id: "w1",
+    name: "web",
+    spec: { ...spec, hosts: ["1.1.1.1 one"] },
     host: aHostConfig({ endpoints: [endpoint] }),
   } as unknown as Container;
 }

@@ -52,7 +52,9 @@ export class ContainerRuns {
     await context.records.save(entry.container, false);
     const linked = withLinks(entry.container, table.containers());
     const request = await prepareCreate(context, linked, {
-      ...{ image, user, joins },
+      image,
+      user,
+      joins,
       files: [],
     });
     const { pid } = await this.#despiteDeaths(async () => {

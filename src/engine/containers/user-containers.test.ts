@@ -266,7 +266,10 @@ describe("restart policies", () => {
     world.core.end(id, 1);
     await world.clock.pass(60_000);
     expect(await world.container(id)).toMatchObject({
-      ...{ state: "exited", restarting: false, restartCount: 2, exitCode: 1 },
+      state: "exited",
+      restarting: false,
+      restartCount: 2,
+      exitCode: 1,
     });
   });
 

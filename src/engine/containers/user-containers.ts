@@ -188,8 +188,14 @@ export class UserContainers {
     const { table, records, runs, attachments, log } = this.#options;
     const { exitCode, error } = startFailure(cause);
     table.change(entry, {
-      ...{ state: before.state, restarting: false, health: null, pid: 0 },
-      ...{ networks: [], ports: [], exitCode, error: error.message },
+      state: before.state,
+      restarting: false,
+      health: null,
+      pid: 0,
+      networks: [],
+      ports: [],
+      exitCode,
+      error: error.message,
     });
     await runs.release(entry, this.#lifeOf(before.id).isEndUnwritten);
     attachments.end(before.id);
@@ -214,7 +220,9 @@ export class UserContainers {
     const { restartCount = 0 } = ended;
     const changes: Partial<Container> = {
       ...endOf(exit),
-      ...{ networks: [], ports: [], restarting: waitMs !== null },
+      networks: [],
+      ports: [],
+      restarting: waitMs !== null,
       restartCount: waitMs === null || this.#isShuttingDown ? restartCount : restartCount + 1,
     };
     try {
@@ -340,8 +348,11 @@ export class UserContainers {
     const known = this.#lives.get(id);
     if (known !== undefined) return known;
     const life: Life = {
-      ...{ expectsEnd: false, cancelRestart: null, waitedMs: 0 },
-      ...{ isBetweenRuns: false, isEndUnwritten: false },
+      expectsEnd: false,
+      cancelRestart: null,
+      waitedMs: 0,
+      isBetweenRuns: false,
+      isEndUnwritten: false,
     };
     this.#lives.set(id, life);
     return life;
@@ -352,8 +363,13 @@ export class UserContainers {
 function runOf({ healthcheck }: Container, startedAt: InstantMs): Partial<Container> {
   const isChecked = nativeHealthcheck(healthcheck) !== null;
   return {
-    ...{ state: "running", paused: false, restarting: false, startedAt },
-    ...{ exitCode: 0, oomKilled: false, error: "" },
+    state: "running",
+    paused: false,
+    restarting: false,
+    startedAt,
+    exitCode: 0,
+    oomKilled: false,
+    error: "",
     health: isChecked ? { status: "starting", failingStreak: 0, results: [] } : null,
   };
 }

@@ -45,12 +45,19 @@ export class EngineWorld {
   /** The daemon begins, perhaps not for the first time. */
   async begin(): Promise<void> {
     this.engine = createEngine({
-      ...{ native: this.core.client(), images: images(), records: this.#recordStore() },
-      ...{ volumes: this.#volumeStore(), host: hostFacts(), networks: this.#networks() },
+      native: this.core.client(),
+      images: images(),
+      records: this.#recordStore(),
+      volumes: this.#volumeStore(),
+      host: hostFacts(),
+      networks: this.#networks(),
       readFile: async () => null,
       logs: { read: async function* () {} },
-      ...{ clock: this.clock, log: silentLog },
-      ...{ initPath: "/core", cgroupParent: "/test", architecture: "amd64" },
+      clock: this.clock,
+      log: silentLog,
+      initPath: "/core",
+      cgroupParent: "/test",
+      architecture: "amd64",
     });
     const { publish } = this.engine.events;
     this.engine.events.publish = (event: Omit<EngineEvent, "timeNs">) => {
@@ -137,7 +144,10 @@ export class EngineWorld {
 
 function images(): ImageStore {
   const image = {
-    ...{ id: "sha256:1", os: "linux", architecture: "amd64", variant: "" },
+    id: "sha256:1",
+    os: "linux",
+    architecture: "amd64",
+    variant: "",
     config: { ...emptyImageConfig, command: ["sh"] },
   } as unknown as Image;
   const find = (reference: string) => (["busybox", image.id].includes(reference) ? image : null);
@@ -179,7 +189,9 @@ function hostFacts(): HostFacts {
 function aCreateRequest(name: string, host: Partial<HostConfig>): CreateRequest {
   const { container } = aTaskSpec();
   return {
-    ...{ name, platform: null, logDriver: null },
+    name,
+    platform: null,
+    logDriver: null,
     spec: { ...container, image: "busybox", openStdin: true },
     limits: { nanoCpus: 0, memoryBytes: 0, pids: 0 },
     host: aHostConfig({ networkMode: "none", ...host }),

@@ -136,8 +136,13 @@ export class FakeCore {
     this.calls.push("create");
     const pid = this.#nextPid++;
     const state: NativeContainer = {
-      ...{ containerId, status: "created", pid, createdAtMs: this.#now() },
-      ...{ startedAtMs: null, exit: null, health: null },
+      containerId,
+      status: "created",
+      pid,
+      createdAtMs: this.#now(),
+      startedAtMs: null,
+      exit: null,
+      health: null,
     };
     this.containers.set(containerId, { request, state, attached: [] });
     return { pid };

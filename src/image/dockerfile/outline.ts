@@ -46,7 +46,10 @@ export function listTargets(text: string): readonly Target[] {
     name,
     isDefault: index === stages.length - 1,
     description: commentsBefore(lines, line).get(name) ?? "",
-    ...{ base, platform, first: line, last: lastLine },
+    base,
+    platform,
+    first: line,
+    last: lastLine,
   }));
 }
 

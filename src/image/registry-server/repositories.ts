@@ -1,4 +1,5 @@
 /** The repositories of this node's registry, DATA_ROOT/images/repositories: a file each, whose blobs lie in the store of images. */
+
 import { createHash } from "node:crypto";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,6 +8,7 @@ import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { ownEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
+import { withDefaults } from "../../lib/with-defaults.ts";
 import type { Digest } from "../format/content-store.ts";
 import type { SharedBlobs } from "../format/image-store.ts";
 import {
@@ -175,7 +177,7 @@ function read(value: unknown, path: string): HostedRepository {
     name,
     isCopy: isCopy ?? false,
     tags: new Map(tags),
-    manifests: new Map(manifests.map((one) => [one.digest, { ...{ swarm: null }, ...one }])),
+    manifests: new Map(manifests.map((one) => [one.digest, withDefaults({ swarm: null }, one)])),
     blobs: new Map(blobs.map((blob) => [blob.digest, blob])),
   };
 }

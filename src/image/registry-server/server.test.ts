@@ -78,7 +78,9 @@ async function open(
     dataRoot,
     unpack: () => Promise.reject(failure("internal", "no layer is unpacked here")),
     pack: async () => Readable.from([]),
-    ...{ clock, log, machine: "x86_64" },
+    clock,
+    log,
+    machine: "x86_64",
     neededElsewhere: (digest) => repositories.needs(digest),
   });
   const parts = { repositories, blobs: images.blobs, clock };
@@ -91,7 +93,12 @@ async function open(
   });
   const port = await freePort();
   server = await openRegistryServer({
-    ...{ host: "127.0.0.1", port, certificate: more.certificate ?? null, registry, clock, log },
+    host: "127.0.0.1",
+    port,
+    certificate: more.certificate ?? null,
+    registry,
+    clock,
+    log,
     passwords: more.passwords ?? null,
     routes: new RegistryRoutes(registry, uploads, images.blobs),
   });

@@ -24,7 +24,9 @@ const type = "application/vnd.oci.image.manifest.v1+json";
 const layer = "the layer";
 const manifestOf = (version: number) =>
   JSON.stringify({
-    ...{ schemaVersion: 2, mediaType: type, annotations: { version: String(version) } },
+    schemaVersion: 2,
+    mediaType: type,
+    annotations: { version: String(version) },
     config: { mediaType: "application/vnd.oci.empty.v1+json", digest: sum("{}"), size: 2 },
     layers: [{ mediaType: "text/plain", digest: sum(layer), size: layer.length }],
   });
@@ -72,17 +74,24 @@ async function openNode(id: string): Promise<TestNode> {
     dataRoot,
     unpack: () => Promise.reject(failure("internal", "no layer is unpacked here")),
     pack: async () => Readable.from([]),
-    ...{ clock, log, machine: "x86_64" },
+    clock,
+    log,
+    machine: "x86_64",
     neededElsewhere: (digest) => repositories.needs(digest),
   });
   const parts = { repositories, blobs, clock };
   const copies = new SwarmCopies({
-    ...{ ...parts, log, serves: true, signal: new AbortController().signal },
+    ...parts,
+    log,
+    serves: true,
+    signal: new AbortController().signal,
     manager: () =>
       nodes.get(id)?.isManager === false
         ? null
         : {
-            ...{ swarmId: "s", nodeId: id, view: async () => store.view() },
+            swarmId: "s",
+            nodeId: id,
+            view: async () => store.view(),
             change: async (decide) => write(decide(store.view())),
           },
     sources: (digest) => others(id, digest),

@@ -6,6 +6,7 @@ import { syncDirectory } from "../../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { ownEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
+import { withDefaults } from "../../lib/with-defaults.ts";
 import { type Digest, hexOf, isDigest } from "../format/content-store.ts";
 import type { LayerSize } from "../format/image-store.ts";
 import type { Descriptor } from "../format/registry.ts";
@@ -82,7 +83,7 @@ function checkRecord(value: unknown, path: string): ImageRecord {
   const { id, layers, manifests = [], parent = null } = record as ImageRecord;
   return {
     id,
-    layers: layers.map((layer) => ({ ...{ blob: null }, ...layer })),
+    layers: layers.map((layer) => withDefaults({ blob: null }, layer)),
     manifests,
     parent,
   };

@@ -195,6 +195,9 @@ export async function openSocket(
   });
 }
 
+/** A process can still write output after its input has ended. Node passes this option to the socket, but its types omit it. */
+const halfOpen = { allowHalfOpen: true };
+
 /** A connection to the API of node `nodeId` at `address`. Rejects with the node's words when it refuses. */
 export async function openEngine(
   address: string,
@@ -210,8 +213,11 @@ export async function openEngine(
         identityIn(certificate)?.nodeId === nodeId
           ? undefined
           : failure("unavailable", "another node has this address now"),
-      // The end of what goes into a program is not the end of what it says.
-      ...{ host, port, path: clusterPaths.engine, agent: false, allowHalfOpen: true },
+      host,
+      port,
+      path: clusterPaths.engine,
+      agent: false,
+      ...halfOpen,
       headers: { connection: "Upgrade", upgrade: engineProtocol },
       timeout: connectTimeoutMs,
     });

@@ -4,7 +4,9 @@ import { aMount } from "../../model/testing/rows.ts";
 import { writeRefusal } from "./write-refusal.ts";
 
 const at = (target: string, over: Partial<MountPoint>): MountPoint => ({
-  ...{ ...aMount({ target }), isAnonymous: false, hostPath: null },
+  ...aMount({ target }),
+  isAnonymous: false,
+  hostPath: null,
   ...over,
 });
 const mounts = [

@@ -47,7 +47,9 @@ export async function openRaftLog(options: {
     };
     try {
       return await openLogOn(disk, log, {
-        ...{ unlock, cipher, oldSnapshotsMax },
+        unlock,
+        cipher,
+        oldSnapshotsMax,
         nextTurn: setImmediate,
       });
     } catch (error) {

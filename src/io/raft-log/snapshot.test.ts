@@ -8,8 +8,11 @@ import { openDataKeyCipher } from "./data-key-cipher.ts";
 import { openLogOn } from "./raft-log.ts";
 
 const membership = {
-  ...{ voters: ["a"], outgoing: [], learners: [] },
-  ...{ learnersNext: [], autoLeave: false },
+  voters: ["a"],
+  outgoing: [],
+  learners: [],
+  learnersNext: [],
+  autoLeave: false,
 };
 
 test("a large snapshot is summed up in slices, and others have their turn between them", async () => {

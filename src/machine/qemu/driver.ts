@@ -153,7 +153,8 @@ export class QemuDriver implements Driver {
     await must(`unpacking Shoal's package for ${machine.name}`, [
       // Its units are for systemd; their folder ./lib would replace the guest's link of that name.
       ...["sh", "-c", 'dpkg-deb --fsys-tarfile "$1" > "$2" && tar --delete -f "$2" ./lib', "sh"],
-      ...[packageFile, this.#file(machine, "shoal.tar")],
+      packageFile,
+      this.#file(machine, "shoal.tar"),
     ]);
     return image;
   }

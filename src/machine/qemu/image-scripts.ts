@@ -98,6 +98,7 @@ export function mmdebstrapCommand(
       (name) => `--customize-hook=copy-in ${folder}/${name} /usr/lib/shoal-guest`,
     ),
     `--customize-hook=chroot "$1" sh -c '${system.setupScript}'`,
-    ...[system.suite, root],
+    system.suite,
+    root,
   ];
 }

@@ -99,13 +99,11 @@ export class NetworkAddresses {
   ): Attachment {
     const row = this.#open(networkId)?.row;
     return {
-      ...{
-        networkId,
-        address: formatIpv4(address),
-        prefixLength,
-        mac: macOf(address),
-        aliases: [],
-      },
+      networkId,
+      address: formatIpv4(address),
+      prefixLength,
+      mac: macOf(address),
+      aliases: [],
       ...(row !== undefined && isEncrypted(row) && { encrypted: true as const }),
     };
   }

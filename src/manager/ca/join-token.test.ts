@@ -10,8 +10,15 @@ const ids = (letter: string) => ({ below: () => 0, id: () => letter.repeat(25) }
 const worker = createToken(digest, ids("w"));
 const manager = createToken(digest, ids("m"));
 const made = (letter: string, changed: Partial<JoinToken> = {}): JoinToken => ({
-  ...{ id: letter, token: createToken(digest, ids(letter)), role: "worker", createdAt: instant(0) },
-  ...{ expiresAt: null, usesMax: null, uses: 0, labels: { disk: "ssd" }, availability: "drain" },
+  id: letter,
+  token: createToken(digest, ids(letter)),
+  role: "worker",
+  createdAt: instant(0),
+  expiresAt: null,
+  usesMax: null,
+  uses: 0,
+  labels: { disk: "ssd" },
+  availability: "drain",
   ...changed,
 });
 const madeTokens = [
@@ -21,7 +28,8 @@ const madeTokens = [
   made("e", { usesMax: 2, uses: 2 }),
 ];
 const cluster = {
-  ...{ rootCa: { digest }, joinTokens: { worker, manager } },
+  rootCa: { digest },
+  joinTokens: { worker, manager },
   madeTokens,
 } as unknown as Cluster;
 const roleOfToken = (text: string) => admissionOf(cluster, text, instant(100)).role;

@@ -27,9 +27,17 @@ function setUp() {
   proposer.commit([insertRow("clusters", testCluster()), ...nodes]);
   for (const name of ["open", "shut"]) {
     const spec = {
-      ...{ name, labels: {}, driver: "overlay" as const, driverOptions: {}, internal: false },
-      ...{ attachable: name === "open", ingress: false, subnet: null, gateway: null },
-      ...{ addressRange: null, reservedAddresses: {} },
+      name,
+      labels: {},
+      driver: "overlay" as const,
+      driverOptions: {},
+      internal: false,
+      attachable: name === "open",
+      ingress: false,
+      subnet: null,
+      gateway: null,
+      addressRange: null,
+      reservedAddresses: {},
     };
     proposer.commit(createNetwork(store.view(), spec, random).group);
   }
@@ -49,8 +57,13 @@ test("each container has an address of its own, and the names that it is known b
   expect(attach("c", {}, "n2").address).toBe("10.0.0.4");
   const [first] = tasks().flatMap((task) => peersOfTask(task, view()));
   expect(first).toMatchObject({
-    ...{ nodeId: "n1", address: "10.0.0.2", named: true, serviceName: "" },
-    ...{ containerName: "a", hostname: "host-a", aliases: ["store", "a00000000000"] },
+    nodeId: "n1",
+    address: "10.0.0.2",
+    named: true,
+    serviceName: "",
+    containerName: "a",
+    hostname: "host-a",
+    aliases: ["store", "a00000000000"],
   });
 });
 
@@ -68,7 +81,9 @@ test("addresses are given as they are asked for, unless somebody has them", () =
   const { attach } = setUp();
   const mac = "02:42:00:00:00:01";
   expect(attach("a", { address: "10.0.0.77", mac }).attachment).toMatchObject({
-    ...{ address: "10.0.0.77", prefixLength: 24, mac },
+    address: "10.0.0.77",
+    prefixLength: 24,
+    mac,
   });
   for (const address of ["10.0.0.77", "10.0.0.1"]) {
     expect(() => attach("b", { address })).toThrow("Address already in use");

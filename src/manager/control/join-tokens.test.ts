@@ -14,7 +14,11 @@ import { theCluster } from "./swarm.ts";
 
 const now = instant(1_000);
 const spec: JoinTokenSpec = {
-  ...{ role: "worker", expiresAt: null, usesMax: 1, labels: { disk: "ssd" }, availability: null },
+  role: "worker",
+  expiresAt: null,
+  usesMax: 1,
+  labels: { disk: "ssd" },
+  availability: null,
 };
 
 function setUp() {

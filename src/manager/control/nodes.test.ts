@@ -15,7 +15,14 @@ const manager = (name: string, state: Node["state"]): Node =>
     state,
   });
 const status = (role: RaftStatus["role"], up: readonly string[]): RaftStatus => ({
-  ...{ id: "m1", role, term: 1, leader: "m1", commit: 1, applied: 1, lastIndex: 1, firstIndex: 1 },
+  id: "m1",
+  role,
+  term: 1,
+  leader: "m1",
+  commit: 1,
+  applied: 1,
+  lastIndex: 1,
+  firstIndex: 1,
   membership: {
     voters: ["m1", "m2", "m3"],
     outgoing: [],
@@ -28,8 +35,16 @@ const status = (role: RaftStatus["role"], up: readonly string[]): RaftStatus => 
     role !== "leader"
       ? []
       : ["m1", "m2", "m3"].map((id) => ({
-          ...{ id, state: "replicate", match: 1, next: 2, active: up.includes(id), learner: false },
-          ...{ paused: false, pendingSnapshot: 0, inflight: 0, inflightFull: false },
+          id,
+          state: "replicate",
+          match: 1,
+          next: 2,
+          active: up.includes(id),
+          learner: false,
+          paused: false,
+          pendingSnapshot: 0,
+          inflight: 0,
+          inflightFull: false,
         })),
 });
 

@@ -48,7 +48,10 @@ function ownRow(view: View, { nodeId, raftId, clusterAddress }: OnlyManager): Ac
   }
   const isNew = node.spec.role === "worker";
   return updateRow("nodes", node, {
-    ...{ address, clusterAddress, manager, role: "manager" },
+    address,
+    clusterAddress,
+    manager,
+    role: "manager",
     ...(isNew && {
       spec: { ...node.spec, role: "manager" },
       changedVersion: node.meta.version,

@@ -12,7 +12,9 @@ import { createFile, updateFile } from "./secrets.ts";
 import { createService, rollBackService, updateService } from "./services.ts";
 
 const aSpec = (text: string, labels: SecretSpec["labels"] = { "shoal.renew": "auto" }) => ({
-  ...{ name: "site", labels, templating: null },
+  name: "site",
+  labels,
+  templating: null,
   data: Buffer.from(text).toString("base64"),
 });
 

@@ -111,8 +111,10 @@ export function nodeRow(node: JoiningNode, index: number): Omit<Node, "meta"> {
   return {
     id: node.id,
     spec: {
-      ...{ name: "", labels: node.labels ?? {} },
-      ...{ role: node.role, availability: node.availability },
+      name: "",
+      labels: node.labels ?? {},
+      role: node.role,
+      availability: node.availability,
     },
     description: null,
     state: "unknown",

@@ -188,13 +188,18 @@ function putService(t: ReturnType<typeof setUp>, one: Extract<Step, { kind: "ser
   // Each service has a port of its own: two cannot hold one.
   const number = one.published === null ? 0 : one.published + (one.id === "s1" ? 0 : 100);
   const port = {
-    ...{ name: "", protocol: "tcp" as const, target: 80 },
-    ...{ published: number, mode: "ingress" as const },
+    name: "",
+    protocol: "tcp" as const,
+    target: 80,
+    published: number,
+    mode: "ingress" as const,
   };
   const ports = number === 0 ? [] : [port];
   const on = [...one.networks, ...(number === 0 ? [] : ["ingress"])];
   const virtualAddresses = on.map((networkId) => ({
-    ...{ networkId, address: "10.0.0.99", prefixLength: 24 },
+    networkId,
+    address: "10.0.0.99",
+    prefixLength: 24,
   }));
   const networks = one.networks.map((target) => ({ target, aliases: [] }));
   const spec = testServiceSpec({ name: one.id, ports, task: testTaskSpec({ networks }) });

@@ -26,7 +26,10 @@ test("secrets are told to the nodes of an encrypted network, before it, and as l
   const [cluster] = t.store.view().table("clusters").all();
   if (cluster === undefined) throw new Error("no cluster");
   const networkSecrets = {
-    ...{ secrets: [secret], sending: 1, changedAt: 1 as InstantMs, removals: { 1: 0 } },
+    secrets: [secret],
+    sending: 1,
+    changedAt: 1 as InstantMs,
+    removals: { 1: 0 },
   };
   t.proposer.commit([updateRow("clusters", cluster, { networkSecrets })]);
   await t.clock.advance(50);

@@ -13,7 +13,9 @@ test("a write waits for others only where one was proposed lately", async () => 
   const began = clock.now();
   const proposals: (readonly [atMs: number, rows: number])[] = [];
   const writer = createRowWriter({
-    ...{ store, clock, log: silentLog },
+    store,
+    clock,
+    log: silentLog,
     proposer: {
       async propose(groups) {
         proposals.push([clock.now() - began, groups.length]);

@@ -11,8 +11,11 @@ import { testService, testServiceSpec } from "../testing/rows.ts";
 import { isDirty } from "./dirty.ts";
 
 const ingress: PublishedPort = {
-  ...{ name: "", protocol: "tcp", target: 80 },
-  ...{ published: 8080, mode: "ingress" },
+  name: "",
+  protocol: "tcp",
+  target: 80,
+  published: 8080,
+  mode: "ingress",
 };
 const host: PublishedPort = { ...ingress, published: 9090, mode: "host" };
 

@@ -93,7 +93,10 @@ export async function beginAlone(
   const { source, held, current } = keys;
   // The old log may still need the key before this one: it is not forgotten here.
   const cipher: LogCipher = {
-    ...{ source, held, current, previous: null },
+    source,
+    held,
+    current,
+    previous: null,
     ensure: () => keys.ensure(),
     rotate: () => keys.rotate(),
     retire: () => keys.retire(),
@@ -101,7 +104,10 @@ export async function beginAlone(
   await withLog(files.raftDirectory(state.raftId), cipher, log, async (storage) => {
     await storage.load();
     const membership = {
-      ...{ voters: [state.raftId], outgoing: [], learners: [], learnersNext: [] },
+      voters: [state.raftId],
+      outgoing: [],
+      learners: [],
+      learnersNext: [],
       autoLeave: false,
     };
     await storage.save({

@@ -147,7 +147,11 @@ test("a container that ran before this process keeps what it has, and leaving a 
 });
 
 const back = aLocalNetwork({
-  ...{ id: "b1", name: "back", number: 1, subnet: "10.1.0.0/24", gateway: "10.1.0.1" },
+  id: "b1",
+  name: "back",
+  number: 1,
+  subnet: "10.1.0.0/24",
+  gateway: "10.1.0.1",
   isStatic: true,
 });
 const onBack: EndpointConfig = { ...onBridge, networkId: "b1", networkName: "back" };
@@ -266,7 +270,11 @@ test("a network with IPv6 gives each container both addresses, names and ports",
 
 test("beside an interface of the machine a container has no ports, and the swarm does not wait for that interface", async () => {
   const lan = aLocalNetwork({
-    ...{ id: "b2", name: "lan", number: 2, subnet: "10.2.0.0/24", gateway: "10.2.0.1" },
+    id: "b2",
+    name: "lan",
+    number: 2,
+    subnet: "10.2.0.0/24",
+    gateway: "10.2.0.1",
     macvlan: { parent: "eth0", mode: "bridge" },
   });
   const world = networkWorld([aLocalNetwork({ id: "local" }), lan]);
@@ -292,7 +300,8 @@ test("beside an interface of the machine a container has no ports, and the swarm
   await node.containers.attach("a");
   expect(ops().map((op) => op.op)).not.toContain("bridge-add");
   expect(ops().at(-1)).toMatchObject({
-    ...{ op: "endpoint-add", gateway: "10.2.0.1" },
+    op: "endpoint-add",
+    gateway: "10.2.0.1",
     macvlan: { parent: "eth0", mode: "bridge" },
   });
   expect(events).toEqual(["connect lan"]);

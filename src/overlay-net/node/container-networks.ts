@@ -367,7 +367,10 @@ export class UserContainerNetworks implements ContainerNetworks {
     else this.#told.delete(container);
     const publish = (action: string, { driver, id, name }: KnownNetwork) =>
       this.#options.publish({
-        ...{ type: "network", action, actorId: id, scope: "local" },
+        type: "network",
+        action,
+        actorId: id,
+        scope: "local",
         attributes: { container, name, type: driver },
       });
     const isIn = (networks: readonly KnownNetwork[], { id }: KnownNetwork) =>

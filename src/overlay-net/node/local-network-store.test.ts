@@ -13,16 +13,24 @@ test("networks are there again after a restart; one that cannot be kept is not m
   const dataRoot = await mkdtemp(join(tmpdir(), "shoal-own-networks-"));
   const open = async () =>
     await OwnNetworks.open({
-      ...{ dataRoot, bridge: aLocalNetwork(), pools: defaultPools },
-      ...{
-        machine: async () => ({ routes: [], interfaces: [] }),
-        clock: systemClock,
-        random: systemRandom,
-      },
+      dataRoot,
+      bridge: aLocalNetwork(),
+      pools: defaultPools,
+
+      machine: async () => ({ routes: [], interfaces: [] }),
+      clock: systemClock,
+      random: systemRandom,
     });
   const spec = (name: string): LocalNetworkSpec => ({
-    ...{ name, labels: {}, driver: "bridge", driverOptions: {}, internal: false },
-    ...{ attachable: false, subnet: null, gateway: null, addressRange: null },
+    name,
+    labels: {},
+    driver: "bridge",
+    driverOptions: {},
+    internal: false,
+    attachable: false,
+    subnet: null,
+    gateway: null,
+    addressRange: null,
     reservedAddresses: {},
   });
   const own = await open();

@@ -300,8 +300,14 @@ test("the doctor tells of entries that are still wrong at a second look only", a
   const { node, start, clock, setDump } = networkWorld();
   start();
   const stale = {
-    ...{ sandbox: "ov-00ffff", bridge: null, vxlan: null, uplink: null },
-    ...{ ports: [], fdb: [], neighbours: [], services: [] },
+    sandbox: "ov-00ffff",
+    bridge: null,
+    vxlan: null,
+    uplink: null,
+    ports: [],
+    fdb: [],
+    neighbours: [],
+    services: [],
   };
   const examine = async (between: () => void) => {
     setDump([stale]);

@@ -12,8 +12,13 @@ import type { PlaceManagers } from "./overlay-attachments.ts";
 import { networkWorld } from "./testing/network-world.ts";
 
 const front: EndpointConfig = {
-  ...{ networkId: "front", networkName: "front", aliases: ["store"], address: null, mac: null },
-  ...{ links: [], driverOptions: {} },
+  networkId: "front",
+  networkName: "front",
+  aliases: ["store"],
+  address: null,
+  mac: null,
+  links: [],
+  driverOptions: {},
 };
 
 function container(id: string, endpoints = [front], over: Partial<Container> = {}): Container {
@@ -67,13 +72,22 @@ function setUp() {
   let revision = 0;
   function tell(): void {
     world.networks.assign({
-      ...{ revision: ++revision, nodeId: "n1", localAddress: "192.0.2.1", dataPathPort: 4789 },
-      ...{ networks: [aNetwork("front")], peers: [], endpoints: [], places: [...held.values()] },
+      revision: ++revision,
+      nodeId: "n1",
+      localAddress: "192.0.2.1",
+      dataPathPort: 4789,
+      networks: [aNetwork("front")],
+      peers: [],
+      endpoints: [],
+      places: [...held.values()],
     });
   }
   return {
     ...world,
-    ...{ asked, held, tell, containers: world.node.containers },
+    asked,
+    held,
+    tell,
+    containers: world.node.containers,
     fallSilent: () => {
       silent = true;
     },
@@ -90,7 +104,10 @@ test("a container joins before it starts, and leaves with its end", async () => 
   const { networks } = await containers.connect(container("a"));
   expect(asked).toEqual([
     {
-      ...{ network: "front", aliases: ["store"], address: null, mac: null },
+      network: "front",
+      aliases: ["store"],
+      address: null,
+      mac: null,
       container: { id: "a", name: "a", hostname: "a" },
     },
   ]);
@@ -139,8 +156,13 @@ test("managers that say nothing do not keep a container from ending", async () =
 test("what ran before this process keeps its place, and gets it back when managers had given it up", async () => {
   const { asked, clock, containers, held, node, setProblem, start, tell } = setUp();
   const attachment = {
-    ...{ networkId: "front", networkName: "front", address: "10.0.0.7", prefixLength: 24 },
-    ...{ gateway: "10.0.0.1", mac: "02:42:0a:00:00:07", aliases: ["store"] },
+    networkId: "front",
+    networkName: "front",
+    address: "10.0.0.7",
+    prefixLength: 24,
+    gateway: "10.0.0.1",
+    mac: "02:42:0a:00:00:07",
+    aliases: ["store"],
   };
   containers.adopt(container("a", [front], { state: "running", networks: [attachment] }));
   held.set("t0", { taskId: "t0", containerId: "a", networkId: "front" });

@@ -4,14 +4,22 @@ import type { NetworkCheckReply, PeerCheck } from "../../wire/session.ts";
 import { type CheckedNode, diagnose } from "./doctor.ts";
 
 const fine: PeerCheck = {
-  ...{ nodeId: "w", connects: true, direct: true },
-  ...{ forwarded: true, overlay: true, longest: true },
+  nodeId: "w",
+  connects: true,
+  direct: true,
+  forwarded: true,
+  overlay: true,
+  longest: true,
 };
 function node(id: string, reply: Partial<NetworkCheckReply> | string, routes: string[] = []) {
   const whole = { peers: [], missing: 0, stale: 0, problem: null };
   const known: CheckedNode = {
-    ...{ id, name: `node-${id}`, clusterAddress: `192.0.2.1:2377`, dataPathAddress: "192.0.2.1" },
-    ...{ routes, reply: typeof reply === "string" ? reply : { ...whole, ...reply } },
+    id,
+    name: `node-${id}`,
+    clusterAddress: `192.0.2.1:2377`,
+    dataPathAddress: "192.0.2.1",
+    routes,
+    reply: typeof reply === "string" ? reply : { ...whole, ...reply },
   };
   return known;
 }

@@ -23,9 +23,19 @@ const own = { nodeId: "n1", localAddress: "192.0.2.1", dataPathPort: 4789 };
 function peer(networkId: string, nodeAddress: string): NetworkPeer {
   const key = `${networkId}/${nodeAddress}`;
   return {
-    ...{ key, networkId, taskId: key, nodeId: nodeAddress, nodeAddress },
-    ...{ address: "10.0.1.9", mac: "02:42:0a:00:01:09", serviceId: "s", serviceName: "web" },
-    ...{ hostname: "", containerName: "web.1.x", aliases: [], named: true },
+    key,
+    networkId,
+    taskId: key,
+    nodeId: nodeAddress,
+    nodeAddress,
+    address: "10.0.1.9",
+    mac: "02:42:0a:00:01:09",
+    serviceId: "s",
+    serviceName: "web",
+    hostname: "",
+    containerName: "web.1.x",
+    aliases: [],
+    named: true,
   };
 }
 const peers = [
@@ -56,7 +66,11 @@ test("without secrets the kernel keeps those that it has, and without networks n
 
 test("devices of encrypted networks have a port of their own, and their keys first", () => {
   const on = (networkId: string) => ({
-    ...{ networkId, address: "10.0.1.5", prefixLength: 24, mac: "02:42:0a:00:01:05", aliases: [] },
+    networkId,
+    address: "10.0.1.5",
+    prefixLength: 24,
+    mac: "02:42:0a:00:01:05",
+    aliases: [],
   });
   const attachments = [on("plain"), on("enc")];
   const user = { id: "t1", containerId: null, attachments, hostPorts: [] };

@@ -13,9 +13,16 @@ const pools = [
 
 function asked(over: Partial<LocalNetworkSpec> = {}): LocalNetworkSpec {
   return {
-    ...{ name: "net", labels: {}, driver: "bridge", driverOptions: {} },
-    ...{ internal: false, attachable: false, subnet: null, gateway: null },
-    ...{ addressRange: null, reservedAddresses: {} },
+    name: "net",
+    labels: {},
+    driver: "bridge",
+    driverOptions: {},
+    internal: false,
+    attachable: false,
+    subnet: null,
+    gateway: null,
+    addressRange: null,
+    reservedAddresses: {},
     ...over,
   };
 }
@@ -79,7 +86,9 @@ describe("a network beside an interface of the machine", () => {
   });
   const other = (mode: "bridge" | "passthru") =>
     aLocalNetwork({
-      ...{ name: "lan", number: 1, subnet: "10.9.0.0/24" },
+      name: "lan",
+      number: 1,
+      subnet: "10.9.0.0/24",
       macvlan: { parent: "eth0", mode },
     });
   test.each([
@@ -135,10 +144,18 @@ test("a network is made as its options say", () => {
   };
   const spec = asked({ driverOptions, internal: true, reservedAddresses: { r: "10.1.0.5" } });
   expect(localNetworkOf("id", spec, numbers)).toEqual({
-    ...{ id: "id", name: "net", ...numbers, addressRange: null, isStatic: false },
-    ...{ reservedAddresses: ["10.1.0.5"], internal: true },
+    id: "id",
+    name: "net",
+    ...numbers,
+    addressRange: null,
+    isStatic: false,
+    reservedAddresses: ["10.1.0.5"],
+    internal: true,
     bridgeName: "br-web",
-    ...{ mtu: 1400, isolated: true, portAddress: "127.0.0.1" },
-    ...{ deviceName: "br-web", routed: true },
+    mtu: 1400,
+    isolated: true,
+    portAddress: "127.0.0.1",
+    deviceName: "br-web",
+    routed: true,
   });
 });

@@ -271,7 +271,9 @@ test("a port names its sandbox where a network of the node has the addresses of 
   });
   const to = (id: string, networkId: string, number: number) =>
     task({
-      ...{ id, containerId: id, attachments: [on(networkId, "10.0.1.2")] },
+      id,
+      containerId: id,
+      attachments: [on(networkId, "10.0.1.2")],
       hostPorts: [{ ...published, mode: "host", published: number }],
     });
   const users = [to("t", "net", 1), to("c", "own", 2)];

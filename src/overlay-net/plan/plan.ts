@@ -170,7 +170,9 @@ export function planNetworks(input: PlanInput): NetworkState {
       networkId: id,
       bridge,
       vxlan: {
-        ...{ vni, local: input.isExternal ? "0.0.0.0" : input.localAddress, mtu },
+        vni,
+        local: input.isExternal ? "0.0.0.0" : input.localAddress,
+        mtu,
         ...(isEncrypted(network)
           ? { port: encryptedPort(input.dataPathPort), encrypted: true }
           : { port: input.dataPathPort }),

@@ -9,8 +9,13 @@ export function aLocalNetwork(over: Partial<LocalNetwork> = {}): LocalNetwork {
     bridgeName: over.number ? `br-${over.number}` : "docker0",
     subnet: "172.17.0.0/16",
     gateway: "172.17.0.1",
-    ...{ addressRange: null, reservedAddresses: [], isStatic: false, portAddress: null },
-    ...{ mtu: 1500, internal: false, isolated: false },
+    addressRange: null,
+    reservedAddresses: [],
+    isStatic: false,
+    portAddress: null,
+    mtu: 1500,
+    internal: false,
+    isolated: false,
     ...over,
   };
 }
