@@ -130,7 +130,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: around("beneath_its_root_a_container_has_nothing_of_the_hosts"),
+    test: around("no_host_mount_remains_beneath_the_containers_root"),
   },
   {
     name: "other-groups-shown",
@@ -143,7 +143,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "            let path = group.and_then(Path::parent).and_then(Path::to_str);\n",
       },
     ],
-    test: around("the_control_groups_that_a_container_sees_are_its_own_and_read_only"),
+    test: around("a_container_sees_only_its_own_cgroups_read_only"),
   },
   {
     name: "groups-writable",
@@ -156,7 +156,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "        let _ = own;\n",
       },
     ],
-    test: around("the_control_groups_that_a_container_sees_are_its_own_and_read_only"),
+    test: around("a_container_sees_only_its_own_cgroups_read_only"),
   },
   {
     name: "groups-of-the-host",
@@ -169,7 +169,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: around("no_mount_of_a_container_is_a_peer_of_the_hosts"),
+    test: around("no_container_mount_shares_a_peer_group_with_the_host"),
   },
   {
     name: "masks-of-the-host",
@@ -182,7 +182,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: around("no_mount_of_a_container_is_a_peer_of_the_hosts"),
+    test: around("no_container_mount_shares_a_peer_group_with_the_host"),
   },
   {
     name: "nothing-masked",
@@ -195,7 +195,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "        drop(null);\n",
       },
     ],
-    test: security("masked_paths_show_nothing_and_read_only_paths_take_nothing"),
+    test: security("masked_paths_are_empty_and_read_only_paths_reject_writes"),
   },
   {
     name: "powercap-shown",
@@ -241,7 +241,7 @@ const masks: readonly SecurityMutant[] = [
       },
     ],
     because: "it is read-only, and has room for itself alone",
-    test: security("masked_paths_show_nothing_and_read_only_paths_take_nothing"),
+    test: security("masked_paths_are_empty_and_read_only_paths_reject_writes"),
   },
   {
     name: "mask-changes-the-hosts-null",
@@ -254,7 +254,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "        ..MountAttr::default()\n",
       },
     ],
-    test: hostile("a_masked_file_is_no_way_to_the_hosts_null"),
+    test: hostile("a_masked_file_does_not_allow_changing_the_hosts_dev_null"),
   },
   {
     name: "read-only-paths-writable",
@@ -267,7 +267,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: security("masked_paths_show_nothing_and_read_only_paths_take_nothing"),
+    test: security("masked_paths_are_empty_and_read_only_paths_reject_writes"),
   },
   {
     name: "read-only-paths-shallow",
@@ -472,7 +472,7 @@ const links: readonly SecurityMutant[] = [
         replace: "let resolve = file::IN_ROOT;",
       },
     ],
-    test: security("the_places_of_kernel_file_systems_must_be_real_directories"),
+    test: security("mount_points_of_kernel_file_systems_must_be_real_directories"),
   },
   {
     name: "dev-above-a-mount-is-a-link",

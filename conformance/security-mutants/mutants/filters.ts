@@ -17,7 +17,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: "let Some(filter) = program.seccomp.filter(|_| false) else {",
       },
     ],
-    test: hostile("the_default_filter_judges_the_program"),
+    test: hostile("the_default_filter_applies_to_the_container_process"),
   },
   {
     name: "exec-without-filter",
@@ -30,7 +30,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: "        seccomp: seccomp.as_ref().filter(|_| false),",
       },
     ],
-    test: hostile("an_exec_is_judged_by_the_containers_filter"),
+    test: hostile("the_containers_filter_applies_to_an_exec"),
   },
   {
     name: "core-exec-without-filter",
@@ -43,7 +43,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: "            seccomp: self.seccomp.clone().filter(|_| false).",
       },
     ],
-    test: hostile("the_default_filter_judges_an_exec"),
+    test: hostile("the_default_filter_applies_to_an_exec"),
   },
   {
     name: "filter-before-the-last-steps",
@@ -71,7 +71,7 @@ export const filterMutants: readonly SecurityMutant[] = [
           "    let bounding = plan.caps.bounding;\n    if create.seccomp == calls::Seccomp::Default {\n        return Ok(None);\n    }\n",
       },
     ],
-    test: hostile("the_default_filter_judges_the_program"),
+    test: hostile("the_default_filter_applies_to_the_container_process"),
   },
   {
     name: "new-calls-denied-not-missing",

@@ -20,7 +20,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: security("a_setuid_program_gains_no_more_than_it_may"),
+    test: security("a_setuid_binary_is_limited_by_no_new_privs_and_the_bounding_set"),
   },
   {
     name: "inheritable-kept",
@@ -33,7 +33,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "inheritable: set_of(ours),",
       },
     ],
-    test: hostile("nothing_of_the_callers_privilege_reaches_the_program"),
+    test: hostile("the_container_inherits_no_privileges_from_the_caller"),
   },
   {
     name: "ambient-kept",
@@ -46,7 +46,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: hostile("nothing_of_the_callers_privilege_reaches_the_program"),
+    test: hostile("the_container_inherits_no_privileges_from_the_caller"),
   },
   {
     name: "groups-kept",
@@ -60,7 +60,7 @@ const privilege: readonly SecurityMutant[] = [
           "match if groups.is_empty() { Ok(()) } else { thread::set_thread_groups(&groups) } {",
       },
     ],
-    test: hostile("nothing_of_the_callers_privilege_reaches_the_program"),
+    test: hostile("the_container_inherits_no_privileges_from_the_caller"),
   },
   {
     name: "new-privileges",
@@ -73,7 +73,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: security("a_setuid_program_gains_no_more_than_it_may"),
+    test: security("a_setuid_binary_is_limited_by_no_new_privs_and_the_bounding_set"),
   },
   {
     name: "uid-of-minus-one",
@@ -167,7 +167,7 @@ const binary: readonly SecurityMutant[] = [
         replace: "    if file::is_read_only(own.as_fd())? || true {",
       },
     ],
-    test: oci("the_runtimes_own_file_cannot_be_written_through_a_container"),
+    test: oci("the_runtime_binary_cannot_be_overwritten_from_a_container"),
   },
   {
     name: "binary-mount-writable",
@@ -180,7 +180,7 @@ const binary: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: oci("the_runtimes_own_file_cannot_be_written_through_a_container"),
+    test: oci("the_runtime_binary_cannot_be_overwritten_from_a_container"),
   },
   {
     name: "binary-copy-not-sealed",
@@ -206,7 +206,7 @@ const binary: readonly SecurityMutant[] = [
         replace: "fs::fcntl_add_seals(&copy, SealFlags::SHRINK)",
       },
     ],
-    test: security("a_parked_init_cannot_be_looked_into_and_its_binary_cannot_be_written"),
+    test: security("a_waiting_init_cannot_be_inspected_and_its_binary_cannot_be_written"),
   },
   {
     name: "init-dumpable",
@@ -219,7 +219,7 @@ const binary: readonly SecurityMutant[] = [
         replace: "    rustix::process::setsid()",
       },
     ],
-    test: security("a_parked_init_cannot_be_looked_into_and_its_binary_cannot_be_written"),
+    test: security("a_waiting_init_cannot_be_inspected_and_its_binary_cannot_be_written"),
   },
   {
     name: "exec-dumpable",
@@ -254,7 +254,7 @@ const descriptors: readonly SecurityMutant[] = [
       },
     ],
     because: "init closes what is not its own, and everything is close-on-exec before the program",
-    test: security("no_descriptor_of_the_host_reaches_the_program"),
+    test: security("no_host_descriptor_leaks_into_the_container"),
   },
   {
     name: "exec-descriptors-kept",
@@ -348,7 +348,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: testsOf("shoal-core", "containers")("identity_limits_and_settings_are_as_asked"),
+    test: testsOf("shoal-core", "containers")("user_limits_and_settings_match_the_request"),
   },
   {
     name: "rlimit-above-ours-left-alone",
@@ -361,7 +361,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "            set(ours.rlim_cur, ours.rlim_max)",
       },
     ],
-    test: hostile("a_limit_above_what_the_machine_allows_becomes_ours"),
+    test: hostile("a_hard_limit_above_the_hosts_is_capped"),
   },
   {
     name: "rlimit-soft-above-hard",

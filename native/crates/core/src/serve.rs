@@ -107,7 +107,7 @@ fn listen(path: &Path) -> Result<UnixListener, Failure> {
     let invalid = || {
         Failure::invalid(
             &operation,
-            "it is not a path of a file; give --socket DIR/NAME",
+            "the path has no file name; use --socket DIR/NAME",
         )
     };
     let name = path
@@ -149,7 +149,7 @@ fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
         .spawn(move || {
             let outcome = containers
                 .watcher
-                .run(&|token, heard| containers.heard(token, heard));
+                .run(&|token, message| containers.handle_monitor_event(token, message));
             // The core cannot work without seeing exits. shoald starts a new core, which recovers
             // the state from disk.
             eprintln!("shoal-core: watching monitors: {outcome:?}; exiting");
@@ -341,7 +341,7 @@ impl Server {
             CallName::Exec => {
                 let exec: Exec = parse("exec", body)?;
                 if exec.attached() {
-                    return Err(streaming::misplaced("exec with streams"));
+                    return Err(streaming::needs_own_connection("exec with streams"));
                 }
                 containers.exec(&exec, None).map(|pid| json!({"pid": pid}))
             }
@@ -351,7 +351,7 @@ impl Server {
             CallName::Resume => containers.resume(&id("resume")?).map(done),
             CallName::Update => containers.update(&parse("update", body)?).map(done),
             CallName::Stats => Ok(json!(containers.stats(&id("stats")?)?)),
-            CallName::Attach => Err(streaming::misplaced("attach")),
+            CallName::Attach => Err(streaming::needs_own_connection("attach")),
             CallName::Network => containers.net().network(&parse("network", body)?),
             CallName::NetworkDump => containers.net().network_dump(),
             CallName::NetworkFeatures => Ok(containers.net().network_features()),
@@ -362,8 +362,8 @@ impl Server {
                 .network_probe(&parse("network-probe", body)?),
             CallName::Resolver => containers.net().resolver(&parse("resolver", body)?),
             CallName::Unpack => shoal_layers::unpack(&parse("unpack", body)?),
-            CallName::Diff => Err(streaming::misplaced("diff")),
-            CallName::Export => Err(streaming::misplaced("export")),
+            CallName::Diff => Err(streaming::needs_own_connection("diff")),
+            CallName::Export => Err(streaming::needs_own_connection("export")),
         }
     }
 }

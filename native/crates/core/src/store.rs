@@ -1,4 +1,5 @@
-//! The core's directory: the journal of creations, the records of containers, and the remains of deleted ones.
+//! The core's state directory. It holds the journals of creations in progress, the state files of
+//! containers, and the leftovers of deleted containers.
 
 use crate::cleanup;
 use crate::records::{self, ExitRecord, PrewarmRecord};
@@ -14,32 +15,33 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How long a creation that somebody still works on is waited for before it is rolled back.
+/// How long a rollback waits for a monitor that is still creating the container.
 const LOCK_TIMEOUT_MS: u64 = 35_000;
 
-/// EXEC_ROOT/core.
+/// The state directory, EXEC_ROOT/core.
 pub struct Store {
     pub root: PathBuf,
-    /// Its lock keeps a second core away.
+    /// The lock that prevents a second core from using the directory.
     _lock: OwnedFd,
     deletions: AtomicU64,
 }
 
-/// How long a core that was killed may still hold its directory: a child that it was just making has the lock until it executes its program.
-const FORMER_CORE_MAX: Duration = Duration::from_secs(1);
+/// How long to wait for the lock after a core was killed. A child that it had just forked holds the
+/// lock until it calls exec.
+const ROOT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Store {
-    /// Takes the directory (made with mode 0700 when missing) for this process alone.
+    /// Locks the directory for this process, and creates it with mode 0700 if necessary.
     pub fn open(root: &Path) -> Result<Self, Failure> {
-        let task = format!("taking the core's directory {}", root.display());
+        let operation = format!("locking the core's directory {}", root.display());
         let mut builder = fs::DirBuilder::new();
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.recursive(true).create(root).doing(&task)?;
-        let lock = file::open_dir(root).doing(&task)?;
-        if !file::try_lock(lock.as_fd(), FORMER_CORE_MAX).doing(&task)? {
+        builder.recursive(true).create(root).doing(&operation)?;
+        let lock = file::open_dir(root).doing(&operation)?;
+        if !file::try_lock(lock.as_fd(), ROOT_LOCK_TIMEOUT).doing(&operation)? {
             return Err(Failure::conflict(
-                task,
-                "another shoal-core serves it; stop that one or choose another --root",
+                operation,
+                "another shoal-core is using it; stop that process or choose another --root",
             ));
         }
         Ok(Self {
@@ -49,17 +51,18 @@ impl Store {
         })
     }
 
-    /// Where a container's records are.
+    /// Returns the directory of a container's state files.
     pub fn container(&self, id: &str) -> PathBuf {
         self.root.join(id)
     }
 
-    /// Where a creation's journal is.
+    /// Returns the journal directory of a container that is being created.
     pub fn creating(&self, id: &str) -> PathBuf {
         self.root.join(format!("{}{id}", records::CREATING))
     }
 
-    /// Begins a creation: its locked directory with the journal in it. What an earlier attempt left is rolled back first.
+    /// Creates and locks a container's journal directory, and writes the journal. Leftovers of an
+    /// earlier attempt are rolled back first.
     pub fn begin(
         &self,
         driver: &dyn Driver,
@@ -67,52 +70,58 @@ impl Store {
         journal: &[u8],
     ) -> Result<OwnedFd, Failure> {
         let path = self.creating(&create.container_id);
-        let task = format!("beginning the creation of {}", path.display());
+        let operation = format!("creating the journal directory {}", path.display());
         if path.exists() {
             self.roll_back(driver, &path)?;
         }
-        fs::create_dir(&path).doing(&task)?;
-        let dir = file::open_dir(path).doing(&task)?;
-        if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&task)? {
-            return Err(Failure::conflict(&task, "somebody else works on it"));
+        fs::create_dir(&path).doing(&operation)?;
+        let dir = file::open_dir(path).doing(&operation)?;
+        if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&operation)? {
+            return Err(Failure::conflict(
+                &operation,
+                "another process holds its lock",
+            ));
         }
-        file::write_at(dir.as_fd(), records::CREATE_FILE, journal).doing(&task)?;
+        file::write_at(dir.as_fd(), records::CREATE_FILE, journal).doing(&operation)?;
         Ok(dir)
     }
 
-    /// Undoes a creation that was not committed: waits until nobody works on it, then removes processes, groups and files.
+    /// Rolls back an uncommitted creation. Waits for its lock, then removes its processes, cgroups
+    /// and files.
     pub fn roll_back(&self, driver: &dyn Driver, path: &Path) -> Result<(), Failure> {
-        let task = format!("rolling back {}", path.display());
+        let operation = format!("rolling back {}", path.display());
         let dir = match file::open_dir(path) {
-            // It was committed, or rolled back, meanwhile.
+            // The creation has already been committed or rolled back.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            other => other.doing(&task)?,
+            other => other.doing(&operation)?,
         };
-        if !file::try_lock(dir.as_fd(), Duration::from_millis(LOCK_TIMEOUT_MS)).doing(&task)? {
+        if !file::try_lock(dir.as_fd(), Duration::from_millis(LOCK_TIMEOUT_MS)).doing(&operation)? {
             return Err(Failure::conflict(
-                &task,
-                format!("a monitor has held it for {LOCK_TIMEOUT_MS} ms; kill it"),
+                &operation,
+                format!("a monitor has held its lock for {LOCK_TIMEOUT_MS} ms; kill the monitor"),
             ));
         }
-        // The monitor may have committed while we waited: then the directory has another name and is no leftover.
+        // If the monitor committed while we waited, the directory has been renamed and must be
+        // kept.
         if !path.exists() {
             return Ok(());
         }
-        if let Some(parked) = read::<PrewarmRecord>(path, records::PARKED_FILE) {
-            driver.remove(&parked.cgroup)?;
-            if let Some(root) = parked.root {
-                cleanup::remove(Path::new(&root.directory)).doing(&task)?;
+        if let Some(prewarmed) = read::<PrewarmRecord>(path, records::PARKED_FILE) {
+            driver.remove(&prewarmed.cgroup)?;
+            if let Some(root) = prewarmed.root {
+                cleanup::remove(Path::new(&root.directory)).doing(&operation)?;
             }
         }
-        // Without a readable journal nothing else had been begun.
+        // The journal is written first, so without a readable one there is nothing else to remove.
         if let Some(create) = read::<Create>(path, records::CREATE_FILE) {
             driver.remove(&create.spec.linux.cgroups_path)?;
-            cleanup::remove(&root::disposable(&create.rootfs)).doing(&task)?;
+            cleanup::remove(&root::disposable(&create.rootfs)).doing(&operation)?;
         }
-        cleanup::remove(path).doing(task)
+        cleanup::remove(path).doing(operation)
     }
 
-    /// Gives a container's id and the `disposable` directory of its root free at once; returns what is left to remove, the journal last.
+    /// Releases a container's ID and its root `directory` immediately, by renaming them. Returns
+    /// the paths that remain to be removed, with the journal last.
     pub fn retire(&self, id: &str, directory: &Path) -> Result<Vec<PathBuf>, Failure> {
         let number = loop {
             let number = self.deletions.fetch_add(1, Ordering::Relaxed);
@@ -120,23 +129,25 @@ impl Store {
                 break number;
             }
         };
-        let task = format!("retiring container {id}");
+        let operation = format!("retiring container {id}");
         let journal = self.retired(number, id);
-        fs::rename(self.container(id), &journal).doing(&task)?;
+        fs::rename(self.container(id), &journal).doing(&operation)?;
         let trash = trash(directory, number);
         match fs::rename(directory, &trash) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                // It cannot be moved away (a mount point, say): then the caller waits for its removal.
-                cleanup::remove(directory).doing(&task)?;
+                // The directory cannot be renamed (for example, it is a mount point), so remove it
+                // synchronously.
+                cleanup::remove(directory).doing(&operation)?;
             }
             _ => {}
         }
-        // From now on another container may use `directory`: the journal must not name it any more.
+        // Another container may now use `directory`, so mark the journal as retired to keep
+        // recovery from removing it.
         fs::rename(
             journal.join(records::CREATE_FILE),
             journal.join(records::RETIRED_FILE),
         )
-        .doing(task)?;
+        .doing(operation)?;
         Ok(vec![trash, journal])
     }
 
@@ -145,10 +156,10 @@ impl Store {
             .join(format!("{}{number}-{id}", records::DELETING))
     }
 
-    /// Every name in the directory.
+    /// Lists the entries of the state directory.
     pub fn names(&self) -> Result<Vec<String>, Failure> {
-        let task = || format!("scanning {}", self.root.display());
-        let entries = fs::read_dir(&self.root).map_err(|error| Failure::io(task(), &error))?;
+        let operation = || format!("scanning {}", self.root.display());
+        let entries = fs::read_dir(&self.root).map_err(|error| Failure::io(operation(), &error))?;
         Ok(entries
             .flatten()
             .filter_map(|entry| entry.file_name().into_string().ok())
@@ -156,7 +167,8 @@ impl Store {
     }
 }
 
-/// The remains of `.deleting-N-ID`: the trash of its root directory, and that directory itself if the core died between the two renames.
+/// Returns the paths to remove for a `.deleting-N-ID` journal: the renamed root directory, the
+/// journal, and the original root directory if the core died before renaming it.
 pub fn remains(journal: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     let name = journal.file_name().unwrap_or_default().to_string_lossy();
@@ -164,10 +176,10 @@ pub fn remains(journal: &Path) -> Vec<PathBuf> {
         .strip_prefix(records::DELETING)
         .and_then(|rest| rest.split_once('-'))
         .and_then(|(number, _)| number.parse().ok());
-    let begun = read::<Create>(journal, records::CREATE_FILE);
-    let done = read::<Create>(journal, records::RETIRED_FILE);
-    let moved = begun.is_none();
-    if let (Some(number), Some(create)) = (number, begun.or(done)) {
+    let create_record = read::<Create>(journal, records::CREATE_FILE);
+    let retired_record = read::<Create>(journal, records::RETIRED_FILE);
+    let moved = create_record.is_none();
+    if let (Some(number), Some(create)) = (number, create_record.or(retired_record)) {
         let directory = root::disposable(&create.rootfs);
         let trash = trash(&directory, number);
         if !moved && !trash.exists() {
@@ -185,12 +197,12 @@ fn trash(directory: &Path, number: u64) -> PathBuf {
     name.into()
 }
 
-/// A record of a container; None when it is not there or not whole.
+/// Reads a JSON state file. Returns `None` if it is missing or incomplete.
 pub fn read<T: serde::de::DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
     serde_json::from_slice(&fs::read(dir.join(name)).ok()?).ok()
 }
 
-/// The record that tells what became of a container.
+/// Reads a container's exit record.
 pub fn read_exit(dir: &Path) -> Option<ExitRecord> {
     read(dir, records::EXIT_FILE)
 }

@@ -1,4 +1,5 @@
-//! Connections that become streams: one request, its answer, then bytes. They never said hello and get no events.
+//! Handles stream connections, which carry one request, its response and then raw bytes. They do
+//! not send `hello` and receive no events.
 
 use crate::containers::Containers;
 use crate::event_bus::FrameWriter;
@@ -9,47 +10,49 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-/// Lets a stream follow the only request of a connection.
-/// On success the answer has been sent: by the monitor, which has the connection from then on, or before the archive.
+/// Handles the single request of a stream connection. On success, the response has already been
+/// sent, either by the monitor that now owns the connection or ahead of the archive.
 pub fn begin(
     containers: &Arc<Containers>,
     writer: &FrameWriter,
-    head: &RequestHeader,
+    header: &RequestHeader,
     body: &[u8],
     stream: &UnixStream,
 ) -> Result<(), Failure> {
-    match head.call {
+    match header.call {
         CallName::Attach => {
             let attach: Attach = parse("attach", body)?;
-            containers.attach(head.id, &attach, stream.as_fd())
+            containers.attach(header.id, &attach, stream.as_fd())
         }
         CallName::Exec => {
             let exec: Exec = parse("exec", body)?;
             if !exec.attached() {
                 return Err(Failure::invalid(
                     "reading the call exec",
-                    "no stream of it is wanted; call it on a connection that said hello",
+                    "no stream is requested; make this call on a connection that has sent hello",
                 ));
             }
             containers
-                .exec(&exec, Some((head.id, stream.as_fd())))
+                .exec(&exec, Some((header.id, stream.as_fd())))
                 .map(drop)
         }
-        CallName::Unpack => layers::unpack(writer, head.id, &parse("unpack", body)?, stream),
-        CallName::Diff => layers::send(writer, head.id, stream, |ready, out| {
+        CallName::Unpack => layers::unpack(writer, header.id, &parse("unpack", body)?, stream),
+        CallName::Diff => layers::send(writer, header.id, stream, |ready, out| {
             shoal_layers::diff(&parse("diff", body)?, ready, out)
         }),
-        CallName::Export => layers::send(writer, head.id, stream, |ready, out| {
+        CallName::Export => layers::send(writer, header.id, stream, |ready, out| {
             shoal_layers::export(&parse("export", body)?, ready, out)
         }),
-        _ => Err(misplaced("this call")),
+        _ => Err(needs_own_connection("this call")),
     }
 }
 
-/// The refusal of a call that needs a connection of its own.
-pub fn misplaced(call: &str) -> Failure {
+/// Returns the error for a stream call made on a connection that has sent `hello`.
+pub fn needs_own_connection(call: &str) -> Failure {
     Failure::conflict(
         "reading a request",
-        format!("{call} makes a stream of its connection; open one for it and say nothing before"),
+        format!(
+            "{call} turns its connection into a stream; send it as the first request on a new connection"
+        ),
     )
 }

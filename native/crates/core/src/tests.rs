@@ -5,7 +5,7 @@ fn words(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn parse_reads_every_command() {
+fn parse_accepts_every_command() {
     assert_eq!(
         parse(&words(
             "serve --root /r --socket=/s --cgroup-parent /p/ --pool 3"

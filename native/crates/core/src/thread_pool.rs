@@ -1,13 +1,15 @@
-//! Bounded queues with threads of their own, so that a slow kind of call holds up no other kind.
+//! Thread pools with bounded queues. Each kind of call has its own pool, so that slow calls do not
+//! block other kinds.
 
 use shoal_runtime::sys::affinity;
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-/// Work for a thread of the pool.
+/// A unit of work for the pool.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// A queue of at most `waiting_max` jobs and at most `threads_max` threads, started when they are needed.
+/// A pool with up to `threads_max` threads, started on demand, and a queue of up to `waiting_max`
+/// jobs.
 pub struct ThreadPool {
     shared: Arc<Shared>,
     name: &'static str,
@@ -29,7 +31,7 @@ struct State {
 }
 
 impl ThreadPool {
-    /// A pool without threads yet.
+    /// Creates a pool. No thread is started until a job is queued.
     pub fn new(name: &'static str, threads_max: usize, waiting_max: usize) -> Self {
         Self {
             shared: Arc::default(),
@@ -39,7 +41,8 @@ impl ThreadPool {
         }
     }
 
-    /// Queues a job; false when the queue is full (or no thread can be had), and the job will not run.
+    /// Queues a job. Returns false, and drops the job, if the queue is full or the pool has no
+    /// thread and cannot start one.
     pub fn push(&self, job: Job) -> bool {
         let mut state = self.shared.lock();
         if state.jobs.len() >= self.waiting_max {
@@ -50,13 +53,14 @@ impl ThreadPool {
             match std::thread::Builder::new()
                 .name(self.name.into())
                 .spawn(move || {
-                    // The caller may be bound to one processor for a moment.
+                    // The spawning thread may be temporarily pinned to one CPU, which this thread
+                    // would inherit.
                     affinity::restore();
                     shared.run();
                 }) {
                 Ok(_) => state.threads += 1,
                 Err(_) if state.threads == 0 => return false,
-                // The threads there are will come to it.
+                // An existing thread will run the job.
                 Err(_) => {}
             }
         }

@@ -1,4 +1,5 @@
-//! Validates a create call: what the core asks of a configuration beyond what any runtime does.
+//! Validates a create request against the core's requirements, in addition to those of the OCI
+//! runtime.
 
 use crate::records;
 use shoal_protocol::Failure;
@@ -9,17 +10,19 @@ use shoal_runtime::plan::{Input, Plan, RootSource};
 use shoal_runtime::{id, rootfs_path};
 use std::borrow::Cow;
 
-/// A create call that has been checked as a whole.
+/// A create request that has passed validation.
 pub struct ValidatedCreate<'a> {
-    /// Without its configuration, which the monitor reads again from the journal.
+    /// The request without its OCI spec, which the monitor reads from the journal.
     pub create: Create,
     pub cgroup: String,
     pub namespaces: Namespaces,
-    /// The call as it is kept: as it came, but with its group.
+    /// The bytes to write to the journal: the original request, with the default cgroup path filled
+    /// in.
     pub journal: Cow<'a, [u8]>,
 }
 
-/// Reads and checks a create call (or run, by its `name`). One without a group gets its own in `cgroup_parent`.
+/// Parses and validates a `create` or `run` request, as indicated by `name`. A request without a
+/// cgroup path gets one under `cgroup_parent`.
 pub fn read<'a>(
     name: &str,
     call: &'a [u8],
@@ -40,12 +43,13 @@ pub fn read<'a>(
     })
 }
 
-/// Checks and reads a create call, whose configuration is the plan's afterwards. Every refusal names field and value.
+/// Validates a create request and moves its OCI spec into a plan. Every error names the offending
+/// field.
 pub fn plan(create: &mut Create) -> Result<Plan, Failure> {
     id::check(&create.container_id)?;
     if create.spec.process.args.is_empty() {
-        let why = "args is empty; give the command to run";
-        return Err(Failure::invalid("reading process", why));
+        let reason = "args is empty; specify the command to run";
+        return Err(Failure::invalid("reading process", reason));
     }
     check_log(create)?;
     create.health.as_ref().map(health_command).transpose()?;
@@ -53,7 +57,7 @@ pub fn plan(create: &mut Create) -> Result<Plan, Failure> {
     if spec.linux.intel_rdt.is_some() {
         return Err(Failure::invalid(
             "reading linux.intelRdt",
-            "the resident core gives containers no class of service; leave it out, or use the command line",
+            "the resident core does not support Intel RDT; omit the field or use the OCI command line",
         ));
     }
     let cgroup = spec.linux.cgroups_path.clone();
@@ -72,7 +76,7 @@ pub fn plan(create: &mut Create) -> Result<Plan, Failure> {
     if !plan.makes(libc::CLONE_NEWNS) {
         return Err(Failure::invalid(
             "reading linux.namespaces",
-            "a container needs a mount namespace of its own; add {\"type\":\"mount\"}",
+            "a container needs its own mount namespace; add {\"type\":\"mount\"}",
         ));
     }
     Ok(plan)
@@ -92,25 +96,25 @@ fn check_log(create: &Create) -> Result<(), Failure> {
     if log.mode == LogMode::NonBlocking && log.max_buffer_bytes == 0 {
         return Err(Failure::invalid(
             "reading log.maxBufferBytes",
-            "0 holds nothing; give at least 1, or mode blocking",
+            "the buffer size must be at least 1; increase it or use blocking mode",
         ));
     }
     Ok(())
 }
 
-/// The command of a health check; None for `NONE`.
+/// Returns the command of a health check, or `None` if the check is disabled.
 pub fn health_command(check: &Healthcheck) -> Result<Option<Vec<String>>, Failure> {
-    let task = "reading health.test";
-    let refuse = |message: String| Err(Failure::invalid(task, message));
+    let operation = "reading health.test";
+    let refuse = |message: String| Err(Failure::invalid(operation, message));
     match check.test.split_first() {
         None => Ok(None),
-        Some((word, [])) if word == "NONE" => Ok(None),
-        Some((word, rest)) if word == "CMD" && !rest.is_empty() => Ok(Some(rest.to_vec())),
-        Some((word, [command])) if word == "CMD-SHELL" => {
+        Some((keyword, [])) if keyword == "NONE" => Ok(None),
+        Some((keyword, rest)) if keyword == "CMD" && !rest.is_empty() => Ok(Some(rest.to_vec())),
+        Some((keyword, [command])) if keyword == "CMD-SHELL" => {
             Ok(Some(vec!["/bin/sh".into(), "-c".into(), command.clone()]))
         }
-        Some((word, rest)) => refuse(format!(
-            "{word:?} with {} words after it is none of [\"CMD\", ARG...], [\"CMD-SHELL\", COMMAND] and [\"NONE\"]",
+        Some((keyword, rest)) => refuse(format!(
+            "{keyword:?} with {} arguments is not valid; expected [\"CMD\", ARG...], [\"CMD-SHELL\", COMMAND] or [\"NONE\"]",
             rest.len()
         )),
     }

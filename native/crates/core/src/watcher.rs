@@ -1,4 +1,4 @@
-//! One thread that listens to all monitors.
+//! Receives the messages of all monitors on a single thread.
 
 use crate::records::Message;
 use rustix::buffer::spare_capacity;
@@ -10,25 +10,25 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Tells one connection to a monitor from every other, also from one of the same container id later.
+/// Uniquely identifies a monitor connection, even if a container ID is reused.
 pub type Token = u64;
 
-/// A message of a monitor, or None when its connection has closed.
-pub type Heard = Option<Message>;
+/// A message from a monitor, or `None` if its connection has closed.
+pub type MonitorEvent = Option<Message>;
 
 type Connections = HashMap<Token, Arc<OwnedFd>>;
 
-/// Most messages heard of at once.
+/// The maximum number of events per epoll wait.
 const EVENTS_MAX: usize = 64;
 
-/// The connections being listened to.
+/// The set of watched monitor connections.
 pub struct Watcher {
     epoll: OwnedFd,
     state: Mutex<(Token, Connections)>,
 }
 
 impl Watcher {
-    /// An empty one; nothing is heard until `run` has a thread.
+    /// Creates an empty watcher. No messages are received until a thread calls `run`.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
@@ -40,14 +40,14 @@ impl Watcher {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A token for a connection that is about to be added.
+    /// Allocates a token for a connection that is about to be added.
     pub fn token(&self) -> Token {
         let mut state = self.lock();
         state.0 += 1;
         state.0
     }
 
-    /// Listens to a monitor under `token`.
+    /// Starts watching a monitor connection under `token`.
     pub fn add(&self, token: Token, socket: OwnedFd) -> io::Result<()> {
         let socket = Arc::new(socket);
         self.lock().1.insert(token, Arc::clone(&socket));
@@ -57,12 +57,13 @@ impl Watcher {
     }
 
     fn remove(&self, token: Token) {
-        // Closing the descriptor takes it out of the epoll set.
+        // Closing the descriptor removes it from the epoll set.
         self.lock().1.remove(&token);
     }
 
-    /// Calls `on_message` with every message, and once with None when a connection has closed. Never returns but by a failing epoll.
-    pub fn run(&self, on_message: &dyn Fn(Token, Heard)) -> io::Result<()> {
+    /// Calls `on_message` for every message, and once with `None` when a connection closes. Returns
+    /// only if epoll fails.
+    pub fn run(&self, on_message: &dyn Fn(Token, MonitorEvent)) -> io::Result<()> {
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS_MAX);
         let mut buffer = vec![0u8; socket::MESSAGE_BYTES_MAX];
         loop {

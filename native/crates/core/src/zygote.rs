@@ -1,6 +1,7 @@
-//! The zygote: a small single-threaded process from which every monitor is forked.
+//! The zygote is a small single-threaded process from which every monitor is forked.
 //!
-//! It is executed from a sealed copy of the binary, so that a container that reaches its own /proc/self/exe before exec can spoil nothing on disk.
+//! It runs from a sealed copy of the binary, so that a container that reaches /proc/self/exe before
+//! the exec cannot overwrite the binary on disk.
 
 use crate::monitor;
 use crate::records::Handoff;
@@ -15,25 +16,28 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 
 /// The network namespace of this process.
-const NETWORK: &str = "/proc/self/ns/net";
+const NETNS_PATH: &str = "/proc/self/ns/net";
 
-/// Requests of the core to the zygote, one byte each, with the socket that the new monitor is to speak over.
+/// The one-byte requests from the core to the zygote. Each carries the control socket for the new
+/// monitor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 enum Request {
     Monitor = b'm',
-    /// For a container whose network namespace the zygote makes while the monitor does the rest.
+    /// The zygote also creates the container's network namespace, in parallel with the monitor's
+    /// work.
     MonitorAndNetwork = b'n',
 }
 
-/// The whole life of a zygote: reads requests from stdin, a message socket, until the core is gone.
+/// The entry point of the zygote. Reads requests from stdin, which is a message socket, until the
+/// core exits.
 pub fn run(open_files: Option<u64>) -> ! {
     process::exit_now(i32::from(serve(open_files).is_err()))
 }
 
 fn serve(open_files: Option<u64>) -> io::Result<()> {
     if let Some(soft) = open_files {
-        // Containers inherit the limit that the core was started with, not the one it needs for itself.
+        // Containers inherit the limit that the core was started with, not its raised limit.
         rlimits::set_open_files(soft)?;
     }
     affinity::remember_home();
@@ -42,21 +46,24 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
     rustix::process::chdir("/")?;
     process::reset_signals()?;
     process::ignore_signal(libc::SIGPIPE);
-    // The kernel reaps monitors, so that each costs one fork and nobody waits for it. They do not inherit this.
+    // Let the kernel reap monitors, so that the zygote never has to wait. Each monitor restores the
+    // default.
     process::ignore_signal(libc::SIGCHLD);
     let requests = take_requests()?;
-    let home = file::open(NETWORK, libc::O_RDONLY)?;
-    // Without it inits copy the host's mounts, and leave them.
+    let host_netns = file::open(NETNS_PATH, libc::O_RDONLY)?;
+    // Ignore errors: without the empty mount namespace, each init copies the host's mounts and then
+    // detaches them.
     drop(empty_mount_ns::open());
     crate::seccomp::warm();
-    // Read once for all monitors; one that still lacks it tells why.
+    // Cache the boot ID for all monitors. If this fails, each monitor retries and reports the
+    // error.
     drop(proc::boot_id());
     let layout = detect::layout(&std::fs::read_to_string("/proc/self/mountinfo")?);
-    // Less memory here means less that each monitor copies when it writes.
+    // Release unused memory, to reduce copy-on-write in each monitor.
     memory::give_back();
-    let mut word = [0u8; 8];
+    let mut request = [0u8; 8];
     loop {
-        let (length, fds) = socket::receive_with_fds(requests.as_fd(), &mut word)?;
+        let (length, fds) = socket::receive_with_fds(requests.as_fd(), &mut request)?;
         affinity::restore();
         if length == 0 {
             return Ok(());
@@ -64,74 +71,79 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
         let Some(control) = fds.into_iter().next() else {
             continue;
         };
-        let kept = ZygoteFds {
+        let zygote_fds = ZygoteFds {
             requests: &requests,
-            home: &home,
+            host_netns: &host_netns,
         };
-        kept.fork_monitor(
+        zygote_fds.fork_monitor(
             &layout,
             control,
-            word[..length] == [Request::MonitorAndNetwork as u8],
+            request[..length] == [Request::MonitorAndNetwork as u8],
         );
     }
 }
 
-/// The zygote's own descriptors, which no monitor keeps. They are never dropped, as `run` does not return.
+/// The zygote's descriptors, which each monitor closes. Their owners are never dropped, because
+/// `run` does not return.
 struct ZygoteFds<'a> {
     requests: &'a OwnedFd,
-    /// The network namespace that it lives in.
-    home: &'a OwnedFd,
+    /// The zygote's own network namespace.
+    host_netns: &'a OwnedFd,
 }
 
 impl ZygoteFds<'_> {
-    /// Forks a monitor, which lives on when the zygote ends. A failed fork closes `control`, which tells the core.
+    /// Forks a monitor, which can outlive the zygote. If the fork fails, the core sees `control`
+    /// close.
     fn fork_monitor(&self, layout: &Layout, control: OwnedFd, with_network: bool) {
-        let (giver, taker) = match with_network.then(socket::pair).transpose() {
+        let (netns_sender, netns_receiver) = match with_network.then(socket::pair).transpose() {
             Ok(pair) => pair.unzip(),
-            // Then init makes it.
+            // Without the socket pair, init creates the namespace itself.
             Err(_) => (None, None),
         };
         match process::fork() {
             Ok(process::Side::Child) => {
                 process::default_signal(libc::SIGCHLD);
-                for kept in [self.requests, self.home] {
-                    // SAFETY: in this process the descriptor is used by nobody any more.
-                    drop(unsafe { OwnedFd::from_raw_fd(kept.as_raw_fd()) });
+                for fd in [self.requests, self.host_netns] {
+                    // SAFETY: nothing else in the child uses or closes the descriptor.
+                    drop(unsafe { OwnedFd::from_raw_fd(fd.as_raw_fd()) });
                 }
-                drop(giver);
-                monitor::run(layout, control, taker);
+                drop(netns_sender);
+                monitor::run(layout, control, netns_receiver);
             }
             Ok(process::Side::Parent(monitor)) => {
-                if giver.is_some() {
+                if netns_sender.is_some() {
                     affinity::move_child_off_cpu(monitor);
                 }
-                drop((control, taker));
-                if let Some(giver) = giver
-                    && let Ok(network) = self.make_network()
+                drop((control, netns_receiver));
+                if let Some(netns_sender) = netns_sender
+                    && let Ok(network) = self.create_netns()
                 {
-                    // A monitor that has ended needs none.
-                    drop(Handoff::Network.send(giver.as_fd(), &[network.as_fd()]));
+                    // Ignore errors: the monitor may have exited.
+                    drop(Handoff::Network.send(netns_sender.as_fd(), &[network.as_fd()]));
                 }
             }
             Err(_) => drop(control),
         }
     }
 
-    /// Makes a network namespace with lo up. That takes a third of a start, so it is done here while the monitor works.
-    fn make_network(&self) -> io::Result<OwnedFd> {
+    /// Creates a network namespace with the loopback device up. This takes a third of a container
+    /// start, so it runs here in parallel with the monitor.
+    fn create_netns(&self) -> io::Result<OwnedFd> {
         process::unshare(libc::CLONE_NEWNET)?;
-        let made = process::loopback_up().and_then(|()| file::open(NETWORK, libc::O_RDONLY));
-        if process::join_namespace(self.home.as_fd(), libc::CLONE_NEWNET).is_err() {
-            // Nothing else may be born in a container's network. The core starts another zygote.
+        let netns = process::loopback_up().and_then(|()| file::open(NETNS_PATH, libc::O_RDONLY));
+        if process::join_namespace(self.host_netns.as_fd(), libc::CLONE_NEWNET).is_err() {
+            // Later monitors must not be forked inside a container's network namespace. The core
+            // starts a new zygote.
             process::exit_now(1);
         }
-        made
+        netns
     }
 }
 
-/// Stdin is the request socket; it moves to a number above the standard streams, which become /dev/null.
+/// Moves the request socket from stdin to a new descriptor, and points the standard streams to
+/// /dev/null.
 fn take_requests() -> io::Result<OwnedFd> {
-    // SAFETY: stdin is open for the life of this process and this is its only user.
+    // SAFETY: stdin is open, and nothing else in this process uses it.
     let socket = unsafe { BorrowedFd::borrow_raw(0) }.try_clone_to_owned()?;
     let null = file::open("/dev/null", libc::O_RDWR)?;
     for number in 0..3 {
@@ -140,7 +152,7 @@ fn take_requests() -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// The core's handle of its zygote, which it replaces when that has died.
+/// The core's handle to the zygote. It restarts the zygote if that has died.
 pub struct Zygote {
     binary: OwnedFd,
     open_files: u64,
@@ -153,7 +165,8 @@ struct Running {
 }
 
 impl Zygote {
-    /// Seals a copy of this binary and starts the first zygote; containers get `open_files` as their soft limit.
+    /// Seals a copy of this binary and starts the zygote. `open_files` is the soft RLIMIT_NOFILE
+    /// for containers.
     pub fn start(open_files: u64) -> Result<Self, Failure> {
         let binary =
             cloned_binary::own_program().doing("sealing a copy of shoal-core in memory")?;
@@ -162,51 +175,52 @@ impl Zygote {
             open_files,
             running: Mutex::new(None),
         };
-        *zygote.running.lock().expect("no holder panics") = Some(zygote.spawn()?);
+        *zygote.running.lock().expect("the mutex is never poisoned") = Some(zygote.spawn()?);
         Ok(zygote)
     }
 
-    /// Forks a monitor that speaks over `control`, gets its directory there (`monitor::CreateHandoff`), and ends when none comes.
+    /// Forks a monitor that is connected to `control`. The monitor exits if it does not receive a
+    /// `monitor::CreateHandoff` there.
     pub fn monitor(&self, control: BorrowedFd<'_>, with_network: bool) -> Result<(), Failure> {
         let request = if with_network {
             Request::MonitorAndNetwork
         } else {
             Request::Monitor
         };
-        let ask = |running: &Running| {
+        let send_request = |running: &Running| {
             socket::send_with_fds(running.socket.as_fd(), &[request as u8], &[control])
         };
-        let mut held = self.running.lock().expect("no holder panics");
-        if let Some(running) = held.as_ref() {
-            // The core goes on with the root.
+        let mut guard = self.running.lock().expect("the mutex is never poisoned");
+        if let Some(running) = guard.as_ref() {
+            // Keep the zygote off this CPU, on which the core prepares the root file system next.
             affinity::move_off_cpu(i32::try_from(running.child.id()).unwrap_or(-1));
-            if ask(running).is_ok() {
+            if send_request(running).is_ok() {
                 return Ok(());
             }
         }
-        if let Some(Running { mut child, socket }) = held.take() {
+        if let Some(Running { mut child, socket }) = guard.take() {
             drop(socket);
-            // It is dead, or sees end of file and ends.
+            // The zygote has either died or exits when it sees the socket close.
             drop(child.wait());
         }
-        let running = held.insert(self.spawn()?);
-        ask(running).doing("asking the zygote for a monitor")
+        let running = guard.insert(self.spawn()?);
+        send_request(running).doing("asking the zygote for a monitor")
     }
 
     fn spawn(&self) -> Result<Running, Failure> {
         let start = || -> io::Result<Running> {
-            let (ours, theirs) = socket::pair()?;
+            let (core_end, zygote_end) = socket::pair()?;
             let child = Command::new(file::proc_path(self.binary.as_fd()))
                 .arg0("shoal-core")
                 .arg("zygote")
                 .arg(self.open_files.to_string())
-                .stdin(Stdio::from(theirs))
+                .stdin(Stdio::from(zygote_end))
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()?;
             Ok(Running {
                 child,
-                socket: ours,
+                socket: core_end,
             })
         };
         start().doing("starting the zygote")

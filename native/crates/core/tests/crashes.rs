@@ -1,4 +1,5 @@
-//! kill -9 of every process of ours, at chosen and at random moments: no container is lost, no exit code is lost or invented, nothing leaks.
+//! Kills the core, the zygote and monitors at fixed and random moments. Checks that no container is
+//! lost, that exit codes are correct, and that nothing leaks.
 
 mod support;
 
@@ -11,13 +12,13 @@ use std::time::Duration;
 use support::{Client, Core, requires_root, rounds, until};
 
 fn kill(pid: i32) {
-    // SAFETY: kill takes no pointer; the pid is of a process that this test started.
+    // SAFETY: kill takes no pointers; the PID belongs to a process that this test started.
     let killed = unsafe { libc::kill(pid, libc::SIGKILL) };
     assert_eq!(killed, 0, "killing {pid}");
 }
 
 #[test]
-fn a_killed_core_finds_its_containers_and_their_exit_codes_again() {
+fn a_restarted_core_recovers_containers_and_exit_codes() {
     if !requires_root() {
         return;
     }
@@ -51,13 +52,13 @@ fn a_killed_core_finds_its_containers_and_their_exit_codes_again() {
     let pid = client.by_id("state", "runs")["pid"].clone();
     let started = client.by_id("state", "runs")["startedAtMs"].clone();
     core.kill();
-    // One ends while there is no core.
+    // One container exits while the core is down.
     fs::write(gates.join("ends"), "").expect("go");
     let record = core.dir.join("core/ends/exit.json");
     until("an exit record without a core", || record.exists());
     core.restart();
     let mut client = core.client();
-    // Outstanding exits are said again to whoever says hello.
+    // Pending exit events are sent again to every client that sends `hello`.
     assert_eq!(client.exit("ends")["exitCode"], 6);
     assert_eq!(client.exit("early")["exitCode"], 3);
     let state = client.by_id("state", "runs");
@@ -82,21 +83,21 @@ fn a_killed_core_finds_its_containers_and_their_exit_codes_again() {
 }
 
 #[test]
-fn a_start_under_way_when_the_core_is_killed_is_heard_of_by_the_next() {
+fn the_next_core_learns_of_a_start_in_flight_when_the_core_was_killed() {
     if !requires_root() {
         return;
     }
     let mut core = Core::start();
     let mut client = core.client();
     client.ok(core.create("slow", &["sleep", "100"]));
-    let (_, init) = processes_of(&core, "slow").expect("records");
+    let (_, init) = read_pids(&core, "slow").expect("records");
     let signal = |signal| {
-        // SAFETY: kill takes no pointer; the process is of this test's container.
+        // SAFETY: kill takes no pointers; the process belongs to this test's container.
         assert_eq!(unsafe { libc::kill(init, signal) }, 0, "signalling init");
     };
     signal(libc::SIGSTOP);
     core.kill();
-    // The last word of a core, which its monitor hears before the next one comes.
+    // Act as a dying core whose last command reaches the monitor before the next core connects.
     let records = fs::File::open(core.dir.join("core/slow")).expect("records");
     let monitor = socket::connect(records.as_fd(), "mon.sock").expect("a monitor");
     socket::send(monitor.as_fd(), br#"{"command":"start"}"#).expect("sent");
@@ -135,7 +136,7 @@ fn a_killed_zygote_is_replaced() {
 }
 
 #[test]
-fn a_killed_monitor_makes_the_exit_code_unknown_and_ends_the_container() {
+fn killing_the_monitor_kills_the_container_with_an_unknown_exit_code() {
     if !requires_root() {
         return;
     }
@@ -146,18 +147,18 @@ fn a_killed_monitor_makes_the_exit_code_unknown_and_ends_the_container() {
         client.by_id("start", id);
     }
     let pid = client.by_id("state", "a")["pid"].clone();
-    kill(monitor_of(&core, "a"));
+    kill(monitor_pid(&core, "a"));
     let exit = client.exit("a");
     assert_eq!(
         (&exit["exitCode"], &exit["exitCodeKnown"]),
         (&json!(137), &json!(false))
     );
-    // Gone, or a zombie that waits for this machine's pid 1.
+    // The process is gone, or is a zombie that the host's PID 1 has not reaped yet.
     let alive =
         fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
     assert!(!alive, "init {pid} outlives its monitor");
-    // The same while there is no core.
-    let monitor = monitor_of(&core, "b");
+    // Repeat this while the core is down.
+    let monitor = monitor_pid(&core, "b");
     core.kill();
     kill(monitor);
     core.restart();
@@ -170,7 +171,7 @@ fn a_killed_monitor_makes_the_exit_code_unknown_and_ends_the_container() {
     core.expect_clean();
 }
 
-/// A small generator with a fixed seed, so that a failing round can be run again.
+/// A small random number generator with a fixed seed, so that a failing round can be reproduced.
 struct Random(u64);
 
 impl Random {
@@ -182,7 +183,7 @@ impl Random {
     }
 }
 
-/// Process that a round kills.
+/// The process that a round kills.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Victim {
     Client,
@@ -214,7 +215,7 @@ impl Victim {
         )
     }
 
-    /// The processes beside the core that it stands for, now.
+    /// Returns the current PIDs of the selected processes, excluding the core.
     fn others(self, core: &Core, random: &mut Random) -> Vec<i32> {
         let mut one = |mut all: Vec<i32>| {
             let at = random.below(all.len().max(1) as u64);
@@ -228,7 +229,7 @@ impl Victim {
         match self {
             Self::Client | Self::Core => Vec::new(),
             Self::Zygote | Self::CoreAndZygote => core.zygote().into_iter().collect(),
-            // Init, as long as it waits for the start, is among them.
+            // These include an init that is still waiting for the start.
             Self::OneMonitor => one(core.monitors()),
             Self::AllMonitors | Self::CoreAndMonitors => core.monitors(),
             Self::Everything => {
@@ -240,7 +241,8 @@ impl Victim {
     }
 }
 
-/// How far a container is brought before the kill; the last step is asked for and not waited for.
+/// How far a container progresses before the kill. The last step is requested without waiting for
+/// the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     CreateAsked,
@@ -248,8 +250,8 @@ enum Step {
     StartAsked,
     Started,
     DeleteAsked,
-    /// Created and started by one call.
-    RunAsked,
+    /// Created and started by a single call.
+    RunRequested,
 }
 
 const STEPS: [Step; 6] = [
@@ -258,13 +260,13 @@ const STEPS: [Step; 6] = [
     Step::StartAsked,
     Step::Started,
     Step::DeleteAsked,
-    Step::RunAsked,
+    Step::RunRequested,
 ];
 
 struct Subject {
     id: String,
     step: Step,
-    /// Exit code of the program; None for one that does not end by itself.
+    /// The expected exit code, or `None` if the process runs until it is killed.
     code: Option<u64>,
 }
 
@@ -281,7 +283,7 @@ impl Subject {
 
     fn create(&self, core: &Core) -> Value {
         let script = match self.code {
-            // Files for the cleanup to remove.
+            // Create files for the cleanup to remove.
             Some(code) => format!(
                 "echo {RAN}; cd /tmp; touch $(seq {}); exit {code}",
                 code * 3
@@ -291,11 +293,11 @@ impl Subject {
         core.create(&self.id, &["sh", "-c", &script])
     }
 
-    /// Brings it to its step.
+    /// Advances the container to its target step.
     fn drive(&self, core: &Core, client: &mut Client) {
         let mut create = self.create(core);
-        if matches!(self.step, Step::CreateAsked | Step::RunAsked) {
-            if self.step == Step::RunAsked {
+        if matches!(self.step, Step::CreateAsked | Step::RunRequested) {
+            if self.step == Step::RunRequested {
                 create["call"] = json!("run");
             }
             client.send(create).expect("sent");
@@ -303,7 +305,7 @@ impl Subject {
         }
         client.ok(create);
         match self.step {
-            Step::CreateAsked | Step::RunAsked | Step::Created => {}
+            Step::CreateAsked | Step::RunRequested | Step::Created => {}
             Step::StartAsked => drop(client.send(json!({"call": "start", "containerId": self.id}))),
             Step::Started => drop(client.by_id("start", &self.id)),
             Step::DeleteAsked => {
@@ -313,21 +315,25 @@ impl Subject {
         }
     }
 
-    /// Finds out what became of it, ends it and deletes it. `killed` are the pids that were.
-    fn settle(&self, core: &Core, client: &mut Client, killed: &[i32], told: &str) {
-        // Somebody else's call may still be making or deleting it. That it is gone is shown by another that can have its name.
+    /// Checks the container's state after the kill, then stops and deletes it. `killed` lists the
+    /// PIDs that were killed.
+    fn settle(&self, core: &Core, client: &mut Client, killed: &[i32], context: &str) {
+        // An earlier call may still be creating or deleting the container. It is known to be gone
+        // once its ID can be reused.
         let (mut gone, mut found) = (false, None);
-        until(&format!("{told}: {} there or gone", self.id), || {
+        until(&format!("{context}: {} there or gone", self.id), || {
             let state = client.call(json!({"call": "state", "containerId": self.id}));
             if state["ok"] == true {
                 if self.step == Step::DeleteAsked {
                     client.call(json!({"call": "delete", "containerId": self.id, "force": true}));
                 }
-                // A run whose monitor was killed before the program began takes the container away again.
+                // If the monitor of a `run` was killed before the process started, the core deletes
+                // the container.
                 let undecided =
-                    self.step == Step::RunAsked && state["value"]["status"] == "created";
-                // Such a container may go at any moment, so its state and records are read once, here.
-                found = processes_of(core, &self.id).map(|pids| (state["value"].clone(), pids));
+                    self.step == Step::RunRequested && state["value"]["status"] == "created";
+                // Such a container may disappear at any moment, so read its state and PIDs only
+                // once.
+                found = read_pids(core, &self.id).map(|pids| (state["value"].clone(), pids));
                 return self.step != Step::DeleteAsked && !undecided && found.is_some();
             }
             gone = client.call(self.create(core))["ok"] == true;
@@ -337,18 +343,18 @@ impl Subject {
             assert!(
                 matches!(
                     self.step,
-                    Step::CreateAsked | Step::DeleteAsked | Step::RunAsked
+                    Step::CreateAsked | Step::DeleteAsked | Step::RunRequested
                 ),
-                "{told}: {} was lost",
+                "{context}: {} was lost",
                 self.id
             );
             client.delete(&self.id);
-            self.expect_run_once(core, told);
+            self.expect_run_once(core, context);
             return;
         }
         let (state, (monitor, init)) = found.expect("it was there");
         if state["status"] == "created" {
-            // A start may still be under way in the monitor; either way it gets going.
+            // The monitor may still be handling an earlier start. Either way, the container starts.
             client.call(json!({"call": "start", "containerId": self.id}));
         }
         if self.code.is_none() {
@@ -361,54 +367,55 @@ impl Subject {
         if exit["exitCodeKnown"] == true {
             let right = self.code.is_some_and(|code| exit["exitCode"] == code);
             let by_us = exit["exitCode"] == 137 && (self.code.is_none() || was_killed(init));
-            assert!(right || by_us, "{told}: {} ended with {exit}", self.id);
+            assert!(right || by_us, "{context}: {} ended with {exit}", self.id);
         } else {
-            assert_eq!(exit["exitCode"], 137, "{told}: {exit}");
+            assert_eq!(exit["exitCode"], 137, "{context}: {exit}");
             assert!(
                 was_killed(monitor),
-                "{told}: {exit} is unknown though its monitor {monitor} was not killed"
+                "{context}: {exit} is unknown though its monitor {monitor} was not killed"
             );
         }
-        // A run that fails takes its container away itself, perhaps right now.
-        until(&format!("{told}: {} gone", self.id), || {
+        // A failed `run` deletes its own container, possibly concurrently.
+        until(&format!("{context}: {} gone", self.id), || {
             let answer =
                 client.call(json!({"call": "delete", "containerId": self.id, "force": true}));
-            let theirs = self.step == Step::RunAsked && answer["code"] == "not-found";
+            let theirs = self.step == Step::RunRequested && answer["code"] == "not-found";
             assert!(
-                answer["ok"] == true || self.step == Step::RunAsked,
-                "{told}: {answer}"
+                answer["ok"] == true || self.step == Step::RunRequested,
+                "{context}: {answer}"
             );
             answer["ok"] == true || theirs
         });
-        self.expect_run_once(core, told);
+        self.expect_run_once(core, context);
     }
 
-    /// Whatever is begun again after a kill, the program is not. Its log stays, and a second one would go on in it.
-    fn expect_run_once(&self, core: &Core, told: &str) {
+    /// Asserts that no retry ran the process twice. The log is kept, so a second run would append
+    /// to it.
+    fn expect_run_once(&self, core: &Core, context: &str) {
         let log = fs::read_to_string(core.log_path(&self.id)).unwrap_or_default();
         let times = log.matches(RAN).count();
-        assert!(times <= 1, "{told}: {} ran {times} times", self.id);
+        assert!(times <= 1, "{context}: {} ran {times} times", self.id);
     }
 }
 
-/// First line of every program.
+/// The first line that every test container prints.
 const RAN: &str = "the program runs";
 
-/// A container's monitor and its init; None when its records are gone.
-fn processes_of(core: &Core, id: &str) -> Option<(i32, i32)> {
+/// Returns the PIDs of a container's monitor and init, or `None` if its state files are gone.
+fn read_pids(core: &Core, id: &str) -> Option<(i32, i32)> {
     let record = fs::read(core.dir.join("core").join(id).join("state.json")).ok()?;
     let state: Value = serde_json::from_slice(&record).expect("JSON");
     let pid = |key: &str| i32::try_from(state[key].as_i64().expect("a pid")).expect("a pid");
     Some((pid("monitorPid"), pid("pid")))
 }
 
-fn monitor_of(core: &Core, id: &str) -> i32 {
-    processes_of(core, id).expect("records").0
+fn monitor_pid(core: &Core, id: &str) -> i32 {
+    read_pids(core, id).expect("records").0
 }
 
 /// The crash matrix: `script/crashes` runs it for 1,000 rounds.
 #[test]
-fn kills_at_random_moments_of_many_lives_leave_nothing_and_lose_nothing() {
+fn random_kills_during_many_lifecycles_leak_nothing_and_lose_nothing() {
     if !requires_root() {
         return;
     }
@@ -432,8 +439,8 @@ fn kills_at_random_moments_of_many_lives_leave_nothing_and_lose_nothing() {
         counts[chosen] += 1;
         let killed = victim.others(&core, &mut random);
         for pid in &killed {
-            // It may have ended by itself.
-            // SAFETY: kill takes no pointer; the process is of this test's core.
+            // The process may already have exited.
+            // SAFETY: kill takes no pointers; the process belongs to this test's core.
             unsafe { libc::kill(*pid, libc::SIGKILL) };
         }
         if victim.kills_core() {
@@ -444,16 +451,16 @@ fn kills_at_random_moments_of_many_lives_leave_nothing_and_lose_nothing() {
             core.restart();
         }
         let steps: Vec<Step> = subjects.iter().map(|subject| subject.step).collect();
-        let told = format!("round {round} of seed {seed}, {victim:?}, {steps:?}");
+        let context = format!("round {round} of seed {seed}, {victim:?}, {steps:?}");
         let mut client = core.client();
         for subject in &subjects {
-            subject.settle(&core, &mut client, &killed, &told);
+            subject.settle(&core, &mut client, &killed, &context);
         }
         core.expect_clean();
         if round % 25 == 24 {
             client.ok(json!({"call": "shutdown"}));
             core.child.wait().expect("its end");
-            assert_eq!(core.leftovers(), Vec::<String>::new(), "{told}");
+            assert_eq!(core.leftovers(), Vec::<String>::new(), "{context}");
             core.restart();
         }
     }
@@ -463,9 +470,9 @@ fn kills_at_random_moments_of_many_lives_leave_nothing_and_lose_nothing() {
     );
 }
 
-/// Former versions kept sandboxes ready, in directories of their own beside those of containers.
+/// Older versions kept prewarmed sandboxes in directories next to those of containers.
 #[test]
-fn a_prewarmed_sandbox_of_a_former_version_is_removed_at_start() {
+fn a_prewarmed_sandbox_of_an_older_version_is_removed_at_startup() {
     if !requires_root() {
         return;
     }
@@ -500,7 +507,7 @@ fn a_prewarmed_sandbox_of_a_former_version_is_removed_at_start() {
 }
 
 #[test]
-fn after_a_reboot_containers_have_exited_and_nobody_else_is_taken_for_them() {
+fn after_a_reboot_containers_are_exited_and_reused_pids_are_ignored() {
     if !requires_root() {
         return;
     }
@@ -508,16 +515,16 @@ fn after_a_reboot_containers_have_exited_and_nobody_else_is_taken_for_them() {
     let mut client = core.client();
     client.ok(core.create("old", &["sleep", "100"]));
     client.by_id("start", "old");
-    // A reboot ends everything, and gives the pids to others.
-    let monitor = monitor_of(&core, "old");
+    // A reboot kills all processes, and their PIDs are reused.
+    let monitor = monitor_pid(&core, "old");
     core.kill();
     kill(monitor);
     let record = core.dir.join("core/old/state.json");
     let mut state: Value =
         serde_json::from_slice(&fs::read(&record).expect("state")).expect("JSON");
     let gone = i32::try_from(state["pid"].as_i64().expect("pid")).expect("pid");
-    // Init dies with its monitor only until it is the program.
-    // SAFETY: as in `kill`; the process is of this test's container.
+    // Init dies with its monitor only before the exec, so kill it explicitly.
+    // SAFETY: kill takes no pointers; the process belongs to this test's container.
     unsafe { libc::kill(gone, libc::SIGKILL) };
     let mut innocent = std::process::Command::new("sleep")
         .arg("100")
@@ -554,7 +561,7 @@ fn after_a_reboot_containers_have_exited_and_nobody_else_is_taken_for_them() {
 }
 
 #[test]
-fn kills_of_zygote_and_monitors_under_many_creations_leave_each_whole_or_absent() {
+fn creations_are_atomic_when_the_zygote_and_monitors_are_killed() {
     if !requires_root() {
         return;
     }

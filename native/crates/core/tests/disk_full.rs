@@ -1,4 +1,5 @@
-//! Full disks: what cannot be made is refused as `full` and leaves nothing; what runs goes on, and its end is still told and kept.
+//! Tests full disks. A creation that does not fit fails with `full` and leaves nothing behind.
+//! Running containers continue, and their exits are still reported and recorded.
 
 mod support;
 
@@ -8,12 +9,12 @@ use std::io::Write;
 use std::path::Path;
 use support::{BALLAST, Core, GATE, mount_tmpfs, requires_root, until};
 
-/// Unit of a tmpfs's size, in bytes.
+/// The unit of a tmpfs size, in bytes.
 const PAGE_BYTES: u64 = 4096;
-/// More pages and inodes than one creation takes.
+/// An upper bound on the pages and inodes that one creation needs.
 const BUDGET_MAX: u64 = 64;
 
-/// Fills the disk at `dir` but for so many pages.
+/// Fills the file system at `dir`, leaving `pages_free` pages.
 fn fill(dir: &Path, pages_free: u64) {
     let path = dir.join(BALLAST);
     let mut file = OpenOptions::new()
@@ -38,7 +39,7 @@ fn expect_full(failure: &Value, budget: &str) {
 }
 
 #[test]
-fn a_full_exec_root_refuses_creations_and_keeps_the_exits_of_what_runs() {
+fn a_full_exec_root_rejects_creations_but_records_exits() {
     if !requires_root() {
         return;
     }
@@ -62,7 +63,7 @@ fn a_full_exec_root_refuses_creations_and_keeps_the_exits_of_what_runs() {
     }
     assert!(made && refused >= 3, "refused {refused} times");
 
-    // Not a byte is left from here on.
+    // From here on, the disk is completely full.
     fill(&root, 0);
     assert!(fs::write(root.join("x"), [0u8; 1]).is_err(), "really full");
     drop(fs::remove_file(root.join("x")));
@@ -104,15 +105,15 @@ fn a_data_root_without_inodes_refuses_creations() {
     refuse_until_inodes_suffice(&core, "containers");
 }
 
-/// Gives the tmpfs one inode more each time, until a container can be made.
+/// Adds one inode at a time to the tmpfs until a container can be created.
 fn refuse_until_inodes_suffice(core: &Core, below: &str) {
     let at = core.dir.join(below);
     let mut client = core.client();
-    // A log keeps its inode after its container: not part of what is asked here.
+    // A log outlives its container and would keep an inode, so disable it.
     let create = |core: &Core| {
         let mut create = core.create("a", &["sh", "-c", "touch /x; exit 4"]);
         create["log"] = json!(null);
-        // Mount points that the image does not have take inodes too.
+        // Mount points that are missing from the image also need inodes.
         create["spec"]["mounts"].as_array_mut().expect("mounts").push(
             json!({"destination": "/deep/er/file", "type": "bind", "source": core.dir.join("layer/etc/plain"), "options": ["rbind"]}),
         );
@@ -120,7 +121,7 @@ fn refuse_until_inodes_suffice(core: &Core, below: &str) {
     };
     let mut refused = 0;
     for inodes in 1..BUDGET_MAX {
-        // Fewer than are in use cannot be had.
+        // The limit cannot be lower than the number of inodes in use.
         if !mount_tmpfs(&at, &format!("remount,nr_inodes={inodes}")) {
             continue;
         }
@@ -159,7 +160,7 @@ fn a_full_data_root_stops_no_container() {
         (&exit["exitCode"], &exit["exitCodeKnown"]),
         (&json!(9), &json!(true))
     );
-    // Every line that is there is whole.
+    // Every line in the log is complete.
     assert!(core.log_text("a").starts_with("first\n"));
     let record = fs::read(core.dir.join("core/a/exit.json")).expect("record");
     let record: Value = serde_json::from_slice(&record).expect("JSON");

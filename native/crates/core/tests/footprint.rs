@@ -1,4 +1,4 @@
-//! Memory of a resident container while nothing happens to it.
+//! Tests the memory overhead of an idle container.
 
 mod support;
 
@@ -7,12 +7,13 @@ use std::fs;
 use support::client::Stream;
 use support::{Core, requires_root, until};
 
-/// Kibibytes of its own that an idle monitor may hold: stack, heap and data, without code and constants, which all of them share.
+/// The memory limit for an idle monitor, in KiB. It covers stack, heap and data, but not the shared
+/// code and constants.
 const MONITOR_KIB_MAX: u64 = 180;
-/// The same of the process from which they are forked.
+/// The same limit for the zygote.
 const ZYGOTE_KIB_MAX: u64 = 180;
 
-/// Kibibytes of a process that are no file's.
+/// Returns the anonymous memory of a process, in KiB.
 fn anonymous_kib(pid: i32) -> u64 {
     let text =
         fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("a process that lives");
@@ -22,14 +23,14 @@ fn anonymous_kib(pid: i32) -> u64 {
 }
 
 #[test]
-fn a_monitor_gives_back_what_it_needs_only_while_something_happens() {
+fn an_idle_monitor_releases_unused_memory() {
     if !requires_root() {
         return;
     }
     let core = Core::start();
     let mut client = core.client();
-    let say = "while read line; do head -c 300000 /dev/zero | tr '\\0' x; echo; done";
-    let mut create = core.create("talker", &["sh", "-c", say]);
+    let invoke = "while read line; do head -c 300000 /dev/zero | tr '\\0' x; echo; done";
+    let mut create = core.create("talker", &["sh", "-c", invoke]);
     create["stdin"] = json!("open");
     client.ok(create);
     client.by_id("start", "talker");

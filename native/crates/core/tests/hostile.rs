@@ -1,4 +1,5 @@
-//! Privileges and files that neither a caller nor a bundle may bring into a container, on the command line and the core.
+//! Tests that neither a caller nor a bundle can leak privileges or files into a container, through
+//! the command line or the core.
 
 mod bundle;
 mod support;
@@ -9,8 +10,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::process::{Command, Stdio};
 
-/// A command of the bundle behind other words, which exec it: `setpriv ...`.
-fn behind(words: &[&str], bundle: &Bundle, args: &[&str]) -> Command {
+/// Builds a bundle command that runs under a wrapper such as `setpriv`.
+fn wrapped_command(words: &[&str], bundle: &Bundle, args: &[&str]) -> Command {
     let command = bundle.command(args);
     let mut whole = Command::new(words[0]);
     whole
@@ -23,9 +24,10 @@ fn behind(words: &[&str], bundle: &Bundle, args: &[&str]) -> Command {
     whole
 }
 
-/// A caller with groups, inheritable and ambient capabilities: the program has what its configuration says and nothing of these.
+/// The caller has supplementary groups and inheritable and ambient capabilities. The container gets
+/// only what its spec grants.
 #[test]
-fn nothing_of_the_callers_privilege_reaches_the_program() {
+fn the_container_inherits_no_privileges_from_the_caller() {
     if !requires_root() {
         return;
     }
@@ -41,7 +43,7 @@ fn nothing_of_the_callers_privilege_reaches_the_program() {
         "--inh-caps=+kill,+net_admin,+sys_ptrace",
         "--ambient-caps=+kill,+net_admin,+sys_ptrace",
     ];
-    let run = behind(&caller, &bundle, &["run", &bundle.id]).output();
+    let run = wrapped_command(&caller, &bundle, &["run", &bundle.id]).output();
     let run = said(run.expect("setpriv runs"));
     let mut wanted = "Groups:\t \n".to_owned();
     for (set, mask) in [
@@ -61,9 +63,9 @@ fn nothing_of_the_callers_privilege_reaches_the_program() {
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// With docker's default filter a program makes itself no user namespace.
+/// Docker's default seccomp filter prevents creating a user namespace.
 #[test]
-fn the_default_filter_judges_the_program() {
+fn the_default_filter_applies_to_the_container_process() {
     if !requires_root() {
         return;
     }
@@ -81,9 +83,9 @@ fn the_default_filter_judges_the_program() {
     core.expect_clean();
 }
 
-/// An exec process is under the filter of its container.
+/// An exec process runs under its container's seccomp filter.
 #[test]
-fn the_default_filter_judges_an_exec() {
+fn the_default_filter_applies_to_an_exec() {
     if !requires_root() {
         return;
     }
@@ -94,7 +96,7 @@ fn the_default_filter_judges_an_exec() {
     client.ok(create);
     client.by_id("start", "filtered");
     for (name, program, code) in [("may", "/bin/true", 0), ("may-not", "/bin/busybox", 1)] {
-        // `true` takes no notice of arguments.
+        // `true` ignores its arguments.
         let mut exec = core.exec("filtered", name, &[program, "unshare", "-U", "/bin/true"]);
         (exec["stdout"], exec["stderr"]) = (json!(false), json!(false));
         client.ok(exec);
@@ -108,9 +110,9 @@ fn the_default_filter_judges_an_exec() {
     core.expect_clean();
 }
 
-/// An exec process is judged by the container's filter, as the first one is.
+/// The container's seccomp filter applies to an exec process just as it does to init.
 #[test]
-fn an_exec_is_judged_by_the_containers_filter() {
+fn the_containers_filter_applies_to_an_exec() {
     if !requires_root() {
         return;
     }
@@ -120,16 +122,16 @@ fn an_exec_is_judged_by_the_containers_filter() {
         "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 99}]
     });
     bundle.write();
-    let run = bundle.leave(&["run", "-d", &bundle.id]);
+    let run = bundle.invoke_detached(&["run", "-d", &bundle.id]);
     assert_eq!(run.code, 0, "{run:?}");
-    let made = bundle.say(&["exec", &bundle.id, "mkdir", "/tmp/made"]);
+    let made = bundle.invoke(&["exec", &bundle.id, "mkdir", "/tmp/made"]);
     assert_ne!(made.code, 0, "{made:?}");
     assert!(!bundle.dir.join("rootfs/tmp/made").exists());
     bundle.ok(&["delete", "--force", &bundle.id]);
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// CVE-2019-5736 where the runtime may not mount: it runs from a copy in memory that nothing can change any more.
+/// CVE-2019-5736: if the runtime is not allowed to mount, it runs from a sealed copy in memory.
 #[test]
 fn where_mounts_are_forbidden_the_binary_is_a_sealed_copy() {
     if !requires_root() {
@@ -142,16 +144,16 @@ fn where_mounts_are_forbidden_the_binary_is_a_sealed_copy() {
         "--bounding-set=-sys_admin",
         "--inh-caps=-sys_admin",
     ];
-    let run = behind(&caller, &bundle, &["run", &bundle.id]).output();
+    let run = wrapped_command(&caller, &bundle, &["run", &bundle.id]).output();
     let run = said(run.expect("setpriv runs"));
-    // It gets as far as making namespaces, which it may not either.
+    // It fails later, because creating namespaces is not allowed either.
     assert_eq!(run.code, 1, "{run:?}");
     assert!(!run.err.contains("own binary"), "{run:?}");
     assert!(run.err.contains("Operation not permitted"), "{run:?}");
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// CVE-2024-21626 by exec: descriptors that the caller had open.
+/// CVE-2024-21626 through exec: the caller's open descriptors must not leak.
 #[test]
 fn no_descriptor_of_the_caller_reaches_an_exec() {
     if !requires_root() {
@@ -159,13 +161,13 @@ fn no_descriptor_of_the_caller_reaches_an_exec() {
     }
     let bundle = Bundle::new();
     bundle.write();
-    let run = bundle.leave(&["run", "-d", &bundle.id]);
+    let run = bundle.invoke_detached(&["run", "-d", &bundle.id]);
     assert_eq!(run.code, 0, "{run:?}");
     let leak = "exec 7<>/dev/null 8</ 9</etc/passwd; exec \"$@\"";
     let args = ["exec", &bundle.id, "ls", "/proc/self/fd"];
-    let exec = behind(&["sh", "-c", leak, "sh"], &bundle, &args).output();
+    let exec = wrapped_command(&["sh", "-c", leak, "sh"], &bundle, &args).output();
     let exec = said(exec.expect("sh runs"));
-    // Three streams and the directory that is being listed.
+    // Expect the three standard streams and the directory being listed.
     assert_eq!(
         (exec.code, exec.out.as_str()),
         (0, "0\n1\n2\n3\n"),
@@ -175,9 +177,10 @@ fn no_descriptor_of_the_caller_reaches_an_exec() {
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// A hard limit above the caller's, whom the machine lets raise none: the caller's stays, and the soft limit is as asked.
+/// If the requested hard limit exceeds the caller's and cannot be raised, the caller's hard limit
+/// is kept. The soft limit is set as requested.
 #[test]
-fn a_limit_above_what_the_machine_allows_becomes_ours() {
+fn a_hard_limit_above_the_hosts_is_capped() {
     if !requires_root() {
         return;
     }
@@ -186,15 +189,16 @@ fn a_limit_above_what_the_machine_allows_becomes_ours() {
         json!([{"type": "RLIMIT_NOFILE", "soft": 111, "hard": 222_222}]);
     bundle.write();
     let limit = "ulimit -Sn 400; ulimit -Hn 500; exec setpriv --bounding-set=-sys_resource --inh-caps=-sys_resource \"$@\"";
-    let run = behind(&["sh", "-c", limit, "sh"], &bundle, &["run", &bundle.id]).output();
+    let run = wrapped_command(&["sh", "-c", limit, "sh"], &bundle, &["run", &bundle.id]).output();
     let run = said(run.expect("sh runs"));
     assert_eq!((run.code, run.out.as_str()), (0, "111\n500\n"), "{run:?}");
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// CVE-2025-31133: what covers a masked file is the host's /dev/null itself, whose mode and owner are not the container's to change.
+/// CVE-2025-31133: a masked file is a bind mount of the host's /dev/null, so the container must not
+/// be able to change its mode or owner.
 #[test]
-fn a_masked_file_is_no_way_to_the_hosts_null() {
+fn a_masked_file_does_not_allow_changing_the_hosts_dev_null() {
     if !requires_root() {
         return;
     }
@@ -203,16 +207,16 @@ fn a_masked_file_is_no_way_to_the_hosts_null() {
     fs::write(bundle.dir.join("rootfs/etc/secret"), "secret").expect("secret");
     bundle.config["linux"]["maskedPaths"] = json!(["/etc/secret"]);
     bundle.write();
-    // The mode that it has already, so that nothing would be spoilt.
+    // Use the current mode, so that a regression does not damage the host.
     let null = fs::metadata("/dev/null").expect("null");
     assert_eq!(null.mode() & 0o7777, 0o666);
-    let run = bundle.say(&["run", &bundle.id]);
-    // A device may be written to on a read-only mount.
+    let run = bundle.invoke(&["run", &bundle.id]);
+    // A device is writable even on a read-only mount.
     assert_eq!(run.out, "written\n", "{run:?}");
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// An id that leads out of `--root`, where the state of another container lies.
+/// The ID points outside `--root`, to the state of another container.
 #[test]
 fn an_id_that_is_a_path_is_refused_by_every_command() {
     if !requires_root() {
@@ -220,7 +224,7 @@ fn an_id_that_is_a_path_is_refused_by_every_command() {
     }
     let bundle = Bundle::new();
     bundle.write();
-    let run = bundle.leave(&["run", "-d", &bundle.id]);
+    let run = bundle.invoke_detached(&["run", "-d", &bundle.id]);
     assert_eq!(run.code, 0, "{run:?}");
     let root = bundle.root().join(".below");
     fs::create_dir_all(&root).expect("another root");

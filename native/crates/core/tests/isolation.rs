@@ -1,4 +1,4 @@
-//! View from inside a container: its root, its control groups, and what its monitor was told of both; through the real binary.
+//! Tests the isolation of a container's root file system and cgroups, using the real binary.
 
 mod support;
 
@@ -8,7 +8,7 @@ use std::os::fd::AsRawFd;
 use support::{Core, requires_root, until};
 
 #[test]
-fn the_control_groups_that_a_container_sees_are_its_own_and_read_only() {
+fn a_container_sees_only_its_own_cgroups_read_only() {
     if !requires_root() || !fs::exists("/sys/fs/cgroup/memory/cgroup.procs").unwrap_or(false) {
         eprintln!("SKIPPED: needs root and the memory controller on v1");
         return;
@@ -30,7 +30,7 @@ fn the_control_groups_that_a_container_sees_are_its_own_and_read_only() {
             "67108864",
             "read-only",
             "view-read-only",
-            // Its group is the root, as its cgroup namespace has it.
+            // The cgroup namespace makes the container's cgroup appear as the root.
             "/ ro,nosuid,nodev,noexec,relatime"
         ]
     );
@@ -38,7 +38,7 @@ fn the_control_groups_that_a_container_sees_are_its_own_and_read_only() {
 }
 
 #[test]
-fn beneath_its_root_a_container_has_nothing_of_the_hosts() {
+fn no_host_mount_remains_beneath_the_containers_root() {
     if !requires_root() {
         return;
     }
@@ -57,7 +57,7 @@ fn beneath_its_root_a_container_has_nothing_of_the_hosts() {
         !mounts.contains("overlay")
     });
     let namespace = fs::File::open(format!("/proc/{pid}/ns/mnt")).expect("its mount namespace");
-    // A thread has a root of its own once it shares none.
+    // Use a separate thread, which can have its own root after unsharing.
     let seen = std::thread::spawn(move || -> std::io::Result<usize> {
         // SAFETY: neither call takes a pointer.
         let joined = unsafe {
@@ -72,7 +72,7 @@ fn beneath_its_root_a_container_has_nothing_of_the_hosts() {
     core.expect_clean();
 }
 
-/// Docker in a container does that, and systemd.
+/// Docker-in-Docker and systemd both do this.
 #[test]
 fn a_privileged_container_can_pivot_into_a_root_of_its_own() {
     if !requires_root() {
@@ -97,7 +97,7 @@ fn a_privileged_container_can_pivot_into_a_root_of_its_own() {
 }
 
 #[test]
-fn containers_of_one_kind_are_each_as_it_was_asked_for() {
+fn similar_containers_each_get_their_own_settings() {
     if !requires_root() {
         return;
     }
@@ -133,9 +133,10 @@ fn containers_of_one_kind_are_each_as_it_was_asked_for() {
     core.expect_clean();
 }
 
-/// Its end does not write out the disk that it was on: nothing of its root is used again after a crash of the machine.
+/// Unmounting the root does not sync the underlying disk, because the root is not reused after a
+/// host crash.
 #[test]
-fn the_root_of_a_container_need_not_be_on_disk() {
+fn a_containers_root_is_mounted_volatile() {
     if !requires_root() {
         return;
     }
@@ -150,8 +151,8 @@ fn the_root_of_a_container_need_not_be_on_disk() {
     core.expect_clean();
 }
 
-/// Sandboxes of browsers do, and rootless engines in a container. The kernel refuses it to who is in a chroot, and to who sees less of a procfs
-/// than it has.
+/// Browser sandboxes and nested rootless engines need this. The kernel denies it in a chroot, or if
+/// parts of procfs are masked.
 #[test]
 fn a_user_of_the_container_can_make_a_user_namespace_with_mounts_of_its_own() {
     if !requires_root() {
@@ -168,9 +169,10 @@ fn a_user_of_the_container_can_make_a_user_namespace_with_mounts_of_its_own() {
     core.expect_clean();
 }
 
-/// systemd makes the machine's mounts shared: what a container mounted below one of its own that is their peer would be mounted on the host, too.
+/// systemd makes the host's mounts shared. If a container mount were in the same peer group, mounts
+/// under it would propagate to the host.
 #[test]
-fn no_mount_of_a_container_is_a_peer_of_the_hosts() {
+fn no_container_mount_shares_a_peer_group_with_the_host() {
     if !requires_root() {
         return;
     }

@@ -1,4 +1,5 @@
-//! Archives over the socket: what a real container changed as a layer, its whole root, and layers that are sent.
+//! Tests archives over the socket: the diff of a real container, the export of its root, and
+//! uploaded layers.
 
 mod support;
 
@@ -12,8 +13,8 @@ use std::process::{Command, Stdio};
 use support::client::Stream;
 use support::{Client, Core, requires_root};
 
-/// The pieces of an archive up to the length of 0, and the result behind it.
-fn received(mut stream: UnixStream) -> (Vec<u8>, Value) {
+/// Reads an archive's chunks up to the zero-length terminator, and the result frame that follows.
+fn receive_archive(mut stream: UnixStream) -> (Vec<u8>, Value) {
     let mut bytes = Vec::new();
     loop {
         let mut length = [0; 4];
@@ -47,12 +48,12 @@ fn packed(core: &Core, request: Value) -> (Vec<u8>, Value) {
         (&answer["ok"], &answer["value"]),
         (&json!(true), &json!({}))
     );
-    let (bytes, result) = received(stream);
+    let (bytes, result) = receive_archive(stream);
     assert_eq!(result["ok"], true, "{result}");
     (bytes, result["value"].clone())
 }
 
-/// List of an archive by another program.
+/// Lists the entries of an archive with an external tool.
 fn names(archive: &[u8]) -> Vec<String> {
     let mut tar = Command::new("tar")
         .args(["--list", "--file=-"])
@@ -74,7 +75,7 @@ fn names(archive: &[u8]) -> Vec<String> {
 }
 
 #[test]
-fn what_a_container_changed_becomes_a_layer_and_its_root_an_archive() {
+fn diff_produces_a_layer_and_export_produces_an_archive() {
     if !requires_root() {
         return;
     }
@@ -104,7 +105,7 @@ fn what_a_container_changed_becomes_a_layer_and_its_root_an_archive() {
     );
 
     let layer = core.dir.join("committed");
-    let unpacked = sent(&core, &diff, &layer, &result["diffId"]);
+    let unpacked = upload_archive(&core, &diff, &layer, &result["diffId"]);
     assert_eq!(unpacked["ok"], true, "{unpacked}");
     assert_eq!(
         std::fs::read_to_string(layer.join("new")).expect("new"),
@@ -119,11 +120,12 @@ fn what_a_container_changed_becomes_a_layer_and_its_root_an_archive() {
     assert_eq!(exported["size"], root.len());
     client.delete("a");
 
-    // A container of the committed layer sees what the first one left; so does one of the exported root, which is sent to the core.
+    // A container based on the committed layer sees the first container's changes. So does one
+    // based on the exported root, which is uploaded to the core.
     let all = core.dir.join("all");
-    let sent = sent(&core, &root, &all, &exported["diffId"]);
-    assert_eq!(sent["ok"], true, "{sent}");
-    assert_eq!(sent["value"]["digest"], exported["digest"]);
+    let upload_archive = upload_archive(&core, &root, &all, &exported["diffId"]);
+    assert_eq!(upload_archive["ok"], true, "{upload_archive}");
+    assert_eq!(upload_archive["value"]["digest"], exported["digest"]);
     let mut layers = rootfs["layers"].as_array().expect("layers").clone();
     layers.push(json!(layer));
     for (id, layers) in [("b", json!(layers)), ("c", json!([all]))] {
@@ -143,8 +145,8 @@ fn what_a_container_changed_becomes_a_layer_and_its_root_an_archive() {
     core.expect_clean();
 }
 
-/// Sends an archive; the last frame.
-fn sent(core: &Core, archive: &[u8], destination: &Path, diff_id: &Value) -> Value {
+/// Uploads an archive and returns the final frame.
+fn upload_archive(core: &Core, archive: &[u8], destination: &Path, diff_id: &Value) -> Value {
     let (answer, mut stream) = Stream::ask(
         core,
         json!({"call": "unpack", "archive": null, "digest": null, "diffId": diff_id, "destination": destination, "devices": "refuse"}),
@@ -153,7 +155,7 @@ fn sent(core: &Core, archive: &[u8], destination: &Path, diff_id: &Value) -> Val
     let mut writing = stream.try_clone().expect("a copy");
     let archive = archive.to_vec();
     let feeding = std::thread::spawn(move || {
-        // A refused archive may be cut short.
+        // The write may fail if the archive is rejected.
         drop(writing.write_all(&archive));
         drop(writing.shutdown(Shutdown::Write));
     });
@@ -163,7 +165,7 @@ fn sent(core: &Core, archive: &[u8], destination: &Path, diff_id: &Value) -> Val
 }
 
 #[test]
-fn refusals_of_archives_are_answers_and_leave_nothing() {
+fn rejected_archives_get_an_error_response_and_leave_nothing() {
     if !requires_root() {
         return;
     }
@@ -178,23 +180,24 @@ fn refusals_of_archives_are_answers_and_leave_nothing() {
         "invalid"
     );
     assert_eq!(code(&ask(json!({"call": "diff"}))), "invalid");
-    // Each kind of call has its kind of connection.
+    // Each call requires the right kind of connection.
     assert_eq!(code(&client.fails(none)), "conflict");
     let file = json!({"call": "unpack", "archive": "/x", "diffId": null, "destination": core.dir.join("x")});
     assert_eq!(code(&ask(file.clone())), "conflict");
     assert_eq!(code(&client.fails(file)), "not-found");
     let streamed = json!({"call": "unpack", "archive": null, "diffId": null, "destination": core.dir.join("x")});
     assert_eq!(code(&client.fails(streamed)), "invalid");
-    // A stream that is no archive is refused in the middle, and the client, who still writes, hears why.
+    // An invalid archive is rejected midway, and the client still receives the error while it is
+    // writing.
     let garbage = vec![b'x'; 20 << 20];
-    let refused = sent(&core, &garbage, &core.dir.join("x"), &Value::Null);
+    let refused = upload_archive(&core, &garbage, &core.dir.join("x"), &Value::Null);
     assert_eq!(code(&refused), "invalid", "{refused}");
     assert!(
         refused["message"]
             .as_str()
             .is_some_and(|why| why.contains("not a tar archive"))
     );
-    let cut = sent(&core, &[0x1f, 0x8b, 8], &core.dir.join("x"), &Value::Null);
+    let cut = upload_archive(&core, &[0x1f, 0x8b, 8], &core.dir.join("x"), &Value::Null);
     assert!(
         cut["message"]
             .as_str()
@@ -207,7 +210,7 @@ fn refusals_of_archives_are_answers_and_leave_nothing() {
         .filter(|name| name.to_string_lossy().starts_with('x'))
         .collect();
     assert!(left.is_empty(), "{left:?}");
-    // A client that goes in the middle of an export ends it and nothing else.
+    // A client that disconnects during an export aborts only that export.
     let (_, stream) = Stream::ask(
         &core,
         json!({"call": "export", "layers": [core.dir.join("layer")], "upper": null, "compression": "none"}),

@@ -1,4 +1,5 @@
-//! Many lives one after the other: the machine and the core's processes look afterwards as they did before.
+//! Runs many container lifecycles in sequence, and checks that neither the host nor the core leaks
+//! resources.
 
 mod support;
 
@@ -7,7 +8,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 use support::{Core, requires_root, rounds, until};
 
-/// Remains that a container's life could leave, counted.
+/// Counts of the resources that a container lifecycle could leak.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Counts {
     core_fds: usize,
@@ -36,7 +37,8 @@ fn counts(core: &Core) -> Counts {
     }
 }
 
-/// Network namespaces of the whole machine that are not quite gone: other work on it counts too.
+/// Counts the network namespaces on the whole host that are not yet freed, including those of
+/// unrelated processes.
 fn network_namespaces() -> Option<u64> {
     let slabs = fs::read_to_string("/proc/slabinfo").ok()?;
     let line = slabs
@@ -45,7 +47,7 @@ fn network_namespaces() -> Option<u64> {
     line.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// Kibibytes of memory that a process holds alone.
+/// Returns the private memory of a process, in KiB.
 fn private_kib(pid: u32) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
     let lines = text
@@ -57,7 +59,7 @@ fn private_kib(pid: u32) -> u64 {
 }
 
 /// One life; every second container is parked, and every third killed, so that each end is among them.
-fn live(core: &Core, client: &mut support::Client, number: u64) {
+fn run_lifecycle(core: &Core, client: &mut support::Client, number: u64) {
     let id = format!("l{number}");
     client.ok(core.create(&id, &["sh", "-c", "echo x; sleep 100"]));
     if !number.is_multiple_of(4) {
@@ -73,16 +75,16 @@ fn live(core: &Core, client: &mut support::Client, number: u64) {
 }
 
 #[test]
-fn many_lives_leave_no_mount_group_namespace_descriptor_or_process() {
+fn many_lifecycles_leak_no_mount_cgroup_namespace_descriptor_or_process() {
     if !requires_root() {
         return;
     }
     let core = Core::start();
     let mut client = core.client();
     let lives = rounds("SHOAL_LEAK_ROUNDS", 200);
-    // The first lives start threads and fill buffers that stay.
+    // Warm up, because the first lifecycles start threads and allocate buffers that persist.
     for number in 0..60 {
-        live(&core, &mut client, number);
+        run_lifecycle(&core, &mut client, number);
     }
     core.expect_clean();
     let before = counts(&core);
@@ -91,18 +93,19 @@ fn many_lives_leave_no_mount_group_namespace_descriptor_or_process() {
     let (namespaces_before, kib_before) = (network_namespaces(), private_kib(core.child.id()));
     let began = Instant::now();
     for number in 0..lives {
-        live(&core, &mut client, number);
+        run_lifecycle(&core, &mut client, number);
     }
     eprintln!("{lives} lives: {:?}", began.elapsed());
     core.expect_clean();
     until("what there was before", || counts(&core) == before);
-    // A thread pool starts one more when two calls happen to meet; none is started for a life.
+    // A pool starts another thread when two calls overlap, but never one per lifecycle.
     assert!(
         threads() < threads_before + 8,
         "{threads_before} threads became {}",
         threads()
     );
-    // A thread more brings a stack and an arena of its own; a leak of a kibibyte a life does not pass.
+    // The limit allows for the stack and arena of an extra thread, but not for a leak of 1 KiB per
+    // lifecycle.
     let kib = private_kib(core.child.id());
     let more = threads().saturating_sub(threads_before) as u64;
     eprintln!("{kib_before} KiB became {kib}, with {more} threads more");
@@ -111,7 +114,8 @@ fn many_lives_leave_no_mount_group_namespace_descriptor_or_process() {
         "{kib_before} KiB became {kib}, with {more} threads more"
     );
     if let Some(before) = namespaces_before {
-        // The kernel takes them away behind our back, and other tests of this machine have theirs.
+        // The kernel frees namespaces asynchronously, and other tests on this host create their
+        // own.
         let limit = Instant::now() + Duration::from_secs(20);
         let allowed = before + lives / 2;
         while network_namespaces().is_some_and(|now| now > allowed) {

@@ -1,4 +1,5 @@
-//! Containers that the kernel kills for memory say so, whoever of them was killed and whoever of ours was alive; others do not.
+//! Tests that OOM kills are reported, regardless of which process was killed and whether the core
+//! or the monitor was running, and that other exits are not reported as OOM kills.
 
 mod support;
 
@@ -6,11 +7,11 @@ use serde_json::{Value, json};
 use std::fs;
 use support::{Core, GATE, requires_root, rounds, until};
 
-/// Doubles a string until there is no memory.
+/// A script that doubles a string until memory runs out.
 const GROW: &str = "x=a; while :; do x=$x$x; done";
 
-/// A create call with docker's `--memory 16m --pids-limit 20`.
-fn small(core: &Core, id: &str, script: &str) -> Value {
+/// Builds a create request equivalent to Docker's `--memory 16m --pids-limit 20`.
+fn create_limited(core: &Core, id: &str, script: &str) -> Value {
     let mut create = core.create(id, &["sh", "-c", script]);
     create["spec"]["linux"]["resources"] = json!({
         "memory": {"limit": 16_777_216, "reservation": null, "swap": 33_554_432},
@@ -22,7 +23,7 @@ fn small(core: &Core, id: &str, script: &str) -> Value {
 }
 
 #[test]
-fn memory_that_runs_out_is_told() {
+fn an_oom_kill_is_reported() {
     if !requires_root() {
         return;
     }
@@ -39,7 +40,7 @@ fn memory_that_runs_out_is_told() {
                 5,
             ),
         ] {
-            let exit = client.run(small(&core, id, script));
+            let exit = client.run(create_limited(&core, id, script));
             assert_eq!(
                 (&exit["exitCode"], &exit["oomKilled"]),
                 (&json!(code), &json!(true)),
@@ -58,15 +59,15 @@ fn memory_that_runs_out_is_told() {
 }
 
 #[test]
-fn what_did_not_run_out_of_memory_does_not_say_so() {
+fn other_exits_are_not_reported_as_oom_kills() {
     if !requires_root() {
         return;
     }
     let core = Core::start();
     let mut client = core.client();
-    let exit = client.run(small(&core, "well", "exit 137"));
+    let exit = client.run(create_limited(&core, "well", "exit 137"));
     assert_eq!(exit["oomKilled"], false, "{exit}");
-    client.ok(small(&core, "killed", "sleep 100"));
+    client.ok(create_limited(&core, "killed", "sleep 100"));
     client.by_id("start", "killed");
     client.ok(json!({"call": "kill", "containerId": "killed", "signal": "KILL", "all": false}));
     let exit = client.exit("killed");
@@ -82,15 +83,15 @@ fn what_did_not_run_out_of_memory_does_not_say_so() {
 }
 
 #[test]
-fn memory_that_ran_out_while_one_of_ours_was_dead_is_told_later() {
+fn an_oom_kill_while_the_core_or_monitor_is_down_is_reported_later() {
     if !requires_root() {
         return;
     }
     let mut core = Core::start();
     let mut client = core.client();
-    client.ok(core.with_gates(small(&core, "core", &format!("{GATE} {GROW}"))));
+    client.ok(core.with_gates(create_limited(&core, "core", &format!("{GATE} {GROW}"))));
     client.by_id("start", "core");
-    client.ok(small(
+    client.ok(create_limited(
         &core,
         "monitor",
         &format!("sh -c '{GROW}'; echo after; sleep 100"),
@@ -106,7 +107,7 @@ fn memory_that_ran_out_while_one_of_ours_was_dead_is_told_later() {
     let state = fs::read(core.dir.join("core/monitor/state.json")).expect("state");
     let state: Value = serde_json::from_slice(&state).expect("JSON");
     let monitor = i32::try_from(state["monitorPid"].as_i64().expect("pid")).expect("pid");
-    // SAFETY: kill takes no pointer; the pid is of this test's monitor.
+    // SAFETY: kill takes no pointers; the PID belongs to this test's monitor.
     assert_eq!(unsafe { libc::kill(monitor, libc::SIGKILL) }, 0);
     core.restart();
     let mut client = core.client();

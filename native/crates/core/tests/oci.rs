@@ -1,4 +1,4 @@
-//! The OCI command line: the life of a container, exit codes, errors and what they leave behind, on real containers.
+//! Tests the OCI command line on real containers: lifecycle, exit codes, errors and cleanup.
 
 mod bundle;
 
@@ -19,7 +19,12 @@ fn a_container_is_created_started_killed_and_deleted() {
     let bundle = Bundle::new();
     bundle.write();
     let id = bundle.id.as_str();
-    assert_eq!(bundle.leave(&["create", "--pid-file", "pid", id]).code, 0);
+    assert_eq!(
+        bundle
+            .invoke_detached(&["create", "--pid-file", "pid", id])
+            .code,
+        0
+    );
     let state = bundle.state(id).expect("state");
     assert_eq!(state["status"], "created");
     assert_eq!(state["bundle"], bundle.dir.display().to_string());
@@ -33,12 +38,12 @@ fn a_container_is_created_started_killed_and_deleted() {
 
     bundle.ok(&["start", id]);
     assert_eq!(bundle.status(id), "running");
-    let again = bundle.say(&["start", id]);
+    let again = bundle.invoke(&["start", id]);
     assert_eq!(
         (again.code, again.err.as_str()),
         (1, "cannot start an already running container\n")
     );
-    let early = bundle.say(&["delete", id]);
+    let early = bundle.invoke(&["delete", id]);
     assert_eq!(early.code, 1);
     assert!(
         early.err.contains(&format!(
@@ -50,13 +55,13 @@ fn a_container_is_created_started_killed_and_deleted() {
     bundle.ok(&["kill", id, "KILL"]);
     bundle.wait_status(id, "stopped");
     assert_eq!(bundle.state(id).expect("state")["pid"], 0);
-    let late = bundle.say(&["kill", id, "0"]);
+    let late = bundle.invoke(&["kill", id, "0"]);
     assert_eq!(late.code, 1);
     assert!(late.err.contains("container not running"), "{late:?}");
     bundle.ok(&["kill", "--all", id, "KILL"]);
     bundle.ok(&["delete", id]);
     bundle.assert_nothing_left(id);
-    let missing = bundle.say(&["delete", id]);
+    let missing = bundle.invoke(&["delete", id]);
     assert_eq!(missing.code, 1);
     assert!(
         missing
@@ -68,7 +73,7 @@ fn a_container_is_created_started_killed_and_deleted() {
 }
 
 #[test]
-fn run_gives_the_programs_exit_code_and_leaves_nothing() {
+fn run_returns_the_containers_exit_code_and_leaves_nothing() {
     if !requires_root() {
         return;
     }
@@ -80,7 +85,7 @@ fn run_gives_the_programs_exit_code_and_leaves_nothing() {
     ] {
         let bundle = Bundle::script(script);
         bundle.write();
-        assert_eq!(bundle.say(&["run", &bundle.id]).code, code, "{script}");
+        assert_eq!(bundle.invoke(&["run", &bundle.id]).code, code, "{script}");
         bundle.assert_nothing_left(&bundle.id);
     }
     let bundle = Bundle::script("kill -9 $$ & wait; echo alive; exec sleep 1000");
@@ -95,13 +100,13 @@ fn run_gives_the_programs_exit_code_and_leaves_nothing() {
 }
 
 #[test]
-fn run_keeps_what_it_is_told_to_keep() {
+fn run_with_keep_retains_the_container() {
     if !requires_root() {
         return;
     }
     let bundle = Bundle::script("exit 3");
     bundle.write();
-    assert_eq!(bundle.say(&["run", "--keep", &bundle.id]).code, 3);
+    assert_eq!(bundle.invoke(&["run", "--keep", &bundle.id]).code, 3);
     assert_eq!(bundle.status(&bundle.id), "stopped");
     bundle.ok(&["delete", &bundle.id]);
     bundle.assert_nothing_left(&bundle.id);
@@ -121,7 +126,7 @@ fn run_forwards_signals() {
     out.read_exact(&mut byte).expect("ready");
     assert_eq!(&byte, b"ready\n");
     let pid = i32::try_from(run.id()).expect("pid");
-    // SAFETY: our own child, not waited for yet.
+    // SAFETY: the process is this test's child and has not been reaped.
     assert_eq!(unsafe { libc::kill(pid, libc::SIGUSR1) }, 0);
     let mut rest = String::new();
     out.read_to_string(&mut rest).expect("output");
@@ -130,13 +135,13 @@ fn run_forwards_signals() {
 }
 
 #[test]
-fn an_id_is_taken_once() {
+fn a_duplicate_id_is_rejected() {
     if !requires_root() {
         return;
     }
     let bundle = Bundle::new();
     bundle.write();
-    // All at once: exactly one wins, whoever it is.
+    // Of several concurrent creations, exactly one succeeds.
     let children: Vec<_> = (0..6)
         .map(|_| {
             bundle
@@ -156,7 +161,7 @@ fn an_id_is_taken_once() {
         1,
         "{codes:?}"
     );
-    let again = bundle.say(&["create", &bundle.id]);
+    let again = bundle.invoke(&["create", &bundle.id]);
     assert_eq!(again.code, 1);
     assert!(
         again.err.contains("container with given ID already exists"),
@@ -167,15 +172,16 @@ fn an_id_is_taken_once() {
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// Faults of a configuration, and the words that the one line must have.
-type Wrong = (&'static str, fn(&mut Value), &'static [&'static str]);
+/// An invalid configuration: its name, the change that breaks it, and the text that the error must
+/// contain.
+type InvalidConfig = (&'static str, fn(&mut Value), &'static [&'static str]);
 
 #[test]
-fn a_hostile_bundle_gives_one_line_and_leaves_nothing() {
+fn a_hostile_bundle_fails_with_a_one_line_error_and_leaves_nothing() {
     if !requires_root() {
         return;
     }
-    let cases: [Wrong; 17] = [
+    let cases: [InvalidConfig; 17] = [
         (
             "no version",
             |c| c["ociVersion"] = json!(""),
@@ -263,7 +269,7 @@ fn a_hostile_bundle_gives_one_line_and_leaves_nothing() {
         spoil(&mut bundle.config);
         bundle.write();
         for command in ["create", "run"] {
-            let said = bundle.leave(&[command, &bundle.id]);
+            let said = bundle.invoke_detached(&[command, &bundle.id]);
             assert_eq!(said.code, 1, "{name}: {said:?}");
             assert_eq!(said.err.trim_end().lines().count(), 1, "{name}: {said:?}");
             for word in words {
@@ -278,7 +284,7 @@ fn a_hostile_bundle_gives_one_line_and_leaves_nothing() {
 }
 
 #[test]
-fn a_configuration_that_cannot_be_read_is_told_by_its_place() {
+fn a_config_parse_error_includes_its_location() {
     if !requires_root() {
         return;
     }
@@ -290,7 +296,7 @@ fn a_configuration_that_cannot_be_read_is_told_by_its_place() {
         (&b""[..], "config.json"),
     ] {
         fs::write(&path, bytes).expect("written");
-        let said = bundle.say(&["run", &bundle.id]);
+        let said = bundle.invoke(&["run", &bundle.id]);
         assert_eq!(
             (said.code, said.err.trim_end().lines().count()),
             (1, 1),
@@ -299,16 +305,16 @@ fn a_configuration_that_cannot_be_read_is_told_by_its_place() {
         assert!(said.err.contains(word), "{said:?}");
     }
     fs::remove_file(&path).expect("removed");
-    let said = bundle.say(&["run", &bundle.id]);
+    let said = bundle.invoke(&["run", &bundle.id]);
     assert!(
         said.err.contains("JSON specification file") && said.err.contains("not found"),
         "{said:?}"
     );
-    let said = bundle.say(&["run", "--bundle", "/nonexistent", &bundle.id]);
+    let said = bundle.invoke(&["run", "--bundle", "/nonexistent", &bundle.id]);
     assert!(said.err.contains("/nonexistent"), "{said:?}");
     for id in ["", "..", "a/b", "a b", ".x"] {
         bundle.write();
-        let said = bundle.say(&["run", id]);
+        let said = bundle.invoke(&["run", id]);
         assert_eq!(said.code, 1, "{id:?}");
         assert!(
             said.err.contains("invalid container ID format"),
@@ -319,14 +325,14 @@ fn a_configuration_that_cannot_be_read_is_told_by_its_place() {
 }
 
 #[test]
-fn the_log_holds_the_error_as_callers_parse_it() {
+fn the_log_file_has_the_error_in_the_format_that_callers_parse() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::new();
     bundle.config["process"]["args"] = json!(["nope"]);
     bundle.write();
-    let said = bundle.leave(&[
+    let said = bundle.invoke_detached(&[
         "--log",
         "log.json",
         "--log-format",
@@ -347,7 +353,7 @@ fn the_log_holds_the_error_as_callers_parse_it() {
 }
 
 #[test]
-fn hooks_see_the_container_and_a_failing_one_leaves_nothing() {
+fn hooks_receive_the_container_state_and_a_failed_hook_leaves_nothing() {
     if !requires_root() {
         return;
     }
@@ -368,7 +374,7 @@ fn hooks_see_the_container_and_a_failing_one_leaves_nothing() {
         "poststop": note("poststop", &bundle),
     });
     bundle.write();
-    let said = bundle.say(&["run", &bundle.id]);
+    let said = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(said.code, 0, "{said:?}");
     let text = fs::read_to_string(bundle.dir.join("hooks")).expect("hooks ran");
     let order: Vec<&str> = text.lines().filter(|line| !line.contains('"')).collect();
@@ -391,7 +397,7 @@ fn hooks_see_the_container_and_a_failing_one_leaves_nothing() {
         };
         bundle.config["hooks"] = json!({kind: [{"path": program}]});
         bundle.write();
-        let said = bundle.leave(&["run", &bundle.id]);
+        let said = bundle.invoke_detached(&["run", &bundle.id]);
         assert_ne!(said.code, 0, "{kind}: {said:?}");
         assert!(
             said.err.contains(&format!("running {kind} hook #0")),
@@ -402,7 +408,7 @@ fn hooks_see_the_container_and_a_failing_one_leaves_nothing() {
 }
 
 #[test]
-fn the_remains_of_a_killed_creator_are_deleted() {
+fn delete_removes_the_leftovers_of_a_killed_create() {
     if !requires_root() {
         return;
     }
@@ -420,9 +426,9 @@ fn the_remains_of_a_killed_creator_are_deleted() {
         .expect("spawned");
     eventually("the hook runs", || gate.exists());
     assert_eq!(bundle.status(&bundle.id), "creating");
-    // The command and its hook, which is in its process group.
+    // Kill the command and its hook, which share a process group.
     let group = -i32::try_from(create.id()).expect("pid");
-    // SAFETY: the group is our own child's, which is not waited for yet.
+    // SAFETY: the process group belongs to this test's child, which has not been reaped.
     assert_eq!(unsafe { libc::kill(group, libc::SIGKILL) }, 0);
     create.wait().expect("killed");
     bundle.wait_status(&bundle.id, "stopped");
@@ -431,7 +437,7 @@ fn the_remains_of_a_killed_creator_are_deleted() {
 }
 
 #[test]
-fn descriptors_are_passed_as_asked() {
+fn descriptors_are_passed_as_requested() {
     if !requires_root() {
         return;
     }
@@ -443,7 +449,7 @@ fn descriptors_are_passed_as_asked() {
     let with = |args: &[&str], env: Option<(&str, &str)>| {
         let mut command = bundle.command(args);
         command.envs(env);
-        // SAFETY: only system calls between fork and exec.
+        // SAFETY: only system calls are made between fork and exec.
         unsafe {
             command.pre_exec(move || match libc::dup2(number, 3) {
                 -1 => Err(std::io::Error::last_os_error()),
@@ -459,21 +465,22 @@ fn descriptors_are_passed_as_asked() {
     assert!(kept.out.starts_with("hello\n"), "{kept:?}");
     let activated = with(&["run", &bundle.id], Some(("LISTEN_FDS", "1")));
     assert!(activated.out.contains("1 1\n"), "{activated:?}");
-    let without = bundle.say(&["run", &bundle.id]);
+    let without = bundle.invoke(&["run", &bundle.id]);
     assert!(!without.out.contains("hello"), "{without:?}");
-    let missing = bundle.say(&["run", "--preserve-fds", "40", &bundle.id]);
+    let missing = bundle.invoke(&["run", "--preserve-fds", "40", &bundle.id]);
     assert_eq!(missing.code, 1);
     assert!(missing.err.contains("--preserve-fds"), "{missing:?}");
 }
 
 #[test]
-fn the_runtimes_own_file_cannot_be_written_through_a_container() {
+fn the_runtime_binary_cannot_be_overwritten_from_a_container() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::new();
     bundle.write();
-    // A file that nobody else executes. Not copied by this process: a fork beside this test would hold it open for writing.
+    // Use a private copy of the binary. A subprocess makes it, because a concurrent test's fork
+    // could inherit a descriptor that is open for writing.
     let own = bundle.dir.join("runtime").display().to_string();
     let copied = Command::new("cp").args([&bundle.binary, &own]).status();
     assert!(copied.is_ok_and(|status| status.success()), "{own}");
@@ -482,7 +489,7 @@ fn the_runtimes_own_file_cannot_be_written_through_a_container() {
     eventually("the program runs", || {
         bundle.status(&bundle.id) == "running"
     });
-    // As a process of the container would get hold of it while the runtime enters.
+    // Open the binary as a container process could while the runtime enters the container.
     let held = fs::OpenOptions::new()
         .read(true)
         .custom_flags(libc::O_PATH)
@@ -490,11 +497,11 @@ fn the_runtimes_own_file_cannot_be_written_through_a_container() {
         .expect("held");
     bundle.ok(&["kill", &bundle.id, "KILL"]);
     run.wait().expect("run");
-    // Nothing executes it any more, so that only the read-only mount (or the seal) is in the way.
+    // Once nothing executes the binary, only the read-only mount or the seal prevents writing.
     let again = format!("/proc/self/fd/{}", held.as_raw_fd());
     let mut kind = None;
-    // As long as the last process of this container executes it, that alone is the answer.
-    eventually("nobody executes the file", || {
+    // While a process of this container still executes the binary, the error is ETXTBSY.
+    eventually("no process executes the file", || {
         let opened = fs::OpenOptions::new().append(true).open(&again).map(drop);
         kind = opened.expect_err("not writable").raw_os_error();
         kind != Some(libc::ETXTBSY)

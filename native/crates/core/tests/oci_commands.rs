@@ -1,4 +1,5 @@
-//! The OCI command line: exec, terminals, and the commands that look at a container or change its limits.
+//! Tests the OCI command line: exec, terminals, and the commands that inspect a container or update
+//! its limits.
 
 mod bundle;
 
@@ -13,22 +14,22 @@ use std::os::unix::process::CommandExt;
 fn running() -> Bundle {
     let bundle = Bundle::new();
     bundle.write();
-    let said = bundle.leave(&["run", "--detach", &bundle.id]);
+    let said = bundle.invoke_detached(&["run", "--detach", &bundle.id]);
     assert_eq!(said.code, 0, "{said:?}");
     bundle
 }
 
 #[test]
-fn exec_runs_in_the_container_with_what_the_flags_say() {
+fn exec_runs_in_the_container_and_applies_its_flags() {
     if !requires_root() {
         return;
     }
     let bundle = running();
     let id = bundle.id.as_str();
     assert_eq!(bundle.ok(&["exec", id, "echo", "-n", "a b"]), "a b");
-    assert_eq!(bundle.say(&["exec", id, "sh", "-c", "exit 42"]).code, 42);
+    assert_eq!(bundle.invoke(&["exec", id, "sh", "-c", "exit 42"]).code, 42);
     assert_eq!(
-        bundle.say(&["exec", id, "sh", "-c", "kill -9 $$"]).code,
+        bundle.invoke(&["exec", id, "sh", "-c", "kill -9 $$"]).code,
         137
     );
     assert_eq!(bundle.ok(&["exec", "--cwd", "/tmp", id, "pwd"]), "/tmp\n");
@@ -72,7 +73,7 @@ fn exec_runs_in_the_container_with_what_the_flags_say() {
         "from file\n"
     );
 
-    let missing = bundle.say(&["exec", id, "nope"]);
+    let missing = bundle.invoke(&["exec", id, "nope"]);
     assert_eq!(missing.code, 255);
     assert!(
         missing.err.contains("exec failed: ")
@@ -81,10 +82,13 @@ fn exec_runs_in_the_container_with_what_the_flags_say() {
                 .contains("exec: \"nope\": executable file not found in $PATH"),
         "{missing:?}"
     );
-    assert_eq!(bundle.say(&["exec", "--user", "foo", id, "true"]).code, 255);
-    assert_eq!(bundle.say(&["exec", id]).code, 255);
+    assert_eq!(
+        bundle.invoke(&["exec", "--user", "foo", id, "true"]).code,
+        255
+    );
+    assert_eq!(bundle.invoke(&["exec", id]).code, 255);
 
-    let left = bundle.leave(&[
+    let left = bundle.invoke_detached(&[
         "exec",
         "--detach",
         "--pid-file",
@@ -104,7 +108,7 @@ fn exec_runs_in_the_container_with_what_the_flags_say() {
 
     bundle.ok(&["kill", id, "KILL"]);
     bundle.wait_status(id, "stopped");
-    let late = bundle.say(&["exec", id, "true"]);
+    let late = bundle.invoke(&["exec", id, "true"]);
     assert_eq!(late.code, 255);
     assert!(
         late.err.contains("cannot exec in a stopped container"),
@@ -115,7 +119,7 @@ fn exec_runs_in_the_container_with_what_the_flags_say() {
 }
 
 #[test]
-fn a_paused_container_takes_no_exec_and_resumes() {
+fn a_paused_container_rejects_exec_and_can_be_resumed() {
     if !requires_root() {
         return;
     }
@@ -123,30 +127,30 @@ fn a_paused_container_takes_no_exec_and_resumes() {
     let id = bundle.id.as_str();
     bundle.ok(&["pause", id]);
     assert_eq!(bundle.status(id), "paused");
-    let said = bundle.say(&["exec", id, "true"]);
+    let said = bundle.invoke(&["exec", id, "true"]);
     assert_eq!(said.code, 255);
     assert!(
         said.err.contains("cannot exec in a paused container"),
         "{said:?}"
     );
-    let again = bundle.say(&["pause", id]);
+    let again = bundle.invoke(&["pause", id]);
     assert_eq!(again.code, 1, "{again:?}");
     bundle.ok(&["resume", id]);
     assert_eq!(bundle.status(id), "running");
     assert_eq!(bundle.ok(&["exec", id, "echo", "on"]), "on\n");
-    let again = bundle.say(&["resume", id]);
+    let again = bundle.invoke(&["resume", id]);
     assert!(
         again.code == 1 && again.err.contains("container not paused"),
         "{again:?}"
     );
-    // A frozen one dies all the same.
+    // A paused container can still be killed.
     bundle.ok(&["pause", id]);
     bundle.ok(&["delete", "--force", id]);
     bundle.assert_nothing_left(id);
 }
 
 #[test]
-fn list_ps_events_and_update_tell_and_change() {
+fn list_ps_and_events_report_state_and_update_changes_limits() {
     if !requires_root() {
         return;
     }
@@ -183,7 +187,7 @@ fn list_ps_events_and_update_tell_and_change() {
     bundle.ok(&["update", "--pids-limit", "123", id]);
     let event: Value = serde_json::from_str(&bundle.ok(&["events", "--stats", id])).expect("json");
     assert_eq!(event["data"]["pids"]["limit"], 123, "{event}");
-    let bad = bundle.say(&["update", "--memory", "1x", id]);
+    let bad = bundle.invoke(&["update", "--memory", "1x", id]);
     assert!(
         bad.code == 1 && bad.err.contains("--memory") && bad.err.contains("1x"),
         "{bad:?}"
@@ -205,23 +209,23 @@ fn list_ps_events_and_update_tell_and_change() {
 }
 
 #[test]
-fn a_created_container_takes_exec_and_a_forced_delete() {
+fn a_created_container_accepts_exec_and_a_forced_delete() {
     if !requires_root() {
         return;
     }
     let bundle = Bundle::new();
     bundle.write();
     let id = bundle.id.as_str();
-    assert_eq!(bundle.leave(&["create", id]).code, 0);
+    assert_eq!(bundle.invoke_detached(&["create", id]).code, 0);
     assert_eq!(bundle.ok(&["exec", id, "echo", "early"]), "early\n");
     assert_eq!(bundle.status(id), "created");
     bundle.ok(&["delete", "--force", id]);
     bundle.assert_nothing_left(id);
 }
 
-/// A terminal of the test's own: its master, and its slave as a path.
+/// Opens a pseudoterminal, and returns its master and the path of its slave.
 fn terminal() -> (OwnedFd, String) {
-    // SAFETY: no pointers but the buffer of the last call, which is ours.
+    // SAFETY: the only pointer is the local buffer in the last call.
     unsafe {
         let master = libc::posix_openpt(libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC);
         assert!(master >= 0, "a terminal");
@@ -253,7 +257,7 @@ fn settings(fd: i32) -> (u32, u32, u32) {
 }
 
 #[test]
-fn a_foreground_terminal_is_carried_sized_and_given_back() {
+fn a_foreground_terminal_is_forwarded_resized_and_restored() {
     if !requires_root() {
         return;
     }
@@ -272,7 +276,7 @@ fn a_foreground_terminal_is_carried_sized_and_given_back() {
         .stdin(slave.try_clone().expect("slave"))
         .stdout(slave.try_clone().expect("slave"))
         .stderr(slave.try_clone().expect("slave"));
-    // SAFETY: only system calls between fork and exec.
+    // SAFETY: only system calls are made between fork and exec.
     unsafe {
         command.pre_exec(|| {
             libc::setsid();
@@ -307,21 +311,21 @@ fn a_foreground_terminal_is_carried_sized_and_given_back() {
 }
 
 #[test]
-fn a_detached_terminal_goes_to_the_console_socket() {
+fn a_detached_terminal_is_sent_to_the_console_socket() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::script("echo there; read line; echo heard $line");
     bundle.config["process"]["terminal"] = json!(true);
     bundle.write();
-    let without = bundle.leave(&["create", &bundle.id]);
+    let without = bundle.invoke_detached(&["create", &bundle.id]);
     assert!(
         without.code == 1 && without.err.contains("--console-socket"),
         "{without:?}"
     );
     bundle.assert_nothing_left(&bundle.id);
     let listener = UnixListener::bind(bundle.dir.join("console")).expect("socket");
-    let said = bundle.leave(&["create", "--console-socket", "console", &bundle.id]);
+    let said = bundle.invoke_detached(&["create", "--console-socket", "console", &bundle.id]);
     assert_eq!(said.code, 0, "{said:?}");
     let (connection, _) = listener.accept().expect("connected");
     let mut name = [0u8; 256];
@@ -351,7 +355,7 @@ fn a_detached_terminal_goes_to_the_console_socket() {
 fn help_version_spec_and_features_need_no_container() {
     let bundle_dir = std::env::temp_dir().join(format!("shoci-help-{}", std::process::id()));
     fs::create_dir_all(&bundle_dir).expect("dir");
-    let say = |args: &[&str]| {
+    let invoke = |args: &[&str]| {
         let output = std::process::Command::new(bundle::binary())
             .current_dir(&bundle_dir)
             .args(args)
@@ -360,7 +364,7 @@ fn help_version_spec_and_features_need_no_container() {
         bundle::said(output)
     };
     for args in [&["--help"][..], &["-h"], &["help"], &[]] {
-        let said = say(args);
+        let said = invoke(args);
         assert!(
             said.code == 0 && said.out.starts_with("NAME:\n"),
             "{args:?}: {said:?}"
@@ -385,30 +389,34 @@ fn help_version_spec_and_features_need_no_container() {
         "checkpoint",
         "restore",
     ] {
-        let said = say(&[command, "--help"]);
+        let said = invoke(&[command, "--help"]);
         assert!(
             said.code == 0 && said.out.contains(&format!("shoal-core {command} - ")),
             "{command}: {said:?}"
         );
     }
-    assert!(say(&["--version"]).out.starts_with("shoal-core version "));
-    let unknown = say(&["foo"]);
+    assert!(
+        invoke(&["--version"])
+            .out
+            .starts_with("shoal-core version ")
+    );
+    let unknown = invoke(&["foo"]);
     assert!(
         unknown.code == 1 && unknown.err.contains("foo"),
         "{unknown:?}"
     );
-    let refused = say(&["checkpoint", "x"]);
+    let refused = invoke(&["checkpoint", "x"]);
     assert!(
         refused.code == 1 && refused.err.contains("not supported"),
         "{refused:?}"
     );
-    assert_eq!(say(&["spec"]).code, 0);
+    assert_eq!(invoke(&["spec"]).code, 0);
     let config: Value =
         serde_json::from_slice(&fs::read(bundle_dir.join("config.json")).expect("config"))
             .expect("json");
     assert_eq!(config["process"]["user"]["uid"], 0);
-    assert_eq!(say(&["spec"]).code, 1, "an existing config.json is kept");
-    let features: Value = serde_json::from_str(&say(&["features"]).out).expect("json");
+    assert_eq!(invoke(&["spec"]).code, 1, "an existing config.json is kept");
+    let features: Value = serde_json::from_str(&invoke(&["features"]).out).expect("json");
     assert_eq!(features["ociVersionMin"], "1.0.0");
     fs::remove_dir_all(&bundle_dir).expect("clean");
     eventually("gone", || !bundle_dir.exists());

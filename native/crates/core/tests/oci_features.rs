@@ -1,4 +1,4 @@
-//! The OCI command line: each claim of `features` is tried on a container, so that nothing is claimed that does not work here.
+//! Tests each feature that the `features` command advertises on a real container.
 
 mod bundle;
 #[allow(dead_code, reason = "the runtime's own tests use the rest")]
@@ -14,35 +14,35 @@ use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The document that `features` prints.
+/// Returns the output of `features`.
 fn features(bundle: &Bundle) -> Value {
     serde_json::from_str(&bundle.ok(&["features"])).expect("features is JSON")
 }
 
-/// The words of a list of the document, at least one.
-fn words(features: &Value, path: &str) -> Vec<String> {
+/// Returns the strings of the list at `path`, which must not be empty.
+fn string_list(features: &Value, path: &str) -> Vec<String> {
     let list = features.pointer(path).and_then(Value::as_array);
-    let words: Vec<String> = list
+    let string_list: Vec<String> = list
         .unwrap_or_else(|| panic!("{path} is a list"))
         .iter()
         .map(|word| word.as_str().expect("a word").to_owned())
         .collect();
-    assert!(!words.is_empty(), "{path} is empty");
-    words
+    assert!(!string_list.is_empty(), "{path} is empty");
+    string_list
 }
 
-/// A container of the bundle that must run `true`, but for one setting of its own.
-fn runs(bundle: &mut Bundle, what: &str, set: impl FnOnce(&mut Value)) -> String {
+/// Applies `set` to the bundle's configuration, and asserts that the container runs successfully.
+fn assert_runs(bundle: &mut Bundle, what: &str, set: impl FnOnce(&mut Value)) -> String {
     let whole = bundle.config.clone();
     set(&mut bundle.config);
     bundle.write();
     bundle.config = whole;
-    let said = bundle.say(&["run", &bundle.id]);
+    let said = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(said.code, 0, "{what}: {said:?}");
     said.out
 }
 
-/// The bounding set of this process, which no container's can exceed.
+/// Returns this process's capability bounding set, which a container's cannot exceed.
 fn own_bounding_set() -> u64 {
     let status = fs::read_to_string("/proc/self/status").expect("status");
     let line = status.lines().find(|line| line.starts_with("CapBnd"));
@@ -51,16 +51,19 @@ fn own_bounding_set() -> u64 {
 }
 
 #[test]
-fn every_capability_that_is_claimed_can_be_given() {
+fn every_advertised_capability_can_be_granted() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::script("grep CapBnd /proc/self/status");
     let features = features(&bundle);
-    let (own, names) = (own_bounding_set(), words(&features, "/linux/capabilities"));
+    let (own, names) = (
+        own_bounding_set(),
+        string_list(&features, "/linux/capabilities"),
+    );
     assert_eq!(names.len(), 41, "as <linux/capability.h> has them");
     for (bit, name) in names.iter().enumerate() {
-        let out = runs(&mut bundle, name, |config| {
+        let out = assert_runs(&mut bundle, name, |config| {
             config["process"]["capabilities"] =
                 json!({"bounding": [name], "permitted": [name], "effective": [name]});
         });
@@ -71,14 +74,14 @@ fn every_capability_that_is_claimed_can_be_given() {
 }
 
 #[test]
-fn every_mount_option_that_is_claimed_is_taken() {
+fn every_advertised_mount_option_is_accepted() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::script("grep -q ' /mnt ' /proc/self/mountinfo");
     let source = bundle.dir.join("source");
     fs::create_dir_all(&source).expect("source");
-    let names = words(&features(&bundle), "/mountOptions");
+    let names = string_list(&features(&bundle), "/mountOptions");
     for must in [
         "ro",
         "rro",
@@ -90,11 +93,12 @@ fn every_mount_option_that_is_claimed_is_taken() {
         assert!(names.iter().any(|name| name == must), "{must} is claimed");
     }
     for name in &names {
-        runs(&mut bundle, name, |config| {
+        assert_runs(&mut bundle, name, |config| {
             let mounts = config["mounts"].as_array_mut().expect("mounts");
             let tmpfs = |options: Value| json!({"destination": "/mnt", "type": "tmpfs", "source": "tmpfs", "options": options});
             match name.as_str() {
-                // Options that change a mount need one; the rest of these are of binds only.
+                // Options that modify a mount need an existing mount. The following ones apply only
+                // to bind mounts.
                 "remount" => {
                     mounts.push(tmpfs(json!([])));
                     mounts.push(tmpfs(json!(["remount", "ro"])));
@@ -112,7 +116,7 @@ fn every_mount_option_that_is_claimed_is_taken() {
             }
         });
         if !name.ends_with("bind") && !name.ends_with("idmap") && name != "copy-symlink" {
-            runs(&mut bundle, &format!("{name} of a tmpfs"), |config| {
+            assert_runs(&mut bundle, &format!("{name} of a tmpfs"), |config| {
                 let mounts = config["mounts"].as_array_mut().expect("mounts");
                 if name == "remount" {
                     mounts.push(json!({"destination": "/mnt", "type": "tmpfs", "source": "tmpfs"}));
@@ -125,20 +129,20 @@ fn every_mount_option_that_is_claimed_is_taken() {
 }
 
 #[test]
-fn every_namespace_hook_and_memory_policy_that_is_claimed_works() {
+fn every_advertised_namespace_hook_and_memory_policy_works() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::script("ls -l /proc/self/ns");
     let features = features(&bundle);
-    for kind in words(&features, "/linux/namespaces") {
+    for kind in string_list(&features, "/linux/namespaces") {
         let link = match kind.as_str() {
             "mount" => "mnt",
             "network" => "net",
             other => other,
         };
         let host = fs::read_link(format!("/proc/self/ns/{link}")).expect("a namespace");
-        let out = runs(&mut bundle, &kind, |config| {
+        let out = assert_runs(&mut bundle, &kind, |config| {
             let mut list = json!([{"type": "pid"}, {"type": "mount"}]);
             if kind == "user" {
                 for field in ["uidMappings", "gidMappings"] {
@@ -158,9 +162,10 @@ fn every_namespace_hook_and_memory_policy_that_is_claimed_works() {
             "{kind}: {out}"
         );
     }
-    for hook in words(&features, "/hooks") {
+    for hook in string_list(&features, "/hooks") {
         let mark = bundle.dir.join(format!("hook-{hook}"));
-        // The container's own begin in its root, and find the host's program only while that is still to be seen.
+        // `startContainer` hooks run inside the container's root, where the host's binaries are no
+        // longer visible.
         let inside = hook == "startContainer";
         let file = if inside {
             bundle.dir.join("rootfs/tmp/hook")
@@ -177,7 +182,7 @@ fn every_namespace_hook_and_memory_policy_that_is_claimed_works() {
         } else {
             "/usr/bin/busybox"
         };
-        runs(&mut bundle, &hook, |config| {
+        assert_runs(&mut bundle, &hook, |config| {
             config["hooks"] =
                 json!({hook.as_str(): [{"path": program, "args": ["touch", touched]}]});
         });
@@ -187,13 +192,13 @@ fn every_namespace_hook_and_memory_policy_that_is_claimed_works() {
         "MPOL_DEFAULT" | "MPOL_LOCAL" => "",
         _ => "0",
     };
-    for mode in words(&features, "/linux/memoryPolicy/modes") {
-        runs(&mut bundle, &mode, |config| {
+    for mode in string_list(&features, "/linux/memoryPolicy/modes") {
+        assert_runs(&mut bundle, &mode, |config| {
             config["linux"]["memoryPolicy"] = json!({"mode": mode, "nodes": nodes(&mode)});
         });
     }
-    for flag in words(&features, "/linux/memoryPolicy/flags") {
-        runs(&mut bundle, &flag, |config| {
+    for flag in string_list(&features, "/linux/memoryPolicy/flags") {
+        assert_runs(&mut bundle, &flag, |config| {
             config["linux"]["memoryPolicy"] =
                 json!({"mode": "MPOL_BIND", "nodes": "0", "flags": [flag]});
         });
@@ -202,28 +207,29 @@ fn every_namespace_hook_and_memory_policy_that_is_claimed_works() {
 }
 
 #[test]
-fn every_word_of_seccomp_that_is_claimed_is_compiled_and_loaded() {
+fn every_advertised_seccomp_feature_compiles_and_loads() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::script("true");
     let features = features(&bundle);
     let agent = bundle.dir.join("agent.sock");
-    // Connections wait in its queue: nobody needs to answer for a call that is never made.
+    // Connections wait in the listen queue. No agent has to respond, because the system call is
+    // never made.
     let listening = UnixListener::bind(&agent).expect("the agent's socket");
     let mut filter = |what: &str, section: Value| {
-        runs(&mut bundle, what, |config| {
+        assert_runs(&mut bundle, what, |config| {
             config["linux"]["seccomp"] = section;
         });
     };
-    for action in words(&features, "/linux/seccomp/actions") {
+    for action in string_list(&features, "/linux/seccomp/actions") {
         let mut section = json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["swapon"], "action": action}]});
         if action == "SCMP_ACT_NOTIFY" {
             section["listenerPath"] = json!(agent);
         }
         filter(&action, section);
     }
-    for operator in words(&features, "/linux/seccomp/operators") {
+    for operator in string_list(&features, "/linux/seccomp/operators") {
         let arg = json!({"index": 0, "value": 7, "valueTwo": 7, "op": operator});
         filter(
             &operator,
@@ -231,17 +237,17 @@ fn every_word_of_seccomp_that_is_claimed_is_compiled_and_loaded() {
                 "syscalls": [{"names": ["swapon"], "action": "SCMP_ACT_ERRNO", "args": [arg]}]}),
         );
     }
-    for arch in words(&features, "/linux/seccomp/archs") {
+    for arch in string_list(&features, "/linux/seccomp/archs") {
         filter(
             &arch,
             json!({"defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_NATIVE", arch],
                 "syscalls": [{"names": ["swapon"], "action": "SCMP_ACT_ERRNO"}]}),
         );
     }
-    let supported = words(&features, "/linux/seccomp/supportedFlags");
-    for flag in words(&features, "/linux/seccomp/knownFlags") {
+    let supported = string_list(&features, "/linux/seccomp/supportedFlags");
+    for flag in string_list(&features, "/linux/seccomp/knownFlags") {
         assert!(supported.contains(&flag), "{flag} is supported too");
-        // WAIT_KILLABLE_RECV is of a filter with a listener only (seccomp(2)).
+        // WAIT_KILLABLE_RECV is valid only for a filter with a listener (seccomp(2)).
         let action = match flag.as_str() {
             "SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV" => "SCMP_ACT_NOTIFY",
             _ => "SCMP_ACT_ERRNO",
@@ -257,7 +263,7 @@ fn every_word_of_seccomp_that_is_claimed_is_compiled_and_loaded() {
 }
 
 #[test]
-fn what_is_claimed_of_control_groups_and_annotations_is_so() {
+fn advertised_cgroup_support_and_annotations_are_accurate() {
     if !requires_root() {
         return;
     }
@@ -268,20 +274,21 @@ fn what_is_claimed_of_control_groups_and_annotations_is_so() {
         (&groups["v1"], &groups["v2"], &groups["systemd"]),
         (&json!(true), &json!(true), &json!(true))
     );
-    // Its user instances are asked for nothing.
+    // systemd user instances are not supported.
     assert_eq!(groups["systemdUser"], json!(false));
     for (name, value) in features["annotations"].as_object().expect("annotations") {
         if name.ends_with("checkpoint.enabled") {
             assert_eq!(value, "false", "{name}");
-            assert_ne!(bundle.say(&["checkpoint", &bundle.id]).code, 0);
+            assert_ne!(bundle.invoke(&["checkpoint", &bundle.id]).code, 0);
         }
     }
     assert_eq!(features["ociVersionMin"], "1.0.0");
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// Has the bundle's commands run where /run is their own, so that they reach no systemd but the test's bus, and where systemd runs or not.
-fn move_to_own_run(bundle: &mut Bundle, bus: &MockBus, booted: bool) {
+/// Makes the bundle's commands run with a private /run, so that they can reach only the mock bus.
+/// `booted` controls whether systemd appears to be running.
+fn use_private_run(bundle: &mut Bundle, bus: &MockBus, booted: bool) {
     let script = bundle.dir.join(format!("runtime-{booted}"));
     let made = if booted {
         "/run/systemd/system"
@@ -299,7 +306,7 @@ fn move_to_own_run(bundle: &mut Bundle, bus: &MockBus, booted: bool) {
 }
 
 #[test]
-fn a_group_by_systemds_path_is_a_scope_where_systemd_runs() {
+fn a_systemd_cgroup_path_creates_a_scope_if_systemd_is_running() {
     if !requires_root() {
         return;
     }
@@ -324,8 +331,8 @@ fn a_group_by_systemds_path_is_a_scope_where_systemd_runs() {
     bundle.config["linux"]["resources"] = json!({"pids": {"limit": 20}});
     bundle.write();
 
-    move_to_own_run(&mut bundle, &bus, false);
-    let created = bundle.leave(&["--systemd-cgroup", "create", &id]);
+    use_private_run(&mut bundle, &bus, false);
+    let created = bundle.invoke_detached(&["--systemd-cgroup", "create", &id]);
     assert_eq!(created.code, 0, "{created:?}");
     bundle.ok(&["delete", "--force", &id]);
     assert_eq!(
@@ -334,8 +341,8 @@ fn a_group_by_systemds_path_is_a_scope_where_systemd_runs() {
         "nobody is asked where systemd does not run"
     );
 
-    move_to_own_run(&mut bundle, &bus, true);
-    let created = bundle.leave(&["--systemd-cgroup", "create", &id]);
+    use_private_run(&mut bundle, &bus, true);
+    let created = bundle.invoke_detached(&["--systemd-cgroup", "create", &id]);
     assert_eq!(created.code, 0, "{created:?}");
     let pid = bundle.state(&id).expect("state")["pid"].to_string();
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).expect("groups");
@@ -359,7 +366,7 @@ fn a_group_by_systemds_path_is_a_scope_where_systemd_runs() {
     );
 
     refuses.store(true, Ordering::Relaxed);
-    let said = bundle.say(&["--systemd-cgroup", "create", &id]);
+    let said = bundle.invoke(&["--systemd-cgroup", "create", &id]);
     let want = format!("asking systemd for scope gaps-{id}.scope: Permission denied");
     assert!(said.code == 1 && said.err.contains(&want), "{said:?}");
     bundle.assert_nothing_left(&id);

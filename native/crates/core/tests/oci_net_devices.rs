@@ -1,4 +1,5 @@
-//! The OCI command line: network interfaces of the host that move into a container (linux.netDevices).
+//! Tests moving host network interfaces into a container with the OCI command line
+//! (`linux.netDevices`).
 
 mod bundle;
 
@@ -16,7 +17,8 @@ static NEXT: AtomicU32 = AtomicU32::new(0);
 const MAC: [u8; 6] = [2, 0x11, 0x22, 0x33, 0x44, 0x55];
 const MTU: u32 = 1789;
 
-/// A pair of interfaces in this network namespace; the first one is for the container. This kernel has no dummy ones.
+/// A veth pair in this network namespace, whose first end is moved into the container. The test
+/// kernel has no dummy interfaces.
 struct Veth {
     host: String,
     peer: String,
@@ -24,7 +26,8 @@ struct Veth {
 }
 
 impl Veth {
-    /// Up, with an address of each family that is known everywhere and one that is the host's alone.
+    /// Creates the pair and brings it up, with a global IPv4 address, a global IPv6 address and a
+    /// host-scoped address.
     fn new() -> Self {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = |end| format!("sh{}{end}{number}", std::process::id());
@@ -47,7 +50,7 @@ impl Veth {
         let mut veth = Self { host, peer, socket };
         let index = veth.find().expect("the interface").index;
         veth.socket.request(&link::change(index)).expect("up");
-        // 192.0.2.7/24, 2001:db8::7/64 and, of the host's own scope, 192.0.2.9/32.
+        // The addresses are 192.0.2.7/24, 2001:db8::7/64 and the host-scoped 192.0.2.9/32.
         let v6 = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7];
         for (family, prefix, scope, bytes) in [
             (nl::AF_INET, 24, 0, &[192, 0, 2, 7][..]),
@@ -64,7 +67,7 @@ impl Veth {
         veth
     }
 
-    /// The first interface, where it is still in this namespace.
+    /// Returns the first interface if it is still in this namespace.
     fn find(&mut self) -> Option<link::Link> {
         link::find(&mut self.socket, &self.host).expect("asked")
     }
@@ -72,7 +75,8 @@ impl Veth {
 
 impl Drop for Veth {
     fn drop(&mut self) {
-        // The other end goes with it; either may be gone with a namespace.
+        // Deleting one end also deletes the other. Either may already have been deleted with a
+        // namespace.
         for name in [&self.host, &self.peer] {
             if let Ok(Some(link)) = link::find(&mut self.socket, name) {
                 drop(link::remove(&mut self.socket, link.index));
@@ -81,13 +85,13 @@ impl Drop for Veth {
     }
 }
 
-/// A network namespace that is there before the container.
+/// A network namespace that exists before the container.
 struct Netns(Child);
 
 impl Netns {
     fn new() -> Self {
         let mut command = Command::new("/usr/bin/busybox");
-        // SAFETY: one system call on plain data between fork and exec.
+        // SAFETY: only one system call on plain data is made between fork and exec.
         unsafe {
             command.pre_exec(|| match libc::unshare(libc::CLONE_NEWNET) {
                 0 => Ok(()),
@@ -109,8 +113,8 @@ impl Drop for Netns {
     }
 }
 
-/// A bundle that shows the interface `inside` of its container.
-fn showing(veth: &Veth, name: &str, inside: &str) -> Bundle {
+/// Creates a bundle whose container prints the interface named `inside`.
+fn bundle_printing_interface(veth: &Veth, name: &str, inside: &str) -> Bundle {
     let mut bundle = Bundle::script(&format!("busybox ip address show dev {inside}"));
     bundle.config["linux"]["netDevices"] = json!({veth.host.as_str(): {"name": name}});
     bundle
@@ -149,42 +153,42 @@ fn a_device_moves_with_its_addresses_and_is_up_inside() {
         let mut veth = Veth::new();
         let host = veth.host.clone();
         let inside = if inside.is_empty() { &host } else { inside };
-        let mut bundle = showing(&veth, name, inside);
+        let mut bundle = bundle_printing_interface(&veth, name, inside);
         let seen = bundle.dir.join("seen");
-        // The hooks of the host come after it.
+        // The `createRuntime` hooks run after the device has moved.
         bundle.config["hooks"] = json!({"createRuntime": [{"path": "/bin/sh", "args":
             ["sh", "-c", format!("test ! -e /sys/class/net/{host} && touch {}", seen.display())]}]});
         bundle.write();
-        let said = bundle.say(&["run", &bundle.id]);
+        let said = bundle.invoke(&["run", &bundle.id]);
         assert_eq!(said.code, 0, "{said:?}");
         assert_kept(&said.out);
         assert!(seen.exists(), "the hook has run when it was gone");
         bundle.assert_nothing_left(&bundle.id);
-        // Nobody else has the namespace: a virtual device ends with it.
+        // Nothing else holds the namespace, so the virtual device is destroyed with it.
         bundle::eventually("the device is gone", || veth.find().is_none());
     }
 }
 
 #[test]
-fn a_device_stays_in_a_namespace_that_was_there_before() {
+fn a_device_stays_in_a_preexisting_namespace() {
     if !requires_root() {
         return;
     }
     let (mut veth, netns) = (Veth::new(), Netns::new());
-    let mut bundle = showing(&veth, "ctr0", "ctr0");
+    let mut bundle = bundle_printing_interface(&veth, "ctr0", "ctr0");
     join(&mut bundle, &netns.path());
     bundle.write();
-    let said = bundle.say(&["run", &bundle.id]);
+    let said = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(said.code, 0, "{said:?}");
     assert_kept(&said.out);
     bundle.assert_nothing_left(&bundle.id);
     assert!(veth.find().is_none(), "it is not the host's any more");
-    // And a second one of that name is refused before it moves.
+    // A second device with the same name is rejected before it is moved.
     let mut second = Veth::new();
-    let mut bundle = showing(&second, "ctr0", "ctr0");
+    let mut bundle = bundle_printing_interface(&second, "ctr0", "ctr0");
     join(&mut bundle, &netns.path());
     bundle.write();
-    let said = bundle.say(&["run", &bundle.id]);
+    let said = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(said.code, 1, "{said:?}");
     assert!(said.err.contains("\"ctr0\" is taken"), "{said:?}");
     assert!(second.find().is_some_and(|link| link.up), "untouched");
@@ -197,21 +201,21 @@ fn a_device_moves_into_a_user_namespace_too() {
         return;
     }
     let veth = Veth::new();
-    let mut bundle = showing(&veth, "ctr0", "ctr0");
+    let mut bundle = bundle_printing_interface(&veth, "ctr0", "ctr0");
     let namespaces = bundle.config["linux"]["namespaces"].as_array_mut();
     namespaces.expect("a list").push(json!({"type": "user"}));
     for field in ["uidMappings", "gidMappings"] {
         bundle.config["linux"][field] = json!([{"containerID": 0, "hostID": 0, "size": 65536}]);
     }
     bundle.write();
-    let said = bundle.say(&["run", &bundle.id]);
+    let said = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(said.code, 0, "{said:?}");
     assert_kept(&said.out);
     bundle.assert_nothing_left(&bundle.id);
 }
 
 #[test]
-fn a_creation_that_fails_gives_its_devices_back() {
+fn a_failed_creation_returns_its_devices_to_the_host() {
     if !requires_root() {
         return;
     }
@@ -226,11 +230,11 @@ fn a_creation_that_fails_gives_its_devices_back() {
         }),
     ];
     for (word, fail) in fails {
-        let mut bundle = showing(&first, "ctr0", "ctr0");
+        let mut bundle = bundle_printing_interface(&first, "ctr0", "ctr0");
         bundle.config["linux"]["netDevices"][second.host.as_str()] = json!({});
         fail(&mut bundle.config);
         bundle.write();
-        let said = bundle.say(&["run", &bundle.id]);
+        let said = bundle.invoke(&["run", &bundle.id]);
         assert_eq!(said.code, 1, "{said:?}");
         assert!(said.err.contains(word), "{word}: {said:?}");
         for veth in [&mut first, &mut second] {
@@ -249,7 +253,7 @@ fn a_creation_that_fails_gives_its_devices_back() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_in_one_line_that_names_the_field() {
+fn invalid_devices_fail_with_a_one_line_error_that_names_the_field() {
     if !requires_root() {
         return;
     }
@@ -270,10 +274,10 @@ fn what_cannot_be_is_refused_in_one_line_that_names_the_field() {
         }),
     ];
     for (word, change) in cases {
-        let mut bundle = showing(&veth, "", "lo");
+        let mut bundle = bundle_printing_interface(&veth, "", "lo");
         change(&mut bundle);
         bundle.write();
-        let said = bundle.say(&["run", &bundle.id]);
+        let said = bundle.invoke(&["run", &bundle.id]);
         assert_eq!(said.code, 1, "{word}: {said:?}");
         assert!(
             said.err.contains(word) && said.err.contains("linux.netDevices"),

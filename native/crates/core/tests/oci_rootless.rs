@@ -1,20 +1,21 @@
-//! The OCI command line called by who is not root, and what else is of user namespaces: mappings, groups, and no pivot.
+//! Tests the OCI command line as a non-root user, and related features: ID mappings, supplementary
+//! groups and `--no-pivot`.
 
 mod bundle;
 
-use bundle::{Bundle, Said, requires_root, said};
+use bundle::{Bundle, CommandOutput, requires_root, said};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Nobody's on this machine, so that no other test's processes count against its limits.
+/// An unused UID, so that the processes of other tests do not count against its limits.
 const USER: u32 = 47_011;
 const FIRST_SUBID: u32 = 3_000_000;
 
-/// A bundle that belongs to the user, with a copy of the binary that he may execute.
-fn owned(script: &str) -> Bundle {
+/// Creates a bundle owned by the test user, with a copy of the binary that the user can execute.
+fn user_owned_bundle(script: &str) -> Bundle {
     let mut bundle = Bundle::script(script);
     let copy = bundle.dir.join("shoal-core");
     fs::copy(&bundle.binary, &copy).expect("the binary");
@@ -38,8 +39,9 @@ fn map(config: &mut Value, ranges: &[(u32, u32, u32)]) {
     config["linux"]["gidMappings"] = json!(ranges);
 }
 
-/// Runs a command of the bundle as the user, with ranges of his in /etc/subuid and /etc/subgid that only he sees.
-fn as_user(bundle: &Bundle, path: &str, args: &[&str]) -> Said {
+/// Runs a bundle command as the test user, with private copies of /etc/subuid and /etc/subgid that
+/// grant it ID ranges.
+fn as_user(bundle: &Bundle, path: &str, args: &[&str]) -> CommandOutput {
     let files = bundle.dir.join("etc");
     fs::create_dir_all(&files).expect("files");
     let put = |name: &str, text: String| fs::write(files.join(name), text).expect("a file");
@@ -67,11 +69,12 @@ fn as_user(bundle: &Bundle, path: &str, args: &[&str]) -> Said {
         .arg(bundle.root())
         .args(args)
         .current_dir(&bundle.dir);
-    to_its_end(command, bundle)
+    run_to_completion(command, bundle)
 }
 
-/// Runs a command that may leave a container behind, which must not hold the output that is waited for.
-fn to_its_end(mut command: Command, bundle: &Bundle) -> Said {
+/// Runs a command to completion, without waiting for a container that it leaves running to close
+/// its output.
+fn run_to_completion(mut command: Command, bundle: &Bundle) -> CommandOutput {
     let paths = [bundle.dir.join("said"), bundle.dir.join("complained")];
     let [out, err] = paths
         .each_ref()
@@ -83,20 +86,21 @@ fn to_its_end(mut command: Command, bundle: &Bundle) -> Said {
         .status();
     let [out, err] = paths.map(|path| fs::read_to_string(path).expect("what was said"));
     let code = status.expect("it runs").code().unwrap_or(-1);
-    Said { code, out, err }
+    CommandOutput { code, out, err }
 }
 
-/// The system's programs, or none of them.
+/// A PATH that includes helpers such as newuidmap.
 const WITH_HELPERS: &str = "/usr/bin:/bin:/usr/sbin:/sbin";
 const WITHOUT: &str = "/nowhere";
 
 #[test]
-fn a_user_runs_a_container_with_his_own_id_alone() {
+fn a_user_runs_a_container_with_only_their_own_id_mapped() {
     if !requires_root() {
         return;
     }
-    let mut bundle =
-        owned("id -u; id -g; cat /proc/self/uid_map /proc/self/setgroups; touch /tmp/x");
+    let mut bundle = user_owned_bundle(
+        "id -u; id -g; cat /proc/self/uid_map /proc/self/setgroups; touch /tmp/x",
+    );
     bundle.config["mounts"].as_array_mut().expect("mounts").push(
         json!({"destination": "/sys/fs/cgroup", "type": "cgroup", "source": "cgroup", "options": ["ro"]}),
     );
@@ -112,11 +116,11 @@ fn a_user_runs_a_container_with_his_own_id_alone() {
 }
 
 #[test]
-fn a_users_container_lives_as_any_other() {
+fn a_rootless_container_supports_the_normal_lifecycle() {
     if !requires_root() {
         return;
     }
-    let bundle = owned("exec sleep 1000 </dev/null >/dev/null 2>&1");
+    let bundle = user_owned_bundle("exec sleep 1000 </dev/null >/dev/null 2>&1");
     bundle.write();
     let id = bundle.id.as_str();
     for (args, out) in [
@@ -134,7 +138,7 @@ fn a_users_container_lives_as_any_other() {
 }
 
 #[test]
-fn a_user_with_ranges_of_his_own_has_them_by_newuidmap() {
+fn subordinate_id_ranges_are_mapped_with_newuidmap() {
     if !requires_root() {
         return;
     }
@@ -142,7 +146,7 @@ fn a_user_with_ranges_of_his_own_has_them_by_newuidmap() {
         eprintln!("\n!!! SKIPPED: no newuidmap (Debian's package uidmap) !!!\n");
         return;
     }
-    let mut bundle = owned("id -u; id -G; cat /proc/self/uid_map");
+    let mut bundle = user_owned_bundle("id -u; id -G; cat /proc/self/uid_map");
     map(
         &mut bundle.config,
         &[(0, USER, 1), (1, FIRST_SUBID, 65_536)],
@@ -161,7 +165,7 @@ fn a_user_with_ranges_of_his_own_has_them_by_newuidmap() {
 }
 
 #[test]
-fn what_a_user_may_not_is_refused_in_one_clear_line() {
+fn privileged_settings_fail_with_a_one_line_error() {
     if !requires_root() {
         return;
     }
@@ -187,7 +191,7 @@ fn what_a_user_may_not_is_refused_in_one_clear_line() {
         ),
     ];
     for (path, word, change) in cases {
-        let mut bundle = owned("true");
+        let mut bundle = user_owned_bundle("true");
         change(&mut bundle.config);
         bundle.write();
         let got = as_user(&bundle, path, &["run", &bundle.id]);
@@ -199,7 +203,7 @@ fn what_a_user_may_not_is_refused_in_one_clear_line() {
 }
 
 #[test]
-fn a_caller_may_keep_his_groups_by_cruns_annotation() {
+fn cruns_annotation_keeps_the_callers_groups() {
     if !requires_root() {
         return;
     }
@@ -217,7 +221,7 @@ fn a_caller_may_keep_his_groups_by_cruns_annotation() {
                 .arg(plain.get_program())
                 .args(plain.get_args())
                 .current_dir(&bundle.dir);
-            to_its_end(command, &bundle)
+            run_to_completion(command, &bundle)
         };
         assert_eq!(with_groups(&["create", id]).code, 0);
         bundle.ok(&["start", id]);
@@ -228,7 +232,7 @@ fn a_caller_may_keep_his_groups_by_cruns_annotation() {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("status");
         let line = status.lines().find(|line| line.starts_with("Groups:"));
         let mut want: Vec<&str> = groups.split(' ').collect();
-        // The program's own group is no further one.
+        // The primary group is not a supplementary group.
         want.remove(0);
         let got: Vec<&str> = line.expect("Groups").split_whitespace().skip(1).collect();
         assert_eq!(got, want, "{value}");
@@ -239,8 +243,9 @@ fn a_caller_may_keep_his_groups_by_cruns_annotation() {
     }
 }
 
-/// Runs a container without pivot_root behind a script of the host, in mounts of their own.
-fn without_pivot(bundle: &Bundle, before: &str, after: &str) -> Said {
+/// Runs a container without pivot_root in a private mount namespace, between the host scripts
+/// `before` and `after`.
+fn without_pivot(bundle: &Bundle, before: &str, after: &str) -> CommandOutput {
     bundle.write();
     let script = format!("set -e; {before}\nset +e; \"$@\"; code=$?; {after}\nexit $code");
     let plain = bundle.command(&["run", "--no-pivot", &bundle.id]);
@@ -263,7 +268,7 @@ fn without_pivot(bundle: &Bundle, before: &str, after: &str) -> Said {
 }
 
 #[test]
-fn without_a_pivot_no_procfs_of_the_host_is_left_to_be_copied() {
+fn no_pivot_leaves_no_host_procfs_reachable() {
     if !requires_root() {
         return;
     }
@@ -287,7 +292,7 @@ fn without_a_pivot_no_procfs_of_the_host_is_left_to_be_copied() {
 }
 
 #[test]
-fn without_a_pivot_the_host_keeps_its_procfs_whatever_is_shared() {
+fn no_pivot_does_not_unmount_the_hosts_procfs_through_shared_mounts() {
     if !requires_root() {
         return;
     }

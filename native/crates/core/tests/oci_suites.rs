@@ -1,4 +1,5 @@
-//! The OCI command line: what callers of runc and crun rely on, as the outside suites (runc's bats, runtime-tools) have taught.
+//! Tests OCI command line behavior that callers of runc and crun rely on, as found by external
+//! suites (runc's bats tests and runtime-tools).
 
 mod bundle;
 
@@ -10,17 +11,17 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 
-/// The output of a program that must end well.
+/// Runs the bundle, asserts success and returns its output.
 fn output(bundle: &Bundle) -> String {
     bundle.write();
-    let said = bundle.say(&["run", &bundle.id]);
+    let said = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(said.code, 0, "{said:?}");
     bundle.assert_nothing_left(&bundle.id);
     said.out
 }
 
 #[test]
-fn the_environment_has_each_name_once_and_a_home() {
+fn the_environment_has_no_duplicates_and_includes_home() {
     if !requires_root() {
         return;
     }
@@ -46,7 +47,7 @@ fn exec_reads_its_process_from_a_pipe_and_its_user_from_the_container() {
     fs::write(bundle.dir.join("rootfs/etc/group"), "staff:x:50:ann\n").expect("group");
     bundle.write();
     let id = bundle.id.as_str();
-    assert_eq!(bundle.leave(&["run", "--detach", id]).code, 0);
+    assert_eq!(bundle.invoke_detached(&["run", "--detach", id]).code, 0);
 
     let mut exec = bundle
         .command(&["exec", "--process", "/dev/stdin", id])
@@ -69,10 +70,10 @@ fn exec_reads_its_process_from_a_pipe_and_its_user_from_the_container() {
         "{user}"
     );
     for nobody in ["bob", ":50", "4294967295"] {
-        let got = bundle.say(&["exec", "--user", nobody, id, "id"]);
+        let got = bundle.invoke(&["exec", "--user", nobody, id, "id"]);
         assert_eq!(got.code, 255, "{nobody}: {got:?}");
     }
-    let got = bundle.say(&["exec", "--cgroup", "../x", id, "true"]);
+    let got = bundle.invoke(&["exec", "--cgroup", "../x", id, "true"]);
     assert!(got.err.contains("bad sub cgroup path"), "{got:?}");
     bundle.ok(&["delete", "--force", id]);
     bundle.assert_nothing_left(id);
@@ -80,7 +81,7 @@ fn exec_reads_its_process_from_a_pipe_and_its_user_from_the_container() {
 
 /// Runs the command on the first CPU only.
 fn on_one_cpu(command: &mut std::process::Command) {
-    // SAFETY: only one system call on plain data between fork and exec.
+    // SAFETY: only one system call on plain data is made between fork and exec.
     unsafe {
         command.pre_exec(|| {
             let mut set: libc::cpu_set_t = std::mem::zeroed();
@@ -94,7 +95,7 @@ fn on_one_cpu(command: &mut std::process::Command) {
 }
 
 #[test]
-fn a_program_has_all_cpus_whatever_its_caller_is_bound_to() {
+fn a_container_does_not_inherit_the_callers_cpu_affinity() {
     if !requires_root() {
         return;
     }
@@ -125,7 +126,7 @@ fn a_program_has_all_cpus_whatever_its_caller_is_bound_to() {
 }
 
 #[test]
-fn hooks_of_the_container_run_with_the_programs_user_and_filter() {
+fn container_hooks_run_with_the_containers_user_and_filter() {
     if !requires_root() {
         return;
     }
@@ -152,7 +153,7 @@ fn hooks_of_the_container_run_with_the_programs_user_and_filter() {
 
     bundle.config["hooks"] = hook("mkdir /tmp/forbidden");
     bundle.write();
-    let got = bundle.say(&["run", &bundle.id]);
+    let got = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(got.code, 1, "{got:?}");
     assert!(
         got.err.contains("error running startContainer hook #0")
@@ -163,7 +164,7 @@ fn hooks_of_the_container_run_with_the_programs_user_and_filter() {
 }
 
 #[test]
-fn hooks_of_the_creation_hear_their_status_and_begin_in_the_root() {
+fn create_hooks_receive_the_status_and_start_in_the_root() {
     if !requires_root() {
         return;
     }
@@ -187,7 +188,7 @@ fn hooks_of_the_creation_hear_their_status_and_begin_in_the_root() {
 }
 
 #[test]
-fn a_terminals_output_into_a_pipe_has_plain_line_ends() {
+fn terminal_output_to_a_pipe_has_lf_line_endings() {
     if !requires_root() {
         return;
     }
@@ -197,7 +198,7 @@ fn a_terminals_output_into_a_pipe_has_plain_line_ends() {
 }
 
 #[test]
-fn a_bind_that_names_attributes_has_exactly_those() {
+fn a_bind_mount_with_explicit_attributes_has_exactly_those() {
     if !requires_root() {
         return;
     }
@@ -205,7 +206,7 @@ fn a_bind_that_names_attributes_has_exactly_those() {
     for name in ["source", "rootfs/a", "rootfs/b", "rootfs/c"] {
         fs::create_dir(bundle.dir.join(name)).expect("directory");
     }
-    // The first is the source of the others: its mount is seen by its path below the root.
+    // The first mount is the source of the others, which refer to it by its path under the root.
     let bound = |from: &str, to: &str, options: &[&str]| json!({"destination": to, "type": "bind", "source": bundle.dir.join(from), "options": options});
     let mut mounts = bundle.config["mounts"].as_array().expect("mounts").clone();
     mounts.extend([
@@ -232,7 +233,7 @@ fn a_bind_that_names_attributes_has_exactly_those() {
 }
 
 #[test]
-fn owners_are_mapped_by_a_mounts_option() {
+fn the_idmap_mount_option_maps_owners() {
     if !requires_root() {
         return;
     }
@@ -251,7 +252,7 @@ fn owners_are_mapped_by_a_mounts_option() {
 }
 
 #[test]
-fn what_is_not_as_the_configuration_says_is_told() {
+fn deviations_from_the_configuration_are_reported() {
     if !requires_root() {
         return;
     }
@@ -260,7 +261,7 @@ fn what_is_not_as_the_configuration_says_is_told() {
     sets["bounding"] = json!(["CAP_KILL", "CAP_NOPE"]);
     sets["ambient"] = json!(["CAP_KILL"]);
     bundle.write();
-    let got = bundle.say(&["--log", "log", "--log-format", "json", "run", &bundle.id]);
+    let got = bundle.invoke(&["--log", "log", "--log-format", "json", "run", &bundle.id]);
     assert_eq!((got.code, got.err.as_str()), (0, ""), "{got:?}");
     let log = fs::read_to_string(bundle.dir.join("log")).expect("log");
     assert!(
@@ -282,7 +283,7 @@ fn a_created_container_holds_no_descriptor_of_the_hosts_devices() {
     }
     let bundle = Bundle::new();
     bundle.write();
-    assert_eq!(bundle.leave(&["create", &bundle.id]).code, 0);
+    assert_eq!(bundle.invoke_detached(&["create", &bundle.id]).code, 0);
     let pid = bundle.state(&bundle.id).expect("state")["pid"].to_string();
     for entry in fs::read_dir(format!("/proc/{pid}/fd")).expect("fd") {
         let entry = entry.expect("entry");
@@ -298,7 +299,7 @@ fn a_created_container_holds_no_descriptor_of_the_hosts_devices() {
             target.display()
         );
     }
-    let early = bundle.say(&["delete", &bundle.id]);
+    let early = bundle.invoke(&["delete", &bundle.id]);
     assert!(
         early.code == 1 && early.err.contains("that is not stopped: created"),
         "{early:?}"
@@ -311,7 +312,7 @@ fn a_created_container_holds_no_descriptor_of_the_hosts_devices() {
 }
 
 #[test]
-fn a_process_that_others_have_frozen_is_deleted() {
+fn an_externally_frozen_process_is_deleted() {
     if !requires_root() {
         return;
     }
@@ -322,14 +323,19 @@ fn a_process_that_others_have_frozen_is_deleted() {
     }
     let bundle = Bundle::new();
     bundle.write();
-    assert_eq!(bundle.leave(&["run", "--detach", &bundle.id]).code, 0);
+    assert_eq!(
+        bundle
+            .invoke_detached(&["run", "--detach", &bundle.id])
+            .code,
+        0
+    );
     let pid = bundle.state(&bundle.id).expect("state")["pid"].to_string();
     let other = freezer.join(format!("{}-other", bundle.id));
     fs::create_dir(&other).expect("group");
     fs::write(other.join("cgroup.procs"), pid).expect("moved");
     fs::write(other.join("freezer.state"), "FROZEN").expect("frozen");
-    let got = bundle.say(&["delete", "--force", &bundle.id]);
-    // Whatever came of it, nothing stays behind.
+    let got = bundle.invoke(&["delete", "--force", &bundle.id]);
+    // Clean up regardless of the result.
     fs::write(other.join("freezer.state"), "THAWED").expect("thawed");
     eventually("the group is empty", || fs::remove_dir(&other).is_ok());
     assert_eq!(got.code, 0, "{got:?}");
@@ -337,14 +343,19 @@ fn a_process_that_others_have_frozen_is_deleted() {
 }
 
 #[test]
-fn no_pids_at_all_is_one() {
+fn a_pids_limit_of_zero_is_treated_as_one() {
     if !requires_root() {
         return;
     }
     let mut bundle = Bundle::new();
     bundle.config["linux"]["resources"] = json!({"pids": {"limit": 0}});
     bundle.write();
-    assert_eq!(bundle.leave(&["run", "--detach", &bundle.id]).code, 0);
+    assert_eq!(
+        bundle
+            .invoke_detached(&["run", "--detach", &bundle.id])
+            .code,
+        0
+    );
     let limits: Vec<String> = groups(&bundle.id)
         .iter()
         .filter_map(|group| fs::read_to_string(group.join("pids.max")).ok())
@@ -354,7 +365,7 @@ fn no_pids_at_all_is_one() {
 }
 
 #[test]
-fn a_program_that_the_kernel_refuses_is_told_in_one_bare_line() {
+fn an_exec_failure_is_reported_in_one_plain_line() {
     if !requires_root() {
         return;
     }
@@ -364,20 +375,20 @@ fn a_program_that_the_kernel_refuses_is_told_in_one_bare_line() {
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("mode");
     bundle.config["process"]["args"] = json!(["/run.sh"]);
     bundle.write();
-    let got = bundle.say(&["run", &bundle.id]);
+    let got = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(got.err, "exec /run.sh: no such file or directory\n");
     assert_eq!(got.code, 1);
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// The groups of a process, one line a hierarchy.
-fn lines_of_groups(pid: &str) -> Vec<String> {
+/// Returns the cgroups of a process, one line per hierarchy.
+fn cgroup_lines(pid: &str) -> Vec<String> {
     let text = fs::read_to_string(format!("/proc/{pid}/cgroup")).expect("its groups");
     text.lines().map(str::to_owned).collect()
 }
 
 #[test]
-fn a_container_has_its_group_in_the_v2_mount_beside_v1() {
+fn a_container_gets_a_v2_cgroup_on_a_hybrid_host() {
     if !requires_root() {
         return;
     }
@@ -387,9 +398,14 @@ fn a_container_has_its_group_in_the_v2_mount_beside_v1() {
     }
     let bundle = Bundle::new();
     bundle.write();
-    assert_eq!(bundle.leave(&["run", "--detach", &bundle.id]).code, 0);
+    assert_eq!(
+        bundle
+            .invoke_detached(&["run", "--detach", &bundle.id])
+            .code,
+        0
+    );
     let pid = bundle.state(&bundle.id).expect("state")["pid"].to_string();
-    let of_init = lines_of_groups(&pid);
+    let of_init = cgroup_lines(&pid);
     let last = of_init.last().expect("a line");
     assert!(
         last.starts_with("0::") && last.ends_with(&bundle.id),
@@ -397,7 +413,7 @@ fn a_container_has_its_group_in_the_v2_mount_beside_v1() {
     );
     let of_exec = bundle.ok(&["exec", &bundle.id, "cat", "/proc/self/cgroup"]);
     assert_eq!(of_exec.trim().lines().last(), Some(last.as_str()));
-    // Asked for by name, it is in all of them.
+    // With an explicit path, the cgroup exists in all hierarchies.
     let path = last.trim_start_matches("0::");
     for args in [&["--cgroup", "/"][..], &[]] {
         let line = [
@@ -413,7 +429,7 @@ fn a_container_has_its_group_in_the_v2_mount_beside_v1() {
     bundle.assert_nothing_left(&bundle.id);
 }
 
-/// Gives the container a user namespace with these mappings.
+/// Adds a user namespace to the container, and returns its ID mappings.
 fn in_user_namespace(bundle: &mut Bundle) -> serde_json::Value {
     let maps = json!([{"containerID": 0, "hostID": 100_000, "size": 65_536}]);
     bundle.config["linux"]["uidMappings"] = maps.clone();
@@ -426,7 +442,7 @@ fn in_user_namespace(bundle: &mut Bundle) -> serde_json::Value {
 }
 
 #[test]
-fn a_user_namespace_keeps_what_a_binds_source_may_not_do() {
+fn a_bind_mount_in_a_user_namespace_keeps_the_sources_restrictions() {
     if !requires_root() {
         return;
     }
@@ -442,7 +458,7 @@ fn a_user_namespace_keeps_what_a_binds_source_may_not_do() {
             json!({"destination": "/mnt", "type": "bind", "source": source, "options": options}),
         );
         bundle.write();
-        // The source's own attributes, in a mount namespace that ends with the run.
+        // Set the source's attributes in a temporary mount namespace.
         let line = format!(
             "mount --bind {0} {0} && mount -o remount,bind,{host} {0} && exec \"$@\"",
             source.display()
@@ -476,7 +492,7 @@ fn a_user_namespace_keeps_what_a_binds_source_may_not_do() {
             "{host}: {refused:?}"
         );
     }
-    // A word that only takes something away from access times says nothing, as for mount(8).
+    // As in mount(8), an option that only clears an atime flag has no effect.
     let times = run("nodiratime", json!(["bind", "diratime"]));
     assert!(
         times.code == 0 && times.out.contains("nodiratime"),
@@ -491,7 +507,7 @@ fn a_user_namespace_keeps_what_a_binds_source_may_not_do() {
 }
 
 #[test]
-fn owners_are_mapped_of_what_earlier_mounts_have_brought_into_the_root() {
+fn idmap_works_on_a_source_provided_by_an_earlier_mount() {
     if !requires_root() {
         return;
     }
@@ -521,7 +537,8 @@ fn owners_are_mapped_of_what_earlier_mounts_have_brought_into_the_root() {
             json!({"destination": "/mapped", "type": "bind", "source": root.join("plain"),
             "options": ["rbind"], "uidMappings": maps, "gidMappings": maps}),
         );
-        // Mapped, an owner of the host is 100,000 further: in a container with the same mappings that is the id itself.
+        // The mapping adds 100,000 to the host owner. A container with the same mapping sees the
+        // original ID.
         let want = if user {
             "65534:65534\n5:6\n"
         } else {
@@ -532,7 +549,7 @@ fn owners_are_mapped_of_what_earlier_mounts_have_brought_into_the_root() {
 }
 
 #[test]
-fn resource_control_is_refused_where_there_is_none() {
+fn intel_rdt_is_rejected_on_a_host_without_it() {
     if !requires_root() {
         return;
     }
@@ -544,7 +561,7 @@ fn resource_control_is_refused_where_there_is_none() {
     let mut bundle = Bundle::new();
     bundle.config["linux"]["intelRdt"] = json!({"closID": "gold", "schemata": ["L3:0=f"]});
     bundle.write();
-    let got = bundle.say(&["run", &bundle.id]);
+    let got = bundle.invoke(&["run", &bundle.id]);
     assert_eq!(got.code, 1, "{got:?}");
     assert!(
         got.err.contains("linux.intelRdt") && got.err.contains("Intel RDT is not enabled"),
@@ -554,16 +571,17 @@ fn resource_control_is_refused_where_there_is_none() {
     bundle.config["linux"]["intelRdt"] = json!(null);
     bundle.write();
     let id = bundle.id.as_str();
-    assert_eq!(bundle.leave(&["run", "--detach", id]).code, 0);
-    let got = bundle.say(&["update", "--l3-cache-schema", "L3:0=f", id]);
+    assert_eq!(bundle.invoke_detached(&["run", "--detach", id]).code, 0);
+    let got = bundle.invoke(&["update", "--l3-cache-schema", "L3:0=f", id]);
     assert!(got.err.contains("Intel RDT"), "{got:?}");
     bundle.ok(&["delete", "--force", id]);
     bundle.assert_nothing_left(id);
 }
 
-/// Callers set up groups that the specification has no word for; runc takes them as they are.
+/// Callers preconfigure cgroups with settings that the spec cannot express, and runc leaves those
+/// unchanged.
 #[test]
-fn a_group_that_is_there_already_keeps_what_it_was_given() {
+fn an_existing_cgroup_keeps_its_settings() {
     let cpu = std::path::Path::new("/sys/fs/cgroup/cpu");
     if !requires_root() || !cpu.join("cgroup.procs").exists() {
         eprintln!("SKIPPED: needs root and the cpu controller on v1");
@@ -577,7 +595,7 @@ fn a_group_that_is_there_already_keeps_what_it_was_given() {
         fs::create_dir(group(controller)).expect("a group");
     }
     fs::write(group("cpu").join("cpu.shares"), "333").expect("shares");
-    let got = bundle.leave(&["run", "--detach", &bundle.id]);
+    let got = bundle.invoke_detached(&["run", "--detach", &bundle.id]);
     assert_eq!(got.code, 0, "{got:?}");
     let held = [
         group("cpu").join("cpu.shares"),

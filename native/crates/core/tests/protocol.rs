@@ -1,4 +1,4 @@
-//! Requests that the socket takes and refuses, and `shoal-core init`.
+//! Tests the socket protocol and `shoal-core init`.
 
 mod support;
 
@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use support::{Client, Core, requires_root};
 
 #[test]
-fn a_connection_says_hello_first_in_our_version() {
+fn a_connection_must_first_send_hello_with_a_matching_version() {
     if !requires_root() {
         return;
     }
@@ -48,7 +48,7 @@ fn a_connection_says_hello_first_in_our_version() {
 }
 
 #[test]
-fn a_broken_frame_ends_its_connection_and_no_other() {
+fn an_invalid_frame_closes_only_its_own_connection() {
     if !requires_root() {
         return;
     }
@@ -105,14 +105,14 @@ fn shutdown_leaves_containers_to_the_next_core() {
     assert_eq!(client.by_id("state", "a")["status"], "running");
     client.delete("a");
     core.expect_clean();
-    // With nothing left, the parent group goes too.
+    // With no containers left, the parent cgroup is removed too.
     client.ok(json!({"call": "shutdown"}));
     core.child.wait().expect("end");
     assert!(!core.cgroup_file("memory", "..", "cgroup.procs").exists());
 }
 
 #[test]
-fn init_gives_the_commands_status_and_reaps_orphans() {
+fn init_returns_the_commands_status_and_reaps_orphans() {
     for (script, want) in [
         ("exit 7", 7),
         ("kill -TERM $$", 143),
@@ -139,7 +139,7 @@ fn init_forwards_sigterm_and_with_keep_outlives_its_command() {
     }
     let term = |pid: u32| {
         let pid = i32::try_from(pid).expect("pid");
-        // SAFETY: kill takes no pointer; the process is this test's child.
+        // SAFETY: kill takes no pointers; the process is this test's child.
         let killed = unsafe { libc::kill(pid, libc::SIGTERM) };
         assert_eq!(killed, 0);
     };
@@ -174,7 +174,7 @@ fn init_forwards_sigterm_and_with_keep_outlives_its_command() {
 }
 
 #[test]
-fn init_with_restart_starts_the_command_again_until_it_is_told_to_stop() {
+fn init_with_restart_restarts_the_command_until_it_is_stopped() {
     let mut child = Command::new(support::binary())
         .args(["init", "--restart", "--", "/bin/sh", "-c"])
         .arg("echo up; sleep 0.05; exit 4")
@@ -186,13 +186,13 @@ fn init_with_restart_starts_the_command_again_until_it_is_told_to_stop() {
         assert_eq!(lines.next().expect("a line").expect("utf-8"), "up");
     }
     let pid = i32::try_from(child.id()).expect("pid");
-    // SAFETY: kill takes no pointer; the process is this test's child.
+    // SAFETY: kill takes no pointers; the process is this test's child.
     let killed = unsafe { libc::kill(pid, libc::SIGTERM) };
     assert_eq!(killed, 0);
     assert!(child.wait().expect("end").code().is_some());
 }
 
-/// Names of all fields, at every depth; what a list holds is told by its first.
+/// Collects the field names at every depth. A list is represented by its first element.
 fn shape(value: &serde_json::Value, at: &str, into: &mut Vec<String>) {
     match value {
         serde_json::Value::Object(fields) => {
@@ -210,9 +210,10 @@ fn shape(value: &serde_json::Value, at: &str, into: &mut Vec<String>) {
     }
 }
 
-/// Real answers of the core have the fields of native/testdata/replies.json, which the TypeScript half is checked by.
+/// The core's responses have the same fields as native/testdata/replies.json, which the TypeScript
+/// tests also use.
 #[test]
-fn every_answer_has_the_shape_of_the_shared_fixture() {
+fn every_response_matches_the_shape_of_the_shared_fixture() {
     if !requires_root() {
         return;
     }
@@ -258,7 +259,8 @@ fn every_answer_has_the_shape_of_the_shared_fixture() {
         let (mut got, mut want) = (Vec::new(), Vec::new());
         shape(&value, "", &mut got);
         shape(&wanted(id), "", &mut want);
-        // A value that is null or empty here has no fields to compare below it, and only encrypted networks have encryption.
+        // Null and empty values have no nested fields to compare, and only encrypted networks have
+        // `encryption`.
         let missing: Vec<&String> = want
             .iter()
             .filter(|field| !got.contains(field) && field.matches(['.', '[']).count() == 1)

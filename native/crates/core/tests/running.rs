@@ -1,4 +1,4 @@
-//! Calls on running containers: logs, health, pause, limits and figures.
+//! Tests calls on running containers: logs, health checks, pause, limits and statistics.
 
 mod support;
 
@@ -51,7 +51,7 @@ fn rotated_files_are_compressed_and_nothing_is_lost() {
     core.expect_clean();
 }
 
-/// The process that writes the log of a container in non-blocking mode: it has the file open and is named for it.
+/// Finds the writer process of a non-blocking log by its name and its open file.
 fn log_writer(core: &Core, id: &str) -> Option<i32> {
     let path = core.log_path(id);
     let has_it = |pid: i32| {
@@ -71,7 +71,7 @@ fn log_writer(core: &Core, id: &str) -> Option<i32> {
 }
 
 #[test]
-fn a_log_that_blocks_nobody_counts_what_it_loses_and_takes_a_new_writer() {
+fn a_non_blocking_log_counts_lost_records_and_restarts_its_writer() {
     if !requires_root() {
         return;
     }
@@ -89,7 +89,8 @@ fn a_log_that_blocks_nobody_counts_what_it_loses_and_takes_a_new_writer() {
         // SAFETY: no pointers.
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0, "{pid}");
     };
-    // A disk that stands still. The program ends all the same, and only then does the disk go on.
+    // Simulate a stalled disk by stopping the writer. The container still exits, and only then does
+    // the writer resume.
     let writer = log_writer(&core, "a").expect("a writer");
     send(writer, libc::SIGSTOP);
     let pid = client.by_id("state", "a")["pid"].as_i64().expect("pid");
@@ -188,7 +189,7 @@ fn health_goes_from_starting_to_healthy_to_unhealthy_and_back() {
             .len()
             == 5
     });
-    // No check of a paused container, and none is a result of having been paused.
+    // No check runs while the container is paused, and pausing produces no result.
     client.by_id("pause", "a");
     let before = client.by_id("state", "a")["health"].clone();
     std::thread::sleep(Duration::from_millis(200));
@@ -210,7 +211,7 @@ fn health_goes_from_starting_to_healthy_to_unhealthy_and_back() {
 }
 
 #[test]
-fn health_knows_timeouts_start_periods_long_output_and_missing_programs() {
+fn health_checks_handle_timeouts_start_periods_long_output_and_missing_commands() {
     if !requires_root() {
         return;
     }
@@ -280,7 +281,7 @@ fn health_knows_timeouts_start_periods_long_output_and_missing_programs() {
         "starting"
     );
     assert_eq!(client.by_id("state", "off")["health"], json!(null));
-    // The checks go on without a core, and the next one learns what they found.
+    // Checks continue while the core is down, and the next core receives their results.
     core.kill();
     core.restart();
     let mut client = core.client();
@@ -294,7 +295,7 @@ fn health_knows_timeouts_start_periods_long_output_and_missing_programs() {
 }
 
 #[test]
-fn a_paused_container_stands_still_and_wakes_to_be_killed() {
+fn a_paused_container_is_frozen_and_is_thawed_to_be_killed() {
     if !requires_root() {
         return;
     }
@@ -330,7 +331,7 @@ fn a_paused_container_stands_still_and_wakes_to_be_killed() {
     let still = core.log_text("a");
     std::thread::sleep(Duration::from_millis(150));
     assert_eq!(core.log_text("a"), still);
-    // A new core knows that it is paused.
+    // A new core sees that the container is paused.
     core.kill();
     core.restart();
     let mut client = core.client();
@@ -356,7 +357,7 @@ fn a_paused_container_stands_still_and_wakes_to_be_killed() {
 }
 
 #[test]
-fn a_paused_container_whose_monitor_was_killed_is_ended() {
+fn a_paused_container_is_killed_when_its_monitor_dies() {
     if !requires_root() {
         return;
     }
@@ -365,7 +366,7 @@ fn a_paused_container_whose_monitor_was_killed_is_ended() {
     begin(&core, &mut client, core.create("a", &["sleep", "1000"]));
     client.by_id("pause", "a");
     for pid in core.monitors() {
-        // SAFETY: kill takes no pointer; the monitor is of this test's core.
+        // SAFETY: kill takes no pointers; the monitor belongs to this test's core.
         unsafe { libc::kill(pid, libc::SIGKILL) };
     }
     assert_eq!(client.exit("a")["exitCodeKnown"], false);
@@ -374,7 +375,7 @@ fn a_paused_container_whose_monitor_was_killed_is_ended() {
 }
 
 #[test]
-fn limits_change_while_it_runs_and_stats_tell_them() {
+fn update_changes_limits_and_stats_report_them() {
     if !requires_root() {
         return;
     }
@@ -437,7 +438,7 @@ fn limits_change_while_it_runs_and_stats_tell_them() {
 }
 
 #[test]
-fn seccomp_profiles_hold_for_the_program_and_for_execs() {
+fn seccomp_profiles_apply_to_init_and_execs() {
     if !requires_root() {
         return;
     }

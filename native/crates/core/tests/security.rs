@@ -1,4 +1,4 @@
-//! Known ways out of a container, each of them closed.
+//! Tests that known container escapes are prevented.
 
 mod support;
 
@@ -12,8 +12,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use support::{Client, Core, requires_root, rounds};
 
-/// Runs a shell script in a container that `change` has altered; gives its output. It must exit with 0.
-fn output_of(core: &Core, id: &str, script: &str, change: impl FnOnce(&mut Value)) -> String {
+/// Runs a shell script in a container customized by `change`, asserts exit code 0 and returns the
+/// output.
+fn script_output(core: &Core, id: &str, script: &str, change: impl FnOnce(&mut Value)) -> String {
     let mut client = core.client();
     let mut create = core.create(id, &["sh", "-c", script]);
     change(&mut create);
@@ -24,7 +25,7 @@ fn output_of(core: &Core, id: &str, script: &str, change: impl FnOnce(&mut Value
     text
 }
 
-/// Lets a program of this machine run in the container.
+/// Bind-mounts the host's libraries, so that host binaries can run in the container.
 fn bind_host_libraries(create: &mut Value) {
     let mounts = create["spec"]["mounts"].as_array_mut().expect("mounts");
     let there = |dir: &str| Path::new(dir).exists();
@@ -42,9 +43,9 @@ fn pid_of(client: &mut Client, id: &str) -> i64 {
     client.by_id("state", id)["pid"].as_i64().expect("pid")
 }
 
-/// CVE-2025-31133, CVE-2025-52881: what is masked shows nothing and what is read-only takes nothing.
+/// CVE-2025-31133, CVE-2025-52881: masked paths are empty, and read-only paths reject writes.
 #[test]
-fn masked_paths_show_nothing_and_read_only_paths_take_nothing() {
+fn masked_paths_are_empty_and_read_only_paths_reject_writes() {
     if !requires_root() {
         return;
     }
@@ -85,7 +86,7 @@ fn masked_paths_show_nothing_and_read_only_paths_take_nothing() {
         masked.join(" "),
         readonly.join(" ")
     );
-    let text = output_of(&core, "masks", &script, |_| {});
+    let text = script_output(&core, "masks", &script, |_| {});
     assert!(
         text.lines().count() >= 8 && text.lines().all(|line| line == "seen"),
         "{text}"
@@ -93,14 +94,16 @@ fn masked_paths_show_nothing_and_read_only_paths_take_nothing() {
     core.expect_clean();
 }
 
-/// CVE-2019-5736: before exec, init is a process of ours inside the container's namespaces. Its binary is a sealed copy,
-/// and nobody who has only what a container may have looks into it.
+/// CVE-2019-5736: before the exec, init runs the runtime's code inside the container's namespaces.
+/// Its binary is a sealed copy, and a process with only a container's capabilities cannot inspect
+/// it.
 #[test]
-fn a_parked_init_cannot_be_looked_into_and_its_binary_cannot_be_written() {
+fn a_waiting_init_cannot_be_inspected_and_its_binary_cannot_be_written() {
     if !requires_root() {
         return;
     }
-    // All of this core's processes lack CAP_SYS_PTRACE, so that between them the kernel's only objection is "not dumpable".
+    // None of this core's processes has CAP_SYS_PTRACE, so only the "not dumpable" flag prevents
+    // access between them.
     let without = [
         "setpriv",
         "--bounding-set=-sys_ptrace",
@@ -125,7 +128,8 @@ fn a_parked_init_cannot_be_looked_into_and_its_binary_cannot_be_written() {
         "the same look at a process that does not hide succeeds"
     );
     assert_eq!(look(&init.to_string()), "");
-    // With every privilege: it is not the file on disk, and cannot be opened for writing.
+    // Even with full privileges, the binary is not the file on disk and cannot be opened for
+    // writing.
     let exe = format!("/proc/{init}/exe");
     let link = fs::read_link(&exe).expect("root may look");
     assert!(
@@ -133,7 +137,7 @@ fn a_parked_init_cannot_be_looked_into_and_its_binary_cannot_be_written() {
         "{link:?}"
     );
     assert!(fs::OpenOptions::new().write(true).open(&exe).is_err());
-    // Not only while it is executed.
+    // The seals also protect it when it is not being executed.
     let file = fs::File::open(&exe).expect("root may read");
     // SAFETY: no pointers.
     let seals = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GET_SEALS) };
@@ -156,7 +160,7 @@ fn a_parked_init_cannot_be_looked_into_and_its_binary_cannot_be_written() {
     core.expect_clean();
 }
 
-/// CVE-2024-21626: a working directory by way of a descriptor of the host.
+/// CVE-2024-21626: the working directory is set through a host descriptor.
 #[test]
 fn a_working_directory_outside_the_root_is_refused() {
     if !requires_root() {
@@ -190,7 +194,8 @@ fn a_working_directory_outside_the_root_is_refused() {
     }
 }
 
-/// CVE-2024-21626: the same by a link that takes the directory's place between create, which looks, and start, which enters.
+/// CVE-2024-21626: the working directory is replaced with a symlink after `create` has checked it
+/// and before `start` enters it.
 #[test]
 fn a_working_directory_that_is_swapped_before_start_is_refused() {
     if !requires_root() {
@@ -228,21 +233,22 @@ fn a_working_directory_that_is_swapped_before_start_is_refused() {
     core.expect_clean();
 }
 
-/// CVE-2024-21626: a descriptor that whoever started the core had left open.
+/// CVE-2024-21626: the core's parent process left a descriptor open.
 #[test]
-fn no_descriptor_of_the_host_reaches_the_program() {
+fn no_host_descriptor_leaks_into_the_container() {
     if !requires_root() {
         return;
     }
     let leak = "exec 7<>/dev/null 8</ 9</etc/passwd; exec \"$@\"";
     let core = Core::start_as(&["sh", "-c", leak, "sh"], &[]);
-    let text = output_of(
+    let text = script_output(
         &core,
         "fds",
         "ls /proc/self/fd | wc -l; ls /proc/$$/fd",
         |_| {},
     );
-    // Three streams and the directory that is being listed; the shell has the streams (and 10 in some builds of it).
+    // Expect the three standard streams and the directory being listed. The shell has the streams,
+    // and in some builds descriptor 10.
     assert!(text.starts_with("4\n0\n1\n2\n"), "{text}");
     for leaked in ["\n7\n", "\n8\n", "\n9\n"] {
         assert!(!text.contains(leaked), "{text}");
@@ -250,9 +256,9 @@ fn no_descriptor_of_the_host_reaches_the_program() {
     core.expect_clean();
 }
 
-/// CVE-2026-41579, CVE-2026-47766: /proc, /sys or /dev of an image that lead elsewhere.
+/// CVE-2026-41579, CVE-2026-47766: /proc, /sys or /dev in the image is a symlink.
 #[test]
-fn the_places_of_kernel_file_systems_must_be_real_directories() {
+fn mount_points_of_kernel_file_systems_must_be_real_directories() {
     if !requires_root() {
         return;
     }
@@ -273,7 +279,8 @@ fn the_places_of_kernel_file_systems_must_be_real_directories() {
     }
 }
 
-/// Keys of the host's session are not the container's, and no two containers share a session.
+/// A container has no access to the host's session keys, and no two containers share a session
+/// keyring.
 #[test]
 fn each_container_has_a_session_keyring_of_its_own() {
     if !requires_root() {
@@ -295,7 +302,7 @@ fn each_container_has_a_session_keyring_of_its_own() {
     );
     let mut seen = vec![ours.to_string()];
     for id in ["one", "two"] {
-        let text = output_of(&core, id, &ask, |create| {
+        let text = script_output(&core, id, &ask, |create| {
             bind_host_libraries(create);
         });
         assert!(
@@ -308,9 +315,10 @@ fn each_container_has_a_session_keyring_of_its_own() {
     core.expect_clean();
 }
 
-/// CVE-2021-30465: somebody swaps a mount's target between a directory and a link to the host while it is being mounted.
+/// CVE-2021-30465: a mount target is swapped between a directory and a symlink to the host during
+/// the mount.
 #[test]
-fn a_mount_target_that_is_swapped_meanwhile_leads_nowhere() {
+fn swapping_a_mount_target_cannot_escape_the_root() {
     if !requires_root() {
         return;
     }
@@ -325,7 +333,7 @@ fn a_mount_target_that_is_swapped_meanwhile_leads_nowhere() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
-                // SAFETY: both names are NUL-terminated and live over the call.
+                // SAFETY: both names are NUL-terminated and outlive the call.
                 unsafe {
                     libc::renameat2(
                         libc::AT_FDCWD,
@@ -345,7 +353,7 @@ fn a_mount_target_that_is_swapped_meanwhile_leads_nowhere() {
             let source = core.dir.join("layer/etc");
             mounts.push(json!({"destination": "/shared", "type": "bind", "source": shared, "options": ["rbind"]}));
             mounts.push(json!({"destination": "/shared/a/made", "type": "bind", "source": source, "options": ["rbind"]}));
-            // Either way it is well, as long as nothing happens at the other end of the link.
+            // The creation may succeed or fail, as long as the symlink's target is untouched.
             if client.call(create)["ok"] == true {
                 client.delete(&id);
             }
@@ -356,15 +364,16 @@ fn a_mount_target_that_is_swapped_meanwhile_leads_nowhere() {
     core.expect_clean();
 }
 
-/// Device nodes can be made, as with docker; only the harmless ones can be used. For the kernel's log (1:11) nothing but the device rules
-/// is in the way of who writes to it; memory (1:1) would need a capability as well.
+/// As in Docker, device nodes can be created, but only harmless ones can be used. Writing to the
+/// kernel log (1:11) is prevented only by the device rules, whereas /dev/mem (1:1) also requires a
+/// capability.
 #[test]
 fn devices_of_the_host_cannot_be_opened() {
     if !requires_root() {
         return;
     }
     let core = Core::start();
-    let text = output_of(
+    let text = script_output(
         &core,
         "devices",
         "mknod /m c 1 1; mknod /k c 1 11; mknod /dev/shm/n c 1 11; for node in /m /k /dev/shm/n; do head -c 1 $node >/dev/null 2>&1 && echo opened $node; (: > $node) 2>/dev/null && echo opened $node; done; head -c 1 /dev/zero | wc -c",
@@ -375,7 +384,7 @@ fn devices_of_the_host_cannot_be_opened() {
 }
 
 #[test]
-fn every_namespace_is_the_containers_own() {
+fn the_container_shares_no_namespace_with_the_host() {
     if !requires_root() {
         return;
     }
@@ -385,7 +394,7 @@ fn every_namespace_is_the_containers_own() {
         "for kind in {}; do readlink /proc/self/ns/$kind; done",
         kinds.join(" ")
     );
-    let text = output_of(&core, "spaces", &script, |_| {});
+    let text = script_output(&core, "spaces", &script, |_| {});
     assert_eq!(text.lines().count(), kinds.len());
     for (kind, theirs) in kinds.iter().zip(text.lines()) {
         let ours = fs::read_link(format!("/proc/self/ns/{kind}")).expect("namespace");
@@ -394,16 +403,17 @@ fn every_namespace_is_the_containers_own() {
     core.expect_clean();
 }
 
-/// A setuid program of the image gives nothing to whom no_new_privs was promised to, and to nobody more than the bounding set.
+/// A setuid binary in the image gains nothing under no_new_privs, and never more than the bounding
+/// set.
 #[test]
-fn a_setuid_program_gains_no_more_than_it_may() {
+fn a_setuid_binary_is_limited_by_no_new_privs_and_the_bounding_set() {
     if !requires_root() {
         return;
     }
     let core = Core::start();
     let layer = core.dir.join("suid-layer");
     fs::create_dir_all(layer.join("bin")).expect("layer");
-    // Not busybox, which gives the privilege back by itself.
+    // Do not use busybox, which drops the privilege on its own.
     fs::copy("/bin/cat", layer.join("bin/suid")).expect("cat");
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o4755);
     fs::set_permissions(layer.join("bin/suid"), mode).expect("setuid");
@@ -411,7 +421,7 @@ fn a_setuid_program_gains_no_more_than_it_may() {
         ("promised", true, "1000", "0000000000000000"),
         ("usual", false, "0", "00000000a80425fb"),
     ] {
-        let text = output_of(&core, id, "/bin/suid /proc/self/status", |create| {
+        let text = script_output(&core, id, "/bin/suid /proc/self/status", |create| {
             create["rootfs"]["layers"] = json!([core.dir.join("layer"), layer]);
             let process = &mut create["spec"]["process"];
             process["user"] = json!({"uid": 1000, "gid": 1000, "additionalGids": []});

@@ -1,4 +1,4 @@
-//! Attached clients, execs and terminals of real containers.
+//! Tests attach, exec and terminals on real containers.
 
 mod support;
 
@@ -28,7 +28,7 @@ fn several_clients_get_all_output_and_the_log_has_it_too() {
     let script = format!("{} echo out; echo err >&2; exit 3", support::GATE);
     let create = core.with_gates(core.create("a", &["sh", "-c", &script]));
     client.ok(create);
-    // Before the start too: that is how `docker run` hears the first byte.
+    // Attach before the start, as `docker run` does to receive the first byte.
     let mut first = Stream::open(&core, attach("a"));
     assert_eq!(first.value, json!({"terminal": false}));
     client.by_id("start", "a");
@@ -56,7 +56,7 @@ fn several_clients_get_all_output_and_the_log_has_it_too() {
 }
 
 #[test]
-fn stdin_ends_with_its_client_when_once_and_stays_open_otherwise() {
+fn stdin_closes_with_its_client_only_in_once_mode() {
     if !requires_root() {
         return;
     }
@@ -84,7 +84,7 @@ fn stdin_ends_with_its_client_when_once_and_stays_open_otherwise() {
     stream.until("one\n");
     stream.close_stdin();
     assert_eq!(stream.rest(), (String::new(), String::new()));
-    // A client that vanishes takes nothing with it.
+    // A client that disconnects does not close stdin.
     drop(Stream::open(&core, attach("open")));
     let mut stream = Stream::open(&core, attach("open"));
     stream.write("two\n");
@@ -98,7 +98,7 @@ fn stdin_ends_with_its_client_when_once_and_stays_open_otherwise() {
 }
 
 #[test]
-fn a_client_that_takes_nothing_holds_the_program_up_and_loses_nothing() {
+fn a_stalled_client_blocks_the_container_and_loses_no_output() {
     if !requires_root() {
         return;
     }
@@ -113,7 +113,7 @@ fn a_client_that_takes_nothing_holds_the_program_up_and_loses_nothing() {
     );
     let mut slow = Stream::open(&core, attach("slow"));
     core.open_gate();
-    // Everything between program and client is full long before the program is done.
+    // All buffers between the container and the client fill up long before the container finishes.
     until("output is in the log", || {
         std::fs::metadata(core.log_path("slow")).is_ok_and(|log| log.len() > 500_000)
     });
@@ -156,7 +156,7 @@ fn the_streams_outlive_the_core() {
 }
 
 #[test]
-fn exec_tells_output_and_exit_code_and_is_listed() {
+fn exec_reports_output_and_exit_code_and_is_listed() {
     if !requires_root() {
         return;
     }
@@ -179,7 +179,7 @@ fn exec_tells_output_and_exit_code_and_is_listed() {
         (&event["execId"], &event["exitCode"]),
         (&json!("e1"), &json!(42))
     );
-    // Without streams on an ordinary connection.
+    // A detached exec has no streams and uses a regular connection.
     let mut detached = core.exec("a", "e2", &["sleep", "1000"]);
     (detached["stdout"], detached["stderr"]) = (json!(false), json!(false));
     let pid = client.ok(detached.clone())["pid"].as_i64().expect("pid");
@@ -202,7 +202,7 @@ fn exec_tells_output_and_exit_code_and_is_listed() {
         (&event["exitCode"], &event["signal"]),
         (&json!(143), &json!("SIGTERM"))
     );
-    // Programs that are not there, or are none.
+    // Commands that are missing or not executable fail.
     for (program, errno) in [("nope", 2), ("/etc/plain", 13)] {
         let (reply, _) = Stream::ask(&core, core.exec("a", program, &[program]));
         assert_eq!(
@@ -211,7 +211,7 @@ fn exec_tells_output_and_exit_code_and_is_listed() {
             "{reply}"
         );
     }
-    // The user and the end of an exec when its container ends.
+    // An exec runs as the requested user, and ends when its container exits.
     let mut user = core.exec("a", "e3", &["sh", "-c", "id -u; sleep 1000"]);
     user["process"]["user"] = json!({"uid": 1000, "gid": 1000, "additionalGids": []});
     let mut user = Stream::open(&core, user);
@@ -227,7 +227,7 @@ fn exec_tells_output_and_exit_code_and_is_listed() {
 }
 
 #[test]
-fn exec_stdin_is_the_clients_and_ends_with_it() {
+fn exec_stdin_comes_from_the_client_and_closes_with_it() {
     if !requires_root() {
         return;
     }
@@ -245,7 +245,7 @@ fn exec_stdin_is_the_clients_and_ends_with_it() {
     stream.write(&"y".repeat(200_000));
     stream.close_stdin();
     assert_eq!(stream.rest().0.trim(), "200000");
-    // Bytes ahead of the answer would be lost, so that they are refused.
+    // Bytes sent before the response would be lost, so the request is rejected.
     exec["execId"] = json!("ahead");
     let mut hasty = Client::connect(&core.socket());
     exec["id"] = json!(1);
@@ -259,7 +259,7 @@ fn exec_stdin_is_the_clients_and_ends_with_it() {
 }
 
 #[test]
-fn a_terminal_has_its_size_and_takes_a_new_one() {
+fn a_terminal_has_its_initial_size_and_can_be_resized() {
     if !requires_root() {
         return;
     }

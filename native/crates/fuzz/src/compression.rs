@@ -1,11 +1,11 @@
-//! Compressed archives: gzip and zstd, whole and damaged.
+//! Fuzzes the decompression of gzip and zstd archives.
 
-/// More than what any input of the fuzzer can become.
+/// The limit on the decompressed size.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// Any archive is undone or refused.
+/// Checks that any input is either decompressed or rejected with a valid error.
 pub fn compression(bytes: &[u8]) {
     if let Err(failure) = shoal_layers::decompress(bytes, BYTES_MAX) {
-        crate::is_one_line(&failure);
+        crate::assert_one_line(&failure);
     }
 }

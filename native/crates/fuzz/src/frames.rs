@@ -1,14 +1,14 @@
-//! Frames from a peer, and the calls in them.
+//! Fuzzes protocol frames and the requests in them.
 
 use shoal_protocol::calls;
 use shoal_protocol::{read_frame, write_frame};
 
-/// No frame is read that would not be written the same; every call's arguments are read or refused.
+/// Checks that frames re-encode to the same bytes, and that parsing their bodies never panics.
 pub fn frames(mut bytes: &[u8]) {
-    let whole = bytes;
+    let input = bytes;
     let mut written = Vec::new();
     while let Ok(Some(body)) = read_frame(&mut bytes) {
-        write_frame(&mut written, &body).expect("what was read is not too long");
+        write_frame(&mut written, &body).expect("a frame that was read is within the size limit");
         drop(serde_json::from_slice::<calls::RequestHeader>(&body));
         drop(serde_json::from_slice::<calls::Hello>(&body));
         drop(serde_json::from_slice::<calls::Create>(&body));
@@ -16,5 +16,5 @@ pub fn frames(mut bytes: &[u8]) {
         drop(serde_json::from_slice::<calls::Update>(&body));
         drop(serde_json::from_slice::<calls::Kill>(&body));
     }
-    assert!(whole.starts_with(&written));
+    assert!(input.starts_with(&written));
 }

@@ -1,9 +1,10 @@
-//! /etc/passwd, /etc/group and the user of an exec.
+//! Fuzzes the parsing of /etc/passwd, /etc/group and the user of an exec.
 
-use crate::{is_one_line, parts};
+use crate::{assert_one_line, parts};
 use shoal_runtime::user::{self, ID_MAX};
 
-/// A user that is found is a number that was asked for, or one that a line of the file gives to that very name; never a guess.
+/// Checks that a resolved UID is either the requested number or comes from a passwd line with
+/// exactly the requested name.
 pub fn passwd(bytes: &[u8]) {
     let [text, passwd, group] = parts(bytes);
     let Ok(text) = std::str::from_utf8(text) else {
@@ -11,17 +12,17 @@ pub fn passwd(bytes: &[u8]) {
     };
     let found = match user::find(passwd, group, text) {
         Ok(found) => found,
-        Err(failure) => return is_one_line(&failure),
+        Err(failure) => return assert_one_line(&failure),
     };
     assert!(found.uid <= ID_MAX && found.gid <= ID_MAX);
     assert!(found.home.starts_with('/'));
     let (name, _) = text.split_once(':').unwrap_or((text, ""));
     let name = if name.is_empty() { "0" } else { name };
-    let begins =
+    let matches_name =
         |line: &&[u8]| line.starts_with(name.as_bytes()) && line.get(name.len()) == Some(&b':');
-    let told = passwd
+    let is_in_passwd = passwd
         .split(|byte| *byte == b'\n')
-        .filter(begins)
+        .filter(matches_name)
         .filter_map(|line| {
             std::str::from_utf8(line.split(|byte| *byte == b':').nth(2)?)
                 .ok()?
@@ -30,7 +31,7 @@ pub fn passwd(bytes: &[u8]) {
         })
         .any(|uid: u32| uid == found.uid);
     assert!(
-        told || name.parse() == Ok(found.uid),
+        is_in_passwd || name.parse() == Ok(found.uid),
         "{name:?} became {}",
         found.uid
     );
@@ -39,12 +40,13 @@ pub fn passwd(bytes: &[u8]) {
     }
 }
 
-/// A number is exactly what its digits say (CVE-2026-30892: crun read the rest as 0, root).
+/// Checks that only plain decimal IDs are accepted (CVE-2026-30892: crun parsed other input as 0,
+/// which is root).
 pub fn exec_user(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
-    let plain = |part: &str| {
+    let parse_decimal = |part: &str| {
         let digits = part.bytes().all(|byte| byte.is_ascii_digit());
         let value = part.trim_start_matches('0');
         (digits && !part.is_empty() && value.len() <= 10)
@@ -55,18 +57,18 @@ pub fn exec_user(bytes: &[u8]) {
             })
             .filter(|value| *value < 0xffff_ffff)
     };
-    let want = match text.split(':').collect::<Vec<_>>()[..] {
-        [uid] => plain(uid).map(|uid| (uid, None)),
-        [uid, gid] => plain(uid)
-            .zip(plain(gid))
+    let expected = match text.split(':').collect::<Vec<_>>()[..] {
+        [uid] => parse_decimal(uid).map(|uid| (uid, None)),
+        [uid, gid] => parse_decimal(uid)
+            .zip(parse_decimal(gid))
             .map(|(uid, gid)| (uid, Some(gid))),
         _ => None,
     };
     match user::ids(text) {
-        Ok((uid, gid)) => assert_eq!(Some((uid.into(), gid.map(u64::from))), want),
+        Ok((uid, gid)) => assert_eq!(Some((uid.into(), gid.map(u64::from))), expected),
         Err(failure) => {
-            assert_eq!(want, None, "{failure}");
-            is_one_line(&failure);
+            assert_eq!(expected, None, "{failure}");
+            assert_one_line(&failure);
         }
     }
 }

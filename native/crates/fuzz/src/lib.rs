@@ -1,6 +1,7 @@
-//! Fuzz targets: one function a parser, each with the properties that must hold whatever the bytes are.
+//! Fuzz targets: one function per parser, which checks the properties that must hold for any input.
 //!
-//! native/fuzz makes libFuzzer programs of them (script/fuzz); `cargo test` here replays the corpus that those have left.
+//! native/fuzz wraps them as libFuzzer programs (see script/fuzz). `cargo test` in this crate
+//! replays their corpus.
 
 mod compression;
 mod config;
@@ -13,10 +14,10 @@ mod tar;
 
 use shoal_protocol::Failure;
 
-/// A target: it panics when a property does not hold.
+/// A fuzz target. It panics if a property is violated.
 pub type Target = fn(&[u8]);
 
-/// Every target by its name, which is also its directory in native/fuzz/corpus.
+/// All targets by name. The name is also the target's directory in native/fuzz/corpus.
 pub const TARGETS: [(&str, Target); 11] = [
     ("config_json", config::config_json),
     ("process_json", config::process_json),
@@ -31,21 +32,21 @@ pub const TARGETS: [(&str, Target); 11] = [
     ("log_framing", logs::log_framing),
 ];
 
-/// Longest line of a refusal: it quotes what it refuses, and no more.
-const REFUSAL_BYTES_MAX: usize = 64 * 1024;
+/// The maximum length of an error message, which may quote the rejected input.
+const ERROR_BYTES_MAX: usize = 64 * 1024;
 
-/// A refusal is one line that says what was being done.
-fn is_one_line(failure: &Failure) {
-    let told = failure.to_string();
-    assert_eq!(told.lines().count(), 1, "{told:?}");
+/// Asserts that an error is a single line that names the operation and the cause.
+fn assert_one_line(failure: &Failure) {
+    let text = failure.to_string();
+    assert_eq!(text.lines().count(), 1, "{text:?}");
     assert!(
         !failure.doing.is_empty() && !failure.message.is_empty(),
-        "{told:?}"
+        "{text:?}"
     );
-    assert!(told.len() <= REFUSAL_BYTES_MAX, "{} bytes", told.len());
+    assert!(text.len() <= ERROR_BYTES_MAX, "{} bytes", text.len());
 }
 
-/// The parts of an input: separated by 0xff, which is in no UTF-8 text.
+/// Splits an input at 0xff, a byte that never occurs in UTF-8.
 fn parts<const COUNT: usize>(bytes: &[u8]) -> [&[u8]; COUNT] {
     let mut split = bytes.splitn(COUNT, |byte| *byte == 0xff);
     std::array::from_fn(|_| split.next().unwrap_or_default())

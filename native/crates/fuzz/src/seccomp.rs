@@ -1,6 +1,6 @@
 //! Profiles: parsed, compiled, checked as the kernel checks, and run beside the plain evaluator.
 
-use crate::is_one_line;
+use crate::assert_one_line;
 use shoal_protocol::oci::{Seccomp, Syscall, SyscallArg, parse};
 use shoal_seccomp::arch::{names, number};
 use shoal_seccomp::names::{ACTIONS, OPERATORS};
@@ -15,7 +15,7 @@ const NUMBERS_MAX: usize = 40;
 pub fn seccomp_json(bytes: &[u8]) {
     match parse::<Seccomp>("config.json", bytes) {
         Ok(profile) => compare(&profile, &[0, 1, 59, 0x4000_0001, u32::MAX], [0; 6]),
-        Err(failure) => is_one_line(&failure),
+        Err(failure) => assert_one_line(&failure),
     }
 }
 
@@ -91,7 +91,7 @@ fn compare(profile: &Seccomp, numbers: &[u32], arguments: [u64; 6]) {
     for native in [Arch::X86_64, Arch::Aarch64] {
         let program = match compile_for(profile, native) {
             Ok(program) => program,
-            Err(failure) => return is_one_line(&failure),
+            Err(failure) => return assert_one_line(&failure),
         };
         check(&program.instructions).expect("a program that the kernel takes");
         for arch in [Arch::X86_64, Arch::X86, Arch::Aarch64, Arch::Arm] {

@@ -22,7 +22,7 @@ pub fn tar_headers(bytes: &[u8]) {
         let mut source = archive.take(u64::MAX);
         match shoal_layers::scan(&mut source, open_end) {
             Ok(entries) => assert!(entries <= archive.len() as u64 / 512),
-            Err(failure) => crate::is_one_line(&failure),
+            Err(failure) => crate::assert_one_line(&failure),
         }
     }
 }

@@ -5,7 +5,7 @@ use super::{Containers, KILL_TIMEOUT_MS, log_failure};
 use crate::monitor::HEALTH_RESULTS_MAX;
 use crate::records::{ExitRecord, Message};
 use crate::store;
-use crate::watcher::{Heard, Token};
+use crate::watcher::{MonitorEvent, Token};
 use shoal_protocol::Doing;
 use shoal_protocol::calls::{Event, Exit, Health, HealthResult, HealthStatus, Status};
 use shoal_runtime::sys::process;
@@ -18,14 +18,14 @@ const UNKNOWN_EXIT_CODE: i32 = 137;
 
 impl Containers {
     /// Handles a message from a monitor, or the closing of its connection.
-    pub fn heard(self: &Arc<Self>, token: Token, heard: Heard) {
+    pub fn handle_monitor_event(self: &Arc<Self>, token: Token, event: MonitorEvent) {
         let id = self
             .lock()
             .iter()
             .find(|(_, entry)| entry.token == token)
             .map(|(id, _)| id.clone());
         let Some(id) = id else { return };
-        match heard {
+        match event {
             Some(Message::Exit { record, unwritten }) => {
                 log_failure(unwritten.map_or(Ok(()), Err));
                 self.exited(&id, token, record);

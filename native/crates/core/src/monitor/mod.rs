@@ -134,7 +134,7 @@ impl Monitor {
         let mut fds: Vec<_> = std::iter::once(&self.children)
             .chain(&self.channel)
             .chain((self.connections.len() < CONNECTIONS_MAX).then_some(&self.listener))
-            .chain(self.connections.iter().map(|one| &one.socket))
+            .chain(self.connections.iter().map(|peer| &peer.socket))
             .map(|fd| process::watch(fd, libc::POLLIN))
             .chain(self.oom.iter().map(OomWatch::poll_entry))
             .collect();

@@ -1,8 +1,8 @@
 use super::*;
 
-/// A deletion stopped at each of its steps: what a later start may remove.
+/// Interrupts a deletion after each step, and checks which paths recovery may remove.
 #[test]
-fn remains_never_names_a_directory_that_has_been_given_free() {
+fn remains_never_lists_a_released_directory() {
     let dir = std::env::temp_dir().join(format!("shoal-store-{}", std::process::id()));
     let journal = dir.join(format!("{}7-a", records::DELETING));
     let root = dir.join("root");
@@ -11,16 +11,16 @@ fn remains_never_names_a_directory_that_has_been_given_free() {
     let create = serde_json::json!({"containerId": "a", "spec": {}, "rootfs": {"layers": [], "directory": root}, "log": null});
     fs::write(journal.join(records::CREATE_FILE), create.to_string()).expect("journal");
     let trash = dir.join("root.deleted-7");
-    // Died before the root was moved away.
+    // The core died before the root was renamed.
     assert_eq!(
         remains(&journal),
         [root.clone(), trash.clone(), journal.clone()]
     );
-    // Died after it was moved; somebody may have made a new one since.
+    // The core died after the rename, and a new container may have reused the path.
     fs::rename(&root, &trash).expect("moved");
     fs::create_dir(&root).expect("a new one");
     assert_eq!(remains(&journal), [trash.clone(), journal.clone()]);
-    // Died after the trash was removed.
+    // The core died after the renamed root was removed.
     fs::rename(
         journal.join(records::CREATE_FILE),
         journal.join(records::RETIRED_FILE),
@@ -32,7 +32,7 @@ fn remains_never_names_a_directory_that_has_been_given_free() {
 }
 
 #[test]
-fn open_refuses_a_second_holder() {
+fn open_fails_while_another_store_holds_the_lock() {
     let dir = std::env::temp_dir().join(format!("shoal-store-lock-{}", std::process::id()));
     let first = Store::open(&dir).expect("first");
     assert!(Store::open(&dir).is_err());

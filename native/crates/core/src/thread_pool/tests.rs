@@ -2,7 +2,7 @@ use super::*;
 use std::sync::mpsc::channel;
 
 #[test]
-fn push_refuses_beyond_the_limit_and_keeps_order_with_one_thread() {
+fn push_rejects_jobs_over_the_limit_and_one_thread_keeps_order() {
     let pool = ThreadPool::new("test", 1, 2);
     let (release, gate) = channel::<()>();
     let (said, heard) = channel::<u32>();

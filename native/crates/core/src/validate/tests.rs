@@ -17,7 +17,7 @@ fn read(change: impl FnOnce(&mut Value)) -> Result<Plan, Failure> {
 }
 
 #[test]
-fn plan_refuses_bad_fields_by_name() {
+fn plan_rejects_invalid_fields_and_names_them() {
     read(|_| {}).expect("a good call");
     type Case = (fn(&mut Value), &'static str);
     let cases: [Case; 7] = [

@@ -1,6 +1,7 @@
-//! A bundle with a busybox root, and the command line to run it by; everything goes away with it.
+//! A test OCI bundle with a busybox root, and helpers that run the command line on it. Dropping the
+//! bundle cleans everything up.
 
-#![allow(dead_code, reason = "each test file uses its part")]
+#![allow(dead_code, reason = "each test file uses only some of the helpers")]
 
 use serde_json::{Value, json};
 use std::fs;
@@ -16,17 +17,18 @@ const APPLETS: [&str; 22] = [
     "pwd", "kill", "trap", "touch", "mkdir", "hostname", "ps", "grep", "mount", "stat",
 ];
 static NEXT: AtomicU32 = AtomicU32::new(0);
-/// Longest that a test waits for something to become true.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a test waits for a condition.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The binary under test: the one that SHOAL_CORE names (`script/test` names the shipped one), else that of the tests' own profile.
+/// Returns the binary under test: SHOAL_CORE if set (`script/test` points it to the release
+/// binary), otherwise the one that cargo built.
 pub fn binary() -> String {
     std::env::var("SHOAL_CORE").unwrap_or_else(|_| env!("CARGO_BIN_EXE_shoal-core").to_owned())
 }
 
-/// Whether real containers can be made here; says loudly when not.
+/// Returns whether real containers can run here, and prints a notice if not.
 pub fn requires_root() -> bool {
-    // SAFETY: geteuid takes nothing and cannot fail.
+    // SAFETY: geteuid takes no arguments and cannot fail.
     let root = unsafe { libc::geteuid() } == 0;
     let busybox = Path::new(BUSYBOX).exists();
     if !root || !busybox {
@@ -37,19 +39,19 @@ pub fn requires_root() -> bool {
     root && busybox
 }
 
-/// One bundle and a state directory of its own.
+/// A bundle with its own state directory.
 pub struct Bundle {
     pub dir: PathBuf,
-    /// The prefix of the ids to be used, unique on the machine.
+    /// A prefix for container IDs that is unique on the host.
     pub id: String,
     pub config: Value,
-    /// The runtime that its commands are of.
+    /// The runtime binary that runs the commands.
     pub binary: String,
 }
 
-/// Output of a command.
+/// The exit code and output of a command.
 #[derive(Debug)]
-pub struct Said {
+pub struct CommandOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
@@ -102,7 +104,7 @@ impl Bundle {
         }
     }
 
-    /// A bundle whose program is a shell script.
+    /// Creates a bundle that runs a shell script.
     pub fn script(text: &str) -> Self {
         let mut bundle = Self::new();
         bundle.config["process"]["args"] = json!(["sh", "-c", text]);
@@ -118,7 +120,7 @@ impl Bundle {
         fs::write(self.dir.join("config.json"), text).expect("config.json");
     }
 
-    /// The command line with `--root`, in the bundle.
+    /// Builds a runtime command with `--root`, to be run in the bundle directory.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.binary);
         command
@@ -131,13 +133,14 @@ impl Bundle {
         command
     }
 
-    /// Runs a command to its end. What it starts and leaves must not hold its output.
-    pub fn say(&self, args: &[&str]) -> Said {
+    /// Runs a command to completion. It must not leave a process that holds its output open.
+    pub fn invoke(&self, args: &[&str]) -> CommandOutput {
         said(self.command(args).output().expect("the command runs"))
     }
 
-    /// As `say`, with the output in files, for commands that leave a container behind.
-    pub fn leave(&self, args: &[&str]) -> Said {
+    /// Like `invoke`, but captures the output in files, for commands that leave a container
+    /// running.
+    pub fn invoke_detached(&self, args: &[&str]) -> CommandOutput {
         let (out, err) = (self.dir.join("out"), self.dir.join("err"));
         let file = |path: &Path| Stdio::from(fs::File::create(path).expect("file"));
         let status = self
@@ -146,7 +149,7 @@ impl Bundle {
             .stderr(file(&err))
             .status()
             .expect("the command runs");
-        Said {
+        CommandOutput {
             code: status.code().unwrap_or(-1),
             out: fs::read_to_string(out).expect("out"),
             err: fs::read_to_string(err).expect("err"),
@@ -161,16 +164,16 @@ impl Bundle {
             .expect("the command starts")
     }
 
-    /// A command that must work.
+    /// Runs a command and asserts that it succeeds.
     pub fn ok(&self, args: &[&str]) -> String {
-        let said = self.say(args);
+        let said = self.invoke(args);
         assert_eq!(said.code, 0, "{args:?}: {said:?}");
         said.out
     }
 
-    /// The container's state, or None when it does not exist.
+    /// Returns the container's state, or `None` if it does not exist.
     pub fn state(&self, id: &str) -> Option<Value> {
-        let said = self.say(&["state", id]);
+        let said = self.invoke(&["state", id]);
         if said.code != 0 {
             assert!(said.err.contains("does not exist"), "{said:?}");
             return None;
@@ -188,7 +191,7 @@ impl Bundle {
         eventually(&format!("{id} is {status}"), || self.status(id) == status);
     }
 
-    /// Nothing is left of a container but the bundle: no state, group, mount or process.
+    /// Asserts that no state, cgroup, mount or process of the container remains.
     pub fn assert_nothing_left(&self, id: &str) {
         assert!(!self.root().join(id).exists(), "state of {id} is left");
         assert_eq!(groups(id), Vec::<PathBuf>::new(), "groups of {id} are left");
@@ -217,24 +220,24 @@ impl Drop for Bundle {
     }
 }
 
-pub fn said(output: Output) -> Said {
-    Said {
+pub fn said(output: Output) -> CommandOutput {
+    CommandOutput {
         code: output.status.code().unwrap_or(-1),
         out: String::from_utf8_lossy(&output.stdout).into_owned(),
         err: String::from_utf8_lossy(&output.stderr).into_owned(),
     }
 }
 
-/// Waits until something outside becomes true; the kernel and other processes give no event for it.
+/// Polls until a condition holds, for changes that the kernel or another process does not signal.
 pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !check() {
         assert!(Instant::now() < deadline, "it never happened: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Every control group of this name, in every hierarchy.
+/// Returns all cgroups with this name, in every hierarchy.
 pub fn groups(id: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/sys/fs/cgroup")
@@ -250,14 +253,15 @@ pub fn groups(id: &str) -> Vec<PathBuf> {
     found
 }
 
-/// Processes whose root is below this directory.
+/// Returns the processes whose root is under this directory.
 fn processes_in(dir: &Path) -> Vec<i32> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").expect("proc").flatten() {
         let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else {
             continue;
         };
-        // The link of a process in another mount namespace shows the path there; its working directory and root count.
+        // For a process in another mount namespace, links show paths in that namespace. Check both
+        // its root and its working directory.
         for link in ["root", "cwd"] {
             if fs::read_link(entry.path().join(link)).is_ok_and(|path| path.starts_with(dir)) {
                 found.push(pid);

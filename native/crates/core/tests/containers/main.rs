@@ -1,4 +1,4 @@
-//! Containers from create to delete, through the real binary.
+//! Tests the container lifecycle from create to delete, using the real binary.
 
 mod old_kernels;
 mod settings;
@@ -53,7 +53,7 @@ fn a_container_runs_logs_exits_and_leaves_nothing() {
 }
 
 #[test]
-fn a_program_that_cannot_run_fails_start_in_dockers_words() {
+fn start_fails_with_dockers_message_if_the_command_cannot_run() {
     if !requires_root() {
         return;
     }
@@ -98,7 +98,7 @@ fn a_program_that_cannot_run_fails_start_in_dockers_words() {
 }
 
 #[test]
-fn signals_reach_the_program_and_the_state_refuses_what_makes_no_sense() {
+fn signals_are_delivered_and_calls_in_the_wrong_state_are_rejected() {
     if !requires_root() {
         return;
     }
@@ -150,7 +150,7 @@ fn signals_reach_the_program_and_the_state_refuses_what_makes_no_sense() {
     );
     client.delete("k");
 
-    // A created container that was never started goes without force.
+    // A container that was never started can be deleted without force.
     client.ok(core.create("c", &["true"]));
     client.ok(json!({"call": "delete", "containerId": "c", "force": false}));
     assert_eq!(
@@ -166,7 +166,7 @@ fn bad_requests_name_the_field_and_leave_nothing() {
         return;
     }
     let core = Core::start();
-    // An image whose /dev and /proc lead elsewhere.
+    // In this image, /dev and /proc are symlinks.
     let evil = core.dir.join("evil");
     fs::create_dir_all(evil.join("bin")).expect("dir");
     fs::copy(support::BUSYBOX, evil.join("bin/sh")).expect("busybox");
@@ -247,7 +247,8 @@ fn bad_requests_name_the_field_and_leave_nothing() {
         );
         core.expect_clean();
     }
-    // A bind below a link of the image stays inside the root, also where it leads to nothing.
+    // A bind mount under a symlink in the image stays inside the root, even if the link is
+    // dangling.
     let mut create = core.create(
         "inside",
         &["sh", "-c", "ls /tmp/deep; cat /run/resolve/conf"],
@@ -327,7 +328,7 @@ fn no_byte_of_output_is_lost_and_logs_rotate() {
 }
 
 #[test]
-fn many_containers_at_once_each_keep_their_own_code() {
+fn concurrent_containers_each_report_their_own_exit_code() {
     if !requires_root() {
         return;
     }
@@ -364,7 +365,7 @@ fn many_containers_at_once_each_keep_their_own_code() {
 }
 
 #[test]
-fn a_kept_root_is_there_when_its_container_is_made_again() {
+fn a_kept_root_survives_recreating_its_container() {
     if !requires_root() {
         return;
     }
@@ -399,7 +400,7 @@ fn a_kept_root_is_there_when_its_container_is_made_again() {
     assert_eq!(core.log_text("kept"), "0\n");
     client.delete("kept");
     until("only the user's files are left", || names() == ["upper"]);
-    // As a crash of the machine leaves it: the core's records are gone, `work` is still there.
+    // Simulate a host crash: the core's state is gone, but `work` remains.
     fs::create_dir_all(directory.join("work/work/incompat/volatile")).expect("leftovers");
     core.kill();
     core.restart();
@@ -407,7 +408,7 @@ fn a_kept_root_is_there_when_its_container_is_made_again() {
     let second = "test ! -e /etc/plain && cat /file && echo two >/file";
     assert_eq!(client.run(made(&core, true, second))["exitCode"], 0);
     client.delete("kept");
-    // One that cannot be made takes nothing along.
+    // A failed creation does not remove the kept root.
     let mut bad = made(&core, true, "true");
     bad["rootfs"]["layers"] = json!(["/no/such/layer"]);
     assert_eq!(client.fails(bad)["code"], "invalid");
@@ -424,7 +425,7 @@ fn a_kept_root_is_there_when_its_container_is_made_again() {
 }
 
 #[test]
-fn run_starts_at_once_and_leaves_nothing_when_the_program_cannot_be_started() {
+fn run_starts_immediately_and_cleans_up_after_a_failed_start() {
     if !requires_root() {
         return;
     }

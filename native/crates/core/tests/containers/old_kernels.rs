@@ -1,4 +1,4 @@
-//! The core on kernels that lack newer mount features.
+//! Tests the core on kernels that lack newer mount features.
 
 use crate::support::{Core, binary, requires_root};
 use serde_json::{Value, json};

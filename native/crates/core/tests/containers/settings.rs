@@ -1,11 +1,11 @@
-//! Settings of a configuration, as the program finds them.
+//! Tests that the settings of an OCI spec take effect inside the container.
 
 use crate::support::{Core, requires_root};
 use serde_json::json;
 use std::fs;
 
 #[test]
-fn the_program_sees_what_docker_would_show_it() {
+fn the_container_environment_matches_dockers() {
     if !requires_root() {
         return;
     }
@@ -106,7 +106,7 @@ fn limits_are_in_the_cgroup_files() {
 }
 
 #[test]
-fn identity_limits_and_settings_are_as_asked() {
+fn user_limits_and_settings_match_the_request() {
     if !requires_root() {
         return;
     }
@@ -133,7 +133,7 @@ fn identity_limits_and_settings_are_as_asked() {
 }
 
 #[test]
-fn a_read_only_root_takes_no_write_and_mounts_do() {
+fn a_read_only_root_rejects_writes_but_mounts_are_writable() {
     if !requires_root() {
         return;
     }

@@ -1,8 +1,8 @@
-//! A client of a core: calls and events on one connection, and connections that have become streams.
+//! Test clients for the core: one for calls and events, and one for stream connections.
 
 use super::*;
 
-/// One connection; events are kept until they are asked for.
+/// A connection to the core. It buffers events until a test waits for them.
 pub struct Client {
     stream: UnixStream,
     next: u64,
@@ -14,7 +14,7 @@ impl Client {
         Self::try_connect(socket).expect("connect")
     }
 
-    /// None when nobody listens.
+    /// Returns `None` if the core is not listening.
     pub fn try_connect(socket: &Path) -> Option<Self> {
         let stream = UnixStream::connect(socket).ok()?;
         stream
@@ -34,7 +34,7 @@ impl Client {
         Ok(self.next)
     }
 
-    /// Bytes as they are.
+    /// Sends raw bytes without framing.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("written");
     }
@@ -44,7 +44,7 @@ impl Client {
         Some(serde_json::from_slice(&body).expect("JSON"))
     }
 
-    /// The whole reply; None when the core went away.
+    /// Returns the whole response, or `None` if the core disconnected.
     pub fn try_call(&mut self, request: Value) -> Option<Value> {
         let id = self.send(request).ok()?;
         loop {
@@ -61,14 +61,14 @@ impl Client {
         self.try_call(request).expect("an answer")
     }
 
-    /// The value of a call that must work.
+    /// Makes a call that must succeed, and returns its value.
     pub fn ok(&mut self, request: Value) -> Value {
         let reply = self.call(request.clone());
         assert_eq!(reply["ok"], true, "{request} -> {reply}");
         reply["value"].clone()
     }
 
-    /// The failure of a call that must not.
+    /// Makes a call that must fail, and returns its error.
     pub fn fails(&mut self, request: Value) -> Value {
         let reply = self.call(request.clone());
         assert_eq!(reply["ok"], false, "{request} -> {reply}");
@@ -83,7 +83,7 @@ impl Client {
         self.ok(json!({"call": "delete", "containerId": id, "force": true}));
     }
 
-    /// The exit event of a container.
+    /// Waits for a container's exit event.
     pub fn exit(&mut self, id: &str) -> Value {
         loop {
             if let Some(at) = self
@@ -99,7 +99,7 @@ impl Client {
         }
     }
 
-    /// The next event of this kind about a container.
+    /// Waits for the next event of this kind for a container.
     pub fn event(&mut self, kind: &str, id: &str) -> Value {
         let wanted = |event: &Value| event["event"] == kind && event["containerId"] == id;
         loop {
@@ -112,7 +112,7 @@ impl Client {
         }
     }
 
-    /// Creates, starts and waits for the end.
+    /// Creates and starts a container, and waits for it to exit.
     pub fn run(&mut self, create: Value) -> Value {
         let id = create["containerId"].as_str().expect("id").to_owned();
         self.ok(create);
@@ -121,14 +121,14 @@ impl Client {
     }
 }
 
-/// A connection that became a stream of docker's frames, or of a terminal's bytes.
+/// A stream connection that carries Docker's multiplexed frames or raw terminal bytes.
 pub struct Stream {
     pub socket: UnixStream,
     pub value: Value,
 }
 
 impl Stream {
-    /// Makes the only request of a connection, which must work.
+    /// Opens a stream with a request that must succeed.
     pub fn open(core: &Core, request: Value) -> Self {
         let (reply, socket) = Self::ask(core, request.clone());
         assert_eq!(reply["ok"], true, "{request} -> {reply}");
@@ -136,14 +136,14 @@ impl Stream {
         Self { socket, value }
     }
 
-    /// The reply, and the connection after it.
+    /// Sends a request on a new connection, and returns the response and the connection.
     pub fn ask(core: &Core, request: Value) -> (Value, UnixStream) {
         let mut client = Client::connect(&core.socket());
         let reply = client.call(request);
         (reply, client.stream)
     }
 
-    /// One frame: stream number and bytes; None at the end.
+    /// Reads one frame and returns its stream number and payload, or `None` at the end.
     pub fn frame(&mut self) -> Option<(u8, Vec<u8>)> {
         let mut header = [0u8; 8];
         match self.socket.read(&mut header[..1]).expect("read") {
@@ -157,7 +157,7 @@ impl Stream {
         Some((header[0], bytes))
     }
 
-    /// Both streams' texts until the end.
+    /// Reads to the end, and returns stdout and stderr.
     pub fn rest(&mut self) -> (String, String) {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         while let Some((stream, bytes)) = self.frame() {
@@ -171,7 +171,7 @@ impl Stream {
         (text(out), text(err))
     }
 
-    /// Reads frames until stdout has shown `wanted`; gives all of it.
+    /// Reads frames until stdout contains `wanted`, and returns everything read.
     pub fn until(&mut self, wanted: &str) -> String {
         let mut text = String::new();
         while !text.contains(wanted) {
@@ -183,7 +183,7 @@ impl Stream {
         text
     }
 
-    /// Reads a terminal's bytes until they show `wanted`; gives all of them.
+    /// Reads terminal output until it contains `wanted`, and returns everything read.
     pub fn raw_until(&mut self, wanted: &str) -> String {
         let mut text = String::new();
         let mut buffer = [0u8; 4096];
@@ -199,7 +199,7 @@ impl Stream {
         self.socket.write_all(text.as_bytes()).expect("written");
     }
 
-    /// The end of stdin.
+    /// Closes stdin.
     pub fn close_stdin(&self) {
         self.socket
             .shutdown(std::net::Shutdown::Write)

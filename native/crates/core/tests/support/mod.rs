@@ -1,6 +1,7 @@
-//! A real core in a directory of its own, a root made of busybox, and a client for its socket.
+//! Test helpers that run a real core in a temporary directory, with a busybox root and a client for
+//! its socket.
 
-#![allow(dead_code, reason = "each test file uses its part")]
+#![allow(dead_code, reason = "each test file uses only some of the helpers")]
 
 pub mod client;
 
@@ -26,14 +27,15 @@ const APPLETS: [&str; 30] = [
 ];
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// The binary under test: the one that SHOAL_CORE names (`script/test` names the shipped one), else that of the tests' own profile.
+/// Returns the binary under test: SHOAL_CORE if set (`script/test` points it to the release
+/// binary), otherwise the one that cargo built.
 pub fn binary() -> String {
     std::env::var("SHOAL_CORE").unwrap_or_else(|_| env!("CARGO_BIN_EXE_shoal-core").to_owned())
 }
 
-/// Whether real containers can be made here; says loudly when not.
+/// Returns whether real containers can run here, and prints a notice if not.
 pub fn requires_root() -> bool {
-    // SAFETY: geteuid takes nothing and cannot fail.
+    // SAFETY: geteuid takes no arguments and cannot fail.
     let root = unsafe { libc::geteuid() } == 0;
     let busybox = Path::new(BUSYBOX).exists();
     if !root || !busybox {
@@ -44,20 +46,20 @@ pub fn requires_root() -> bool {
     root && busybox
 }
 
-/// A core with its directories; everything goes away with it.
+/// A running core and its directories. Dropping it cleans everything up.
 pub struct Core {
     pub dir: PathBuf,
     pub name: String,
     pub child: Child,
-    /// Command that the core's command line is put behind (`setpriv ...`, say); it must exec.
+    /// A wrapper for the core's command line, such as `setpriv`. It must exec the core.
     prefix: Vec<String>,
-    /// Mount points that the test itself made.
+    /// The mount points that the test created.
     own_mounts: Vec<PathBuf>,
 }
 
-/// Shell words that wait for `open_gate`.
+/// A shell snippet that waits for `open_gate`.
 pub const GATE: &str = "while [ ! -e /gates/go ]; do sleep 0.01; done;";
-/// A file by which a test fills a disk; no container's.
+/// The name of the file with which a test fills a disk. It belongs to no container.
 pub const BALLAST: &str = ".ballast";
 
 impl Core {
@@ -65,7 +67,8 @@ impl Core {
         Self::start_as(&[], &[])
     }
 
-    /// A core behind `prefix`, with a tmpfs on each directory of `small` (`core`, `containers`) with these mount options.
+    /// Starts a core under the wrapper `prefix`. `small` lists directories (`core`, `containers`)
+    /// to put on a tmpfs, with their mount options.
     pub fn start_as(prefix: &[&str], small: &[(&str, &str)]) -> Self {
         let name = format!(
             "shct-{}-{}",
@@ -97,13 +100,14 @@ impl Core {
 
     fn wait_up(&self) {
         let until = Instant::now() + Duration::from_secs(20);
-        // A child that a killed core was just making may hold its socket for a moment: somebody listens there, and nobody answers.
+        // A child forked by a killed core can briefly keep its socket open, so a successful connect
+        // does not prove that the core responds.
         let answers = || {
             let mut client = Client::try_connect(&self.socket())?;
             client.try_call(json!({"call": "hello", "version": 1}))
         };
         while answers().is_none() {
-            assert!(Instant::now() < until, "the core does not listen");
+            assert!(Instant::now() < until, "the core is not listening");
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -112,7 +116,7 @@ impl Core {
         self.dir.join("core.sock")
     }
 
-    /// kill -9 of the core alone.
+    /// Sends SIGKILL to the core only.
     pub fn kill(&mut self) {
         self.child.kill().expect("a core to kill");
         self.child.wait().expect("its end");
@@ -133,7 +137,7 @@ impl Core {
         format!("/{}/{id}", self.name)
     }
 
-    /// The directory of one controller's group, wherever this machine has it.
+    /// Returns the path of a file in a container's cgroup for `controller`, on cgroup v1 or v2.
     pub fn cgroup_file(&self, controller: &str, id: &str, file: &str) -> PathBuf {
         PathBuf::from(format!(
             "/sys/fs/cgroup/{controller}{}/{file}",
@@ -145,7 +149,7 @@ impl Core {
         self.dir.join("containers").join(format!("{id}.log"))
     }
 
-    /// A create call as shoald sends it, running `args`.
+    /// Builds a create request that runs `args`, as shoald would send it.
     pub fn create(&self, id: &str, args: &[&str]) -> Value {
         json!({
             "call": "create",
@@ -189,7 +193,7 @@ impl Core {
         })
     }
 
-    /// Lets a create call's program see the files that `open_gate` makes, in /gates.
+    /// Mounts the directory that `open_gate` writes to at /gates in the container.
     pub fn with_gates(&self, mut create: Value) -> Value {
         let gates = self.dir.join("gates");
         fs::create_dir_all(&gates).expect("gates");
@@ -198,18 +202,19 @@ impl Core {
         create
     }
 
-    /// Lets a program go on that waits by `GATE`.
+    /// Unblocks containers that are waiting in `GATE`.
     pub fn open_gate(&self) {
         fs::write(self.dir.join("gates/go"), "").expect("gate");
     }
 
-    /// An exec call as shoald sends it, of `args` as root.
+    /// Builds an exec request that runs `args` as root, as shoald would send it.
     pub fn exec(&self, id: &str, exec: &str, args: &[&str]) -> Value {
         let process = self.create(id, args)["spec"]["process"].clone();
         json!({"call": "exec", "containerId": id, "execId": exec, "process": process, "consoleSize": null, "stdin": false, "stdout": true, "stderr": true})
     }
 
-    /// Runs a shell script in a container that `change` has altered; gives its exit event and its output.
+    /// Runs a shell script in a container customized by `change`, and returns its exit event and
+    /// output.
     pub fn run_script(
         &self,
         id: &str,
@@ -224,7 +229,7 @@ impl Core {
         (exit, self.log_text(id))
     }
 
-    /// The text that a container has written, both streams as they came.
+    /// Returns a container's logged output, with both streams interleaved.
     pub fn log_text(&self, id: &str) -> String {
         let lines = fs::read_to_string(self.log_path(id)).unwrap_or_default();
         lines
@@ -238,7 +243,7 @@ impl Core {
             .collect()
     }
 
-    /// Remains of containers: records, groups, root directories, processes.
+    /// Lists what remains of containers: state files, cgroups, root directories and processes.
     pub fn leftovers(&self) -> Vec<String> {
         let mut found = Vec::new();
         let list = |dir: &Path| -> Vec<PathBuf> {
@@ -285,7 +290,7 @@ impl Core {
         found
     }
 
-    /// Waits until nothing is left of any container.
+    /// Waits until nothing remains of any container.
     pub fn expect_clean(&self) {
         let until = Instant::now() + Duration::from_secs(10);
         loop {
@@ -298,12 +303,13 @@ impl Core {
         }
     }
 
-    /// Pids of monitors (and inits that wait for the start) that have this core's directory open.
+    /// Returns the PIDs of this core's monitors, and of inits that are waiting for the start.
     pub fn monitors(&self) -> Vec<i32> {
         self.processes().into_iter().map(|(pid, _)| pid).collect()
     }
 
-    /// Processes that have a directory of this core's open, and which.
+    /// Returns the processes that have one of this core's directories open, each with that
+    /// directory.
     fn processes(&self) -> Vec<(i32, PathBuf)> {
         let prefix = self.dir.join("core");
         let place = |pid: i32| {
@@ -318,7 +324,7 @@ impl Core {
             .collect()
     }
 
-    /// The zygote of this core; None while a dead one has not been replaced.
+    /// Returns the PID of the zygote, or `None` if it has died and has not been replaced yet.
     pub fn zygote(&self) -> Option<i32> {
         let parent = self.child.id().to_string();
         let found = processes(|pid| {
@@ -347,10 +353,10 @@ impl Drop for Core {
                 json!({"call": "delete", "containerId": container["containerId"], "force": true}),
             );
         }
-        // Its answer may be cut off by its end.
+        // The core may exit before it has sent the response.
         drop(client.try_call(json!({"call": "shutdown"})));
         drop(self.child.wait());
-        // Pins of network namespaces and the groups of this test.
+        // Remove this test's pinned network namespaces and cgroups.
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         for line in mounts.lines().filter(|line| line.contains(&self.name)) {
             if let Some(at) = line.split(' ').nth(4) {
@@ -383,7 +389,7 @@ fn processes(wanted: impl Fn(i32) -> bool) -> Vec<i32> {
         .collect()
 }
 
-/// Mounts a tmpfs, or gives the one that is there other options (`remount,...`).
+/// Mounts a tmpfs, or changes the options of an existing one with `remount`.
 pub fn mount_tmpfs(at: &Path, options: &str) -> bool {
     let status = Command::new("mount")
         .args(["-t", "tmpfs", "-o", options, "tmpfs"])
@@ -421,7 +427,7 @@ pub fn make_layer(layer: &Path) {
     fs::write(layer.join("etc/plain"), "not a program\n").expect("file");
 }
 
-/// Waits for what must come about.
+/// Waits until a condition holds, and panics on timeout.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let limit = Instant::now() + Duration::from_secs(10);
     while !holds() {
@@ -430,8 +436,10 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// How often a test does something: the variable's number, or the usual one.
-pub fn rounds(variable: &str, usual: u64) -> u64 {
+/// Returns the number of test rounds from an environment variable, or `default_rounds` if it is
+/// unset.
+pub fn rounds(variable: &str, default_rounds: u64) -> u64 {
     let text = std::env::var(variable).ok();
-    text.and_then(|text| text.parse().ok()).unwrap_or(usual)
+    text.and_then(|text| text.parse().ok())
+        .unwrap_or(default_rounds)
 }
