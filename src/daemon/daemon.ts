@@ -6,7 +6,7 @@ import type { Duplex } from "node:stream";
 import { createApiServer } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
 import { openBuilder } from "../image/builder/builder.ts";
-import { normalized } from "../image/format/platform.ts";
+import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
 import { answers } from "../io/cluster/client.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
@@ -257,7 +257,7 @@ function builderParts({ patient, images, engine, records }: NodeEngine, architec
     container: (id: string) => engine.get(id),
     containers: () => engine.list(),
     directoryOf: records.directoryOf,
-    platform: normalized({ os: "linux", architecture, variant: "" }),
+    platform: normalizePlatform({ os: "linux", architecture, variant: "" }),
   };
 }
 

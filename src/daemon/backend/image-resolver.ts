@@ -2,9 +2,9 @@
 import type { RegistryBackend } from "../../backend/registry.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { isFromRegistry } from "../../image/format/origin.ts";
-import { familiar, familiarName, type Reference } from "../../image/format/reference.ts";
+import { familiarName, familiarReference, type Reference } from "../../image/format/reference.ts";
 import type { RegistryClient } from "../../image/registry-client/client.ts";
-import { distributionOf } from "../../image/registry-client/distribution.ts";
+import { inspectDistribution } from "../../image/registry-client/distribution.ts";
 import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
 import { UnknownImage } from "../../image/registry-client/refusal.ts";
 import { type KeptBlobs, Repository } from "../../image/registry-client/repository.ts";
@@ -51,21 +51,21 @@ export async function resolveImage(
   const { client, images, clock, log } = options;
   const { domain, digest, tag } = reference;
   const fallback = await fallbackOf(options, reference, signal);
-  if (fallback?.isIndependent && client.isAway(domain)) return fallback.distribution;
+  if (fallback?.isIndependent && client.isUnreachable(domain)) return fallback.distribution;
   const repository = new Repository(client, reference, credentials, images);
   const timeoutMs = fallback?.isIndependent ? localLookupMs : lookupMs;
   try {
     return await within(clock, timeoutMs, signal, (limited) =>
-      distributionOf(repository, digest ?? tag ?? "", limited),
+      inspectDistribution(repository, digest ?? tag ?? "", limited),
     );
   } catch (cause) {
     signal.throwIfAborted();
     const isLate = cause instanceof Timeout;
-    if (isLate) client.wasSilent(domain);
+    if (isLate) client.markUnreachable(domain);
     const error = isLate
       ? failure("unavailable", `registry ${domain} did not answer within ${timeoutMs / 1000} s`)
       : cause;
-    const fields = { image: familiar(reference), error: messageOf(error) };
+    const fields = { image: familiarReference(reference), error: messageOf(error) };
     if (fallback === null || !(fallback.isIndependent || error instanceof UnknownImage)) {
       log.warn(fields, "the registry did not resolve the image");
       throw error;
@@ -81,7 +81,7 @@ async function fallbackOf(
   reference: Reference,
   signal: AbortSignal,
 ): Promise<Fallback | null> {
-  const name = familiar(reference);
+  const name = familiarReference(reference);
   const image = images.find(name);
   if (image !== null) {
     const isIndependent = reference.digest !== null || !isFromRegistry(image, reference);

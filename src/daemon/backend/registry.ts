@@ -3,10 +3,10 @@ import type { RegistryBackend } from "../../backend/registry.ts";
 import { isDigest } from "../../image/format/content-store.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
 import {
-  domainOfAddress,
-  familiar,
   familiarName,
+  familiarReference,
   parseReference,
+  parseRegistryDomain,
   type Reference,
   withDefaultTag,
 } from "../../image/format/reference.ts";
@@ -30,20 +30,23 @@ export function createRegistryBackend(
           : [null];
       for (const one of tags) {
         const wanted = one === null ? reference : { ...reference, tag: one };
-        yield* images.pull(familiar(wanted), repository, { ...options, verifiesDigest: true });
+        yield* images.pull(familiarReference(wanted), repository, {
+          ...options,
+          verifiesDigest: true,
+        });
       }
     },
     async *push({ name, tag, credentials, signal }) {
       const reference = referenceOf(name, tag);
       if (reference.digest !== null) throw failure("invalid", "cannot push a digest reference");
       const target = new PushTarget(client, reference, credentials);
-      yield* images.push(familiar(reference), target, signal);
+      yield* images.push(familiarReference(reference), target, signal);
     },
     distribution: async (name, credentials, signal) =>
       await resolveImage(parts, withDefaultTag(referenceOf(name, null)), credentials, signal),
     download: async (url, signal) => (await client.downloader.open(url, signal)).body,
     login: (credentials, signal) =>
-      client.login(domainOfAddress(credentials.serverAddress), credentials, signal),
+      client.login(parseRegistryDomain(credentials.serverAddress), credentials, signal),
     search: (term, limit, credentials, signal) =>
       searchRegistry(client, term, limit, credentials, signal),
   };

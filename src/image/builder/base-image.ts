@@ -9,10 +9,10 @@ import { platformProblem } from "../format/config.ts";
 import type { ImageStore } from "../format/image-store.ts";
 import { type Platform, parsePlatform, platformName } from "../format/platform.ts";
 import {
-  domainOfAddress,
-  familiar,
   familiarName,
+  familiarReference,
   parseReference,
+  parseRegistryDomain,
   withDefaultTag,
 } from "../format/reference.ts";
 import type { BuildReport } from "./report.ts";
@@ -43,12 +43,12 @@ export async function resolveBaseImage(
     found !== null &&
     digest === null &&
     tag === null &&
-    !found.tags.includes(familiar(withDefaultTag(parseNameOrId(name))));
+    !found.tags.includes(familiarReference(withDefaultTag(parseNameOrId(name))));
   const isPinned = digest !== null && (matchesPlatform || digest === found?.id);
   if (found !== null && (isId || isPinned || (matchesPlatform && !request.pulls))) return found;
   const reference = withDefaultTag(parseReference(name));
   const credentialsEntry = [...request.credentials].find(
-    ([address]) => domainOfAddress(address) === reference.domain,
+    ([address]) => parseRegistryDomain(address) === reference.domain,
   );
   const credentials =
     credentialsEntry?.[1] ?? (await request.client?.credentials(reference.domain)) ?? null;

@@ -44,9 +44,14 @@ import {
 } from "../dockerfile/stages.ts";
 import { stepNames } from "../dockerfile/step-names.ts";
 import { emptyImageConfig } from "../format/config.ts";
-import type { ImageWork } from "../format/image-store.ts";
+import type { ImageWorkspace } from "../format/image-store.ts";
 import { type Platform, parsePlatform, platformName } from "../format/platform.ts";
-import { canonicalName, familiar, parseReference, withDefaultTag } from "../format/reference.ts";
+import {
+  canonicalName,
+  familiarReference,
+  parseReference,
+  withDefaultTag,
+} from "../format/reference.ts";
 import { type BaseImageDependencies, resolveBaseImage } from "./base-image.ts";
 import { createBuiltImage } from "./built-image.ts";
 import type { BuildCache } from "./cache.ts";
@@ -78,7 +83,7 @@ export class Build {
   /** The target platform of the image. */
   readonly #target: Platform;
   readonly #emit: (line: BuildLine) => Promise<void>;
-  readonly #work: ImageWork;
+  readonly #work: ImageWorkspace;
   readonly #cache: StepRecorder;
   readonly #cacheMounts: CacheMounts;
   readonly #builtStages = new Map<number, StageState>();
@@ -102,7 +107,7 @@ export class Build {
     options: BuilderOptions,
     request: BuildRequest,
     emit: (line: BuildLine) => Promise<void>,
-    work: ImageWork,
+    work: ImageWorkspace,
     cache: BuildCache,
     cacheMounts: CacheMounts,
   ) {
@@ -129,7 +134,7 @@ export class Build {
   async run(): Promise<BuildOutcome> {
     const { dockerfile, tags, take, tellsSteps } = this.#request;
     // Validate the tags first, so that an invalid tag does not waste a whole build.
-    const names = tags.map((tag) => familiar(withDefaultTag(parseReference(tag))));
+    const names = tags.map((tag) => familiarReference(withDefaultTag(parseReference(tag))));
     const source = await openSource(this.#request, this.#sourceDependencies);
     if (source.dockerfile === "") {
       throw failure("invalid", `the Dockerfile (${dockerfile || "Dockerfile"}) cannot be empty`);

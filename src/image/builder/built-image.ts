@@ -8,8 +8,13 @@ import type { NativeCore } from "../../engine/native-core.ts";
 import { mountLayers } from "../../io/files/layered-root.ts";
 import { packed } from "../../io/native/archives.ts";
 import type { StageState } from "../dockerfile/stage-state.ts";
-import type { ImageContents, ImageStore, ImageWork } from "../format/image-store.ts";
-import { canonicalName, familiar, parseReference, withDefaultTag } from "../format/reference.ts";
+import type { ImageContents, ImageStore, ImageWorkspace } from "../format/image-store.ts";
+import {
+  canonicalName,
+  familiarReference,
+  parseReference,
+  withDefaultTag,
+} from "../format/reference.ts";
 import { digestOf } from "../store/content/content-store.ts";
 
 export function createBuiltImage(
@@ -18,7 +23,7 @@ export function createBuiltImage(
   dependencies: {
     readonly native: NativeCore;
     readonly images: ImageStore;
-    readonly work: ImageWork;
+    readonly work: ImageWorkspace;
     readonly place: () => string;
   },
 ): BuiltImage {
@@ -33,7 +38,7 @@ export function createBuiltImage(
     async name(tag) {
       const reference = withDefaultTag(parseReference(tag));
       await keep();
-      await images.tag(id, familiar(reference));
+      await images.tag(id, familiarReference(reference));
       return `${canonicalName(reference)}:${reference.tag}`;
     },
     async withFiles(use) {
@@ -66,7 +71,7 @@ export function createBuiltImage(
       images.save(
         [id],
         null,
-        tags.map((tag) => familiar(withDefaultTag(parseReference(tag)))),
+        tags.map((tag) => familiarReference(withDefaultTag(parseReference(tag)))),
       ),
   };
 }

@@ -54,8 +54,8 @@ export class BuildReport {
   }
 
   /** Reports the Dockerfile lines that the next error refers to. */
-  async place(reportLocation: BuildPlace): Promise<void> {
-    await this.#emit({ place: reportLocation });
+  async place(location: BuildPlace): Promise<void> {
+    await this.#emit({ place: location });
   }
 
   /** Announces upcoming steps. */

@@ -12,8 +12,8 @@ import type { NamedImage } from "../../wire/session.ts";
 import type { ImageStore } from "../format/image-store.ts";
 import { isFromRegistry } from "../format/origin.ts";
 import {
-  familiar,
   familiarName,
+  familiarReference,
   parseReference,
   type Reference,
   withDefaultTag,
@@ -72,7 +72,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     signal: AbortSignal,
   ): Promise<"current" | "stale"> {
     const reference = withDefaultTag(parseReference(container.image));
-    const name = familiar({ ...reference, digest: null, tag: reference.tag });
+    const name = familiarReference({ ...reference, digest: null, tag: reference.tag });
     const existedLocally = images.find(container.image) !== null;
     if (!existedLocally) report(`pulling ${name}`);
     const nodesError = existedLocally
@@ -83,7 +83,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     // A manager's copy of a registry tag may be outdated, so in that case the registry is queried
     // as well.
     if (nodesError === null && (reference.digest !== null || isLocal)) return "current";
-    if (isLocal && (client.isAway(reference.domain) || isOfficialName(reference))) {
+    if (isLocal && (client.isUnreachable(reference.domain) || isOfficialName(reference))) {
       await fetchFromNodes(options, reference, localImage, report, signal);
       return "current";
     }
@@ -91,12 +91,18 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     const source = new Repository(client, reference, credentials, images);
     try {
       const findMs = localImage === null ? null : isLocal ? localLookupMs : lookupMs;
-      await pullFromSource(options, familiar(reference), { source, findMs }, report, signal);
+      await pullFromSource(
+        options,
+        familiarReference(reference),
+        { source, findMs },
+        report,
+        signal,
+      );
       return "current";
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof ShoalError)) throw error;
-      if (error.code === "unavailable") client.wasSilent(reference.domain);
+      if (error.code === "unavailable") client.markUnreachable(reference.domain);
       if (localImage === null) {
         const reason = `registry: ${error.message}; nodes: ${nodesError}`;
         throw failure("not-found", `No such image: ${name} (${reason})`, error);
@@ -163,7 +169,7 @@ async function fetchFromNodes(
   signal: AbortSignal,
 ): Promise<string | null> {
   const { peers, named, log } = options;
-  const name = familiar(reference);
+  const name = familiarReference(reference);
   const found = reference.digest === null ? await named(name, signal) : null;
   const pin = reference.digest ?? found?.id;
   if (pin === undefined) return "no manager has it";

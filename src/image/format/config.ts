@@ -10,7 +10,14 @@ import type { Image, ImageConfig, SharedStep } from "../../model/image.ts";
 import type { HealthConfig } from "../../model/task.ts";
 import { checkConfigSize } from "../dockerfile/image-size.ts";
 import { isDigest } from "./content-store.ts";
-import { listOf, parseJson, parseStoredJson, recordOf, recordOrNull, stringOr } from "./json.ts";
+import {
+  optionalObject,
+  parseJson,
+  parseStoredJson,
+  requireObject,
+  requireStringList,
+  stringOr,
+} from "./json.ts";
 import { type Platform, platformName, platformRank } from "./platform.ts";
 
 /** An image without the fields that only the store knows, such as its ID, tags and size. */
@@ -35,12 +42,12 @@ export function parseStoredConfig(bytes: Uint8Array, label: string): ConfigFile 
 }
 
 function parseConfigJson(value: unknown, label: string): ConfigFile {
-  const json = recordOf(value, label);
-  const rootfs = recordOf(json["rootfs"], `${label}: rootfs`);
+  const json = requireObject(value, label);
+  const rootfs = requireObject(json["rootfs"], `${label}: rootfs`);
   if (rootfs["type"] !== undefined && rootfs["type"] !== "layers") {
     throw failure("invalid", `${label}: rootfs type ${JSON.stringify(rootfs["type"])} is unknown`);
   }
-  const diffIds = listOf(rootfs["diff_ids"] ?? [], `${label}: rootfs.diff_ids`);
+  const diffIds = requireStringList(rootfs["diff_ids"] ?? [], `${label}: rootfs.diff_ids`);
   for (const id of diffIds) {
     if (!isDigest(id)) throw failure("invalid", `${label}: ${id} is not a sha256 digest`);
   }
@@ -50,7 +57,7 @@ function parseConfigJson(value: unknown, label: string): ConfigFile {
       `${label}: the image has ${diffIds.length} layers, but at most ${layersMax} can be mounted`,
     );
   }
-  const settings = recordOrNull(json["config"], `${label}: config`) ?? {};
+  const settings = optionalObject(json["config"], `${label}: config`) ?? {};
   return {
     createdAt: parseInstant(json["created"]),
     author: stringOr(json["author"], ""),
@@ -189,12 +196,12 @@ function parseRuntimeSettings(
   label: string,
 ): ImageConfig {
   const keys = (value: unknown, field: string) =>
-    Object.keys(recordOrNull(value, `${label}: config.${field}`) ?? {});
-  const labels = recordOrNull(settings["Labels"], `${label}: config.Labels`) ?? {};
+    Object.keys(optionalObject(value, `${label}: config.${field}`) ?? {});
+  const labels = optionalObject(settings["Labels"], `${label}: config.Labels`) ?? {};
   return {
-    env: listOf(settings["Env"] ?? [], `${label}: config.Env`),
-    entrypoint: listOf(settings["Entrypoint"] ?? [], `${label}: config.Entrypoint`),
-    command: listOf(settings["Cmd"] ?? [], `${label}: config.Cmd`),
+    env: requireStringList(settings["Env"] ?? [], `${label}: config.Env`),
+    entrypoint: requireStringList(settings["Entrypoint"] ?? [], `${label}: config.Entrypoint`),
+    command: requireStringList(settings["Cmd"] ?? [], `${label}: config.Cmd`),
     workingDir: stringOr(settings["WorkingDir"], ""),
     user: stringOr(settings["User"], ""),
     labels: Object.fromEntries(Object.entries(labels).map(([key, value]) => [key, String(value)])),
@@ -202,14 +209,14 @@ function parseRuntimeSettings(
     exposedPorts: keys(settings["ExposedPorts"], "ExposedPorts"),
     volumes: keys(settings["Volumes"], "Volumes"),
     health: parseHealth(settings["Healthcheck"], `${label}: config.Healthcheck`),
-    shell: listOf(settings["Shell"] ?? [], `${label}: config.Shell`),
-    onBuild: listOf(settings["OnBuild"] ?? [], `${label}: config.OnBuild`),
+    shell: requireStringList(settings["Shell"] ?? [], `${label}: config.Shell`),
+    onBuild: requireStringList(settings["OnBuild"] ?? [], `${label}: config.OnBuild`),
     argsEscaped: settings["ArgsEscaped"] === true,
   };
 }
 
 function parseHealth(value: unknown, label: string): HealthConfig | null {
-  const health = recordOrNull(value, label);
+  const health = optionalObject(value, label);
   if (health === null) return null;
   const count = (field: string) => {
     const number = health[field] ?? 0;
@@ -217,7 +224,7 @@ function parseHealth(value: unknown, label: string): HealthConfig | null {
     throw failure("invalid", `${label}.${field}: ${JSON.stringify(number)} is not a whole number`);
   };
   return {
-    test: listOf(health["Test"] ?? [], `${label}.Test`),
+    test: requireStringList(health["Test"] ?? [], `${label}.Test`),
     intervalNs: count("Interval"),
     timeoutNs: count("Timeout"),
     startPeriodNs: count("StartPeriod"),
@@ -230,7 +237,7 @@ function parseHistory(value: unknown, label: string): Image["history"] {
   if (value === undefined || value === null) return [];
   if (!Array.isArray(value)) throw failure("invalid", `${label}: history is not a list`);
   return value.map((step: unknown) => {
-    const record = recordOf(step, `${label}: history`);
+    const record = requireObject(step, `${label}: history`);
     return {
       createdAt: parseInstant(record["created"]),
       createdBy: stringOr(record["created_by"], ""),

@@ -1,35 +1,47 @@
-/** Blobs by their digest: what a store of them promises. image/store/content/content-store.ts keeps them on disk. */
+/**
+ * The interface of a content-addressed blob store. image/store/content/content-store.ts implements
+ * it on disk.
+ */
 
-/** `sha256:` and 64 hex digits. */
+/** `sha256:` followed by 64 hex digits. */
 export type Digest = string;
 
 const digestPattern = /^sha256:[0-9a-f]{64}$/;
 
 export interface ContentStore {
-  /** True when the whole blob is here. */
+  /** Returns true if the complete blob is stored. */
   has(digest: Digest): boolean;
-  /** Keeps bytes under their own digest, durably; the same bytes twice are one blob. */
+  /** Durably stores the bytes and returns their digest. Identical contents are stored once. */
   put(bytes: Uint8Array): Promise<Digest>;
-  /** Takes over a file of the same disk, durably; its bytes were found to match `digest`. */
+  /**
+   * Durably moves a file on the same filesystem into the store. The caller must have verified it
+   * against `digest`.
+   */
   adopt(file: string, digest: Digest): Promise<void>;
-  /** The bytes, checked against the digest. Throws not-found, or internal naming the file when they do not match. */
+  /**
+   * Reads a blob and verifies its digest. Throws "not-found" if it is missing, or "internal" if the
+   * file is corrupt.
+   */
   get(digest: Digest): Promise<Uint8Array>;
-  /** The bytes from `offset` to before `end`, as they lie there; a removal does not cut them off. Throws not-found. */
+  /**
+   * Streams the unverified bytes from `offset` up to `end` (exclusive). Removing the blob does not
+   * interrupt the stream. Throws "not-found".
+   */
   open(digest: Digest, offset: number, end?: number): Promise<AsyncIterable<Uint8Array>>;
-  /** Where the blob's file is. */
+  /** Returns the path of the blob's file. */
   path(digest: Digest): string;
-  /** Forgets a blob; nothing there is fine. */
+  /** Deletes a blob. A missing blob is not an error. */
   remove(digest: Digest): Promise<void>;
-  /** Forgets those that are not `used` and came before `beforeMs` of the epoch. */
+  /** Deletes the blobs that are not `used` and were stored before the Unix time `beforeMs`. */
   clean(used: (digest: Digest) => boolean, beforeMs: number): Promise<void>;
 }
 
-/** True for a digest of the only algorithm that we take, sha256. */
+/** Returns true for a valid sha256 digest. No other algorithm is supported. */
 export function isDigest(text: string): boolean {
   return digestPattern.test(text);
 }
 
-/** The hex digits behind `sha256:`. */
-export function hexOf(digest: Digest): string {
+/** Returns the hex digits after `sha256:`. */
+export function digestHex(digest: Digest): string {
   return digest.slice(digest.indexOf(":") + 1);
 }

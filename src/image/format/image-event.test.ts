@@ -1,4 +1,7 @@
-/** Goal: who listens to docker's events finds an image's by the same names. How: what dockerd 20.10 sent for each action. */
+/**
+ * Verifies that image events use the same IDs and names as Docker's. The expected values were
+ * recorded from dockerd 20.10.
+ */
 import { expect, test } from "vitest";
 import { imageActor } from "./image-event.ts";
 

@@ -1,9 +1,12 @@
-/** Events of images in docker's form: pulls and pushes are known by their name, all others by the image's id. */
+/**
+ * Formats image events as Docker does. Pulls and pushes are identified by image name, and all other
+ * events by image ID.
+ */
 import type { Labels } from "../../model/stored.ts";
 import type { ImageEvent } from "./image-store.ts";
 import { familiarName, parseReference } from "./reference.ts";
 
-/** The actor of an event: its id and its attributes, the image's labels among them. */
+/** Returns the actor ID and attributes of an event. The attributes include the image's labels. */
 export function imageActor(
   { action, imageId, name }: ImageEvent,
   labels: Labels,

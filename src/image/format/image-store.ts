@@ -1,21 +1,24 @@
-/** The images of one node: what a store of them promises to the engine and to the Engine API. */
+/** The interface of a node's image store, used by the engine and the Engine API. */
 import type { Image, ImageConfig, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import type { ConfigFile } from "./config.ts";
 import type { ContentStore, Digest } from "./content-store.ts";
 import type { BlobSource, Descriptor, ImageTarget, PullProgress } from "./registry.ts";
 
-/** A container's hold on an image. */
+/** A container's use of an image. */
 export interface ImageUse {
   readonly containerId: string;
   readonly running: boolean;
-  /** The name by which the container was created. */
+  /** The image reference with which the container was created. */
   readonly reference?: string;
 }
 export interface LayerSize {
   /** The length of the uncompressed tar. */
   readonly bytes: number;
-  /** The sum of the sizes of its files, which Docker shows. Absent for layers that release 0.1.0 unpacked. */
+  /**
+   * The total size of the layer's files, which Docker displays. Absent for layers unpacked by
+   * release 0.1.0.
+   */
   readonly fileBytes?: number;
 }
 export interface ImageEvent {
@@ -30,7 +33,7 @@ export interface ImageEvent {
     | "untag"
     | "delete";
   readonly imageId: string;
-  /** Familiar reference, or the id. */
+  /** The short form of the reference, or the image ID. */
   readonly name: string;
 }
 export interface ImportOptions {
@@ -38,12 +41,12 @@ export interface ImportOptions {
   /** Dockerfile instructions (image/format/changes.ts). */
   readonly changes: readonly string[];
   readonly message: string;
-  /** `linux/arm64`; null: this node's. */
+  /** A platform such as `linux/arm64`, or null for this node's platform. */
   readonly platform: string | null;
 }
-/** An image that is made of what a container changed. */
+/** Options for creating an image from a container's changes. */
 export interface CommitOptions {
-  /** Id of the image that the container was made from. */
+  /** The ID of the image that the container was created from. */
   readonly parentId: string;
   readonly container?: Image["container"];
   readonly run: ImageConfig;
@@ -54,123 +57,176 @@ export interface CommitOptions {
   readonly reference: string | null;
 }
 export interface PullOptions {
-  /** `linux/arm64`; null: this node's. */
+  /** A platform such as `linux/arm64`, or null for this node's platform. */
   readonly platform: string | null;
   readonly signal: AbortSignal;
-  /** The source is a node, and no registry is known to have the image. A tag gets no digest, and a digest is recorded as local. */
+  /**
+   * True if the source is another node and the image is not known to be in any registry. Pulling a
+   * tag then records no digest, and pulling a digest records it as local.
+   */
   readonly isOwn?: boolean;
-  /** Asks the source for a digest even if its manifest is here, because the repository may not have it. */
+  /**
+   * Requests a digest from the source even if its manifest exists locally, because the repository
+   * may not have it.
+   */
   readonly verifiesDigest?: boolean;
-  /** If set, the pull changes no name and passes the image ID to this function instead. */
+  /** If set, the pull does not tag the image and passes its ID to this function instead. */
   readonly withoutName?: (imageId: string) => void;
 }
-/** An image as a registry or another node takes it. Its blobs stay here until `release`. */
+/**
+ * The blobs of an image, for transfer to a registry or another node. They are retained until
+ * `release` is called.
+ */
 export interface ImageContents {
   readonly id: Digest;
   readonly config: Descriptor;
-  /** Lowest first. */
+  /** The layers, lowest first. */
   readonly layers: readonly { readonly diffId: Digest; readonly blob: Descriptor }[];
-  /** The manifest that it came with, which names these blobs; null: it came without. */
+  /** The original manifest that lists these blobs, or null if the image has none. */
   readonly manifest: { readonly descriptor: Descriptor; readonly bytes: Uint8Array } | null;
   release(): void;
 }
-/** Layers and images that a build makes. Its layers stay until `release`, and then those that an image has. */
-export interface ImageWork {
-  /** For files of this work, on the disk of the layers; goes at `release`. */
+/**
+ * The workspace of a build. Its layers are retained until `release`, after which only those that
+ * belong to an image remain.
+ */
+export interface ImageWorkspace {
+  /** A temporary directory on the same filesystem as the layers. `release` deletes it. */
   readonly directory: string;
-  /** Bytes of a layer that is here, which then stays; null: it is not. */
+  /**
+   * Retains a local layer and returns its size in bytes. Returns null if the layer does not exist.
+   */
   layerBytes(diffId: Digest): number | null;
-  /** Unpacked layers, lowest first. */
+  /** Returns the directories of the unpacked layers, lowest first. */
   layerDirectories(diffIds: readonly Digest[]): readonly string[];
-  /** Takes over an unpacked layer, or an upper directory of overlayfs, that lies on the disk of the layers. */
+  /**
+   * Moves an unpacked layer or an overlayfs upper directory into the store. It must be on the same
+   * filesystem as the layers.
+   */
   adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void>;
-  /** Makes an image of layers that are here; answers its id. A passing one goes at `release` unless somebody has come to need it. */
+  /**
+   * Creates an image from local layers and returns its ID. A temporary image is removed by
+   * `release` unless it is in use by then.
+   */
   keep(
     config: ConfigFile,
-    how: { readonly parentId: Digest | null; readonly isPassing: boolean },
+    options: { readonly parentId: Digest | null; readonly isPassing: boolean },
   ): Promise<Digest>;
   release(): Promise<void>;
 }
 export interface RemovalOptions {
   readonly force: boolean;
-  /** Parents without name go, too. */
+  /** Also removes untagged parent images. */
   readonly prune: boolean;
-  /** An image for another platform is not found. */
+  /** If set, an image for another platform is treated as not found. */
   readonly platform?: string | null;
 }
 export interface PruneOptions {
-  /** Only images without tag. */
+  /** Removes only untagged images. */
   readonly danglingOnly: boolean;
   readonly fits: (image: Image) => boolean;
 }
 export type RemovedImage = { readonly untagged: string } | { readonly deleted: string };
 
-/** The store of blobs for others than images: equal bytes are there once. What they keep is theirs to name (`neededElsewhere` of the store's options). */
+/**
+ * Access to the blob store for other components, so that identical contents are stored once. They
+ * must list the blobs that they need through the store's `neededElsewhere` option.
+ */
 export interface SharedBlobs
   extends Pick<ContentStore, "has" | "put" | "adopt" | "get" | "open" | "path"> {
-  /** Brings a blob from a registry, as a pull does. */
+  /** Downloads a blob from a registry in the same way as a pull. */
   fetch(descriptor: Descriptor, source: BlobSource, signal: AbortSignal): Promise<void>;
-  /** Removes those of `digests` that nobody needs any more. */
+  /** Deletes those of `digests` that are no longer needed. */
   drop(digests: readonly Digest[]): Promise<void>;
 }
 
-/** References are an id, a unique prefix of one, or a name. Errors are ShoalErrors in docker's words. */
+/**
+ * A reference is an image ID, a unique ID prefix or a name. Methods throw ShoalError with Docker's
+ * wording.
+ */
 export interface ImageStore {
   readonly blobs: SharedBlobs;
   list(): Promise<readonly Image[]>;
-  /** With a platform (`linux/arm64`), an image for another one is not found; so in all that follows. */
+  /**
+   * If a platform such as `linux/arm64` is given, an image for another platform is treated as not
+   * found. The same applies to the methods below.
+   */
   get(reference: string, platform?: string | null): Promise<Image>;
-  /** Yields one line for each image. All or nothing: a broken archive leaves nothing behind. */
+  /**
+   * Loads an archive and yields one line per image. The load is atomic: a corrupt archive leaves
+   * nothing behind.
+   */
   load(archive: AsyncIterable<Uint8Array>, platform?: string | null): AsyncIterable<string>;
-  /** An archive that every docker loads; a name without tag stands for `latest`. */
+  /** Writes an archive that any Docker version can load. A name without a tag means `latest`. */
   save(
     references: readonly string[],
     platform: string | null,
-    /** The names that the archive gives in place of their own tags. */
+    /** The names to record in the archive instead of the images' own tags. */
     names?: readonly string[],
   ): AsyncIterable<Uint8Array>;
   history(reference: string, platform: string | null): Promise<readonly ImageStep[]>;
-  /** Brings an image from `source`; yields docker's lines, the first once its manifest is known. What came of a pull that ends early is there for the next one. */
+  /**
+   * Pulls an image from `source` and yields Docker's progress lines, starting once the manifest has
+   * been fetched. Data from an interrupted pull is reused by the next one.
+   */
   pull(reference: string, source: BlobSource, options: PullOptions): AsyncIterable<PullProgress>;
-  /** Sends the image of a tag, or all tags of a repository; yields docker's lines, and what each tag then stands for. An image that came from a registry keeps its digest. */
+  /**
+   * Pushes one tag, or all tags of a repository. Yields Docker's progress lines and the digest of
+   * each pushed tag. An image that was pulled from a registry keeps its digest.
+   */
   push(
     reference: string,
     target: ImageTarget,
     signal: AbortSignal,
   ): AsyncIterable<PullProgress | PushedTag>;
-  work(): Promise<ImageWork>;
-  /** Answers the image's id. */
+  work(): Promise<ImageWorkspace>;
+  /** Imports a root filesystem archive and returns the image ID. */
   importRoot(archive: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<string>;
-  /** Answers the id of the new image. `layer`: a tar with whiteouts; null: no file has changed. */
+  /**
+   * Creates an image and returns its ID. `layer` is a tar archive with whiteouts, or null if no
+   * files changed.
+   */
   commit(layer: AsyncIterable<Uint8Array> | null, options: CommitOptions): Promise<string>;
   tag(reference: string, target: string): Promise<void>;
   remove(reference: string, options: RemovalOptions): Promise<readonly RemovedImage[]>;
-  /** Removes what no container and no other image needs. */
+  /** Removes images that no container or other image needs. */
   prune(options: PruneOptions): Promise<{
     readonly removed: readonly RemovedImage[];
     readonly reclaimedBytes: number;
   }>;
-  /** By image id. */
+  /** Returns the disk usage of each image, keyed by image ID. */
   usage(): Promise<ReadonlyMap<string, ImageUsage>>;
 
-  /** For a push. Layers that are here only unpacked are written anew; when that makes other archives, the image has another id there. */
+  /**
+   * Returns the blobs of an image for a push. Layers that exist only unpacked are archived again.
+   * If the new archives differ from the originals, the pushed image has a different ID.
+   */
   contents(reference: string): Promise<ImageContents>;
-  /** True when the whole blob is here: a layer as it came, a configuration, a manifest. */
+  /** Returns true if the complete blob (a layer archive, configuration or manifest) is stored. */
   holds(digest: Digest): boolean;
-  /** Whether all bytes of the blob have come and are being checked: it is about to be held. */
+  /**
+   * Returns true if the blob has been downloaded completely and is being verified, so it will be
+   * available soon.
+   */
   verifies(digest: Digest): boolean;
-  /** The blob's bytes from `offset` on, for a registry or another node. Throws not-found. */
+  /** Streams a blob from `offset`, for a registry or another node. Throws "not-found". */
   openBlob(digest: Digest, offset: number): Promise<AsyncIterable<Uint8Array>>;
 
-  /** At once, from memory: so that a container may take hold of what it found in the same turn. */
+  /** Looks up an image synchronously, so that a container can claim it before it can be removed. */
   find(reference: string): Image | null;
-  /** Unpacked layers, lowest first. */
+  /** Returns the directories of the unpacked layers, lowest first. */
   layerDirectories(image: Image): readonly string[];
-  /** A file as the image's layers show it; null when there is none. Links stay inside the image; refuses files above 1 MiB. */
+  /**
+   * Reads a file from the image's merged layers, or returns null if it does not exist. Symlinks
+   * resolve inside the image. Files larger than 1 MiB are rejected.
+   */
   readFile(image: Image, path: string): Promise<Uint8Array | null>;
-  /** Unpacked bytes of all layers, each counted once. */
+  /** Returns the total unpacked size of all layers, counting each layer once. */
   layersBytes(): number;
-  /** Sets the function that lists an image's uses by its id; it is called before an image is removed. */
+  /**
+   * Sets the function that lists the containers using an image ID. It is called before an image is
+   * removed.
+   */
   setUses(uses: (imageId: string) => readonly ImageUse[]): void;
   setListener(listener: (event: ImageEvent) => void): void;
 }

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { applyChanges } from "./changes.ts";
 import { emptyImageConfig, parseConfig, platformProblem, writeConfig } from "./config.ts";
 import { archivePath, parseDockerManifest, parseIndex, parseOciManifest } from "./manifest.ts";
-import { familiar, familiarName, parseReference, withDefaultTag } from "./reference.ts";
+import { familiarName, familiarReference, parseReference, withDefaultTag } from "./reference.ts";
 
 const digest = `sha256:${"a".repeat(64)}`;
 const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value));
@@ -25,8 +25,8 @@ describe("references", () => {
   ])("%s", (text, domain, path, short) => {
     const parsed = parseReference(text);
     expect(parsed).toMatchObject({ domain, path });
-    expect(familiar(withDefaultTag(parsed))).toBe(short);
-    expect(parseReference(familiar(parsed))).toEqual(parsed);
+    expect(familiarReference(withDefaultTag(parsed))).toBe(short);
+    expect(parseReference(familiarReference(parsed))).toEqual(parsed);
     expect(familiarName(parsed)).not.toContain("@");
   });
 
@@ -46,13 +46,13 @@ describe("references", () => {
       "a".repeat(64),
       `invalid repository name (${"a".repeat(64)}), cannot specify 64-byte hexadecimal strings`,
     ],
-  ])("%j is refused", (text, message) => {
+  ])("rejects %j", (text, message) => {
     expect(() => parseReference(text)).toThrow(message);
   });
 });
 
 describe("configurations", () => {
-  test("what was written is read again", () => {
+  test("round-trips a configuration", () => {
     const file = parseConfig(
       bytes({
         os: "linux",
@@ -89,7 +89,7 @@ describe("configurations", () => {
     expect(() => parseConfig(text, "c")).toThrow(message);
   });
 
-  test("another architecture is refused in docker's words", () => {
+  test("rejects another architecture with Docker's message", () => {
     const image = { os: "linux", architecture: "arm64", variant: "v8" };
     expect(platformProblem(image, "a:1", "amd64")).toBe(
       "image with reference a:1 was found but its platform (linux/arm64/v8) does not match the specified platform (linux/amd64)",
@@ -118,9 +118,12 @@ describe("manifests", () => {
     expect(() => parseOciManifest(bytes({ config: item }), "m")).toThrow("layers are missing");
   });
 
-  test.each(["../a", "/a", "a/../../b", "", "."])("path %j leaves the archive", (path) => {
-    expect(() => archivePath(path)).toThrow("leaves the archive");
-  });
+  test.each(["../a", "/a", "a/../../b", "", "."])(
+    "rejects the path %j outside the archive",
+    (path) => {
+      expect(() => archivePath(path)).toThrow("leaves the archive");
+    },
+  );
 });
 
 const noHealth = {
@@ -173,7 +176,7 @@ describe("changes", () => {
     ["HEALTHCHECK --often=1s CMD x", "unknown flag: --often"],
     ["HEALTHCHECK --interval=1 CMD x", 'invalid duration "1" of --interval'],
     ["HEALTHCHECK x", 'Unknown type "X" in HEALTHCHECK (try CMD)'],
-  ])("%s is refused", (text, message) => {
+  ])("rejects %s", (text, message) => {
     expect(() => applyChanges(emptyImageConfig, [text])).toThrow(message);
   });
 });

@@ -1,48 +1,54 @@
-/** Reading JSON that strangers wrote: every access says what it expected. */
+/**
+ * Helpers for reading untrusted JSON. Each accessor validates the type and reports what it
+ * expected.
+ */
 
 import { failure, messageOf } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
 
-/** Parses UTF-8 JSON from a client or a registry. Throws ShoalError("invalid") naming `what`. */
-export function parseJson(bytes: Uint8Array, what: string): unknown {
-  checkJsonLimits(bytes, what);
-  return parseStoredJson(bytes, what);
+/**
+ * Parses UTF-8 JSON from a client or a registry. Throws ShoalError("invalid") with `label` in the
+ * message.
+ */
+export function parseJson(bytes: Uint8Array, label: string): unknown {
+  checkJsonLimits(bytes, label);
+  return parseStoredJson(bytes, label);
 }
 
 /** Parses a stored document without the limits, because an earlier release may have accepted it. */
-export function parseStoredJson(bytes: Uint8Array, what: string): unknown {
+export function parseStoredJson(bytes: Uint8Array, label: string): unknown {
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (error) {
-    throw failure("invalid", `${what} is not valid JSON: ${messageOf(error)}`, error);
+    throw failure("invalid", `${label} is not valid JSON: ${messageOf(error)}`, error);
   }
 }
 
-/** The value as an object. */
-export function recordOf(value: unknown, what: string): Readonly<Record<string, unknown>> {
+/** Returns the value if it is an object, and throws otherwise. */
+export function requireObject(value: unknown, label: string): Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw failure("invalid", `${what} is missing, or is not an object`);
+    throw failure("invalid", `${label} is missing, or is not an object`);
   }
   return value as Record<string, unknown>;
 }
 
-/** As recordOf, but absent or null is null. */
-export function recordOrNull(
+/** Like `requireObject`, but returns null for a missing or null value. */
+export function optionalObject(
   value: unknown,
-  what: string,
+  label: string,
 ): Readonly<Record<string, unknown>> | null {
-  return value === undefined || value === null ? null : recordOf(value, what);
+  return value === undefined || value === null ? null : requireObject(value, label);
 }
 
-/** The value as a list of strings. */
-export function listOf(value: unknown, what: string): readonly string[] {
+/** Returns the value if it is a list of strings, and throws otherwise. */
+export function requireStringList(value: unknown, label: string): readonly string[] {
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) {
-    throw failure("invalid", `${what} is missing, or is not a list of strings`);
+    throw failure("invalid", `${label} is missing, or is not a list of strings`);
   }
   return value;
 }
 
-/** The value when it is a string, else `otherwise`. */
-export function stringOr(value: unknown, otherwise: string): string {
-  return typeof value === "string" ? value : otherwise;
+/** Returns the value if it is a string, otherwise `fallback`. */
+export function stringOr(value: unknown, fallback: string): string {
+  return typeof value === "string" ? value : fallback;
 }

@@ -1,21 +1,24 @@
-/** Manifests of image archives: docker-archive's manifest.json, and the index and manifests of an OCI layout (image-spec). */
+/**
+ * Parses the manifests of image archives: manifest.json of a docker-archive, and the index and
+ * manifests of an OCI layout (image-spec).
+ */
 import { failure } from "../../lib/errors.ts";
 import { isDigest } from "./content-store.ts";
-import { listOf, parseJson, recordOf, recordOrNull, stringOr } from "./json.ts";
+import { optionalObject, parseJson, requireObject, requireStringList, stringOr } from "./json.ts";
 import type { Platform } from "./platform.ts";
-import { familiar, parseReference, withDefaultTag } from "./reference.ts";
+import { familiarReference, parseReference, withDefaultTag } from "./reference.ts";
 import type { Descriptor } from "./registry.ts";
 
 /** One image of a docker-archive. */
 export interface ArchivedImage {
-  /** Path of the configuration in the archive. */
+  /** The path of the configuration in the archive. */
   readonly config: string;
-  /** Paths of the layer tars, lowest first. */
+  /** The paths of the layer archives, lowest first. */
   readonly layers: readonly string[];
-  /** Familiar references with tag. */
+  /** The tagged references in short form, such as `busybox:latest`. */
   readonly tags: readonly string[];
 }
-/** A descriptor as indexes have it. */
+/** A descriptor in an image index. */
 export interface IndexEntry extends Descriptor {
   readonly annotations: Readonly<Record<string, string>>;
   readonly platform: Platform | null;
@@ -25,14 +28,17 @@ export interface OciManifest {
   readonly layers: readonly Descriptor[];
 }
 
-/** Largest JSON document that an archive may hold, in bytes. */
+/** Maximum size of a JSON document in an archive, in bytes. */
 export const documentBytesMax: number = 8 * 1024 * 1024;
-/** Deepest nesting of indexes. */
+/** Maximum nesting depth of indexes. */
 export const indexDepthMax = 3;
-/** Most images that one archive may hold. */
+/** Maximum number of images in one archive. */
 const imagesMax = 1_000;
 
-/** Types of an image's configuration and layers; some old registries answer with general ones. */
+/**
+ * The accepted media types for image configurations and layers. Some old registries return generic
+ * types.
+ */
 const imageType =
   /^(?:application\/vnd\.(?:oci\.image|docker)\..*|application\/octet-stream|application\/json|text\/html|)$/;
 
@@ -42,60 +48,65 @@ export function parseDockerManifest(bytes: Uint8Array): readonly ArchivedImage[]
   if (!Array.isArray(list) || list.length === 0 || list.length > imagesMax) {
     throw failure("invalid", `manifest.json must be a list of 1 to ${imagesMax} images`);
   }
-  return list.map((item: unknown, at) => {
-    const what = `manifest.json: image ${at}`;
-    const record = recordOf(item, what);
+  return list.map((item: unknown, index) => {
+    const label = `manifest.json: image ${index}`;
+    const record = requireObject(item, label);
     const config = record["Config"];
-    if (typeof config !== "string") throw failure("invalid", `${what}: Config is missing`);
+    if (typeof config !== "string") throw failure("invalid", `${label}: Config is missing`);
     return {
       config: archivePath(config),
-      layers: listOf(record["Layers"] ?? [], `${what}: Layers`).map(archivePath),
-      tags: listOf(record["RepoTags"] ?? [], `${what}: RepoTags`).map(fullTag),
+      layers: requireStringList(record["Layers"] ?? [], `${label}: Layers`).map(archivePath),
+      tags: requireStringList(record["RepoTags"] ?? [], `${label}: RepoTags`).map(normalizeTag),
     };
   });
 }
 
-/** Parses an OCI index.json, or an index within it: its manifests in order. */
-export function parseIndex(bytes: Uint8Array, what: string): readonly IndexEntry[] {
-  const record = recordOf(parseJson(bytes, what), what);
+/** Parses an OCI index.json or a nested index, and returns its manifests in order. */
+export function parseIndex(bytes: Uint8Array, label: string): readonly IndexEntry[] {
+  const record = requireObject(parseJson(bytes, label), label);
   const manifests = record["manifests"];
   if (!Array.isArray(manifests) || manifests.length === 0 || manifests.length > imagesMax) {
-    throw failure("invalid", `${what}: manifests must be a list of 1 to ${imagesMax}`);
+    throw failure("invalid", `${label}: manifests must be a list of 1 to ${imagesMax}`);
   }
-  return manifests.map((item: unknown, at) => descriptor(item, `${what}: manifest ${at}`));
+  return manifests.map((item: unknown, index) =>
+    parseDescriptor(item, `${label}: manifest ${index}`),
+  );
 }
 
-/** Parses an OCI image manifest (or docker's schema 2, which has the same shape). */
-export function parseOciManifest(bytes: Uint8Array, what: string): OciManifest {
-  const record = recordOf(parseJson(bytes, what), what);
+/** Parses an OCI image manifest, or a Docker schema 2 manifest, which has the same structure. */
+export function parseOciManifest(bytes: Uint8Array, label: string): OciManifest {
+  const record = requireObject(parseJson(bytes, label), label);
   const layers = record["layers"];
-  if (!Array.isArray(layers)) throw failure("invalid", `${what}: layers are missing`);
+  if (!Array.isArray(layers)) throw failure("invalid", `${label}: layers are missing`);
   return {
-    config: descriptor(record["config"], `${what}: config`),
-    layers: layers.map((item: unknown, at) => descriptor(item, `${what}: layer ${at}`)),
+    config: parseDescriptor(record["config"], `${label}: config`),
+    layers: layers.map((item: unknown, index) => parseDescriptor(item, `${label}: layer ${index}`)),
   };
 }
 
-/** Tells an index from an image's manifest, also without a media type. Throws what docker says of the first schema. */
+/**
+ * Distinguishes an index from an image manifest, even without a media type. Rejects schema 1
+ * manifests, as Docker does.
+ */
 export function manifestKind(
   bytes: Uint8Array,
   mediaType: string,
-  what: string,
+  label: string,
 ): "index" | "manifest" {
-  const record = recordOf(parseJson(bytes, what), what);
+  const record = requireObject(parseJson(bytes, label), label);
   const type = stringOr(record["mediaType"], mediaType);
   if (record["schemaVersion"] === 1 || type.includes("docker.distribution.manifest.v1+")) {
     throw failure(
       "invalid",
-      `${what}: Docker Image manifest version 2, schema 1 is not supported; its author can push it again with a current docker`,
+      `${label}: Docker Image manifest version 2, schema 1 is not supported; ask its author to push it again with a current version of Docker`,
     );
   }
   if (Array.isArray(record["manifests"])) return "index";
   if (record["config"] !== undefined && Array.isArray(record["layers"])) return "manifest";
-  throw failure("invalid", `${what}: unsupported media type ${type || "(none)"}`);
+  throw failure("invalid", `${label}: unsupported media type ${type || "(none)"}`);
 }
 
-/** Refuses what is kept in registries beside images: plugins, charts, attestations. */
+/** Rejects registry artifacts that are not images, such as plugins, charts and attestations. */
 export function checkImageTypes({ config, layers }: OciManifest): void {
   if (config.mediaType === "application/vnd.docker.plugin.v1+json") {
     throw failure("invalid", "it is a plugin, not an image");
@@ -109,13 +120,13 @@ export function checkImageTypes({ config, layers }: OciManifest): void {
 
 /** Checks an OCI layout's `oci-layout` file. */
 export function checkLayout(bytes: Uint8Array): void {
-  const version = recordOf(parseJson(bytes, "oci-layout"), "oci-layout")["imageLayoutVersion"];
+  const version = requireObject(parseJson(bytes, "oci-layout"), "oci-layout")["imageLayoutVersion"];
   if (version !== "1.0.0") {
     throw failure("invalid", `oci-layout: version ${JSON.stringify(version)} is not 1.0.0`);
   }
 }
 
-/** True for a descriptor of an index, whose manifests are one for each platform. */
+/** Returns true if the descriptor refers to an index, which lists one manifest per platform. */
 export function isIndex(item: IndexEntry): boolean {
   return (
     item.mediaType === "application/vnd.oci.image.index.v1+json" ||
@@ -123,21 +134,27 @@ export function isIndex(item: IndexEntry): boolean {
   );
 }
 
-/** True for something that is attached to an image, not an image (build attestations). */
+/**
+ * Returns true if the entry is attached to an image, such as a build attestation, and is not an
+ * image itself.
+ */
 export function isAttachment(item: IndexEntry): boolean {
   return item.annotations["vnd.docker.reference.type"] !== undefined;
 }
 
-/** The familiar reference that an index's entry carries, or null (image-spec annotations; containerd's full name first). */
-export function referenceOf(item: IndexEntry): string | null {
+/**
+ * Returns the short reference in an index entry's annotations, or null. containerd's full name
+ * takes precedence over the image-spec annotation.
+ */
+export function findReferenceAnnotation(item: IndexEntry): string | null {
   const full = item.annotations["io.containerd.image.name"];
   const short = item.annotations["org.opencontainers.image.ref.name"];
-  // A ref.name alone is often only a tag ("latest"), which names nothing.
-  if (full !== undefined) return fullTag(full);
-  return short?.includes(":") ? fullTag(short) : null;
+  // `ref.name` is often just a tag, such as "latest", which does not identify a repository.
+  if (full !== undefined) return normalizeTag(full);
+  return short?.includes(":") ? normalizeTag(short) : null;
 }
 
-/** A path inside an archive, without `./`. Throws when it leaves the archive. */
+/** Normalizes a path inside an archive. Throws if it points outside the archive. */
 export function archivePath(path: string): string {
   const parts = path.split("/").filter((part) => part !== "" && part !== ".");
   if (path.startsWith("/") || parts.includes("..") || parts.length === 0) {
@@ -146,22 +163,22 @@ export function archivePath(path: string): string {
   return parts.join("/");
 }
 
-function fullTag(text: string): string {
-  return familiar(withDefaultTag(parseReference(text)));
+function normalizeTag(text: string): string {
+  return familiarReference(withDefaultTag(parseReference(text)));
 }
 
-function descriptor(value: unknown, what: string): IndexEntry {
-  const record = recordOf(value, what);
+function parseDescriptor(value: unknown, label: string): IndexEntry {
+  const record = requireObject(value, label);
   const digest = record["digest"];
   if (typeof digest !== "string" || !isDigest(digest)) {
-    throw failure("invalid", `${what}: ${JSON.stringify(digest)} is not a sha256 digest`);
+    throw failure("invalid", `${label}: ${JSON.stringify(digest)} is not a sha256 digest`);
   }
   const size = record["size"];
   if (!Number.isSafeInteger(size) || (size as number) < 0) {
-    throw failure("invalid", `${what}: size ${JSON.stringify(size)} is wrong`);
+    throw failure("invalid", `${label}: size ${JSON.stringify(size)} is invalid`);
   }
-  const annotations = recordOrNull(record["annotations"], `${what}: annotations`) ?? {};
-  const platform = recordOrNull(record["platform"], `${what}: platform`);
+  const annotations = optionalObject(record["annotations"], `${label}: annotations`) ?? {};
+  const platform = optionalObject(record["platform"], `${label}: platform`);
   return {
     mediaType: stringOr(record["mediaType"], ""),
     digest,

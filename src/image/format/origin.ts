@@ -1,8 +1,11 @@
-/** Tells images that a registry has from images that were only built or loaded in the swarm. */
+/**
+ * Distinguishes images that exist in a registry from images that were only built or loaded in the
+ * swarm.
+ */
 import type { Image } from "../../model/image.ts";
 import { familiarName, type Reference } from "./reference.ts";
 
-/** True if the image was pulled from or pushed to the repository that `reference` names. */
+/** Returns true if the image was pulled from or pushed to the repository of `reference`. */
 export function isFromRegistry(
   { digests, localDigests = [] }: Pick<Image, "digests" | "localDigests">,
   reference: Reference,

@@ -1,12 +1,18 @@
 import { describe, expect, test } from "vitest";
-import { bestFor, normalized, type Platform, parsePlatform, platformName } from "./platform.ts";
+import {
+  bestPlatformMatch,
+  normalizePlatform,
+  type Platform,
+  parsePlatform,
+  platformName,
+} from "./platform.ts";
 
 const platform = (text: string): Platform => {
   const [os = "", architecture = "", variant = ""] = text.split("/");
   return { os, architecture, variant };
 };
 
-describe("bestFor", () => {
+describe("bestPlatformMatch", () => {
   test.each([
     ["linux/amd64", ["windows/amd64", "linux/arm64", "linux/amd64"], "linux/amd64"],
     ["linux/amd64", ["linux/386", "linux/arm64"], "linux/386"],
@@ -19,14 +25,14 @@ describe("bestFor", () => {
     ["linux/s390x", ["linux/amd64", "linux/s390x"], "linux/s390x"],
   ])("%s among %j", (wanted, offered, best) => {
     const items = offered.map((text) => ({ text, platform: platform(text) }));
-    expect(bestFor(platform(wanted), items)?.text ?? null).toBe(best);
+    expect(bestPlatformMatch(platform(wanted), items)?.text ?? null).toBe(best);
   });
 
-  test("an image that says nothing of its platform comes after those that fit", () => {
+  test("ranks an image without a platform after those that match", () => {
     const silent = { platform: null };
     const fitting = { platform: platform("linux/386") };
-    expect(bestFor(platform("linux/amd64"), [silent, fitting])).toBe(fitting);
-    expect(bestFor(platform("linux/amd64"), [silent])).toBe(silent);
+    expect(bestPlatformMatch(platform("linux/amd64"), [silent, fitting])).toBe(fitting);
+    expect(bestPlatformMatch(platform("linux/amd64"), [silent])).toBe(silent);
   });
 });
 
@@ -39,10 +45,10 @@ test.each([
   ["linux/arm/6", "linux/arm/v6"],
   ["Linux/i686", "linux/386"],
 ])("%s is %s", (text, name) => {
-  expect(platformName(normalized(platform(text)))).toBe(name);
+  expect(platformName(normalizePlatform(platform(text)))).toBe(name);
 });
 
-test("a platform that a user writes", () => {
+test("parses a platform specifier", () => {
   const own = platform("linux/amd64");
   for (const text of ["", "linux", "linux/amd64", "amd64", "linux/x86_64"]) {
     expect(parsePlatform(text, own)).toEqual(own);
@@ -58,6 +64,6 @@ test.each([
   ["linux/", "is an invalid component"],
   ["linux/*", "wildcards not yet supported"],
   ["linux/arm/v7/x", "cannot parse platform specifier"],
-])("the platform %j is refused", (text, message) => {
+])("rejects the platform %j", (text, message) => {
   expect(() => parsePlatform(text, platform("linux/amd64"))).toThrow(message);
 });

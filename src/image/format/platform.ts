@@ -1,15 +1,18 @@
-/** Platforms of images and nodes: names brought into one form, and which image suits which node best (containerd's platforms). */
+/**
+ * Normalizes platform names and selects the image that best matches a node (containerd's platforms
+ * package).
+ */
 import { failure } from "../../lib/errors.ts";
 
 export interface Platform {
   readonly os: string;
-  /** As Go names it: amd64. */
+  /** The Go name of the architecture, such as `amd64`. */
   readonly architecture: string;
   readonly variant: string;
 }
 
-/** Where an image that says nothing of its platform stands among those that fit: last. */
-const unsaidRank = 1_000;
+/** The rank of an image that specifies no platform. It comes after all matching images. */
+const unspecifiedRank = 1_000;
 
 /** The names that may stand alone in a platform specifier, as Go defines them. */
 const knownSystems: readonly string[] =
@@ -21,10 +24,13 @@ const knownArchitectures: readonly string[] =
     " ",
   );
 
-/** Parses `OS/ARCH[/VARIANT]`, an OS alone or an architecture alone; `own` supplies the rest. Throws ShoalError("invalid") in dockerd's words. */
-export function parsePlatform(text: string, own: Platform): Platform {
-  if (text === "") return own;
-  const invalid = (why: string) => failure("invalid", `${why}: invalid argument`);
+/**
+ * Parses `OS/ARCH[/VARIANT]`, or just an OS or architecture. An empty string or a bare OS is
+ * completed from `nodePlatform`. Throws ShoalError("invalid") with dockerd's wording.
+ */
+export function parsePlatform(text: string, nodePlatform: Platform): Platform {
+  if (text === "") return nodePlatform;
+  const invalid = (reason: string) => failure("invalid", `${reason}: invalid argument`);
   if (text.includes("*")) throw invalid(`"${text}": wildcards not yet supported`);
   const [first = "", ...rest] = text.split("/");
   const name = /^([\w-]+)(?:\([\w.-]*\))?$/.exec(first)?.[1]?.toLowerCase();
@@ -34,51 +40,65 @@ export function parsePlatform(text: string, own: Platform): Platform {
   if (rest.length > 2) throw invalid(`"${text}": cannot parse platform specifier`);
   const os = name === "macos" ? "darwin" : name;
   const [architecture, variant = ""] = rest;
-  if (architecture !== undefined) return normalized({ os, architecture, variant });
-  if (knownSystems.includes(os)) return { ...own, os };
-  const platform = normalized({ os: "linux", architecture: name, variant: "" });
+  if (architecture !== undefined) return normalizePlatform({ os, architecture, variant });
+  if (knownSystems.includes(os)) return { ...nodePlatform, os };
+  const platform = normalizePlatform({ os: "linux", architecture: name, variant: "" });
   if (knownArchitectures.includes(platform.architecture)) return platform;
   throw invalid(`"${text}": unknown operating system or architecture`);
 }
 
-/** Parses a comma-separated list of platforms; those that `own` can run come first. */
-export function parsePlatforms(text: string | null, own: Platform): readonly Platform[] {
-  const rank = (platform: Platform) => platformRank(own, platform) ?? unsaidRank;
-  const platforms = text ? text.split(",").map((one) => parsePlatform(one, own)) : [];
+/**
+ * Parses a comma-separated list of platforms. Those that `nodePlatform` can run are sorted first.
+ */
+export function parsePlatforms(text: string | null, nodePlatform: Platform): readonly Platform[] {
+  const rank = (platform: Platform) => platformRank(nodePlatform, platform) ?? unspecifiedRank;
+  const platforms = text
+    ? text.split(",").map((specifier) => parsePlatform(specifier, nodePlatform))
+    : [];
   return platforms.sort((a, b) => rank(a) - rank(b));
 }
 
-/** The platform as docker writes it. */
+/** Formats a platform as Docker does, such as `linux/arm/v7`. */
 export function platformName({ os, architecture, variant }: Platform): string {
   return [os || "linux", architecture, ...(variant === "" ? [] : [variant])].join("/");
 }
 
-/** The platform in the words that Go and image indexes use. */
-export function normalized({ os, architecture, variant }: Platform): Platform {
-  const known = architectures[architecture.toLowerCase()] ?? [architecture.toLowerCase(), ""];
-  const [name, implied] = known;
+/** Converts a platform to the names used by Go and by image indexes. */
+export function normalizePlatform({ os, architecture, variant }: Platform): Platform {
+  const alias = architectures[architecture.toLowerCase()] ?? [architecture.toLowerCase(), ""];
+  const [name, implied] = alias;
   const numbered = /^\d/.test(variant) ? `v${variant}` : variant.toLowerCase();
-  const given = numbered === "" ? implied : numbered;
-  const usual = usualVariants[name];
+  const effectiveVariant = numbered === "" ? implied : numbered;
+  const defaultVariant = defaultVariants[name];
   return {
     os: os === "" ? "linux" : os.toLowerCase(),
     architecture: name,
-    variant: name === "arm" ? given || "v7" : given === usual ? "" : given,
+    variant:
+      name === "arm"
+        ? effectiveVariant || "v7"
+        : effectiveVariant === defaultVariant
+          ? ""
+          : effectiveVariant,
   };
 }
 
-/** 0 for the best that `wanted` can run, more for worse; null when it cannot run `offered`. */
+/**
+ * Ranks how well `offered` suits `wanted`, where 0 is best. Returns null if `wanted` cannot run it.
+ */
 export function platformRank(wanted: Platform, offered: Platform | null): number | null {
-  if (offered === null) return unsaidRank;
-  const have = normalized(offered);
-  const want = normalized(wanted);
+  if (offered === null) return unspecifiedRank;
+  const have = normalizePlatform(offered);
+  const want = normalizePlatform(wanted);
   if (have.os !== want.os) return null;
-  const rank = runnable(want).indexOf(`${have.architecture}/${have.variant}`);
+  const rank = compatibleArchitectures(want).indexOf(`${have.architecture}/${have.variant}`);
   return rank < 0 ? null : rank;
 }
 
-/** The item that suits `wanted` best, the first of equals; null when none does. */
-export function bestFor<T extends { readonly platform: Platform | null }>(
+/**
+ * Returns the item that best matches `wanted`, preferring the first in a tie. Returns null if none
+ * matches.
+ */
+export function bestPlatformMatch<T extends { readonly platform: Platform | null }>(
   wanted: Platform,
   items: readonly T[],
 ): T | null {
@@ -104,23 +124,27 @@ const architectures: Readonly<Record<string, readonly [string, string]>> = {
   i586: ["386", ""],
   i686: ["386", ""],
 };
-/** Variants that are left out. */
-const usualVariants: Readonly<Record<string, string>> = { amd64: "v1", arm64: "v8" };
+/** The default variants, which are omitted from normalized platforms. */
+const defaultVariants: Readonly<Record<string, string>> = { amd64: "v1", arm64: "v8" };
 
-/** `architecture/variant` that a processor runs, best first. */
-function runnable({ architecture, variant }: Platform): readonly string[] {
+/** Returns the `architecture/variant` pairs that a CPU can run, best first. */
+function compatibleArchitectures({ architecture, variant }: Platform): readonly string[] {
   const level = Number(/^v(\d+)/.exec(variant)?.[1] ?? 0);
   switch (architecture) {
     case "amd64": {
-      const levels = Array.from({ length: Math.max(level - 1, 0) }, (_, at) => level - at);
-      return [...levels.map((each) => `amd64/v${each}`), "amd64/", "386/"];
+      const levels = Array.from({ length: Math.max(level - 1, 0) }, (_, index) => level - index);
+      return [...levels.map((version) => `amd64/v${version}`), "amd64/", "386/"];
     }
     case "arm64": {
-      const own = variant === "" ? [] : [`arm64/${variant}`];
-      return [...own, "arm64/", ...runnable({ os: "linux", architecture: "arm", variant: "v8" })];
+      const exact = variant === "" ? [] : [`arm64/${variant}`];
+      return [
+        ...exact,
+        "arm64/",
+        ...compatibleArchitectures({ os: "linux", architecture: "arm", variant: "v8" }),
+      ];
     }
     case "arm":
-      return Array.from({ length: Math.max(level - 4, 1) }, (_, at) => `arm/v${level - at}`);
+      return Array.from({ length: Math.max(level - 4, 1) }, (_, index) => `arm/v${level - index}`);
     default:
       return [`${architecture}/${variant}`];
   }

@@ -1,19 +1,25 @@
-/** Image references, `[domain/]path[:tag][@digest]`: parsed, completed and shortened as docker does (distribution/reference). */
+/**
+ * Parses and formats image references, `[domain/]path[:tag][@digest]`, as Docker does
+ * (distribution/reference).
+ */
 import { failure } from "../../lib/errors.ts";
 
 export interface Reference {
-  /** `docker.io` when none was given. */
+  /** The registry domain. Defaults to `docker.io`. */
   readonly domain: string;
-  /** `library/busybox` for `busybox`. */
+  /** The repository path, such as `library/busybox` for `busybox`. */
   readonly path: string;
   readonly tag: string | null;
-  /** `sha256:` and 64 hex digits. */
+  /** `sha256:` followed by 64 hex digits. */
   readonly digest: string | null;
 }
 
 const defaultDomain = "docker.io";
 const defaultTag = "latest";
-/** Longest path, in characters, without its domain (distribution/reference RepositoryNameTotalLengthMax). */
+/**
+ * Maximum length of a path without its domain, in characters (distribution/reference
+ * RepositoryNameTotalLengthMax).
+ */
 const nameLengthMax = 255;
 
 const pathPattern = /^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$/;
@@ -23,17 +29,20 @@ const tagPattern = /^\w[\w.-]{0,127}$/;
 const digestPattern = /^sha256:[0-9a-f]{64}$/;
 const hexIdPattern = /^[0-9a-f]{64}$/;
 
-/** Parses what a user wrote; nothing is added but the domain and `library/`. Throws ShoalError("invalid") in docker's words. */
+/**
+ * Parses a reference. Adds the default domain and `library/`, but no default tag. Throws
+ * ShoalError("invalid") with Docker's wording.
+ */
 export function parseReference(text: string): Reference {
   if (hexIdPattern.test(text)) {
     throw invalid(`invalid repository name (${text}), cannot specify 64-byte hexadecimal strings`);
   }
   let rest = text;
   let digest: string | null = null;
-  const at = rest.indexOf("@");
-  if (at >= 0) {
-    digest = rest.slice(at + 1);
-    rest = rest.slice(0, at);
+  const digestIndex = rest.indexOf("@");
+  if (digestIndex >= 0) {
+    digest = rest.slice(digestIndex + 1);
+    rest = rest.slice(0, digestIndex);
     if (!digestPattern.test(digest)) throw invalid("invalid reference format");
   }
   let tag: string | null = null;
@@ -56,7 +65,7 @@ export function parseReference(text: string): Reference {
   return { domain, path, tag, digest };
 }
 
-/** True for the name of a repository without its registry, `team/app`. */
+/** Returns true for a valid repository name without a registry, such as `team/app`. */
 export function isRepositoryPath(path: string): boolean {
   return path.length <= nameLengthMax && path.split("/").every((part) => pathPattern.test(part));
 }
@@ -65,14 +74,14 @@ export function isTag(text: string): boolean {
   return tagPattern.test(text);
 }
 
-/** The reference with `latest` where it names neither tag nor digest. */
+/** Adds the tag `latest` to a reference that has neither a tag nor a digest. */
 export function withDefaultTag(reference: Reference): Reference {
   return reference.tag === null && reference.digest === null
     ? { ...reference, tag: defaultTag }
     : reference;
 }
 
-/** The name as docker prints it: without `docker.io/` and `library/`, without tag and digest. */
+/** Returns the short name that Docker prints, without `docker.io/`, `library/`, tag or digest. */
 export function familiarName(reference: Reference): string {
   if (reference.domain !== defaultDomain) return `${reference.domain}/${reference.path}`;
   return reference.path.startsWith("library/")
@@ -80,20 +89,23 @@ export function familiarName(reference: Reference): string {
     : reference.path;
 }
 
-/** The name in full, `docker.io/library/busybox`. */
+/** Returns the fully qualified name, such as `docker.io/library/busybox`. */
 export function canonicalName({ domain, path }: Reference): string {
   return `${domain}/${path}`;
 }
 
-/** The whole reference as docker prints it. */
-export function familiar(reference: Reference): string {
+/** Returns the short form of a reference that Docker prints, including its tag and digest. */
+export function familiarReference(reference: Reference): string {
   const tag = reference.tag === null ? "" : `:${reference.tag}`;
   const digest = reference.digest === null ? "" : `@${reference.digest}`;
   return `${familiarName(reference)}${tag}${digest}`;
 }
 
-/** The domain of the registry that credentials are for: `docker login` names Docker Hub by an address of its first API. */
-export function domainOfAddress(serverAddress: string): string {
+/**
+ * Returns the registry domain that a login address refers to. `docker login` identifies Docker Hub
+ * by the URL of its v1 API.
+ */
+export function parseRegistryDomain(serverAddress: string): string {
   const host = serverAddress.replace(/^https?:\/\//, "").replace(/\/.*$/, "");
   const isHub = host === "" || host === defaultDomain || host.endsWith(`.${defaultDomain}`);
   return isHub ? defaultDomain : host;
@@ -104,8 +116,8 @@ function splitDomain(name: string): { readonly domain: string; readonly path: st
   const first = slash < 0 ? "" : name.slice(0, slash);
   const isDomain =
     slash >= 0 && (/[.:]/.test(first) || first === "localhost" || first.toLowerCase() !== first);
-  const given = isDomain ? first : defaultDomain;
-  const domain = given === "index.docker.io" ? defaultDomain : given;
+  const rawDomain = isDomain ? first : defaultDomain;
+  const domain = rawDomain === "index.docker.io" ? defaultDomain : rawDomain;
   const path = isDomain ? name.slice(slash + 1) : name;
   return {
     domain,

@@ -8,7 +8,7 @@ const [id, base, other] = ["a", "b", "c"].map((digit) => `sha256:${digit.repeat(
 ];
 const pinned = `x@sha256:${"1".repeat(64)}`;
 
-/** Names, parents and containers of a few images. */
+/** Creates a fixture with the names, parents and containers of a few images. */
 function images(over: {
   names?: readonly string[];
   parents?: Readonly<Record<string, string>>;

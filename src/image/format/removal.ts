@@ -1,13 +1,16 @@
-/** The rules of `docker rmi`: which names and images it removes, or why it refuses (moby daemon/images/image_delete.go). */
+/**
+ * The rules of `docker rmi`: which names and images it removes, and when it refuses (moby
+ * daemon/images/image_delete.go).
+ */
 
 import { failure } from "../../lib/errors.ts";
-import { hexOf } from "./content-store.ts";
+import { digestHex } from "./content-store.ts";
 import type { ImageUse } from "./image-store.ts";
 import { familiarName, parseReference } from "./reference.ts";
 
-/** The images as the rules look at them. */
+/** The information about images that the removal rules need. */
 export interface ImageRelations {
-  /** Familiar names: `name:tag`, and `name@sha256:…`. */
+  /** Returns the image's references in short form: `name:tag` and `name@sha256:…`. */
   names(id: string): readonly string[];
   parent(id: string): string | null;
   children(id: string): readonly string[];
@@ -15,113 +18,125 @@ export interface ImageRelations {
 }
 export interface RemovalRequest {
   readonly id: string;
-  /** The name that was given; null when it was an id. */
+  /** The name to remove, or null if the user gave an image ID. */
   readonly name: string | null;
-  /** As the user wrote it. */
+  /** The reference as the user typed it. */
   readonly reference: string;
   readonly force: boolean;
-  /** Parents without name go, too. */
+  /** Also removes untagged parent images. */
   readonly prune: boolean;
 }
-/** One after the other. */
+/** One step of a removal. Steps are applied in order. */
 export type RemovalStep =
   | { readonly untag: string; readonly id: string }
   | { readonly remove: string };
 
-/** The steps of a removal. Throws ShoalError("conflict") in docker's words. */
+/** Returns the steps of a removal. Throws ShoalError("conflict") with Docker's wording. */
 export function planRemoval(
   images: ImageRelations,
   { id, name, reference, force, prune }: RemovalRequest,
 ): readonly RemovalStep[] {
   const names = images.names(id);
   if (name === null) {
-    // With all names in one repository, the id speaks for them.
-    const mayUntag = force || inOneRepository(names);
-    const problem = conflict(images, id, { force, named: !mayUntag });
+    // Removal by ID also removes the names, if they are all in one repository and include at most
+    // one tag.
+    const mayUntag = force || isSingleReference(names);
+    const problem = findConflict(images, id, { force, named: !mayUntag });
     if (problem !== null) throw problem;
   } else {
-    const [user] = images.uses(id);
-    if (!force && user !== undefined && inOneRepository(names)) {
+    const [firstUse] = images.uses(id);
+    if (!force && firstUse !== undefined && isSingleReference(names)) {
       throw failure(
         "conflict",
-        `conflict: unable to remove repository reference "${reference}" (must force) - container ${user.containerId.slice(0, 12)} is using its referenced image ${shortId(id)}`,
+        `conflict: unable to remove repository reference "${reference}" (must force) - container ${firstUse.containerId.slice(0, 12)} is using its referenced image ${shortId(id)}`,
       );
     }
-    const gone = namesWith(name, names);
-    const untagged = gone.map((each) => ({ untag: each, id }));
-    if (gone.length < names.length) return untagged;
-    // The named reference is removed; an image that something else needs stays without a name.
-    if (conflict(images, id, { force, named: false }) !== null) return untagged;
+    const removedNames = namesToRemove(name, names);
+    const untagged = removedNames.map((entry) => ({ untag: entry, id }));
+    if (removedNames.length < names.length) return untagged;
+    // If the image is still needed, remove only the reference and leave the image untagged.
+    if (findConflict(images, id, { force, named: false }) !== null) return untagged;
   }
-  const steps: RemovalStep[] = names.map((each) => ({ untag: each, id }));
-  // A stopped container may start again, so it keeps its image even when that was forced.
+  const steps: RemovalStep[] = names.map((entry) => ({ untag: entry, id }));
+  // A stopped container may be started again, so its image is kept even if removal is forced.
   if (images.uses(id).length > 0) return steps;
   steps.push({ remove: id });
   let child = id;
   for (;;) {
     const parent = prune ? images.parent(child) : null;
     if (parent === null) return steps;
-    const others = images.children(parent).some((each) => each !== child);
-    const free = !others && images.names(parent).length + images.uses(parent).length === 0;
-    if (!free) return steps;
+    const hasOtherChildren = images.children(parent).some((entry) => entry !== child);
+    const isUnused =
+      !hasOtherChildren && images.names(parent).length + images.uses(parent).length === 0;
+    if (!isUnused) return steps;
     steps.push({ remove: parent });
     child = parent;
   }
 }
 
-/** The references that a prune removes of an image, in order. A name by which a container was created stays. */
+/**
+ * Returns the references of an image that a prune removes, in order. A name that a container was
+ * created with is kept.
+ */
 export function prunedReferences(images: ImageRelations, id: string): readonly string[] {
   const names = images.names(id);
   const uses = images.uses(id);
   if (names.length === 0) return uses.length + images.children(id).length === 0 ? [id] : [];
   if (uses.length === 0) return names;
-  const needed = new Set(uses.flatMap(({ reference = "" }) => namesMeantBy(reference)));
+  const needed = new Set(uses.flatMap(({ reference = "" }) => tagsReferencedBy(reference)));
   const tags = names.filter((name) => !isDigestName(name));
   const unneeded = tags.filter((tag) => !needed.has(tag));
-  // An image in use keeps at least one tag: the last one, as in Docker.
+  // An image in use keeps at least one tag. As in Docker, that is the last one.
   return unneeded.length === tags.length ? unneeded.slice(0, -1) : unneeded;
 }
 
-/** The tag that a container's image reference names; none for an image ID. */
-function namesMeantBy(reference: string): readonly string[] {
+/**
+ * Returns the tag that a container's image reference refers to, or an empty list for an image ID.
+ */
+function tagsReferencedBy(reference: string): readonly string[] {
   if (/^(sha256:[0-9a-f]+|[0-9a-f]{64}|)$/.test(reference)) return [];
   const parsed = parseReference(reference);
   return [`${familiarName(parsed)}:${parsed.tag ?? "latest"}`];
 }
 
-/** The name, and with the last tag of its repository the digests that it was known by there. */
-function namesWith(name: string, names: readonly string[]): readonly string[] {
-  const rest = names.filter((each) => each !== name);
-  const alike = rest.filter((each) => repositoryOf(each) === repositoryOf(name));
-  return isDigestName(name) || !alike.every(isDigestName) ? [name] : [name, ...alike];
+/**
+ * Returns the names to remove with `name`. Removing the last tag of a repository also removes the
+ * digest references in that repository.
+ */
+function namesToRemove(name: string, names: readonly string[]): readonly string[] {
+  const rest = names.filter((entry) => entry !== name);
+  const sameRepository = rest.filter((entry) => repositoryName(entry) === repositoryName(name));
+  return isDigestName(name) || !sameRepository.every(isDigestName)
+    ? [name]
+    : [name, ...sameRepository];
 }
 
-/** At most one tag, and everything in one repository. */
-function inOneRepository(names: readonly string[]): boolean {
+/** Returns true if the names include at most one tag and all belong to one repository. */
+function isSingleReference(names: readonly string[]): boolean {
   const tags = names.filter((name) => !isDigestName(name));
-  return tags.length <= 1 && new Set(names.map(repositoryOf)).size <= 1;
+  return tags.length <= 1 && new Set(names.map(repositoryName)).size <= 1;
 }
 
-function conflict(
+function findConflict(
   images: ImageRelations,
   id: string,
   { force, named }: { readonly force: boolean; readonly named: boolean },
 ): Error | null {
-  const problem = (why: string, forcible: boolean) =>
+  const problem = (reason: string, forcible: boolean) =>
     failure(
       "conflict",
-      `conflict: unable to delete ${shortId(id)} (${forcible ? "must" : "cannot"} be forced) - ${why}`,
+      `conflict: unable to delete ${shortId(id)} (${forcible ? "must" : "cannot"} be forced) - ${reason}`,
     );
   if (images.children(id).length > 0) return problem("image has dependent child images", false);
   const uses = images.uses(id);
   const running = uses.find((use) => use.running);
-  const user = running ?? uses[0];
-  const container = user?.containerId.slice(0, 12);
+  const firstUse = running ?? uses[0];
+  const container = firstUse?.containerId.slice(0, 12);
   if (running !== undefined) {
     return problem(`image is being used by running container ${container}`, false);
   }
   if (named && !force) return problem("image is referenced in multiple repositories", true);
-  if (user !== undefined && !force) {
+  if (firstUse !== undefined && !force) {
     return problem(`image is being used by stopped container ${container}`, true);
   }
   return null;
@@ -131,10 +146,10 @@ function isDigestName(name: string): boolean {
   return name.includes("@");
 }
 
-function repositoryOf(name: string): string {
+function repositoryName(name: string): string {
   return name.replace(/(?::[^:/@]+)?(?:@.*)?$/, "");
 }
 
 function shortId(id: string): string {
-  return hexOf(id).slice(0, 12);
+  return digestHex(id).slice(0, 12);
 }

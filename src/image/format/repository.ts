@@ -1,49 +1,59 @@
-/** A repository of this node's registry as a value: its tags, manifests and blobs, and how a push changes them (distribution-spec). */
+/**
+ * An immutable model of a repository in this node's registry: its tags, manifests and blobs
+ * (distribution-spec).
+ */
 import { failure } from "../../lib/errors.ts";
 import type { Digest } from "./content-store.ts";
-import { listOf, parseJson, recordOf, recordOrNull, stringOr } from "./json.ts";
+import { optionalObject, parseJson, requireObject, requireStringList, stringOr } from "./json.ts";
 
-export interface KeptBlob {
+export interface StoredBlob {
   readonly digest: Digest;
-  /** Key in the store of blobs; differs from `digest` where the client pushed by sha512. */
+  /**
+   * The key in the blob store. It differs from `digest` if the client pushed the blob by sha512.
+   */
   readonly sha256: Digest;
   readonly size: number;
-  /** When it came, or was last asked for before a push. */
+  /** When the blob was stored, or last checked by a client before a push. */
   readonly usedMs: number;
 }
-export interface KeptManifest {
+export interface StoredManifest {
   readonly digest: Digest;
   readonly sha256: Digest;
   readonly size: number;
   readonly mediaType: string;
-  /** Blobs that it needs, as it names them. */
+  /** The blobs that the manifest references, by the digests that it uses. */
   readonly blobs: readonly Digest[];
-  /** The manifest that it is attached to, as a signature is. */
+  /** The manifest that this one refers to, as a signature refers to an image. */
   readonly subject: Digest | null;
   readonly artifactType: string;
   readonly annotations: Readonly<Record<string, string>>;
-  /** When it came, or of a copy about when it was last asked for. */
+  /**
+   * When the manifest was stored. For a Docker Hub copy, approximately when it was last requested.
+   */
   readonly usedMs: number;
-  /** Id of the swarm whose managers know of it; null: this node alone does. */
+  /**
+   * The ID of the swarm whose managers have recorded the manifest, or null if only this node knows
+   * it.
+   */
   readonly swarm: string | null;
 }
 export interface HostedRepository {
-  /** `team/app`, without the registry's address. */
+  /** The name without the registry address, such as `team/app`. */
   readonly name: string;
-  /** True when it is a copy of what Docker Hub has under this name. */
+  /** True if this is a cached copy of the Docker Hub repository with the same name. */
   readonly isCopy: boolean;
   readonly tags: ReadonlyMap<string, Digest>;
-  readonly manifests: ReadonlyMap<Digest, KeptManifest>;
-  readonly blobs: ReadonlyMap<Digest, KeptBlob>;
+  readonly manifests: ReadonlyMap<Digest, StoredManifest>;
+  readonly blobs: ReadonlyMap<Digest, StoredBlob>;
 }
-/** Facts that a manifest's own text gives. */
-export type ManifestFacts = Pick<
-  KeptManifest,
+/** The information parsed from a manifest's contents. */
+export type ManifestInfo = Pick<
+  StoredManifest,
   "mediaType" | "blobs" | "subject" | "artifactType" | "annotations"
 > & {
-  /** Manifests of an index. */
+  /** The manifests that an index lists. */
   readonly manifests: readonly Digest[];
-  /** Of its blobs, in bytes. */
+  /** The size of each referenced blob, in bytes. */
   readonly sizes: ReadonlyMap<Digest, number>;
 };
 
@@ -51,7 +61,7 @@ const digestPattern = /^(?:sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$/;
 const ociIndex = "application/vnd.oci.image.index.v1+json";
 const ociManifest = "application/vnd.oci.image.manifest.v1+json";
 
-/** True for a digest that a registry takes: sha256 or sha512. */
+/** Returns true for a digest that the registry accepts: sha256 or sha512. */
 export function isRegistryDigest(text: string): boolean {
   return digestPattern.test(text);
 }
@@ -60,13 +70,13 @@ export function emptyRepository(name: string, isCopy: boolean): HostedRepository
   return { name, isCopy, tags: new Map(), manifests: new Map(), blobs: new Map() };
 }
 
-export function withBlob(repository: HostedRepository, blob: KeptBlob): HostedRepository {
+export function withBlob(repository: HostedRepository, blob: StoredBlob): HostedRepository {
   return { ...repository, blobs: new Map(repository.blobs).set(blob.digest, blob) };
 }
 
 export function withManifest(
   repository: HostedRepository,
-  manifest: KeptManifest,
+  manifest: StoredManifest,
   tags: readonly string[],
 ): HostedRepository {
   const all = new Map(repository.tags);
@@ -75,14 +85,17 @@ export function withManifest(
   return { ...repository, manifests, tags: all };
 }
 
-/** The repository without a tag; its manifest stays. */
+/** Removes a tag but keeps its manifest. */
 export function withoutTag(repository: HostedRepository, tag: string): HostedRepository {
   const tags = new Map(repository.tags);
   tags.delete(tag);
   return { ...repository, tags };
 }
 
-/** The repository without a manifest and its tags; its blobs wait for another push from `nowMs` on. */
+/**
+ * Removes a manifest and its tags. Its blobs are marked as used at `nowMs`, so that another push
+ * can still reuse them.
+ */
 export function withoutManifest(
   repository: HostedRepository,
   digest: Digest,
@@ -95,7 +108,7 @@ export function withoutManifest(
     if (blob !== undefined) blobs.set(needed, { ...blob, usedMs: nowMs });
   }
   manifests.delete(digest);
-  const tags = new Map([...repository.tags].filter(([, to]) => to !== digest));
+  const tags = new Map([...repository.tags].filter(([, target]) => target !== digest));
   return { ...repository, manifests, tags, blobs };
 }
 
@@ -108,7 +121,10 @@ export function withoutBlobs(
   return { ...repository, blobs };
 }
 
-/** Blobs that no manifest needs and that were last used before `beforeMs`: of pushes that never ended, and of what was deleted. */
+/**
+ * Returns the unreferenced blobs last used before `beforeMs`. These are left over from incomplete
+ * pushes and deleted manifests.
+ */
 export function unneededBlobs(
   { manifests, blobs }: HostedRepository,
   beforeMs: number,
@@ -119,94 +135,126 @@ export function unneededBlobs(
     .map(({ digest }) => digest);
 }
 
-/** The repository without manifests that were last asked for before `beforeMs`. */
-export function withoutOld(
+/** Removes the manifests that were last used before `beforeMs`. */
+export function withoutStaleManifests(
   repository: HostedRepository,
   beforeMs: number,
   nowMs: number,
 ): HostedRepository {
   return [...repository.manifests.values()]
     .filter(({ usedMs }) => usedMs < beforeMs)
-    .reduce((left, { digest }) => withoutManifest(left, digest, nowMs), repository);
+    .reduce((remaining, { digest }) => withoutManifest(remaining, digest, nowMs), repository);
 }
 
-/** A manifest that needs the blob; null: none does. */
-export function needing({ manifests }: HostedRepository, blob: Digest): KeptManifest | null {
+/** Returns a manifest that references the blob, or null if there is none. */
+export function findReferencingManifest(
+  { manifests }: HostedRepository,
+  blob: Digest,
+): StoredManifest | null {
   for (const manifest of manifests.values()) if (manifest.blobs.includes(blob)) return manifest;
   return null;
 }
 
-/** The names after `last`, at most `count` of them, and whether more follow. */
-export function page(
+/** Returns up to `count` sorted names after `last`, and whether more follow. */
+export function paginate(
   names: Iterable<string>,
   last: string,
   count: number,
 ): { readonly names: readonly string[]; readonly more: boolean } {
-  const after = [...names].filter((name) => name > last).sort(byBytes);
+  const after = [...names].filter((name) => name > last).sort(compareNames);
   return { names: after.slice(0, count), more: count > 0 && after.length > count };
 }
 
-function byBytes(a: string, b: string): number {
+function compareNames(a: string, b: string): number {
   return a < b ? -1 : 1;
 }
 
-/** Reads a manifest or an index of any kind that registries keep. `type`: its Content-Type, which counts where it names none. Throws ShoalError("invalid"). */
-export function readManifest(bytes: Uint8Array, type: string): ManifestFacts {
-  const record = recordOf(parseJson(bytes, "the manifest"), "the manifest");
+/**
+ * Parses any kind of manifest or index. `type` is its Content-Type, which applies if it has no
+ * `mediaType` field. Throws ShoalError("invalid").
+ */
+export function readManifest(bytes: Uint8Array, type: string): ManifestInfo {
+  const record = requireObject(parseJson(bytes, "the manifest"), "the manifest");
   if (record["schemaVersion"] === 1) {
-    throw failure("invalid", "the manifest is of schema 1; push it with a current docker");
+    throw failure(
+      "invalid",
+      "the manifest uses schema 1; push it with a current version of Docker",
+    );
   }
   const isIndex = Array.isArray(record["manifests"]);
-  const own = stringOr(record["mediaType"], "");
-  if (own !== "" && type !== "" && own !== type) {
-    throw failure("invalid", `the manifest says it is ${own}, its Content-Type says ${type}`);
+  const declaredType = stringOr(record["mediaType"], "");
+  if (declaredType !== "" && type !== "" && declaredType !== type) {
+    throw failure(
+      "invalid",
+      `the manifest's media type ${declaredType} does not match its Content-Type ${type}`,
+    );
   }
-  const config = record["config"] === undefined ? null : partOf(record["config"], "config");
-  const layers = [...partsOf(record, "layers"), ...partsOf(record, "blobs")];
-  const needed = [...(config === null ? [] : [config]), ...layers.filter((part) => !part.isAway)];
-  const subject = record["subject"] === undefined ? null : partOf(record["subject"], "subject");
+  const config =
+    record["config"] === undefined ? null : parseDescriptor(record["config"], "config");
+  const layers = [
+    ...parseDescriptorList(record, "layers"),
+    ...parseDescriptorList(record, "blobs"),
+  ];
+  const needed = [
+    ...(config === null ? [] : [config]),
+    ...layers.filter((descriptor) => !descriptor.isExternal),
+  ];
+  const subject =
+    record["subject"] === undefined ? null : parseDescriptor(record["subject"], "subject");
   return {
-    mediaType: own || type || (isIndex ? ociIndex : ociManifest),
+    mediaType: declaredType || type || (isIndex ? ociIndex : ociManifest),
     blobs: [...new Set(needed.map(({ digest }) => digest))],
     sizes: new Map(needed.map(({ digest, size }) => [digest, size])),
-    manifests: partsOf(record, "manifests").map(({ digest }) => digest),
+    manifests: parseDescriptorList(record, "manifests").map(({ digest }) => digest),
     subject: subject?.digest ?? null,
     artifactType: stringOr(record["artifactType"], "") || (config?.mediaType ?? ""),
-    annotations: textsOf(recordOrNull(record["annotations"], "annotations") ?? {}),
+    annotations: stringifyValues(optionalObject(record["annotations"], "annotations") ?? {}),
   };
 }
 
-interface Part {
+interface ManifestDescriptor {
   readonly digest: Digest;
   readonly mediaType: string;
   readonly size: number;
-  /** Fetched from elsewhere: a layer that may not be handed on, or has its own addresses. */
-  readonly isAway: boolean;
+  /**
+   * True for a layer that is hosted elsewhere, because it is non-distributable or has its own URLs.
+   */
+  readonly isExternal: boolean;
 }
 
-function partsOf(record: Readonly<Record<string, unknown>>, key: string): readonly Part[] {
+function parseDescriptorList(
+  record: Readonly<Record<string, unknown>>,
+  key: string,
+): readonly ManifestDescriptor[] {
   const list = record[key];
   if (list === undefined || list === null) return [];
   if (!Array.isArray(list)) throw failure("invalid", `the manifest's ${key} must be a list`);
-  return list.map((item: unknown, at) => partOf(item, `${key}[${at}]`));
+  return list.map((item: unknown, index) => parseDescriptor(item, `${key}[${index}]`));
 }
 
-function partOf(value: unknown, what: string): Part {
-  const record = recordOf(value, `the manifest's ${what}`);
+function parseDescriptor(value: unknown, label: string): ManifestDescriptor {
+  const record = requireObject(value, `the manifest's ${label}`);
   const digest = stringOr(record["digest"], "");
   if (!isRegistryDigest(digest)) {
-    throw failure("invalid", `the manifest's ${what}: ${JSON.stringify(digest)} is no digest`);
+    throw failure(
+      "invalid",
+      `the manifest's ${label}: ${JSON.stringify(digest)} is not a valid digest`,
+    );
   }
   const size = record["size"];
   if (!Number.isSafeInteger(size) || Number(size) < 0) {
-    throw failure("invalid", `the manifest's ${what}: size ${JSON.stringify(size)} is wrong`);
+    throw failure("invalid", `the manifest's ${label}: size ${JSON.stringify(size)} is invalid`);
   }
   const mediaType = stringOr(record["mediaType"], "");
-  const urls = Array.isArray(record["urls"]) ? listOf(record["urls"], `${what}: urls`) : [];
-  const isAway = urls.length > 0 || /nondistributable|\.foreign\./.test(mediaType);
-  return { digest, mediaType, size: Number(size), isAway };
+  const urls = Array.isArray(record["urls"])
+    ? requireStringList(record["urls"], `${label}: urls`)
+    : [];
+  const isExternal = urls.length > 0 || /nondistributable|\.foreign\./.test(mediaType);
+  return { digest, mediaType, size: Number(size), isExternal };
 }
 
-function textsOf(record: Readonly<Record<string, unknown>>): Readonly<Record<string, string>> {
+function stringifyValues(
+  record: Readonly<Record<string, unknown>>,
+): Readonly<Record<string, string>> {
   return Object.fromEntries(Object.entries(record).map(([key, text]) => [key, String(text)]));
 }

@@ -1,4 +1,7 @@
-/** Goal: registries are asked as docker asks them, and a bad answer does no harm. How: small servers on loopback. */
+/**
+ * Verifies that the client sends the same requests as Docker and handles bad responses safely. Uses
+ * small servers on loopback.
+ */
 import { createHash } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
@@ -12,8 +15,8 @@ import { after, type Clock } from "../../lib/clock.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { parseReference } from "../format/reference.ts";
 import { RegistryClient } from "./client.ts";
-import { distributionOf } from "./distribution.ts";
-import { endpointsOf, type RegistrySettings } from "./endpoints.ts";
+import { inspectDistribution } from "./distribution.ts";
+import { type RegistrySettings, resolveEndpoints } from "./endpoints.ts";
 import { Repository } from "./repository.ts";
 import { searchRegistry } from "./search.ts";
 import { type Asked, sendJson, serveRegistry, type TestServer } from "./testing/server.ts";
@@ -44,7 +47,7 @@ const layerDescriptor = { mediaType: "y", digest: digestOf(layer), size: layer.l
 let folder: string;
 let settings: RegistrySettings;
 let client: RegistryClient;
-/** Waits that were requested, in ms; the test does not really wait. */
+/** The requested delays in milliseconds. The test does not actually sleep. */
 let waits: number[];
 const servers: TestServer[] = [];
 
@@ -83,7 +86,7 @@ async function serve(answer: (asked: Asked, response: ServerResponse) => void): 
   return server.host;
 }
 
-/** A registry that has `a/b:1`. */
+/** Responds as a registry that has `a/b:1`. */
 function answerAll({ path, headers }: Asked, response: ServerResponse): void {
   if (path.endsWith("/manifests/none")) {
     const errors = [{ code: "MANIFEST_UNKNOWN", message: "manifest unknown" }];
@@ -109,7 +112,7 @@ async function textOf(bytes: AsyncIterable<Uint8Array>): Promise<string> {
   return text;
 }
 
-test("a manifest by tag, its platform, and a layer from any byte on", async () => {
+test("fetches a manifest by tag, its platform, and a layer from any offset", async () => {
   const source = repository(`${await serve(answerAll)}/a/b:1`);
   const descriptor = { mediaType: type, digest: digestOf(manifest), size: manifest.length };
   const found = await source.manifest("1", signal);
@@ -117,7 +120,7 @@ test("a manifest by tag, its platform, and a layer from any byte on", async () =
     descriptor,
     bytes: manifest,
   });
-  expect(await distributionOf(source, "1", signal)).toEqual({
+  expect(await inspectDistribution(source, "1", signal)).toEqual({
     descriptor,
     platforms: [{ os: "linux", architecture: "arm", variant: "v7" }],
   });
@@ -128,7 +131,7 @@ test("a manifest by tag, its platform, and a layer from any byte on", async () =
 test.each([
   ["takes no notice of it", 200],
   ["refuses it", 416],
-])("a range from a server that %s", async (_what, status) => {
+])("fetches a range from a server that %s", async (_what, status) => {
   const host = await serve(({ headers }, response) => {
     response.writeHead(headers.range === undefined ? 200 : status);
     response.end(status === 416 && headers.range !== undefined ? "" : layer);
@@ -137,7 +140,7 @@ test.each([
   expect(await textOf(bytes)).toBe("789");
 });
 
-test("a line that is cut is unavailable, so that the pull comes again", async () => {
+test("reports a dropped connection as unavailable, so that the pull is retried", async () => {
   const host = await serve((_asked, response) => {
     response.writeHead(200, { "content-length": "10" });
     response.write("012", () => response.destroy());
@@ -146,7 +149,7 @@ test("a line that is cut is unavailable, so that the pull comes again", async ()
   await expect(textOf(bytes)).rejects.toMatchObject({ code: "unavailable" });
 });
 
-test("a tag whose manifest is here is asked for, and not fetched again", async () => {
+test("checks a tag but does not download a manifest that exists locally", async () => {
   const host = await serve(({ method }, response) => {
     response.writeHead(method === "HEAD" ? 200 : 500, {
       "docker-content-digest": digestOf(manifest),
@@ -161,7 +164,7 @@ test("a tag whose manifest is here is asked for, and not fetched again", async (
   expect((await source.manifest("1", signal)).descriptor.digest).toBe(digestOf(manifest));
 });
 
-test("wrong bytes under a digest are refused", async () => {
+test("rejects content that does not match its digest", async () => {
   const host = await serve((_asked, response) => response.end(manifest));
   const wrong = `sha256:${"0".repeat(64)}`;
   await expect(repository(`${host}/a`).manifest(wrong, signal)).rejects.toThrow(
@@ -169,7 +172,7 @@ test("wrong bytes under a digest are refused", async () => {
   );
 });
 
-test("an unknown tag is refused in docker's words", async () => {
+test("rejects an unknown tag with Docker's message", async () => {
   const host = await serve(answerAll);
   await expect(repository(`${host}/a/b:none`).manifest("none", signal)).rejects.toMatchObject({
     code: "not-found",
@@ -177,7 +180,7 @@ test("an unknown tag is refused in docker's words", async () => {
   });
 });
 
-test("nobody there is said as docker says it", async () => {
+test("reports an unreachable registry with Docker's message", async () => {
   const host = await serve(answerAll);
   await servers[0]?.close();
   servers.length = 0;
@@ -187,7 +190,7 @@ test("nobody there is said as docker says it", async () => {
   });
 });
 
-test("a token is asked for once, with the password only there, and used again", async () => {
+test("requests a token once, sends the password only to the token server, and reuses the token", async () => {
   const tokens = await serve(({ headers }, response) => {
     if (headers.authorization === basic) sendJson(response, 200, { token: "T", expires_in: 300 });
     else sendJson(response, 401, { details: "incorrect username or password" });
@@ -208,7 +211,7 @@ test("a token is asked for once, with the password only there, and used again", 
     "Bearer T",
     "Bearer T",
   ]);
-  // Another user never gets what the first one's password gave.
+  // Another user never gets the token obtained with the first user's password.
   const other = repository(`${host}/a/b:1`, { ...ana, password: "wrong" });
   const error = await other.manifest("1", signal).catch((thrown: Error) => thrown);
   expect(error).toMatchObject({ code: "unauthorized" });
@@ -216,7 +219,7 @@ test("a token is asked for once, with the password only there, and used again", 
   expect(String(error)).not.toContain("wrong");
 });
 
-test("an identity token is traded for one that opens", async () => {
+test("exchanges an identity token for an access token", async () => {
   const tokens = await serve((_asked, response) => sendJson(response, 200, { access_token: "T" }));
   const host = await serve((asked, response) => {
     const realm = `Bearer realm="http://${tokens}/token",service="reg"`;
@@ -232,7 +235,7 @@ test("an identity token is traded for one that opens", async () => {
   ]);
 });
 
-test("a redirect's target on another host sees no password", async () => {
+test("does not send the password to a redirect target on another host", async () => {
   const store = await serve((_asked, response) => response.end(layer));
   const host = await serve(({ headers }, response) => {
     if (headers.authorization === basic) {
@@ -244,14 +247,14 @@ test("a redirect's target on another host sees no password", async () => {
   expect(servers[0]?.asked.map(({ headers }) => headers.authorization)).toEqual([undefined]);
 });
 
-test("redirects in a circle end", async () => {
+test("stops a redirect loop", async () => {
   const host: string = await serve((_asked, response) => {
     response.writeHead(302, { location: "/again" }).end();
   });
   await expect(repository(`${host}/a`).manifest("1", signal)).rejects.toThrow("after 5 redirects");
 });
 
-test("a registry that names a time is asked again then; one that names none has refused", async () => {
+test("retries after Retry-After, and treats a response without it as final", async () => {
   let busy = 2;
   const host = await serve((asked, response) => {
     if (busy-- > 0) sendJson(response, 429, {}, { "retry-after": "7" });
@@ -266,7 +269,7 @@ test("a registry that names a time is asked again then; one that names none has 
   expect(waits).toEqual([7, 7]);
 });
 
-test("a wait ends with the request", async () => {
+test("aborting the request cancels the retry delay", async () => {
   const host = await serve((_asked, response) =>
     sendJson(response, 503, {}, { "retry-after": "50" }),
   );
@@ -286,7 +289,7 @@ test("a wait ends with the request", async () => {
   await own.close();
 });
 
-test("a mirror is asked before Docker Hub, without credentials, and left when it fails", async () => {
+test("tries a mirror without credentials before Docker Hub, and falls back when it fails", async () => {
   const good = await serve(answerAll);
   const bad = await serve((_asked, response) => sendJson(response, 500, {}));
   open({ registryMirrors: [`http://${bad}/`, `http://${good}/prefix/`] });
@@ -298,7 +301,7 @@ test("a mirror is asked before Docker Hub, without credentials, and left when it
   ]);
 });
 
-test("a login tells whether the password is right, and gives the token that the registry gave", async () => {
+test("a login validates the password and returns the registry's identity token", async () => {
   const host = await serve(({ headers }, response) => {
     if (headers.authorization === basic) sendJson(response, 200, {});
     else sendJson(response, 401, {}, { "www-authenticate": 'Basic realm="x"' });
@@ -310,7 +313,7 @@ test("a login tells whether the password is right, and gives the token that the 
   });
 });
 
-test("tags come in pages", async () => {
+test("lists tags across pages", async () => {
   const host = await serve(({ path }, response) => {
     const link = '</v2/a/tags/list?last=b&n=2>; rel="next"';
     if (path.includes("last=b")) sendJson(response, 200, { tags: ["c"] });
@@ -319,7 +322,7 @@ test("tags come in pages", async () => {
   expect(await repository(`${host}/a`).tags(signal)).toEqual(["a", "b", "c"]);
 });
 
-test("a search in a registry's catalog", async () => {
+test("searches a registry's catalog", async () => {
   const host = await serve((_asked, response) =>
     sendJson(response, 200, { repositories: ["x/redis", "nginx"] }),
   );
@@ -327,7 +330,7 @@ test("a search in a registry's catalog", async () => {
   expect(found.map(({ name }) => name)).toEqual([`${host}/x/redis`]);
 });
 
-test("schema 1 and what is no image are refused", async () => {
+test("rejects schema 1 manifests and artifacts that are not images", async () => {
   const bodies = [{ schemaVersion: 1 }, { mediaType: "application/x" }, { schemaVersion: 2 }, []];
   const host = await serve(({ path }, response) =>
     sendJson(response, 200, bodies[Number(path.split("/").at(-1))]),
@@ -338,18 +341,18 @@ test("schema 1 and what is no image are refused", async () => {
   }
 });
 
-test("certificates of a host's folder, and a pair that is not whole", async () => {
+test("loads certificates from a host's directory, and rejects an incomplete key pair", async () => {
   const directory = join(folder, "reg.example:5000");
   mkdirSync(directory);
   writeFileSync(join(directory, "ca.crt"), "CA");
   writeFileSync(join(directory, "me.cert"), "CERT");
-  await expect(endpointsOf("reg.example:5000", settings)).rejects.toThrow(
+  await expect(resolveEndpoints("reg.example:5000", settings)).rejects.toThrow(
     "missing key me.key for client certificate me.cert. CA certificates must use the extension .crt",
   );
   writeFileSync(join(directory, "me.key"), "KEY");
   const insecure = { ...settings, insecureRegistries: ["reg.example:5000"] };
   const tls = { authorities: ["CA"], certificate: "CERT", key: "KEY", verify: false };
-  expect(await endpointsOf("reg.example:5000", insecure)).toEqual([
+  expect(await resolveEndpoints("reg.example:5000", insecure)).toEqual([
     { base: "https://reg.example:5000", isMirror: false, tls },
     { base: "http://reg.example:5000", isMirror: false, tls },
   ]);

@@ -1,11 +1,14 @@
-/** Registries by their HTTP API (distribution-spec): which endpoint answers, and what it wants to see first. */
+/**
+ * A client for the registry HTTP API (distribution-spec). Handles endpoint fallback, authentication
+ * and retries.
+ */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import { type Endpoint, endpointsOf, type RegistrySettings } from "./endpoints.ts";
-import { type Access, Authorizations, type Demand } from "./http/authorization.ts";
+import { type Endpoint, type RegistrySettings, resolveEndpoints } from "./endpoints.ts";
+import { type Access, Authorizations, type OriginChallenge } from "./http/authorization.ts";
 import { type Challenge, parseChallenges } from "./http/challenge.ts";
 import { Downloader } from "./http/download.ts";
 import { type Answer, type Body, type Method, Transport } from "./http/transport.ts";
@@ -22,40 +25,43 @@ import { retryAfterMs } from "./refusal.ts";
 
 export interface RegistryClientOptions {
   readonly settings: RegistrySettings;
-  /** HTTP_PROXY, HTTPS_PROXY and NO_PROXY; SSL_CERT_FILE, SSL_CERT_DIR and NODE_EXTRA_CA_CERTS. */
+  /**
+   * The environment, which supplies HTTP_PROXY, HTTPS_PROXY, NO_PROXY, SSL_CERT_FILE, SSL_CERT_DIR
+   * and NODE_EXTRA_CA_CERTS.
+   */
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly clock: Clock;
   readonly random: Random;
   readonly log?: Pick<Log, "info" | "warn">;
-  /** Overrides the limit of the same name. */
+  /** Overrides the default `blobWaitMs` timeout. */
   readonly blobWaitMs?: number;
 }
-export interface Question {
+export interface RegistryRequest {
   readonly method: Method;
-  /** Behind the endpoint's base: `/v2/…`. */
+  /** The path after the endpoint's base URL, starting with `/v2/`. */
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Body;
-  /** The longest wait for the response, if it differs from the default. */
+  /** The response timeout, if it differs from the default. */
   readonly waitMs?: number;
   readonly signal: AbortSignal;
 }
-/** The request, and the endpoint that answered it. */
-export interface Answered {
-  readonly answer: Answer;
+/** A response and the endpoint that sent it. */
+export interface EndpointResponse {
+  readonly response: Answer;
   readonly endpoint: Endpoint;
 }
 
 export class RegistryClient {
-  /** Downloads files from web servers over the same connections, proxies and authorities. */
+  /** Downloads files from web servers, using the same connections, proxies and CA certificates. */
   readonly downloader: Downloader;
   readonly #options: RegistryClientOptions;
   readonly #transport: Transport;
   readonly #authorizations: Authorizations;
-  /** Hosts that have spoken TLS: they are not asked in the clear any more. */
-  readonly #secure = new Set<string>();
-  /** Domains that did not answer, and until when that counts. */
-  readonly #away = new Map<string, InstantMs>();
+  /** Hosts that have responded over TLS. The client never falls back to plain HTTP for them. */
+  readonly #tlsHosts = new Set<string>();
+  /** Domains that did not respond, and the time until which each is considered unreachable. */
+  readonly #unreachableUntil = new Map<string, InstantMs>();
 
   constructor(options: RegistryClientOptions) {
     this.#options = options;
@@ -65,26 +71,32 @@ export class RegistryClient {
   }
 
   endpoints(domain: string): Promise<readonly Endpoint[]> {
-    return endpointsOf(domain, this.#options.settings);
+    return resolveEndpoints(domain, this.#options.settings);
   }
 
-  /** Returns how long the given attempt, counted from 1, waits for the registry to send or store a blob. */
+  /**
+   * Returns how long the given attempt, starting at 1, waits for the registry to send or store a
+   * blob.
+   */
   blobWaitMs(attempt: number): number {
     return (this.#options.blobWaitMs ?? blobWaitMs) * Math.min(attempt, blobWaitFactorMax);
   }
 
-  /** Remembers that a registry did not answer in time. */
-  wasSilent(domain: string): void {
+  /** Records that a registry did not respond in time. */
+  markUnreachable(domain: string): void {
     const { clock } = this.#options;
-    this.#away.set(domain, after(clock.now(), awayMs));
+    this.#unreachableUntil.set(domain, after(clock.now(), awayMs));
   }
 
-  /** Whether it did not answer lately: who can do without it need not wait again. */
-  isAway(domain: string): boolean {
-    const until = this.#away.get(domain);
+  /**
+   * Returns true if the registry recently failed to respond. Callers that can do without it can
+   * then avoid another timeout.
+   */
+  isUnreachable(domain: string): boolean {
+    const until = this.#unreachableUntil.get(domain);
     if (until === undefined) return false;
     if (this.#options.clock.now() < until) return true;
-    this.#away.delete(domain);
+    this.#unreachableUntil.delete(domain);
     return false;
   }
 
@@ -92,38 +104,53 @@ export class RegistryClient {
     return this.#transport.close();
   }
 
-  /** Asks one endpoint after the other until one answers. A mirror's refusal counts as none; the registry's own is the answer. */
-  async ask(
+  /**
+   * Tries the endpoints in order until one responds. An error response from a mirror falls through
+   * to the next endpoint, while one from the registry itself is returned.
+   */
+  async send(
     endpoints: readonly Endpoint[],
-    question: Question,
+    request: RegistryRequest,
     access: Omit<Access, "endpoint">,
-  ): Promise<Answered> {
-    let last: unknown = failure("unavailable", `${question.path}: no endpoint is left to ask`);
+  ): Promise<EndpointResponse> {
+    let lastError: unknown = failure("unavailable", `${request.path}: no usable endpoint`);
     for (const endpoint of endpoints) {
       const { host, protocol } = new URL(endpoint.base);
-      if (protocol === "http:" && this.#secure.has(host)) continue;
-      // The user's credentials are for the registry itself, and a mirror has another operator.
+      if (protocol === "http:" && this.#tlsHosts.has(host)) continue;
+      // Never send the user's credentials to a mirror, which has a different operator.
       const credentials = endpoint.isMirror ? (endpoint.credentials ?? null) : access.credentials;
-      const timed = endpoint.isMirror ? { waitMs: mirrorResponseMs, ...question } : question;
+      const withTimeout = endpoint.isMirror ? { waitMs: mirrorResponseMs, ...request } : request;
       try {
-        const answer = await this.#request(timed, { ...access, credentials, endpoint });
-        if (protocol === "https:") this.#secure.add(host);
-        if (answer.status < 400 || !endpoint.isMirror) return { answer, endpoint };
-        answer.drop();
-        last = failure("unavailable", `${endpoint.base}: HTTP status ${answer.status}`);
-        this.#logSkipped(endpoint, question, `HTTP status ${answer.status}`, answer.status === 404);
+        const response = await this.#sendWithRetry(withTimeout, {
+          ...access,
+          credentials,
+          endpoint,
+        });
+        if (protocol === "https:") this.#tlsHosts.add(host);
+        if (response.status < 400 || !endpoint.isMirror) return { response, endpoint };
+        response.drop();
+        lastError = failure("unavailable", `${endpoint.base}: HTTP status ${response.status}`);
+        this.#logSkipped(
+          endpoint,
+          request,
+          `HTTP status ${response.status}`,
+          response.status === 404,
+        );
       } catch (error) {
-        question.signal.throwIfAborted();
+        request.signal.throwIfAborted();
         if (!(error instanceof ShoalError)) throw error;
         if (error.code !== "unavailable" && !endpoint.isMirror) throw error;
-        if (endpoint.isMirror) this.#logSkipped(endpoint, question, error.message, false);
-        last = error;
+        if (endpoint.isMirror) this.#logSkipped(endpoint, request, error.message, false);
+        lastError = error;
       }
     }
-    throw last;
+    throw lastError;
   }
 
-  /** Tries `credentials` at a registry. Answers the identity token that it gives in place of a password, or "". */
+  /**
+   * Validates `credentials` with a registry. Returns the identity token that replaces the password,
+   * or "" if none was issued.
+   */
   async login(
     domain: string,
     credentials: RegistryCredentials,
@@ -131,8 +158,8 @@ export class RegistryClient {
   ): Promise<string> {
     const endpoints = (await this.endpoints(domain)).filter(({ isMirror }) => !isMirror);
     const access = { credentials, scope: "" };
-    const question = { method: "GET", path: "/v2/", signal } as const;
-    const { answer, endpoint } = await this.ask(endpoints, question, access);
+    const request = { method: "GET", path: "/v2/", signal } as const;
+    const { response: answer, endpoint } = await this.send(endpoints, request, access);
     answer.drop();
     if (answer.status >= 400) {
       throw failure(
@@ -143,51 +170,64 @@ export class RegistryClient {
     return this.#authorizations.identityToken({ ...access, endpoint }, answer.origin);
   }
 
-  #logSkipped({ base }: Endpoint, { path }: Question, error: string, isExpected: boolean): void {
+  #logSkipped(
+    { base }: Endpoint,
+    { path }: RegistryRequest,
+    error: string,
+    isExpected: boolean,
+  ): void {
     const level = isExpected ? "info" : "warn";
     this.#options.log?.[level]({ mirror: base, path, error }, "skipping a registry mirror");
   }
 
-  /** Comes again when the registry names a time for it. */
-  async #request(question: Question, access: Access): Promise<Answer> {
+  /** Sends the request, and retries after a 429 or 503 response with a Retry-After header. */
+  async #sendWithRetry(request: RegistryRequest, access: Access): Promise<Answer> {
     const { clock, random } = this.#options;
     for (let attempt = 1; ; attempt++) {
-      const answer = await this.#authorized(question, access);
-      const isBusy = answer.status === 429 || answer.status === 503;
-      const waitMs = isBusy ? retryAfterMs(answer.header("retry-after"), clock.now()) : null;
-      if (waitMs === null || attempt === attemptsMax) return answer;
-      answer.drop();
-      await sleep(clock, waitMs + random.below(retryChanceMs), question.signal);
+      const response = await this.#sendAuthorized(request, access);
+      const isBusy = response.status === 429 || response.status === 503;
+      const waitMs = isBusy ? retryAfterMs(response.header("retry-after"), clock.now()) : null;
+      if (waitMs === null || attempt === attemptsMax) return response;
+      response.drop();
+      await sleep(clock, waitMs + random.below(retryChanceMs), request.signal);
     }
   }
 
-  /** Sends the request, and answers one challenge of each origin that its redirects lead to. */
-  async #authorized(question: Question, access: Access): Promise<Answer> {
-    const { path, headers = {}, ...others } = question;
+  /**
+   * Sends the request, and responds to at most one authentication challenge per origin that it is
+   * redirected to.
+   */
+  async #sendAuthorized(request: RegistryRequest, access: Access): Promise<Answer> {
+    const { path, headers = {}, ...others } = request;
     const { base, tls } = access.endpoint;
-    const authorization = (origin: string) => this.#authorizations.known(access, origin);
-    const request = { ...others, url: `${base}${path}`, headers, authorization };
-    const answered = new Set<string>();
+    const authorization = (origin: string) => this.#authorizations.cachedHeader(access, origin);
+    const transportRequest = { ...others, url: `${base}${path}`, headers, authorization };
+    const challengedOrigins = new Set<string>();
     for (;;) {
-      const answer = await this.#transport.send(request, tls);
-      if (answered.has(answer.origin) || answered.size === challengesMax) return answer;
-      const demand = await this.#demandOf(answer, access, question.signal);
-      if (demand === null) return answer;
-      answer.drop();
-      answered.add(answer.origin);
-      await this.#authorizations.answer(access, demand, question.signal);
+      const response = await this.#transport.send(transportRequest, tls);
+      if (challengedOrigins.has(response.origin) || challengedOrigins.size === challengesMax)
+        return response;
+      const challenge = await this.#findChallenge(response, access, request.signal);
+      if (challenge === null) return response;
+      response.drop();
+      challengedOrigins.add(response.origin);
+      await this.#authorizations.authorize(access, challenge, request.signal);
     }
   }
 
-  /** Returns the challenge that could change the response, or null if the response is final. */
-  async #demandOf(answer: Answer, access: Access, signal: AbortSignal): Promise<Demand | null> {
-    const { origin, status } = answer;
+  /** Returns the authentication challenge to respond to, or null if the response is final. */
+  async #findChallenge(
+    response: Answer,
+    access: Access,
+    signal: AbortSignal,
+  ): Promise<OriginChallenge | null> {
+    const { origin, status } = response;
     const { endpoint, credentials } = access;
     const isEndpoint = origin === new URL(endpoint.base).origin;
     const isDowngrade = endpoint.base.startsWith("https:") && !origin.startsWith("https:");
     const mayLogIn = credentials !== null && !isDowngrade;
     if (status === 401) {
-      const challenges = challengesOf(answer);
+      const challenges = readChallenges(response);
       if (challenges.length === 0) return null;
       // A gateway redirects /v2/ to the real registry. A host that only stores blobs is not trusted with the password.
       const isTrusted =
@@ -196,21 +236,21 @@ export class RegistryClient {
     }
     // Some registries challenge only at /v2/, and hide their repositories from anonymous requests.
     const mayBeHidden = status === 403 || status === 404;
-    if (!mayBeHidden || !mayLogIn || this.#authorizations.known(access, origin) !== null)
+    if (!mayBeHidden || !mayLogIn || this.#authorizations.cachedHeader(access, origin) !== null)
       return null;
     const ping = await this.#ping(endpoint, signal);
     if (ping?.status !== 401 || ping.origin !== origin) return null;
-    const challenges = challengesOf(ping);
+    const challenges = readChallenges(ping);
     return challenges.length === 0 ? null : { origin, challenges, isTrusted: true };
   }
 
   /** Requests /v2/ anonymously. Returns null if there is no response. */
   async #ping({ base, tls }: Endpoint, signal: AbortSignal): Promise<Answer | null> {
     try {
-      const question = { method: "GET", url: `${base}/v2/`, headers: {}, signal } as const;
-      const answer = await this.#transport.send(question, tls);
-      answer.drop();
-      return answer;
+      const request = { method: "GET", url: `${base}/v2/`, headers: {}, signal } as const;
+      const response = await this.#transport.send(request, tls);
+      response.drop();
+      return response;
     } catch (error) {
       if (signal.aborted || !(error instanceof ShoalError)) throw error;
       return null;
@@ -218,20 +258,20 @@ export class RegistryClient {
   }
 }
 
-function challengesOf(answer: Answer): readonly Challenge[] {
-  return parseChallenges(answer.headers("www-authenticate"));
+function readChallenges(response: Answer): readonly Challenge[] {
+  return parseChallenges(response.headers("www-authenticate"));
 }
 
-/** Rejects when the signal is aborted. */
+/** Sleeps for `ms`. Rejects if the signal is aborted. */
 async function sleep(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
-  const over = new AbortController();
-  let forget = () => {};
+  const cleanup = new AbortController();
+  let cancelTimer = () => {};
   await new Promise<void>((resolve) => {
-    signal.addEventListener("abort", () => resolve(), { signal: over.signal });
-    forget = clock.wakeAt(after(clock.now(), ms), resolve);
+    signal.addEventListener("abort", () => resolve(), { signal: cleanup.signal });
+    cancelTimer = clock.wakeAt(after(clock.now(), ms), resolve);
     if (signal.aborted) resolve();
   });
-  over.abort();
-  forget();
+  cleanup.abort();
+  cancelTimer();
   signal.throwIfAborted();
 }

@@ -1,4 +1,7 @@
-/** Goal: a registry that people run understands us. How: Debian's docker-registry on loopback, open and with a password. */
+/**
+ * Verifies the client against a real registry: Debian's docker-registry on loopback, with and
+ * without a password.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -8,7 +11,7 @@ import type { RegistryCredentials } from "../../model/registry.ts";
 import { parseReference } from "../format/reference.ts";
 import { digestOf } from "../store/content/content-store.ts";
 import { RegistryClient } from "./client.ts";
-import { distributionOf } from "./distribution.ts";
+import { inspectDistribution } from "./distribution.ts";
 import { Repository } from "./repository.ts";
 import {
   type DebianRegistry,
@@ -24,7 +27,7 @@ const ana: RegistryCredentials = {
   registryToken: "",
   serverAddress: "",
 };
-/** bcrypt of `sesame`. */
+/** The bcrypt hash of `sesame`. */
 const passwords = "shoal:$2b$05$abcdefghijklmnopqrstuuKcS.CYWVYVaLiiCKrrc0A5s3mGesJ9O\n";
 const layer = Buffer.from("0123456789".repeat(10_000));
 const config = Buffer.from('{"os":"linux","architecture":"amd64"}');
@@ -100,10 +103,10 @@ const repository = (host: string, credentials: RegistryCredentials | null) =>
   new Repository(client, parseReference(`${host}/a/b:1`), credentials);
 
 test.skipIf(!hasDebianRegistry)(
-  "what was pushed is found, and a layer from any byte on",
+  "finds a pushed image and fetches a layer from any offset",
   async () => {
     const source = repository(open, null);
-    expect(await distributionOf(source, "1", signal)).toEqual({
+    expect(await inspectDistribution(source, "1", signal)).toEqual({
       descriptor: { mediaType: type, digest: digestOf(manifest), size: manifest.length },
       platforms: [{ os: "linux", architecture: "amd64", variant: "" }],
     });
@@ -118,14 +121,17 @@ test.skipIf(!hasDebianRegistry)(
   },
 );
 
-test.skipIf(!hasDebianRegistry)("a private one opens with the right password only", async () => {
-  await expect(repository(closed, null).manifest("1", signal)).rejects.toThrow("no basic auth");
-  const wrong = { ...ana, password: "x" };
-  await expect(repository(closed, wrong).manifest("1", signal)).rejects.toMatchObject({
-    code: "unauthorized",
-  });
-  const found = await repository(closed, ana).manifest("1", signal);
-  expect(found.descriptor.digest).toBe(digestOf(manifest));
-  expect(await client.login(closed, ana, signal)).toBe("");
-  await expect(client.login(closed, wrong, signal)).rejects.toThrow("status: 401 Unauthorized");
-});
+test.skipIf(!hasDebianRegistry)(
+  "a private registry accepts only the correct password",
+  async () => {
+    await expect(repository(closed, null).manifest("1", signal)).rejects.toThrow("no basic auth");
+    const wrong = { ...ana, password: "x" };
+    await expect(repository(closed, wrong).manifest("1", signal)).rejects.toMatchObject({
+      code: "unauthorized",
+    });
+    const found = await repository(closed, ana).manifest("1", signal);
+    expect(found.descriptor.digest).toBe(digestOf(manifest));
+    expect(await client.login(closed, ana, signal)).toBe("");
+    await expect(client.login(closed, wrong, signal)).rejects.toThrow("status: 401 Unauthorized");
+  },
+);

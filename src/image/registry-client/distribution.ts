@@ -1,15 +1,15 @@
-/** Resolves a tag or digest: its manifest, and the platforms that it is for. */
+/** Resolves a tag or digest to its manifest descriptor and supported platforms. */
 
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Distribution, Platform } from "../../model/registry.ts";
 import { configBytesMax } from "../dockerfile/image-size.ts";
-import { recordOf, stringOr } from "../format/json.ts";
+import { requireObject, stringOr } from "../format/json.ts";
 import { parseIndex, parseOciManifest } from "../format/manifest.ts";
 import type { BlobSource } from "../format/registry.ts";
 import { readText } from "./http/read.ts";
 import { isIndexType } from "./media-type.ts";
 
-export async function distributionOf(
+export async function inspectDistribution(
   source: BlobSource,
   reference: string,
   signal: AbortSignal,
@@ -17,11 +17,11 @@ export async function distributionOf(
   const { descriptor, bytes } = await source.manifest(reference, signal);
   const platforms = isIndexType(descriptor.mediaType)
     ? parseIndex(bytes, `index ${descriptor.digest}`).map(({ platform }) => platform)
-    : [await platformOf(source, bytes, signal)];
+    : [await fetchPlatform(source, bytes, signal)];
   return {
     descriptor,
-    // Attachments of an image, such as its build record, have the platform unknown/unknown.
-    platforms: platforms.flatMap((one) => (isKnown(one) ? [one] : [])),
+    // Attachments such as build attestations have the platform unknown/unknown.
+    platforms: platforms.flatMap((platform) => (isKnown(platform) ? [platform] : [])),
   };
 }
 
@@ -29,16 +29,16 @@ function isKnown(platform: Platform | null): platform is Platform {
   return platform !== null && platform.os !== "unknown" && platform.os !== "";
 }
 
-/** A single image says its platform in its configuration. */
-async function platformOf(
+/** Reads the platform of a single-platform image from its configuration. */
+async function fetchPlatform(
   source: BlobSource,
   manifest: Uint8Array,
   signal: AbortSignal,
 ): Promise<Platform> {
   const { config } = parseOciManifest(manifest, "the manifest");
-  const what = `configuration ${config.digest}`;
-  const text = await readText(await source.blob(config, 0, signal), configBytesMax, what);
-  const json = recordOf(parseLimitedJson(text, what), what);
+  const label = `configuration ${config.digest}`;
+  const text = await readText(await source.blob(config, 0, signal), configBytesMax, label);
+  const json = requireObject(parseLimitedJson(text, label), label);
   const field = (name: string) => stringOr(json[name], "");
   return { os: field("os"), architecture: field("architecture"), variant: field("variant") };
 }

@@ -1,4 +1,7 @@
-/** Where a registry is asked: its mirrors, itself, and in the clear where that is allowed (moby registry/service_v2.go). */
+/**
+ * Resolves the endpoints of a registry: its mirrors, HTTPS, and plain HTTP where allowed (moby
+ * registry/service_v2.go).
+ */
 import { lookup } from "node:dns/promises";
 import { readdir, readFile } from "node:fs/promises";
 import { isIP } from "node:net";
@@ -8,31 +11,39 @@ import type { RegistryCredentials } from "../../model/registry.ts";
 import { isWithin } from "./http/proxy.ts";
 
 export interface RegistrySettings {
-  /** URLs that are asked before Docker Hub, in order. */
+  /** The URLs to try before Docker Hub, in order. */
   readonly registryMirrors: readonly string[];
-  /** `host`, `host:port` or CIDR. */
+  /** Each entry is `host`, `host:port` or a CIDR block. */
   readonly insecureRegistries: readonly string[];
-  /** Has a folder for each `host:port` with its CA and client certificates; docker's is /etc/docker/certs.d. */
+  /**
+   * Contains a directory of CA and client certificates for each `host:port`, like Docker's
+   * /etc/docker/certs.d.
+   */
   readonly certificatesDirectory: string;
-  /** PEM of the swarm's root when `host` is the address of one of its managers; null: it is another's. */
+  /**
+   * Returns the swarm's root certificate as PEM if `host` is one of its managers, otherwise null.
+   */
   readonly swarmRoot?: (host: string) => string | null;
 }
-/** Certificates of one endpoint, as PEM. */
+/** The TLS settings of one endpoint. Certificates and keys are PEM-encoded. */
 export interface EndpointTls {
   readonly authorities: readonly string[];
   readonly certificate: string | null;
   readonly key: string | null;
-  /** False: whoever answers is believed. */
+  /** If false, the server certificate is not verified. */
   readonly verify: boolean;
-  /** Root whose certificates are good for every name: nodes are certified by their id, not by their address. */
+  /**
+   * A root CA whose certificates are accepted for any host name, because node certificates contain
+   * the node ID and not its address.
+   */
   readonly swarmRoot?: string;
 }
 export interface Endpoint {
-  /** Without a slash at its end; `/v2/…` follows. */
+  /** The base URL without a trailing slash. `/v2/…` is appended to it. */
   readonly base: string;
   readonly isMirror: boolean;
   readonly tls: EndpointTls;
-  /** The login of a mirror, which never gets the user's credentials for Docker Hub. */
+  /** The mirror's own credentials. A mirror never gets the user's Docker Hub credentials. */
   readonly credentials?: RegistryCredentials;
 }
 
@@ -40,26 +51,30 @@ export const hubDomain = "docker.io";
 const hubHost = "registry-1.docker.io";
 const alwaysInsecure: readonly string[] = ["127.0.0.0/8", "::1/128"];
 
-/** The endpoints of a reference's domain, in the order in which they are asked. */
-export async function endpointsOf(
+/** Returns the endpoints for a registry domain, in the order in which to try them. */
+export async function resolveEndpoints(
   domain: string,
   settings: RegistrySettings,
 ): Promise<readonly Endpoint[]> {
   const host = domain === hubDomain ? hubHost : domain;
-  const { tls, insecure } = await securityOf(host, settings);
-  const own = [{ base: `https://${host}`, isMirror: false, tls }];
-  if (insecure) own.push({ base: `http://${host}`, isMirror: false, tls });
-  if (domain !== hubDomain) return own;
+  const { tls, insecure } = await loadSecuritySettings(host, settings);
+  const direct = [{ base: `https://${host}`, isMirror: false, tls }];
+  if (insecure) direct.push({ base: `http://${host}`, isMirror: false, tls });
+  if (domain !== hubDomain) return direct;
   const mirrors = settings.registryMirrors.map(async (text) => {
     const url = new URL(text);
     const base = `${url.origin}${url.pathname.replace(/\/+$/, "")}`;
     const credentials = await readLogin(
       join(settings.certificatesDirectory, url.host, "credentials"),
     );
-    const mirror = { base, isMirror: true, tls: (await securityOf(url.host, settings)).tls };
+    const mirror = {
+      base,
+      isMirror: true,
+      tls: (await loadSecuritySettings(url.host, settings)).tls,
+    };
     return credentials === null ? mirror : { ...mirror, credentials };
   });
-  return [...(await Promise.all(mirrors)), ...own];
+  return [...(await Promise.all(mirrors)), ...direct];
 }
 
 /** Reads a file that contains `USER:PASSWORD`. Returns null if it does not exist. */
@@ -79,7 +94,7 @@ async function readLogin(path: string): Promise<RegistryCredentials | null> {
   return { username, password, identityToken: "", registryToken: "", serverAddress: "" };
 }
 
-async function securityOf(
+async function loadSecuritySettings(
   host: string,
   settings: RegistrySettings,
 ): Promise<{ readonly tls: EndpointTls; readonly insecure: boolean }> {
@@ -89,28 +104,34 @@ async function securityOf(
   return { tls: swarmRoot === null ? tls : { ...tls, swarmRoot }, insecure };
 }
 
-/** Whether `host` may go without TLS, or with a certificate that nobody knows: by name, or by the addresses it has. */
+/**
+ * Returns true if `host` may be used without TLS or with an untrusted certificate. It is matched by
+ * name and by resolved address.
+ */
 async function isInsecure(host: string, listed: readonly string[]): Promise<boolean> {
   if (listed.includes(host)) return true;
   const name = host.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
   if (listed.includes(name)) return true;
   const blocks = [...alwaysInsecure, ...listed.filter((item) => item.includes("/"))];
-  // Docker Hub is asked by everybody and is never in such a block: no look-up for it.
+  // Docker Hub is never in such a block, so skip the DNS lookup for this common case.
   if (host === hubHost) return false;
-  const addresses = isIP(name) === 0 ? await addressesOf(name) : [name];
+  const addresses = isIP(name) === 0 ? await resolveAddresses(name) : [name];
   return addresses.some((address) => blocks.some((block) => isWithin(address, block)));
 }
 
-async function addressesOf(name: string): Promise<readonly string[]> {
+async function resolveAddresses(name: string): Promise<readonly string[]> {
   try {
     return (await lookup(name, { all: true })).map(({ address }) => address);
   } catch {
-    // The request itself will say that the name is unknown.
+    // The request itself will report the DNS failure.
     return [];
   }
 }
 
-/** `*.crt` are authorities, `X.cert` with `X.key` a client's pair. */
+/**
+ * Loads a host's certificates. `*.crt` files are CAs, and `X.cert` with `X.key` is a client key
+ * pair.
+ */
 async function readTls(root: string, host: string, verify: boolean): Promise<EndpointTls> {
   const directory = join(root, host);
   let names: readonly string[];
@@ -125,26 +146,34 @@ async function readTls(root: string, host: string, verify: boolean): Promise<End
   }
   const read = (name: string) => readFile(join(directory, name), "utf8");
   const certificates = names.filter((name) => name.endsWith(".cert"));
-  for (const name of certificates) requirePartner(names, name, ".cert", ".key");
+  for (const name of certificates) requireMatchingFile(names, name, ".cert", ".key");
   for (const name of names.filter((item) => item.endsWith(".key"))) {
-    requirePartner(names, name, ".key", ".cert");
+    requireMatchingFile(names, name, ".key", ".cert");
   }
-  const [pair] = certificates;
+  const [clientCertificate] = certificates;
   return {
     authorities: await Promise.all(names.filter((name) => name.endsWith(".crt")).map(read)),
-    certificate: pair === undefined ? null : await read(pair),
-    key: pair === undefined ? null : await read(pair.replace(/\.cert$/, ".key")),
+    certificate: clientCertificate === undefined ? null : await read(clientCertificate),
+    key:
+      clientCertificate === undefined
+        ? null
+        : await read(clientCertificate.replace(/\.cert$/, ".key")),
     verify,
   };
 }
 
-function requirePartner(names: readonly string[], name: string, from: string, to: string): void {
-  const partner = `${name.slice(0, -from.length)}${to}`;
-  if (names.includes(partner)) return;
+function requireMatchingFile(
+  names: readonly string[],
+  name: string,
+  extension: string,
+  matchingExtension: string,
+): void {
+  const matchingFile = `${name.slice(0, -extension.length)}${matchingExtension}`;
+  if (names.includes(matchingFile)) return;
   throw failure(
     "invalid",
-    from === ".cert"
-      ? `missing key ${partner} for client certificate ${name}. CA certificates must use the extension .crt`
-      : `missing client certificate ${partner} for key ${name}`,
+    extension === ".cert"
+      ? `missing key ${matchingFile} for client certificate ${name}. CA certificates must use the extension .crt`
+      : `missing client certificate ${matchingFile} for key ${name}`,
   );
 }

@@ -1,4 +1,7 @@
-/** Goal: gateways, hidden repositories and mirrors get the authorization that they need, and no other host gets a password. How: mock servers on loopback. */
+/**
+ * Verifies that gateways, hidden repositories and mirrors get the authorization that they need, and
+ * that no other host gets a password. Uses mock servers on loopback.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
 import { tmpdir } from "node:os";
@@ -94,7 +97,7 @@ test("a login through a gateway returns the registry's identity token", async ()
   expect(await client.login(gateway.host, ana, signal)).toBe("R");
 });
 
-test("a storage host that challenges gets an anonymous token request", async () => {
+test("a challenge from a storage host results in an anonymous token request", async () => {
   const storage = await serveWithTokens();
   const registry = await serve(({ path, headers }, response) => {
     if (headers.authorization === basic("ana:sesame")) redirect(response, storage, path);
@@ -105,7 +108,7 @@ test("a storage host that challenges gets an anonymous token request", async () 
 });
 
 test.each([403, 404])(
-  "a repository that is hidden behind %i is found with a login",
+  "finds a repository that returns %i to anonymous requests after a login",
   async (status) => {
     const registry = await serve(({ path, headers }, response) => {
       const isAllowed = headers.authorization === basic("ana:sesame") && path.startsWith("/v2/a/");
@@ -119,7 +122,7 @@ test.each([403, 404])(
   },
 );
 
-test("a mirror gets its own login, and the log says why one without a login is skipped", async () => {
+test("sends a mirror its own credentials, and logs why a mirror without them is skipped", async () => {
   const locked = await serve(({ headers }, response) => {
     if (headers.authorization === basic("node:a:b")) sendJson(response, 200, manifest);
     else sendJson(response, 401, {}, { "www-authenticate": 'Basic realm="x"' });

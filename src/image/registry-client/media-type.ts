@@ -1,7 +1,7 @@
 /** The media type of a manifest's bytes. */
 
 import { failure } from "../../lib/errors.ts";
-import { parseJson, recordOf } from "../format/json.ts";
+import { parseJson, requireObject } from "../format/json.ts";
 
 const dockerManifest = "application/vnd.docker.distribution.manifest.v2+json";
 const dockerList = "application/vnd.docker.distribution.manifest.list.v2+json";
@@ -13,7 +13,10 @@ export const manifestTypes: readonly string[] = [dockerManifest, dockerList, oci
 
 /** The media type of a manifest or index; OCI's may say it only by their shape. Throws for what is no image of today. */
 export function mediaTypeOf(bytes: Uint8Array, name: string): string {
-  const json = recordOf(parseJson(bytes, `the manifest of ${name}`), `the manifest of ${name}`);
+  const json = requireObject(
+    parseJson(bytes, `the manifest of ${name}`),
+    `the manifest of ${name}`,
+  );
   const { mediaType, schemaVersion } = json as Readonly<Record<string, unknown>>;
   if (schemaVersion === 1) {
     throw failure(

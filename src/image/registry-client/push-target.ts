@@ -4,7 +4,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
 import type { Reference } from "../format/reference.ts";
 import type { ImageTarget, Upload } from "../format/registry.ts";
-import type { Answered, Question, RegistryClient } from "./client.ts";
+import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
 import { parseChallenges } from "./http/challenge.ts";
 import { readText } from "./http/read.ts";
@@ -53,7 +53,7 @@ export class PushTarget implements ImageTarget {
 
   async has(digest: string, signal: AbortSignal): Promise<boolean> {
     const path = `/v2/${this.#path}/blobs/${digest}`;
-    const { answer } = await this.#ask({ method: "HEAD", path, signal });
+    const { response: answer } = await this.#ask({ method: "HEAD", path, signal });
     answer.drop();
     if (answer.status === 404) return false;
     // An answer to a HEAD has no body: what may not be asked is told by the upload's own refusal.
@@ -63,22 +63,22 @@ export class PushTarget implements ImageTarget {
   async begin(digest: string, from: string | null, signal: AbortSignal): Promise<Upload | null> {
     const uploads = `/v2/${this.#path}/blobs/uploads/`;
     const post = async (path: string) => await this.#ask({ method: "POST", path, signal });
-    let answered: Answered | null = null;
+    let answered: EndpointResponse | null = null;
     if (from !== null) {
       const query = new URLSearchParams({ mount: digest, from });
       answered = await post(`${uploads}?${query}`);
-      if (answered.answer.status === 201) {
-        answered.answer.drop();
+      if (answered.response.status === 201) {
+        answered.response.drop();
         return null;
       }
-      if (answered.answer.status >= 400) {
+      if (answered.response.status >= 400) {
         // A user who may not read the other repository can still send the blob.
-        answered.answer.drop();
+        answered.response.drop();
         answered = null;
       }
     }
     const begun = await accepted(answered ?? (await post(uploads)));
-    begun.answer.drop();
+    begun.response.drop();
     const state = { place: await this.#placeOf(begun), attempts: 0 };
     return {
       send: (blob, open, tell, sending) => this.#send(state, { blob, open, tell, signal: sending }),
@@ -97,7 +97,7 @@ export class PushTarget implements ImageTarget {
       body: { length: bytes.byteLength, open: async () => oneChunk(bytes) },
       signal,
     });
-    (await accepted(answered)).answer.drop();
+    (await accepted(answered)).response.drop();
   }
 
   async #send(upload: UploadState, { blob, open, tell, signal }: Sending): Promise<void> {
@@ -120,14 +120,14 @@ export class PushTarget implements ImageTarget {
       waitMs: this.#client.blobWaitMs(upload.attempts),
       signal,
     } as const;
-    (await accepted(await this.#ask(question, endpoint))).answer.drop();
+    (await accepted(await this.#ask(question, endpoint))).response.drop();
   }
 
   /** How many bytes of a broken upload the registry has. One that it has forgotten is begun anew. */
   async #received(upload: UploadState, blob: Descriptor, signal: AbortSignal): Promise<number> {
     const { endpoint, path } = upload.place;
     const answered = await this.#ask({ method: "GET", path, signal }, endpoint);
-    const { answer } = answered;
+    const { response: answer } = answered;
     answer.drop();
     const last = Number(/^(?:bytes=)?0-(\d+)$/.exec(answer.header("range") ?? "")?.[1] ?? 0);
     // An empty upload has the range 0-0, as one with a single byte.
@@ -137,17 +137,20 @@ export class PushTarget implements ImageTarget {
     }
     const uploads = `/v2/${this.#path}/blobs/uploads/`;
     const begun = await accepted(await this.#ask({ method: "POST", path: uploads, signal }));
-    begun.answer.drop();
+    begun.response.drop();
     upload.place = await this.#placeOf(begun);
     return 0;
   }
 
-  async #ask(question: Question, endpoint: Endpoint | null = null): Promise<Answered> {
+  async #ask(
+    question: RegistryRequest,
+    endpoint: Endpoint | null = null,
+  ): Promise<EndpointResponse> {
     this.#endpoints ??= (await this.#client.endpoints(this.#domain)).filter(
       ({ isMirror }) => !isMirror,
     );
     const own = endpoint === null || this.#endpoints.includes(endpoint);
-    const answered = await this.#client.ask(
+    const answered = await this.#client.send(
       endpoint === null ? this.#endpoints : [endpoint],
       question,
       // Another host has its own secrets in the address that the registry gave.
@@ -158,7 +161,7 @@ export class PushTarget implements ImageTarget {
   }
 
   /** The address that an answer sends the next request to. One of the registry's own host is asked as the registry is, whatever scheme it names. */
-  async #placeOf({ answer, endpoint }: Answered): Promise<Place> {
+  async #placeOf({ response: answer, endpoint }: EndpointResponse): Promise<Place> {
     const location = answer.header("location");
     if (location === null || !URL.canParse(location, endpoint.base)) {
       throw failure("unavailable", `${endpoint.base}: the answer to an upload has no Location`);
@@ -177,8 +180,8 @@ export class PushTarget implements ImageTarget {
 }
 
 /** Rejects with the registry's refusal when the answer is one. */
-async function accepted(answered: Answered): Promise<Answered> {
-  const { answer, endpoint } = answered;
+async function accepted(answered: EndpointResponse): Promise<EndpointResponse> {
+  const { response: answer, endpoint } = answered;
   if (answer.status < 400) return answered;
   const text = await refusalText(answer, endpoint);
   throw pushRefusalOf(answer.status, text, parseChallenges(answer.headers("www-authenticate")));

@@ -6,9 +6,9 @@ import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
 import { type Digest, isDigest } from "../format/content-store.ts";
 import type { ImageStore } from "../format/image-store.ts";
-import { familiar, familiarName, type Reference } from "../format/reference.ts";
+import { familiarName, familiarReference, type Reference } from "../format/reference.ts";
 import type { BlobSource } from "../format/registry.ts";
-import type { Answered, Question, RegistryClient } from "./client.ts";
+import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
 import { parseChallenges } from "./http/challenge.ts";
 import { readBytes, readText } from "./http/read.ts";
@@ -54,7 +54,12 @@ export class Repository implements BlobSource {
     const path = `manifests/${reference}`;
     const same = isDigest(reference) ? null : await this.#unchanged(path, headers, signal);
     if (same !== null) return same;
-    const { answer, endpoint } = await this.#ask({ method: "GET", path, headers, signal });
+    const { response: answer, endpoint } = await this.#ask({
+      method: "GET",
+      path,
+      headers,
+      signal,
+    });
     const named = nameOf(this.#reference, reference);
     const bytes = await this.#whole(answer, endpoint, path, manifestBytesMax);
     const digest = `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
@@ -73,7 +78,7 @@ export class Repository implements BlobSource {
     signal: AbortSignal,
   ): Promise<Manifest | null> {
     if (this.#kept === null) return null;
-    const { answer } = await this.#askAny({ method: "HEAD", path, headers, signal });
+    const { response: answer } = await this.#askAny({ method: "HEAD", path, headers, signal });
     answer.drop();
     const digest = answer.header("docker-content-digest") ?? "";
     // Also after a refusal: only the answer to a GET says why.
@@ -96,11 +101,11 @@ export class Repository implements BlobSource {
     const part = { ...whole, headers: { range: `bytes=${offset}-` } };
     let answered = await this.#askAny(offset === 0 ? whole : part);
     // A server that refuses the range still has the whole.
-    if (answered.answer.status === 416) {
-      answered.answer.drop();
+    if (answered.response.status === 416) {
+      answered.response.drop();
       answered = await this.#askAny(whole);
     }
-    const { answer, endpoint } = await this.#accepted(answered, path);
+    const { response: answer, endpoint } = await this.#accepted(answered, path);
     const isPart = answer.status === 206 && startOf(answer) === offset;
     return readFrom(answer, isPart ? 0 : offset, this.#urlOf(endpoint, path));
   }
@@ -110,7 +115,7 @@ export class Repository implements BlobSource {
     const tags: string[] = [];
     let path: string | null = "tags/list?n=1000";
     while (path !== null) {
-      const { answer, endpoint } = await this.#ask({ method: "GET", path, signal });
+      const { response: answer, endpoint } = await this.#ask({ method: "GET", path, signal });
       const bytes = await this.#whole(answer, endpoint, path, answerBytesMax);
       const page = parseLimitedJson(new TextDecoder().decode(bytes), "the list of tags") as {
         tags?: unknown;
@@ -127,23 +132,23 @@ export class Repository implements BlobSource {
     return tags;
   }
 
-  async #ask(question: Question): Promise<Answered> {
+  async #ask(question: RegistryRequest): Promise<EndpointResponse> {
     return await this.#accepted(await this.#askAny(question), question.path);
   }
 
-  async #askAny(question: Question): Promise<Answered> {
+  async #askAny(question: RegistryRequest): Promise<EndpointResponse> {
     this.#endpoints ??= await this.#client.endpoints(this.#reference.domain);
     const { path } = this.#reference;
     const access = { credentials: this.#credentials, scope: `repository:${path}:pull` };
     const whole = { ...question, path: `/v2/${path}/${question.path}` };
-    const answered = await this.#client.ask(this.#endpoints, whole, access);
+    const answered = await this.#client.send(this.#endpoints, whole, access);
     this.#endpoints = this.#endpoints.slice(this.#endpoints.indexOf(answered.endpoint));
     return answered;
   }
 
   /** Rejects with the refusal when the answer is one. */
-  async #accepted(answered: Answered, path: string): Promise<Answered> {
-    const { answer, endpoint } = answered;
+  async #accepted(answered: EndpointResponse, path: string): Promise<EndpointResponse> {
+    const { response: answer, endpoint } = answered;
     if (answer.status < 400) return answered;
     const text = await readText(answer.body, answerBytesMax, this.#urlOf(endpoint, path));
     const tag = /^manifests\/(.*)$/.exec(path)?.[1] ?? null;
@@ -153,7 +158,7 @@ export class Repository implements BlobSource {
       parseChallenges(answer.headers("www-authenticate")),
       {
         name: familiarName(this.#reference),
-        reference: tag === null ? familiar(this.#reference) : nameOf(this.#reference, tag),
+        reference: tag === null ? familiarReference(this.#reference) : nameOf(this.#reference, tag),
       },
     );
     // Docker Hub answers 401 for a repository that does not exist. None of its official images is private.

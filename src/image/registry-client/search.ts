@@ -33,7 +33,10 @@ export async function searchRegistry(
     : `/v2/_catalog?n=${catalogNamesMax}`;
   const scope = isHub ? "" : "registry:catalog:*";
   const question = { method: "GET", path, signal } as const;
-  const { answer, endpoint } = await client.ask(endpoints, question, { credentials, scope });
+  const { response: answer, endpoint } = await client.send(endpoints, question, {
+    credentials,
+    scope,
+  });
   const text = await readText(answer.body, answerBytesMax, `searching ${endpoint.base}`);
   if (answer.status !== 200) {
     throw failure("unavailable", `Unexpected status code ${answer.status} of ${endpoint.base}`);

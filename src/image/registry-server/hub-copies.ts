@@ -8,9 +8,9 @@ import type { BlobSource } from "../format/registry.ts";
 import {
   type HostedRepository,
   isRegistryDigest,
-  type KeptBlob,
-  type KeptManifest,
   readManifest,
+  type StoredBlob,
+  type StoredManifest,
   withManifest,
 } from "../format/repository.ts";
 import { digestOf } from "../store/content/content-store.ts";
@@ -31,14 +31,14 @@ export class HubCopies implements Origin {
   /** Manifests that were just asked for: a client asks twice, and the nodes of one service together. */
   readonly #fresh = new Map<
     string,
-    { readonly until: InstantMs; readonly found: Promise<KeptManifest | null> }
+    { readonly until: InstantMs; readonly found: Promise<StoredManifest | null> }
   >();
 
   constructor(options: HubCopiesOptions) {
     this.#options = options;
   }
 
-  manifest(name: string, reference: string): Promise<KeptManifest | null> {
+  manifest(name: string, reference: string): Promise<StoredManifest | null> {
     const now = this.#options.clock.now();
     for (const [key, { until }] of this.#fresh) if (until <= now) this.#fresh.delete(key);
     const key = `${name} ${reference}`;
@@ -49,12 +49,12 @@ export class HubCopies implements Origin {
     return found;
   }
 
-  blob(repository: HostedRepository, digest: Digest): Promise<KeptBlob | null> {
+  blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null> {
     const { source, signal } = this.#options;
     return bringBlob(this.#options, repository, digest, source(repository.name), signal);
   }
 
-  async #ask(name: string, reference: string): Promise<KeptManifest | null> {
+  async #ask(name: string, reference: string): Promise<StoredManifest | null> {
     const { source, repositories, blobs, clock, log } = this.#options;
     try {
       const signal = AbortSignal.any([this.#options.signal, AbortSignal.timeout(hubAnswerMs)]);

@@ -4,7 +4,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Digest } from "../format/content-store.ts";
 import type { SharedBlobs } from "../format/image-store.ts";
 import type { BlobSource } from "../format/registry.ts";
-import { type HostedRepository, type KeptBlob, readManifest } from "../format/repository.ts";
+import { type HostedRepository, readManifest, type StoredBlob } from "../format/repository.ts";
 import type { Repositories } from "./repositories.ts";
 
 export interface BlobParts {
@@ -20,7 +20,7 @@ export async function bringBlob(
   digest: Digest,
   source: BlobSource,
   signal: AbortSignal,
-): Promise<KeptBlob | null> {
+): Promise<StoredBlob | null> {
   const size = await sizeOf(blobs, repository, digest);
   if (size === null) return null;
   const blob = { digest, sha256: digest, size, usedMs: clock.now() };

@@ -5,13 +5,13 @@ import { ShoalError } from "../../lib/errors.ts";
 import type { Digest } from "../format/content-store.ts";
 import type { SharedBlobs } from "../format/image-store.ts";
 import {
+  findReferencingManifest,
   type HostedRepository,
   isRegistryDigest,
-  type KeptBlob,
-  type KeptManifest,
-  type ManifestFacts,
-  needing,
+  type ManifestInfo,
   readManifest,
+  type StoredBlob,
+  type StoredManifest,
   withManifest,
   withoutBlobs,
   withoutManifest,
@@ -27,9 +27,9 @@ import type { Uploads } from "./uploads.ts";
 /** Images of Docker Hub, for names that nobody pushed here. */
 export interface Origin {
   /** The manifest as it is there; null: Docker Hub does not have it, or cannot be asked. Keeps what it finds. */
-  manifest(name: string, reference: string): Promise<KeptManifest | null>;
+  manifest(name: string, reference: string): Promise<StoredManifest | null>;
   /** Brings a blob that a manifest of the repository names. */
-  blob(repository: HostedRepository, digest: Digest): Promise<KeptBlob | null>;
+  blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null>;
 }
 export interface RegistryParts {
   readonly repositories: Repositories;
@@ -42,11 +42,11 @@ export interface RegistryParts {
 }
 /** The registries of the swarm's other managers; without any its calls do nothing. */
 export interface SwarmRegistries {
-  publish(name: string, manifest: KeptManifest, tags: readonly string[]): Promise<void>;
+  publish(name: string, manifest: StoredManifest, tags: readonly string[]): Promise<void>;
   untag(name: string, tag: string): Promise<void>;
   remove(name: string, digest: Digest): Promise<void>;
   /** Brings a blob that only another manager has. */
-  blob(repository: HostedRepository, digest: Digest): Promise<KeptBlob | null>;
+  blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null>;
 }
 
 export class HostedRegistry {
@@ -68,7 +68,7 @@ export class HostedRegistry {
   }
 
   /** `reference`: a tag or a digest. */
-  async manifest(name: string, reference: string): Promise<KeptManifest> {
+  async manifest(name: string, reference: string): Promise<StoredManifest> {
     const { repositories, origin } = this.#parts;
     const repository = repositories.get(name);
     if (origin !== null && (repository === null || repository.isCopy)) {
@@ -82,7 +82,7 @@ export class HostedRegistry {
     throw new Refusal("MANIFEST_UNKNOWN", `${name} has no manifest ${reference}`);
   }
 
-  async blob(name: string, digest: Digest): Promise<KeptBlob> {
+  async blob(name: string, digest: Digest): Promise<StoredBlob> {
     const { repositories, origin, swarm } = this.#parts;
     const repository = repositories.get(name);
     const blob = repository?.blobs.get(digest);
@@ -100,7 +100,7 @@ export class HostedRegistry {
     bytes: Uint8Array,
     type: string,
     tags: readonly string[],
-  ): Promise<KeptManifest> {
+  ): Promise<StoredManifest> {
     const { repositories, blobs, clock, swarm } = this.#parts;
     this.#requireOwn(name);
     const facts = factsOf(bytes, type);
@@ -155,7 +155,7 @@ export class HostedRegistry {
     const blob = repositories.get(name)?.blobs.get(digest);
     if (blob === undefined) throw new Refusal("BLOB_UNKNOWN", `${name} has no blob ${digest}`);
     await repositories.change(name, (repository) => {
-      const user = needing(repository, digest);
+      const user = findReferencingManifest(repository, digest);
       if (user === null) return withoutBlobs(repository, [digest]);
       throw new Refusal("DENIED", `manifest ${user.digest} needs this blob; delete it first`);
     });
@@ -163,7 +163,7 @@ export class HostedRegistry {
   }
 
   /** Manifests that are attached to `subject`. */
-  referrers(name: string, subject: Digest): readonly KeptManifest[] {
+  referrers(name: string, subject: Digest): readonly StoredManifest[] {
     const manifests = this.#parts.repositories.get(name)?.manifests.values() ?? [];
     return [...manifests].filter((manifest) => manifest.subject === subject);
   }
@@ -208,7 +208,7 @@ export class HostedRegistry {
   }
 }
 
-function factsOf(bytes: Uint8Array, type: string): ManifestFacts {
+function factsOf(bytes: Uint8Array, type: string): ManifestInfo {
   try {
     return readManifest(bytes, type);
   } catch (error) {
@@ -218,7 +218,7 @@ function factsOf(bytes: Uint8Array, type: string): ManifestFacts {
 }
 
 /** Refuses a manifest whose parts did not come before it. */
-function requireParts({ name, blobs, manifests }: HostedRepository, facts: ManifestFacts): void {
+function requireParts({ name, blobs, manifests }: HostedRepository, facts: ManifestInfo): void {
   const missing =
     facts.blobs.find((digest) => !blobs.has(digest)) ??
     facts.manifests.find((digest) => !manifests.has(digest));

@@ -14,12 +14,12 @@ import type { SharedBlobs } from "../format/image-store.ts";
 import {
   emptyRepository,
   type HostedRepository,
-  type KeptBlob,
-  type KeptManifest,
+  type StoredBlob,
+  type StoredManifest,
   unneededBlobs,
   withBlob,
   withoutBlobs,
-  withoutOld,
+  withoutStaleManifests,
 } from "../format/repository.ts";
 import { copyKeptMs } from "./limits.ts";
 
@@ -67,7 +67,7 @@ export class Repositories {
   }
 
   /** The blob from the first repository that has it; null: none does. */
-  blob(digest: Digest): KeptBlob | null {
+  blob(digest: Digest): StoredBlob | null {
     for (const { blobs } of this.#known.values()) {
       const blob = blobs.get(digest);
       if (blob !== undefined) return blob;
@@ -93,7 +93,7 @@ export class Repositories {
   /** Adds a blob that `bring` puts into the store. */
   async add(
     name: string,
-    blob: KeptBlob,
+    blob: StoredBlob,
     bring: () => Promise<unknown>,
     isCopy = false,
   ): Promise<void> {
@@ -119,7 +119,9 @@ export class Repositories {
     for (const { name, isCopy } of [...this.#known.values()]) {
       const before = this.#known.get(name);
       const next = await this.change(name, (repository) => {
-        const left = isCopy ? withoutOld(repository, nowMs - copyKeptMs, nowMs) : repository;
+        const left = isCopy
+          ? withoutStaleManifests(repository, nowMs - copyKeptMs, nowMs)
+          : repository;
         const gone = unneededBlobs(left, beforeMs);
         return gone.length === 0 ? left : withoutBlobs(left, gone);
       });
@@ -159,8 +161,8 @@ interface Written {
   readonly name: string;
   readonly isCopy: boolean;
   readonly tags: readonly (readonly [string, Digest])[];
-  readonly manifests: readonly KeptManifest[];
-  readonly blobs: readonly KeptBlob[];
+  readonly manifests: readonly StoredManifest[];
+  readonly blobs: readonly StoredBlob[];
 }
 
 function written({ name, isCopy, tags, manifests, blobs }: HostedRepository): Written {

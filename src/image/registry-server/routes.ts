@@ -3,7 +3,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { pipeline } from "node:stream/promises";
 import type { SharedBlobs } from "../format/image-store.ts";
 import { isRepositoryPath, isTag } from "../format/reference.ts";
-import { isRegistryDigest, type KeptManifest, page } from "../format/repository.ts";
+import { isRegistryDigest, paginate, type StoredManifest } from "../format/repository.ts";
 import { manifestBytesMax, pageMax } from "./limits.ts";
 import { rangeOf } from "./range.ts";
 import { Refusal } from "./refusal.ts";
@@ -276,13 +276,13 @@ function paged(
     throw new Refusal("PAGINATION_NUMBER_INVALID", `n=${asked} is no number of names`);
   }
   const count = Math.min(Number(asked ?? pageMax), pageMax);
-  const { names, more } = page(all, query.get("last") ?? "", count);
+  const { names, more } = paginate(all, query.get("last") ?? "", count);
   if (!more) return { names, link: {} };
   const next = new URLSearchParams({ n: String(count), last: names.at(-1) ?? "" });
   return { names, link: { link: `<${path}?${next}>; rel="next"` } };
 }
 
-function referrer({ mediaType, digest, size, artifactType, annotations }: KeptManifest) {
+function referrer({ mediaType, digest, size, artifactType, annotations }: StoredManifest) {
   const hasAnnotations = Object.keys(annotations).length > 0;
   return { mediaType, digest, size, artifactType, ...(hasAnnotations && { annotations }) };
 }

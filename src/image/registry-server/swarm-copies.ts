@@ -15,9 +15,9 @@ import type { Digest } from "../format/content-store.ts";
 import type { BlobSource } from "../format/registry.ts";
 import {
   type HostedRepository,
-  type KeptBlob,
-  type KeptManifest,
   readManifest,
+  type StoredBlob,
+  type StoredManifest,
   withManifest,
   withoutManifest,
 } from "../format/repository.ts";
@@ -57,7 +57,7 @@ export class SwarmCopies {
   }
 
   /** Tells the swarm of a push here. Rejects when no majority of its managers answers. */
-  async publish(repository: string, kept: KeptManifest, tags: readonly string[]): Promise<void> {
+  async publish(repository: string, kept: StoredManifest, tags: readonly string[]): Promise<void> {
     const manager = this.#options.manager();
     const { digest } = kept;
     // Nodes know each other's blobs by sha256 alone.
@@ -79,7 +79,7 @@ export class SwarmCopies {
   }
 
   /** Brings a blob of a manifest that was pushed to another manager; null: nobody has it. */
-  async blob(repository: HostedRepository, digest: Digest): Promise<KeptBlob | null> {
+  async blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null> {
     const { manifests } = repository;
     const user = [...manifests.values()].find(({ blobs }) => blobs.includes(digest));
     if (user === undefined || !digest.startsWith("sha256:")) return null;

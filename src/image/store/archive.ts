@@ -2,9 +2,10 @@
 
 import { failure } from "../../lib/errors.ts";
 import { type ConfigFile, parseConfig } from "../format/config.ts";
-import { type Digest, hexOf } from "../format/content-store.ts";
+import { type Digest, digestHex } from "../format/content-store.ts";
 import {
   checkLayout,
+  findReferenceAnnotation,
   type IndexEntry,
   indexDepthMax,
   isAttachment,
@@ -12,9 +13,13 @@ import {
   parseDockerManifest,
   parseIndex,
   parseOciManifest,
-  referenceOf,
 } from "../format/manifest.ts";
-import { bestFor, type Platform, platformName, platformRank } from "../format/platform.ts";
+import {
+  bestPlatformMatch,
+  type Platform,
+  platformName,
+  platformRank,
+} from "../format/platform.ts";
 import type { Descriptor } from "../format/registry.ts";
 import { layerBlob, type SpooledArchive, type SpooledFile } from "./content/archive-spool.ts";
 
@@ -79,7 +84,7 @@ async function readDockerArchive(archive: SpooledArchive): Promise<readonly Arch
     const configBytes = await archive.read(item.config);
     const digest = archive.get(item.config)?.digest ?? "";
     const named = /(?:^|\/)([0-9a-f]{64})(?:\.json)?$/.exec(item.config)?.[1];
-    if (named !== undefined && named !== hexOf(digest)) {
+    if (named !== undefined && named !== digestHex(digest)) {
       throw mismatch(item.config, `sha256:${named}`, digest);
     }
     const config = parseConfig(configBytes, item.config);
@@ -93,7 +98,7 @@ async function readDockerArchive(archive: SpooledArchive): Promise<readonly Arch
       const file = archive.get(path);
       if (file === null) throw failure("invalid", `reading the archive: it has no layer ${path}`);
       const blob = /^blobs\/sha256\/([0-9a-f]{64})$/.exec(path)?.[1];
-      if (blob !== undefined && blob !== hexOf(file.digest)) {
+      if (blob !== undefined && blob !== digestHex(file.digest)) {
         throw mismatch(path, `sha256:${blob}`, file.digest);
       }
       return { path: file.path, blob: layerBlob(file) };
@@ -126,7 +131,9 @@ async function readOciLayout(
     if (image !== null) found.push(image);
   }
   if (found.length === 0) throw failure("invalid", "index.json: it names no image");
-  return sameNamed(found).map((images) => (bestFor(platform, images) ?? images[0]).candidate);
+  return sameNamed(found).map(
+    (images) => (bestPlatformMatch(platform, images) ?? images[0]).candidate,
+  );
 }
 
 interface OciImage {
@@ -174,10 +181,10 @@ async function readOciImage(
     // An index of many platforms may come with the blobs of one.
     (item) => !isAttachment(item) && archive.get(blobPath(item.digest)) !== null,
   );
-  const chosen = bestFor(platform, inner) ?? inner[0];
+  const chosen = bestPlatformMatch(platform, inner) ?? inner[0];
   if (chosen === undefined) return null;
   const image = await readOciImage(archive, chosen, platform, manifests);
-  const name = referenceOf(entry) ?? image?.name ?? null;
+  const name = findReferenceAnnotation(entry) ?? image?.name ?? null;
   return image && named(image, name);
 }
 
@@ -206,7 +213,7 @@ async function readOciManifest(
     platform: entry.platform ?? { os, architecture, variant },
     candidate: { configBytes, config, layers, tags: [], manifests },
   };
-  return named(image, referenceOf(entry));
+  return named(image, findReferenceAnnotation(entry));
 }
 
 function named(image: OciImage, name: string | null): OciImage {
@@ -241,7 +248,7 @@ function checkedBlob(
 }
 
 function blobPath(digest: Digest): string {
-  return `blobs/sha256/${hexOf(digest)}`;
+  return `blobs/sha256/${digestHex(digest)}`;
 }
 
 function mismatch(path: string, want: string, have: string): Error {

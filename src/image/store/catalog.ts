@@ -7,9 +7,9 @@ import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { Image, ImageUsage } from "../../model/image.ts";
 import { type ConfigFile, parseStoredConfig } from "../format/config.ts";
-import { type ContentStore, type Digest, hexOf } from "../format/content-store.ts";
+import { type ContentStore, type Digest, digestHex } from "../format/content-store.ts";
 import type { ImageUse, LayerSize } from "../format/image-store.ts";
-import { familiar, type Reference, withDefaultTag } from "../format/reference.ts";
+import { familiarReference, type Reference, withDefaultTag } from "../format/reference.ts";
 import type { Descriptor } from "../format/registry.ts";
 import type { ImageRelations } from "../format/removal.ts";
 import { BlobFetcher, partKeptMs } from "./content/blob-fetch.ts";
@@ -165,9 +165,9 @@ export class ImageCatalog {
     const parsed = referenceOrNull(reference);
     const named = parsed === null ? undefined : this.lookUp(parsed);
     if (named !== undefined) return this.image(named);
-    const hex = reference.startsWith("sha256:") ? hexOf(reference) : reference;
+    const hex = reference.startsWith("sha256:") ? digestHex(reference) : reference;
     if (hex.length < idPrefixMin || !/^[0-9a-f]+$/.test(hex)) return null;
-    const [found, other] = [...this.#images.keys()].filter((id) => hexOf(id).startsWith(hex));
+    const [found, other] = [...this.#images.keys()].filter((id) => digestHex(id).startsWith(hex));
     return found !== undefined && other === undefined ? this.image(found) : null;
   }
 
@@ -318,5 +318,5 @@ export class ImageCatalog {
 /** The reference as docker names it when it is missing: with its tag. */
 function shown(reference: string): string {
   const parsed = referenceOrNull(reference);
-  return parsed === null ? reference : familiar(withDefaultTag(parsed));
+  return parsed === null ? reference : familiarReference(withDefaultTag(parsed));
 }

@@ -3,7 +3,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { ContentStore } from "../format/content-store.ts";
 import type { ImageContents } from "../format/image-store.ts";
-import { parseStoredJson, recordOf, stringOr } from "../format/json.ts";
+import { parseStoredJson, requireObject, stringOr } from "../format/json.ts";
 import { parseOciManifest } from "../format/manifest.ts";
 import type { ImageRecord } from "./records.ts";
 
@@ -19,7 +19,7 @@ export async function contentsOf(
 ): Promise<ImageContents> {
   const digest = manifests.at(-1);
   const bytes = digest === undefined || !content.has(digest) ? null : await content.get(digest);
-  const manifest = bytes && recordOf(parseStoredJson(bytes, "manifest"), "manifest");
+  const manifest = bytes && requireObject(parseStoredJson(bytes, "manifest"), "manifest");
   const mediaType = stringOr(manifest?.["mediaType"], manifestType);
   const size = (await content.get(id)).byteLength;
   return {

@@ -6,12 +6,12 @@ import { failure } from "../../lib/errors.ts";
 import { isBuildCache } from "../../model/image.ts";
 import { type ConfigFile, layersMax, writeNewConfig } from "../format/config.ts";
 import type { Digest } from "../format/content-store.ts";
-import type { ImageWork, LayerSize } from "../format/image-store.ts";
+import type { ImageWorkspace, LayerSize } from "../format/image-store.ts";
 import type { Descriptor } from "../format/registry.ts";
 import type { ImageCatalog } from "./catalog.ts";
 import type { Hold } from "./holds.ts";
 
-export class CatalogWork implements ImageWork {
+export class CatalogWork implements ImageWorkspace {
   readonly directory: string;
   readonly #catalog: ImageCatalog;
   readonly #hold: Hold;
@@ -50,7 +50,7 @@ export class CatalogWork implements ImageWork {
 
   async keep(
     config: ConfigFile,
-    { parentId, isPassing }: Parameters<ImageWork["keep"]>[1],
+    { parentId, isPassing }: Parameters<ImageWorkspace["keep"]>[1],
   ): Promise<Digest> {
     if (config.diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
     const catalog = this.#catalog;

@@ -5,8 +5,8 @@ import { failure } from "../../lib/errors.ts";
 import type { Image } from "../../model/image.ts";
 import type { Digest } from "../format/content-store.ts";
 import {
-  familiar,
   familiarName,
+  familiarReference,
   parseReference,
   type Reference,
   withDefaultTag,
@@ -48,13 +48,14 @@ export class ImageNames {
 
   lookUp(reference: Reference): Digest | undefined {
     return reference.digest === null
-      ? this.#tags.get(familiar(withDefaultTag(reference)))
+      ? this.#tags.get(familiarReference(withDefaultTag(reference)))
       : this.#digests.get(digestName(reference, reference.digest));
   }
 
   /** Names `id` by the reference's tag, and by `digest` when its manifest is known. `isLocal` means that the digest did not come from a registry. */
   set(reference: Reference, id: Digest, digest: Digest | null, isLocal = false): void {
-    if (reference.tag !== null) this.#tags.set(familiar({ ...reference, digest: null }), id);
+    if (reference.tag !== null)
+      this.#tags.set(familiarReference({ ...reference, digest: null }), id);
     if (digest === null) return;
     const name = digestName(reference, digest);
     if (!isLocal) this.#local.delete(name);

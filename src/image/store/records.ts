@@ -7,7 +7,7 @@ import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { ownEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { withDefaults } from "../../lib/with-defaults.ts";
-import { type Digest, hexOf, isDigest } from "../format/content-store.ts";
+import { type Digest, digestHex, isDigest } from "../format/content-store.ts";
 import type { LayerSize } from "../format/image-store.ts";
 import type { Descriptor } from "../format/registry.ts";
 
@@ -55,7 +55,7 @@ export class ImageRecords {
   }
 
   #path(id: Digest): string {
-    return join(this.#root, `${hexOf(id)}.json`);
+    return join(this.#root, `${digestHex(id)}.json`);
   }
 }
 

@@ -3,7 +3,7 @@ import { pipeline } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { tarEnd, tarFile } from "../../io/tar/tar-entry.ts";
 import { compressionHeadBytes, detectCompression } from "../format/compression.ts";
-import { type ContentStore, type Digest, hexOf } from "../format/content-store.ts";
+import { type ContentStore, type Digest, digestHex } from "../format/content-store.ts";
 import { canonicalName, familiarName, parseReference } from "../format/reference.ts";
 import type { Descriptor } from "../format/registry.ts";
 import { digestOf } from "./content/content-store.ts";
@@ -70,7 +70,7 @@ export async function* saveImages(
       });
       const repository = familiarName(reference);
       if (top !== undefined)
-        repositories[repository] = { ...repositories[repository], [name]: hexOf(top) };
+        repositories[repository] = { ...repositories[repository], [name]: digestHex(top) };
     }
     if (tags.length === 0) manifests.push(manifestBlob.descriptor);
     archived.push({
@@ -139,5 +139,5 @@ function bytesOf(value: unknown): Uint8Array {
 }
 
 function pathOf(digest: Digest): string {
-  return `blobs/sha256/${hexOf(digest)}`;
+  return `blobs/sha256/${digestHex(digest)}`;
 }

@@ -14,14 +14,14 @@ import type { PushedTag } from "../../model/registry.ts";
 import { applyChanges } from "../format/changes.ts";
 import { emptyImageConfig, platformProblem, requirePlatforms } from "../format/config.ts";
 import type { Digest } from "../format/content-store.ts";
-import { historyOf } from "../format/history.ts";
+import { computeHistory } from "../format/history.ts";
 import type {
   CommitOptions,
   ImageContents,
   ImageEvent,
   ImageStore,
   ImageUse,
-  ImageWork,
+  ImageWorkspace,
   ImportOptions,
   PruneOptions,
   PullOptions,
@@ -29,11 +29,16 @@ import type {
   RemovedImage,
   SharedBlobs,
 } from "../format/image-store.ts";
-import { normalized, type Platform, parsePlatform, parsePlatforms } from "../format/platform.ts";
+import {
+  normalizePlatform,
+  type Platform,
+  parsePlatform,
+  parsePlatforms,
+} from "../format/platform.ts";
 import {
   canonicalName,
-  familiar,
   familiarName,
+  familiarReference,
   parseReference,
   type Reference,
   withDefaultTag,
@@ -96,7 +101,7 @@ class DiskImageStore implements ImageStore {
     this.#catalog = catalog;
     this.blobs = sharedBlobs(catalog);
     this.#temporaryRoot = temporaryRoot;
-    this.#platform = normalized({ os: "linux", architecture: options.machine, variant: "" });
+    this.#platform = normalizePlatform({ os: "linux", architecture: options.machine, variant: "" });
   }
 
   list(): Promise<readonly Image[]> {
@@ -159,7 +164,7 @@ class DiskImageStore implements ImageStore {
     }
     const layers = this.#catalog.record(image.id)?.layers ?? [];
     const bytes = layers.map(shownBytes);
-    return historyOf(image, bytes, made);
+    return computeHistory(image, bytes, made);
   }
 
   async contents(reference: string): Promise<ImageContents> {
@@ -205,7 +210,7 @@ class DiskImageStore implements ImageStore {
   ): AsyncGenerator<PullProgress> {
     const catalog = this.#catalog;
     const reference = withDefaultTag(parseReference(text));
-    const name = familiar(reference);
+    const name = familiarReference(reference);
     const plain = { id: "", current: null, total: null };
     if (reference.digest !== null && catalog.has(reference.digest)) {
       // Pinned by the image's own id, which no registry knows.
@@ -280,13 +285,13 @@ class DiskImageStore implements ImageStore {
         this.#listener({
           action: "push",
           imageId: catalog.lookUp(named) ?? "",
-          name: familiar(named),
+          name: familiarReference(named),
         });
         const { digest, size } = pushed;
         yield { ...plain, status: `${tag}: digest: ${digest} size: ${size}` };
         yield pushed;
       } catch (error) {
-        throw diskError(error, `pushing ${familiar(named)}`);
+        throw diskError(error, `pushing ${familiarReference(named)}`);
       } finally {
         this.#release(hold);
         await removeRecursively(directory);
@@ -331,7 +336,7 @@ class DiskImageStore implements ImageStore {
       const whole = parsed !== null && parsed.tag === null && parsed.digest === null;
       const named = whole ? this.#catalog.names.tagsIn(parsed) : [];
       // An id gives no name, nor does a digest.
-      const tags = parsed !== null && parsed.tag !== null ? [familiar(parsed)] : named;
+      const tags = parsed !== null && parsed.tag !== null ? [familiarReference(parsed)] : named;
       for (const tag of tags.length > 0 ? tags : [reference]) {
         const image = await this.get(tag);
         const { id } = image;
@@ -363,7 +368,7 @@ class DiskImageStore implements ImageStore {
     }
   }
 
-  async work(): Promise<ImageWork> {
+  async work(): Promise<ImageWorkspace> {
     return new CatalogWork(this.#catalog, await this.#temporaryDirectory(), (imageId) =>
       this.#listener({ action: "create", imageId, name: imageId }),
     );
@@ -391,7 +396,7 @@ class DiskImageStore implements ImageStore {
     });
     this.#listener({ action: "import", imageId: id, name: id });
     if (reference !== null) {
-      this.#listener({ action: "tag", imageId: id, name: familiar(reference) });
+      this.#listener({ action: "tag", imageId: id, name: familiarReference(reference) });
     }
     return id;
   }
@@ -411,7 +416,7 @@ class DiskImageStore implements ImageStore {
     const id = await this.#make(doing, { ...more, layer, parent, platform, reference });
     this.#listener({ action: "create", imageId: id, name: id });
     if (reference !== null) {
-      this.#listener({ action: "tag", imageId: id, name: familiar(reference) });
+      this.#listener({ action: "tag", imageId: id, name: familiarReference(reference) });
     }
     return id;
   }
@@ -425,7 +430,7 @@ class DiskImageStore implements ImageStore {
       const { id } = this.#catalog.get(reference);
       this.#catalog.names.set(parsed, id, null);
       await this.#catalog.names.save();
-      this.#listener({ action: "tag", imageId: id, name: familiar(parsed) });
+      this.#listener({ action: "tag", imageId: id, name: familiarReference(parsed) });
     });
   }
 
@@ -437,7 +442,7 @@ class DiskImageStore implements ImageStore {
       const byName = parsed !== null && catalog.names.lookUp(parsed) === id;
       // Beside a digest a tag says nothing.
       const exact = parsed?.digest ? { ...parsed, tag: null } : parsed;
-      const name = byName && exact !== null ? familiar(withDefaultTag(exact)) : null;
+      const name = byName && exact !== null ? familiarReference(withDefaultTag(exact)) : null;
       const removed: RemovedImage[] = [];
       for (const step of planRemoval(catalog.relations, { id, name, reference, ...options })) {
         if ("untag" in step) {

@@ -7,7 +7,7 @@ import { containerEvent } from "../../engine/event-log.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { computeCommitConfig, containerToImageConfig } from "../../image/format/committed.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
-import { familiar, parseReference, withDefaultTag } from "../../image/format/reference.ts";
+import { familiarReference, parseReference, withDefaultTag } from "../../image/format/reference.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { packed } from "../native/archives.ts";
@@ -47,7 +47,9 @@ export function createCommit(context: CommitContext): ContainerBackend["commit"]
       images.commit(await changedFiles(context, container), options),
     );
     const imageRef =
-      request.reference === null ? "" : familiar(withDefaultTag(parseReference(request.reference)));
+      request.reference === null
+        ? ""
+        : familiarReference(withDefaultTag(parseReference(request.reference)));
     engine.events.publish(containerEvent(container, "commit", { comment, imageID: id, imageRef }));
     return id;
   };

@@ -15,7 +15,7 @@ import { failure } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
 import type { Escape, Variables } from "../../dockerfile/expand.ts";
 import type { StageState, StepResult } from "../../dockerfile/stage-state.ts";
-import type { ImageStore, ImageWork } from "../../format/image-store.ts";
+import type { ImageStore, ImageWorkspace } from "../../format/image-store.ts";
 import type { Downloader } from "../../registry-client/http/download.ts";
 import type { BuildContext } from "../context.ts";
 import type { StepRecorder } from "../shared-steps.ts";
@@ -35,7 +35,7 @@ export interface BuilderDependencies {
   readonly clock: Clock;
 }
 export interface StepContext extends BuilderDependencies {
-  readonly work: ImageWork;
+  readonly work: ImageWorkspace;
   readonly cache: StepRecorder;
   /** Returns true if the current stage may use cached steps. */
   readonly usesCache: () => boolean;

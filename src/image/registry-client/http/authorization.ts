@@ -1,4 +1,7 @@
-/** The Authorization header that a registry wants: name and password, or a token of the server that it names. */
+/**
+ * Obtains and caches the Authorization header for a registry: basic credentials, or a bearer token
+ * from its token server.
+ */
 
 import { createHash } from "node:crypto";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
@@ -12,23 +15,31 @@ import type { Challenge } from "./challenge.ts";
 import { readText } from "./read.ts";
 import { shown, type Transport } from "./transport.ts";
 
-/** The account that asks an endpoint, and the scope: `repository:library/busybox:pull`, or "" for a login. */
+/**
+ * The endpoint, credentials and scope of a request. The scope looks like
+ * `repository:library/busybox:pull`, or is "" for a login.
+ */
 export interface Access {
   readonly endpoint: Endpoint;
   readonly credentials: RegistryCredentials | null;
   readonly scope: string;
 }
-/** A 401 response. Its origin differs from the endpoint's after a redirect. */
-export interface Demand {
+/**
+ * The challenges of a 401 response. After a redirect, the origin may differ from the endpoint's.
+ */
+export interface OriginChallenge {
   readonly origin: string;
   readonly challenges: readonly Challenge[];
-  /** False if the origin must not get the user's credentials, or name a token server that gets them. */
+  /**
+   * If false, the user's credentials must not be sent to the origin or to a token server that it
+   * names.
+   */
   readonly isTrusted: boolean;
 }
 interface Authorization {
   readonly header: string;
   readonly expiresAtMs: number;
-  /** A new identity token, where the server gave one. */
+  /** The new identity token, or "" if the server issued none. */
   readonly identityToken: string;
 }
 
@@ -36,8 +47,11 @@ const clientId = "docker";
 
 export class Authorizations {
   readonly #transport: Transport;
-  /** Keyed by endpoint, challenging origin, scope and credentials, so that users never share one. */
-  readonly #known = new Map<string, Authorization>();
+  /**
+   * Cached authorizations, keyed by endpoint, challenging origin, scope and credentials, so that
+   * users never share one.
+   */
+  readonly #cache = new Map<string, Authorization>();
 
   readonly #clock: Pick<Clock, "now">;
 
@@ -46,63 +60,70 @@ export class Authorizations {
     this.#clock = clock;
   }
 
-  /** The authorization found earlier for the same question, while it holds; null: none. */
-  known(access: Access, origin: string): string | null {
-    const found = this.#known.get(keyOf(access, origin));
+  /** Returns the cached Authorization header, or null if there is none or it has expired. */
+  cachedHeader(access: Access, origin: string): string | null {
+    const found = this.#cache.get(cacheKey(access, origin));
     return found !== undefined && found.expiresAtMs > this.#clock.now() ? found.header : null;
   }
 
-  /** The token that the registry gave in place of a password, or "". */
+  /** Returns the identity token that the registry issued to replace the password, or "". */
   identityToken(access: Access, origin: string): string {
-    return this.#known.get(keyOf(access, origin))?.identityToken ?? "";
+    return this.#cache.get(cacheKey(access, origin))?.identityToken ?? "";
   }
 
-  /** Obtains the authorization that `known` then returns. Rejects "unauthorized" if the credentials are refused. */
-  async answer(access: Access, demand: Demand, signal: AbortSignal): Promise<void> {
-    const { origin, challenges, isTrusted } = demand;
+  /**
+   * Obtains an authorization and caches it for `cachedHeader`. Rejects with "unauthorized" if the
+   * credentials are refused.
+   */
+  async authorize(access: Access, challenge: OriginChallenge, signal: AbortSignal): Promise<void> {
+    const { origin, challenges, isTrusted } = challenge;
     const credentials = isTrusted ? access.credentials : null;
     const endpoint = { ...access.endpoint, base: origin };
-    const found = await this.#find({ ...access, endpoint, credentials }, challenges, signal);
-    const key = keyOf(access, origin);
-    this.#known.delete(key);
-    const [oldest] = this.#known.keys();
-    if (this.#known.size >= authorizationsMax && oldest !== undefined) this.#known.delete(oldest);
-    this.#known.set(key, found);
+    const found = await this.#obtain({ ...access, endpoint, credentials }, challenges, signal);
+    const key = cacheKey(access, origin);
+    this.#cache.delete(key);
+    const [oldest] = this.#cache.keys();
+    if (this.#cache.size >= authorizationsMax && oldest !== undefined) this.#cache.delete(oldest);
+    this.#cache.set(key, found);
   }
 
-  async #find(
+  async #obtain(
     access: Access,
     challenges: readonly Challenge[],
     signal: AbortSignal,
   ): Promise<Authorization> {
     const { credentials, endpoint } = access;
-    const plain = { expiresAtMs: Number.POSITIVE_INFINITY, identityToken: "" };
+    const neverExpiring = { expiresAtMs: Number.POSITIVE_INFINITY, identityToken: "" };
     if (credentials !== null && credentials.registryToken !== "") {
-      return { ...plain, header: `Bearer ${credentials.registryToken}` };
+      return { ...neverExpiring, header: `Bearer ${credentials.registryToken}` };
     }
     const bearer = challenges.find(({ scheme }) => scheme === "bearer");
-    const question = { method: "GET", url: `${endpoint.base}/v2/` } as const;
+    const request = { method: "GET", url: `${endpoint.base}/v2/` } as const;
     if (bearer !== undefined) {
       try {
-        return await this.#token(access, bearer, signal);
+        return await this.#fetchToken(access, bearer, signal);
       } catch (error) {
-        const other = challenges.some(({ scheme }) => scheme === "basic");
-        if (!other || !(error instanceof ShoalError)) throw error;
+        const supportsBasic = challenges.some(({ scheme }) => scheme === "basic");
+        if (!supportsBasic || !(error instanceof ShoalError)) throw error;
       }
     }
     if (!challenges.some(({ scheme }) => scheme === "basic")) {
       throw failure(
         "unauthorized",
-        `${shown(question)}: the registry wants an authorization that it does not name`,
+        `${shown(request)}: the registry requires authorization but offers no supported scheme`,
       );
     }
     if (credentials === null || credentials.username === "") {
-      throw failure("unauthorized", `${shown(question)}: no basic auth credentials`);
+      throw failure("unauthorized", `${shown(request)}: no basic auth credentials`);
     }
-    return { ...plain, header: basicOf(credentials) };
+    return { ...neverExpiring, header: basicAuthHeader(credentials) };
   }
 
-  async #token(access: Access, challenge: Challenge, signal: AbortSignal): Promise<Authorization> {
+  async #fetchToken(
+    access: Access,
+    challenge: Challenge,
+    signal: AbortSignal,
+  ): Promise<Authorization> {
     const { credentials, endpoint, scope } = access;
     const realm = challenge.parameters.get("realm") ?? "";
     const service = challenge.parameters.get("service") ?? "";
@@ -112,21 +133,21 @@ export class Authorizations {
     if (credentials !== null && realm.startsWith("http:") && endpoint.base.startsWith("https:")) {
       throw failure(
         "unauthorized",
-        `${endpoint.base} sends credentials to ${new URL(realm).origin} in the clear: refused`,
+        `${endpoint.base} names the token server ${new URL(realm).origin}: refusing to send credentials over plain HTTP`,
       );
     }
-    const scopes = scopesOf(challenge.parameters.get("scope") ?? "", scope);
-    const question = credentials?.identityToken
-      ? refreshing(realm, service, scopes, credentials.identityToken)
-      : asking(realm, service, scopes, credentials, scope === "");
-    const answer = await this.#transport.send({ ...question, signal }, endpoint.tls);
-    const text = await readText(answer.body, answerBytesMax, shown(question));
-    if (answer.status >= 400) throw loginRefusalOf(answer.status, text, shown(question));
+    const scopes = mergeScopes(challenge.parameters.get("scope") ?? "", scope);
+    const request = credentials?.identityToken
+      ? refreshTokenRequest(realm, service, scopes, credentials.identityToken)
+      : tokenRequest(realm, service, scopes, credentials, scope === "");
+    const response = await this.#transport.send({ ...request, signal }, endpoint.tls);
+    const text = await readText(response.body, answerBytesMax, shown(request));
+    if (response.status >= 400) throw loginRefusalOf(response.status, text, shown(request));
     return readToken(text, this.#clock.now());
   }
 }
 
-function refreshing(
+function refreshTokenRequest(
   realm: string,
   service: string,
   scopes: readonly string[],
@@ -143,7 +164,7 @@ function refreshing(
   return { method: "POST", url: realm, headers, body: form.toString() } as const;
 }
 
-function asking(
+function tokenRequest(
   realm: string,
   service: string,
   scopes: readonly string[],
@@ -153,18 +174,20 @@ function asking(
   const url = new URL(realm);
   if (service !== "") url.searchParams.append("service", service);
   for (const scope of scopes) url.searchParams.append("scope", scope);
-  const known = credentials !== null && credentials.username !== "";
-  if (known) url.searchParams.append("account", credentials.username);
+  const hasUsername = credentials !== null && credentials.username !== "";
+  if (hasUsername) url.searchParams.append("account", credentials.username);
   if (isLogin) {
     url.searchParams.append("offline_token", "true");
     url.searchParams.append("client_id", clientId);
   }
-  const headers: Record<string, string> = known ? { authorization: basicOf(credentials) } : {};
+  const headers: Record<string, string> = hasUsername
+    ? { authorization: basicAuthHeader(credentials) }
+    : {};
   return { method: "GET", url: url.href, headers } as const;
 }
 
-/** The scope that we want, and the scopes that the registry asks for besides. */
-function scopesOf(challenged: string, wanted: string): readonly string[] {
+/** Combines the requested scope with any other scopes in the registry's challenge. */
+function mergeScopes(challenged: string, wanted: string): readonly string[] {
   return [...new Set([wanted, ...(wanted === "" ? [] : challenged.split(" "))])].filter(Boolean);
 }
 
@@ -175,7 +198,7 @@ function readToken(text: string, now: InstantMs): Authorization {
       Record<string, unknown>
     >;
   } catch (error) {
-    throw failure("unavailable", "unable to decode token response: it is no JSON", error);
+    throw failure("unavailable", "unable to decode token response: it is not valid JSON", error);
   }
   const token = json["access_token"] || json["token"];
   if (typeof token !== "string") {
@@ -185,17 +208,17 @@ function readToken(text: string, now: InstantMs): Authorization {
   const identityToken = json["refresh_token"];
   return {
     header: `Bearer ${token}`,
-    // A tenth less, for the request that is on its way when it ends.
+    // Expire 10% early, so that the token does not expire while a request is in flight.
     expiresAtMs: now + seconds * 900,
     identityToken: typeof identityToken === "string" ? identityToken : "",
   };
 }
 
-function basicOf({ username, password }: RegistryCredentials): string {
+function basicAuthHeader({ username, password }: RegistryCredentials): string {
   return `Basic ${Buffer.from(`${username}:${password}`).toString("base64")}`;
 }
 
-function keyOf({ endpoint, credentials, scope }: Access, origin: string): string {
+function cacheKey({ endpoint, credentials, scope }: Access, origin: string): string {
   return createHash("sha256")
     .update(JSON.stringify([endpoint.base, origin, scope, credentials]))
     .digest("base64");

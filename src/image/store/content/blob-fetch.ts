@@ -8,7 +8,7 @@ import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
-import { type ContentStore, type Digest, hexOf } from "../../format/content-store.ts";
+import { type ContentStore, type Digest, digestHex } from "../../format/content-store.ts";
 import type { BlobSource, Descriptor } from "../../format/registry.ts";
 import { abortable } from "./abortable.ts";
 import { persist } from "./persist.ts";
@@ -114,7 +114,7 @@ export class BlobFetcher {
   }
 
   #path(digest: Digest): string {
-    return join(this.#options.directory, `${hexOf(digest)}.part`);
+    return join(this.#options.directory, `${digestHex(digest)}.part`);
   }
 
   #start(descriptor: Descriptor, source: BlobSource, verify: Verify | null): Download {

@@ -6,7 +6,7 @@ import { removeDurably, syncDirectory, writeFileAtomic } from "../../../io/files
 import { ownEntries } from "../../../io/files/own-files.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ContentStore, Digest } from "../../format/content-store.ts";
-import { hexOf, isDigest } from "../../format/content-store.ts";
+import { digestHex, isDigest } from "../../format/content-store.ts";
 
 /** Bytes of a blob that are read at a time. */
 const readBytes = 512 * 1024;
@@ -21,7 +21,7 @@ export async function openContentStore(root: string): Promise<ContentStore> {
     if (isDigest(`sha256:${name}`)) known.add(`sha256:${name}`);
     else await rm(join(directory, name), { force: true });
   }
-  const path = (digest: Digest) => join(directory, hexOf(digest));
+  const path = (digest: Digest) => join(directory, digestHex(digest));
   const missing = (digest: Digest, error: unknown) => {
     const code = (error as NodeJS.ErrnoException).code === "ENOENT" ? "not-found" : "internal";
     return failure(code, `reading content ${digest} from ${path(digest)}: ${String(error)}`, error);

@@ -2,8 +2,8 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../../lib/errors.ts";
-import { type Digest, hexOf } from "../../format/content-store.ts";
-import { parseStoredJson, recordOf } from "../../format/json.ts";
+import { type Digest, digestHex } from "../../format/content-store.ts";
+import { parseStoredJson, requireObject } from "../../format/json.ts";
 import type { Descriptor } from "../../format/registry.ts";
 import type { ImageCatalog } from "../catalog.ts";
 import { spoolFile } from "../content/archive-spool.ts";
@@ -38,7 +38,7 @@ export async function withBlobs(
     if ((blob !== null && content.has(blob.digest)) || written.has(diffId)) continue;
     const spool = async (omitsRoot: boolean) => {
       const archive = await pack(catalog.layers.directory(diffId), omitsRoot);
-      return await spoolFile(join(directory, `${hexOf(diffId)}-${omitsRoot}`), archive);
+      return await spoolFile(join(directory, `${digestHex(diffId)}-${omitsRoot}`), archive);
     };
     // The digest of a layer that release 0.1.0 built covers an entry for the root directory.
     const current = await spool(true);
@@ -53,7 +53,7 @@ export async function withBlobs(
   // The manifest that it came with names other blobs.
   const made = { ...record, layers, manifests: [] };
   if (layers.every(({ diffId }, at) => diffId === record.layers[at]?.diffId)) return made;
-  const config = recordOf(parseStoredJson(await content.get(id), id), id);
+  const config = requireObject(parseStoredJson(await content.get(id), id), id);
   const rootfs = { type: "layers", diff_ids: layers.map(({ diffId }) => diffId) };
   const newId = await content.put(new TextEncoder().encode(JSON.stringify({ ...config, rootfs })));
   hold.add(newId);

@@ -9,7 +9,7 @@ import { removeRecursively, removeTree } from "../../../io/files/remove-tree.ts"
 import { messageOf } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
-import { type Digest, hexOf } from "../../format/content-store.ts";
+import { type Digest, digestHex } from "../../format/content-store.ts";
 import type { LayerSize } from "../../format/image-store.ts";
 
 /** Unpacks a layer into `destination`, checking the digest of its tar and, unless it is null, that of the archive (the core's `unpack`). */
@@ -40,13 +40,13 @@ export class LayerCache {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     const there = new Set(await readdir(this.#root));
     for (const [diffId, size] of recorded) {
-      if (there.has(hexOf(diffId))) this.#sizes.set(diffId, size);
+      if (there.has(digestHex(diffId))) this.#sizes.set(diffId, size);
     }
     await this.clean((diffId) => recorded.has(diffId));
   }
 
   directory(diffId: Digest): string {
-    return join(this.#root, hexOf(diffId));
+    return join(this.#root, digestHex(diffId));
   }
 
   /** Bytes of the layer's tar; null when it is not unpacked here. */
@@ -78,7 +78,7 @@ export class LayerCache {
 
   /** Checks that the archive with this `digest` holds a layer that is here already, by unpacking it once more. */
   async check(diffId: Digest, archive: string, digest: Digest): Promise<true> {
-    const name = `${hexOf(digest)}.check`;
+    const name = `${digestHex(digest)}.check`;
     const scratch = join(this.#root, name);
     const work = this.#slots.run(
       async () => void (await this.#unpack(archive, diffId, scratch, digest)),

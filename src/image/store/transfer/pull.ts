@@ -4,7 +4,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { configBytesMax } from "../../dockerfile/image-size.ts";
 import { type ConfigFile, parseConfig } from "../../format/config.ts";
-import { type Digest, hexOf } from "../../format/content-store.ts";
+import { type Digest, digestHex } from "../../format/content-store.ts";
 import {
   checkImageTypes,
   indexDepthMax,
@@ -12,7 +12,7 @@ import {
   parseIndex,
   parseOciManifest,
 } from "../../format/manifest.ts";
-import { bestFor, type Platform, platformName } from "../../format/platform.ts";
+import { bestPlatformMatch, type Platform, platformName } from "../../format/platform.ts";
 import type { Reference } from "../../format/reference.ts";
 import type { BlobSource, Descriptor, PullProgress } from "../../format/registry.ts";
 import type { ImageCatalog } from "../catalog.ts";
@@ -123,7 +123,7 @@ async function findManifest(
     if (!here) await content.put(bytes);
     manifests.push(digest);
     if (kind === "manifest") return { digest, bytes, manifests };
-    const chosen = bestFor(platform, parseIndex(bytes, `index ${digest}`));
+    const chosen = bestPlatformMatch(platform, parseIndex(bytes, `index ${digest}`));
     if (chosen === null) {
       throw failure(
         "not-found",
@@ -158,7 +158,7 @@ async function* pullLayers(
   const work: Promise<void>[] = [];
   for (const [diffId, blob] of wanted) {
     if (blob === undefined) continue;
-    const id = hexOf(blob.digest).slice(0, 12);
+    const id = digestHex(blob.digest).slice(0, 12);
     const say = (status: string, current: number | null = null) =>
       lines.push({ id, status, current, total: current === null ? null : blob.size });
     hold.add(diffId);

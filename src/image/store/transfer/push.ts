@@ -9,8 +9,13 @@ import { Semaphore } from "../../../lib/semaphore.ts";
 import type { PushedTag } from "../../../model/registry.ts";
 import { detectCompression } from "../../format/compression.ts";
 import { parseStoredConfig } from "../../format/config.ts";
-import { type Digest, hexOf } from "../../format/content-store.ts";
-import { familiar, familiarName, parseReference, type Reference } from "../../format/reference.ts";
+import { type Digest, digestHex } from "../../format/content-store.ts";
+import {
+  familiarName,
+  familiarReference,
+  parseReference,
+  type Reference,
+} from "../../format/reference.ts";
 import type { Descriptor, ImageTarget, PullProgress, Upload } from "../../format/registry.ts";
 import type { ImageCatalog } from "../catalog.ts";
 import { spoolFile } from "../content/archive-spool.ts";
@@ -76,7 +81,8 @@ export async function* pushImage(
 ): AsyncGenerator<PullProgress, PushedTag> {
   const { catalog, pack, hold, directory } = parts;
   const id = catalog.lookUp(reference);
-  if (id === undefined) throw failure("not-found", `tag does not exist: ${familiar(reference)}`);
+  if (id === undefined)
+    throw failure("not-found", `tag does not exist: ${familiarReference(reference)}`);
   const record = await withBlobs(catalog, pack, id, hold, directory);
   const { config, layers, manifest } = await contentsOf(catalog.content, record, () => {});
   const sender = new Sender(parts, target, reference);
@@ -134,7 +140,7 @@ class Sender {
     const signal = AbortSignal.any([this.#parts.signal, stop.signal]);
     const slots = new Semaphore(this.#parts.uploadsMax || defaultUploadsMax);
     const jobs = [...layers].reverse().map(([diffId, blob]) => {
-      const id = hexOf(diffId).slice(0, 12);
+      const id = digestHex(diffId).slice(0, 12);
       const say = (status: string, current: number | null = null, total: number | null = null) =>
         lines.push({ id, status, current, total });
       say("Preparing");
@@ -227,7 +233,7 @@ async function compressed(
   const gzip = createGzip();
   // A failure of the reading side reaches the one that spools.
   pipeline(await content.open(blob.digest, 0), gzip, () => {});
-  const path = join(directory, `${hexOf(blob.digest)}.gz`);
+  const path = join(directory, `${digestHex(blob.digest)}.gz`);
   const { digest, size } = await spoolFile(path, gzip);
   hold.add(digest);
   await content.adopt(path, digest);
