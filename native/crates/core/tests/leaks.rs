@@ -58,7 +58,8 @@ fn private_kib(pid: u32) -> u64 {
         .sum()
 }
 
-/// One life; every second container is parked, and every third killed, so that each end is among them.
+/// Runs one container lifecycle. `number` selects whether the container is started and whether it
+/// is killed before the delete, to cover each way of ending.
 fn run_lifecycle(core: &Core, client: &mut support::Client, number: u64) {
     let id = format!("l{number}");
     client.ok(core.create(&id, &["sh", "-c", "echo x; sleep 100"]));
@@ -81,7 +82,7 @@ fn many_lifecycles_leak_no_mount_cgroup_namespace_descriptor_or_process() {
     }
     let core = Core::start();
     let mut client = core.client();
-    let lives = rounds("SHOAL_LEAK_ROUNDS", 200);
+    let lifecycles = rounds("SHOAL_LEAK_ROUNDS", 200);
     // Warm up, because the first lifecycles start threads and allocate buffers that persist.
     for number in 0..60 {
         run_lifecycle(&core, &mut client, number);
@@ -92,10 +93,10 @@ fn many_lifecycles_leak_no_mount_cgroup_namespace_descriptor_or_process() {
     let threads_before = threads();
     let (namespaces_before, kib_before) = (network_namespaces(), private_kib(core.child.id()));
     let began = Instant::now();
-    for number in 0..lives {
+    for number in 0..lifecycles {
         run_lifecycle(&core, &mut client, number);
     }
-    eprintln!("{lives} lives: {:?}", began.elapsed());
+    eprintln!("{lifecycles} lives: {:?}", began.elapsed());
     core.expect_clean();
     until("what there was before", || counts(&core) == before);
     // A pool starts another thread when two calls overlap, but never one per lifecycle.
@@ -117,7 +118,7 @@ fn many_lifecycles_leak_no_mount_cgroup_namespace_descriptor_or_process() {
         // The kernel frees namespaces asynchronously, and other tests on this host create their
         // own.
         let limit = Instant::now() + Duration::from_secs(20);
-        let allowed = before + lives / 2;
+        let allowed = before + lifecycles / 2;
         while network_namespaces().is_some_and(|now| now > allowed) {
             assert!(
                 Instant::now() < limit,

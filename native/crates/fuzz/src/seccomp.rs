@@ -1,4 +1,5 @@
-//! Profiles: parsed, compiled, checked as the kernel checks, and run beside the plain evaluator.
+//! Fuzzes seccomp profiles: compiles each one, verifies the program as the kernel does, and
+//! compares its results with the reference evaluator.
 
 use crate::assert_one_line;
 use shoal_protocol::oci::{Seccomp, Syscall, SyscallArg, parse};
@@ -7,11 +8,12 @@ use shoal_seccomp::names::{ACTIONS, OPERATORS};
 use shoal_seccomp::oracle::{Call, check, run, verdict};
 use shoal_seccomp::{Arch, compile_for};
 
-/// Few rules and numbers: what they do to each other shows in a handful, and the plain evaluator is slow.
+/// The limits are low because a few rules suffice to expose interactions, and the reference
+/// evaluator is slow.
 const RULES_MAX: usize = 12;
 const NUMBERS_MAX: usize = 40;
 
-/// A profile as text.
+/// Parses the input as a JSON profile.
 pub fn seccomp_json(bytes: &[u8]) {
     match parse::<Seccomp>("config.json", bytes) {
         Ok(profile) => compare(&profile, &[0, 1, 59, 0x4000_0001, u32::MAX], [0; 6]),
@@ -19,10 +21,10 @@ pub fn seccomp_json(bytes: &[u8]) {
     }
 }
 
-/// A profile made of the bytes, so that every input is a valid one.
+/// Generates a profile from the input, so that every input yields a valid one.
 pub fn seccomp_rules(bytes: &[u8]) {
     let mut from = Bytes(bytes);
-    let arguments = std::array::from_fn(|_| from.wide());
+    let arguments = std::array::from_fn(|_| from.boundary_value());
     let (default_action, default_errno_ret) = from.action();
     let architectures = Arch::ALL
         .iter()
@@ -40,41 +42,42 @@ pub fn seccomp_rules(bytes: &[u8]) {
     let mut numbers = vec![u32::from(from.byte()) * 5, u32::MAX];
     while !from.0.is_empty() && profile.syscalls.len() < RULES_MAX {
         let (action, errno_ret) = from.action();
-        let some: Vec<String> = (0..=from.byte() % 4)
+        let syscall_names: Vec<String> = (0..=from.byte() % 4)
             .map(|_| known[usize::from(from.byte()) * 2 % known.len()].to_owned())
             .collect();
-        for name in &some {
-            let of = |arch| number(name, arch);
+        for name in &syscall_names {
+            let number_on = |arch| number(name, arch);
             numbers.extend(
                 Arch::ALL
                     .into_iter()
-                    .filter_map(of)
+                    .filter_map(number_on)
                     .flat_map(|number| [number, number + 1]),
             );
         }
         let args = (0..from.byte() % 4)
             .map(|_| {
-                let (which, op) = (from.byte(), from.byte());
-                // Values meet the call's own arguments, give or take one.
-                let value = match which % 3 {
-                    0 => from.wide(),
-                    1 => arguments[usize::from(which) % 6],
-                    _ => arguments[usize::from(which) % 6].wrapping_add(1),
+                let (selector, op) = (from.byte(), from.byte());
+                // Often use the call's own argument, or that plus one, to hit the boundaries of
+                // comparisons.
+                let value = match selector % 3 {
+                    0 => from.boundary_value(),
+                    1 => arguments[usize::from(selector) % 6],
+                    _ => arguments[usize::from(selector) % 6].wrapping_add(1),
                 };
                 SyscallArg {
-                    index: u32::from(which) % 6,
+                    index: u32::from(selector) % 6,
                     value,
                     value_two: if op % 2 == 0 {
-                        arguments[usize::from(which) % 6]
+                        arguments[usize::from(selector) % 6]
                     } else {
-                        from.wide()
+                        from.boundary_value()
                     },
                     op: OPERATORS[usize::from(op) % OPERATORS.len()].to_owned(),
                 }
             })
             .collect();
         profile.syscalls.push(Syscall {
-            names: some,
+            names: syscall_names,
             action,
             errno_ret,
             args,
@@ -83,8 +86,8 @@ pub fn seccomp_rules(bytes: &[u8]) {
     numbers.sort_unstable();
     numbers.dedup();
     let step = numbers.len().div_ceil(NUMBERS_MAX);
-    let some: Vec<u32> = numbers.into_iter().step_by(step).collect();
-    compare(&profile, &some, arguments);
+    let sampled: Vec<u32> = numbers.into_iter().step_by(step).collect();
+    compare(&profile, &sampled, arguments);
 }
 
 fn compare(profile: &Seccomp, numbers: &[u32], arguments: [u64; 6]) {
@@ -93,7 +96,7 @@ fn compare(profile: &Seccomp, numbers: &[u32], arguments: [u64; 6]) {
             Ok(program) => program,
             Err(failure) => return assert_one_line(&failure),
         };
-        check(&program.instructions).expect("a program that the kernel takes");
+        check(&program.instructions).expect("the kernel would accept the program");
         for arch in [Arch::X86_64, Arch::X86, Arch::Aarch64, Arch::Arm] {
             for number in numbers {
                 let call = Call {
@@ -101,9 +104,9 @@ fn compare(profile: &Seccomp, numbers: &[u32], arguments: [u64; 6]) {
                     number: *number,
                     arguments,
                 };
-                let (got, _) = run(&program.instructions, &call);
+                let (actual, _) = run(&program.instructions, &call);
                 assert_eq!(
-                    got,
+                    actual,
                     verdict(profile, native, &call),
                     "{call:x?} of {profile:?}"
                 );
@@ -112,7 +115,7 @@ fn compare(profile: &Seccomp, numbers: &[u32], arguments: [u64; 6]) {
     }
 }
 
-/// Bytes to choose by; zeroes when they are used up.
+/// A source of random choices. It yields zeros once the input is exhausted.
 struct Bytes<'a>(&'a [u8]);
 
 impl Bytes<'_> {
@@ -124,8 +127,8 @@ impl Bytes<'_> {
         *first
     }
 
-    /// A number around where upper and lower words meet.
-    fn wide(&mut self) -> u64 {
+    /// Returns a 64-bit number near a 32-bit or 64-bit boundary.
+    fn boundary_value(&mut self) -> u64 {
         let (shape, low) = (self.byte(), u64::from(self.byte()));
         match shape % 4 {
             0 => low,

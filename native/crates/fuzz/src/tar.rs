@@ -1,14 +1,15 @@
-//! Headers of an archive.
+//! Fuzzes the tar header parser.
 
 use std::io::Read;
 
-/// Archives of headers alone, with what they say of sizes limited by what comes: no input may take more than its own length of work.
+/// Checks that the work to scan an archive is bounded by its actual length, whatever sizes its
+/// headers claim.
 pub fn tar_headers(bytes: &[u8]) {
     let (open_end, bytes) = match bytes.split_first() {
         Some((first, rest)) => (first % 2 == 1, rest),
         None => (false, bytes),
     };
-    // A checksum is what fuzzers cannot guess: every block gets the right one, so that what it says is read.
+    // A fuzzer cannot guess checksums, so correct them to let the parser read the headers.
     let mut archive = bytes.to_vec();
     for block in archive
         .chunks_exact_mut(512)

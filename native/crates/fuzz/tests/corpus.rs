@@ -1,4 +1,4 @@
-//! Every input that the fuzzer has kept is replayed, and some that nobody has to keep.
+//! Replays the fuzzer's corpus, and random mutations of it.
 
 use shoal_fuzz_targets::TARGETS;
 use std::fs;
@@ -12,7 +12,7 @@ fn corpus() -> PathBuf {
 }
 
 #[test]
-fn the_corpus_holds_its_properties_and_is_small() {
+fn the_corpus_passes_all_targets_and_is_small() {
     let mut bytes = 0;
     for (name, target) in TARGETS {
         let directory = corpus().join(name);
@@ -35,9 +35,10 @@ fn the_corpus_holds_its_properties_and_is_small() {
     );
 }
 
-/// Without the fuzzer: inputs of the corpus with bits turned, bytes left out and parts doubled.
+/// Mutates corpus inputs without the fuzzer, by flipping bits, dropping bytes and duplicating
+/// ranges.
 #[test]
-fn mutated_inputs_hold_the_properties_too() {
+fn mutated_inputs_pass_all_targets() {
     let mut seed = 0x9e37_79b9_7f4a_7c15u64;
     let mut random = |below: usize| {
         seed ^= seed << 13;

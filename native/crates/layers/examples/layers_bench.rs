@@ -1,10 +1,13 @@
-//! The measurements of layers: `script/bench layers` builds and runs this, and its output is what docs quote.
+//! Benchmarks layer unpacking. `script/bench layers` builds and runs this program, and the
+//! documentation quotes its output.
 //!
-//! One layer of many files of this machine's /usr is unpacked by us and, in turns, by `tar -xzf` whose input `sha256sum` checks;
-//! then eight smaller layers one by one and together. On the disk every unpacking ends with the file system synced, ours and the peer's.
+//! It builds a large layer from the host's /usr, and unpacks it alternately with Shoal and with
+//! `tar -xzf` plus `sha256sum`. It then unpacks eight smaller layers, sequentially and in parallel.
+//! On disk, both tools sync the file system after each unpack.
 //!
-//! Trees on the disk stay until the end: ext4 without a journal looks at every inode that was removed in the last minutes, one by one,
-//! whenever it makes a file (`recently_deleted`, fs/ext4/ialloc.c), so that what an earlier turn removed would be most of what is measured.
+//! Trees on disk are kept until the end. Whenever ext4 without a journal creates a file, it checks
+//! every recently deleted inode (`recently_deleted`, fs/ext4/ialloc.c), so earlier removals would
+//! dominate the results.
 
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -16,24 +19,24 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 const USAGE: &str = "usage: layers_bench [--rounds 5] [--only disk,tmpfs,parallel] [--dir /var/tmp] [--keep DIR] [--pack-only true] [--remove true]
-  --rounds  unpackings of each side
-  --only    some of the parts, by commas
-  --dir     the disk's directory; one of its own below it is removed at the end
-  --keep    the layers are kept in this directory, or taken from it
-  --pack-only  makes them and ends
-  --remove  trees on the disk are removed after their turn, as when a node replaces images";
+  --rounds  number of unpacks per tool
+  --only    comma-separated list of the benchmarks to run
+  --dir     directory on the disk under test; a temporary subdirectory is created in it
+  --keep    directory in which to store the generated layers for reuse
+  --pack-only  generate the layers and exit
+  --remove  remove each tree on disk after its run, as when a node replaces images";
 
-/// Files up to this size are the many; the rest of the layer is larger ones.
+/// Most files in the layer are at most this size. Larger files fill the remaining bytes.
 const SMALL_BYTES_MAX: u64 = 128 * 1024;
 const LARGE_BYTES_MAX: u64 = 8 << 20;
-/// Size of the large layer: this many files, and this many bytes of content, uncompressed.
+/// The file count and uncompressed content size of the large layer.
 const FILES: usize = 40_000;
 const BYTES: u64 = 480_000_000;
 const PARALLEL_LAYERS: usize = 8;
-/// How much of the peer's time ours may take.
+/// The target: Shoal's time as a fraction of tar's.
 const RATIO_MAX: f64 = 0.5;
 
-/// Archives to unpack, and to check afterwards.
+/// An archive to unpack, with its expected digests and size.
 struct Layer {
     archive: PathBuf,
     digest: String,
@@ -50,25 +53,26 @@ struct Options {
     remove: bool,
 }
 
-/// Removes its directory, and unmounts it first where it was mounted.
-struct Place {
+/// A scratch directory that is unmounted, if necessary, and removed on drop.
+struct ScratchDir {
     path: PathBuf,
     mounted: bool,
-    /// Whether trees go after their turn; those that stay have names of their own.
-    removes: bool,
+    /// Whether each unpacked tree is removed after its run.
+    removes_trees: bool,
 }
 
-impl Place {
-    /// Memory is needed again; on the disk, removing would cost the next turn.
-    fn done_with(&self, tree: &Path) -> Result<(), String> {
-        if !self.removes {
+impl ScratchDir {
+    /// Removes an unpacked tree if `removes_trees` is set. A tmpfs needs the memory back, but on
+    /// disk a removal would slow the next run.
+    fn release_tree(&self, tree: &Path) -> Result<(), String> {
+        if !self.removes_trees {
             return Ok(());
         }
         fs::remove_dir_all(tree).map_err(|error| format!("removing {}: {error}", tree.display()))
     }
 }
 
-impl Drop for Place {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         if self.mounted {
             drop(Command::new("umount").arg(&self.path).status());
@@ -80,21 +84,21 @@ impl Drop for Place {
 fn main() -> ExitCode {
     let options = match parse(std::env::args().skip(1)) {
         Ok(options) => options,
-        Err(complaint) => {
-            eprintln!("layers_bench: {complaint}\n{USAGE}");
+        Err(message) => {
+            eprintln!("layers_bench: {message}\n{USAGE}");
             return ExitCode::from(2);
         }
     };
     match run(&options) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(complaint) => {
-            eprintln!("layers_bench: {complaint}");
+        Err(message) => {
+            eprintln!("layers_bench: {message}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn parse(mut words: impl Iterator<Item = String>) -> Result<Options, String> {
+fn parse(mut tokens: impl Iterator<Item = String>) -> Result<Options, String> {
     let mut options = Options {
         rounds: 5,
         only: Vec::new(),
@@ -103,125 +107,131 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Options, String> {
         pack_only: false,
         remove: false,
     };
-    while let Some(word) = words.next() {
-        let value = words
+    while let Some(option) = tokens.next() {
+        let value = tokens
             .next()
-            .ok_or_else(|| format!("option {word} needs a value"))?;
-        match word.as_str() {
+            .ok_or_else(|| format!("option {option} needs a value"))?;
+        match option.as_str() {
             "--rounds" => {
                 options.rounds = value
                     .parse()
                     .ok()
                     .filter(|rounds| *rounds > 0)
-                    .ok_or_else(|| format!("--rounds {value:?} is not a number from 1 on"))?;
+                    .ok_or_else(|| format!("--rounds {value:?} is not a positive integer"))?;
             }
             "--only" => options.only = value.split(',').map(str::to_owned).collect(),
             "--dir" => options.dir = value.into(),
             "--keep" => options.keep = Some(value.into()),
             "--remove" => options.remove = value == "true",
             "--pack-only" => options.pack_only = value == "true",
-            _ => return Err(format!("unknown option {word:?}")),
+            _ => return Err(format!("unknown option {option:?}")),
         }
     }
     Ok(options)
 }
 
 fn run(options: &Options) -> Result<(), String> {
-    let wants =
+    let is_selected =
         |part: &str| options.only.is_empty() || options.only.iter().any(|name| name == part);
-    let disk = place(&options.dir, false, options.remove)?;
-    let memory = place(&options.dir, true, true)?;
+    let disk = create_scratch_dir(&options.dir, false, options.remove)?;
+    let memory = create_scratch_dir(&options.dir, true, true)?;
     let archives = options.keep.clone().unwrap_or_else(|| disk.path.clone());
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     println!("load average {}", load.trim());
     println!(
-        "both sides: the same archive, in the page cache; everything synced before; on the disk a new directory each, {}",
+        "both tools read the same archive from the page cache after a sync; on disk, each run uses a new directory, {}",
         if options.remove {
-            "removed after each turn"
+            "removed after the run"
         } else {
-            "none removed before the end"
+            "kept until the end"
         }
     );
-    let files = files_of(Path::new("/usr"))?;
-    if wants("disk") || wants("tmpfs") {
+    let files = select_files(Path::new("/usr"))?;
+    if is_selected("disk") || is_selected("tmpfs") {
         let archive = archives.join("large.tgz");
         if !archive.exists() {
             pack(&files, &archive)?;
         }
-        let layer = measured(archive)?;
+        let layer = describe_layer(archive)?;
         println!(
             "one layer of {} files, {} MB as a tar, {} MB as gzip",
             FILES,
             layer.bytes / 1_000_000,
             size(&layer.archive)? / 1_000_000
         );
-        for (name, place) in [("disk", &disk), ("tmpfs", &memory)] {
-            if wants(name) && !options.pack_only {
-                one_layer(name, &layer, place, options.rounds)?;
+        for (name, scratch) in [("disk", &disk), ("tmpfs", &memory)] {
+            if is_selected(name) && !options.pack_only {
+                bench_single_layer(name, &layer, scratch, options.rounds)?;
             }
         }
     }
-    if wants("parallel") {
+    if is_selected("parallel") {
         let layers = (0..PARALLEL_LAYERS)
-            .map(|at| {
+            .map(|index| {
                 let part: Vec<PathBuf> = files
                     .iter()
-                    .skip(at)
+                    .skip(index)
                     .step_by(PARALLEL_LAYERS)
                     .cloned()
                     .collect();
-                let archive = archives.join(format!("{at}.tgz"));
+                let archive = archives.join(format!("{index}.tgz"));
                 if !archive.exists() {
                     pack(&part, &archive)?;
                 }
-                measured(archive)
+                describe_layer(archive)
             })
             .collect::<Result<Vec<_>, _>>()?;
-        for (name, place) in [("disk", &disk), ("tmpfs", &memory)] {
+        for (name, scratch) in [("disk", &disk), ("tmpfs", &memory)] {
             if options.pack_only {
                 break;
             }
-            several(name, &layers, place, options.rounds)?;
+            bench_parallel(name, &layers, scratch, options.rounds)?;
         }
     }
     Ok(())
 }
 
-fn place(dir: &Path, mounted: bool, removes: bool) -> Result<Place, String> {
+fn create_scratch_dir(
+    dir: &Path,
+    mounted: bool,
+    removes_trees: bool,
+) -> Result<ScratchDir, String> {
     let kind = if mounted { "tmpfs" } else { "disk" };
     let path = dir.join(format!("shoal-layers-bench-{}-{kind}", std::process::id()));
-    fs::create_dir_all(&path).map_err(|error| format!("making {}: {error}", path.display()))?;
-    let mut place = Place {
+    fs::create_dir_all(&path).map_err(|error| format!("creating {}: {error}", path.display()))?;
+    let mut scratch = ScratchDir {
         path,
         mounted: false,
-        removes,
+        removes_trees,
     };
     if !mounted {
-        // Each tree in block groups of its own, away from what others removed just now; other file systems know no such attribute.
+        // Put each tree in its own block groups, away from recently deleted inodes. This fails
+        // harmlessly on file systems other than ext4.
         drop(
             Command::new("chattr")
                 .arg("+T")
-                .arg(&place.path)
+                .arg(&scratch.path)
                 .stderr(Stdio::null())
                 .status(),
         );
     }
     if mounted {
-        done(
+        run_checked(
             Command::new("mount")
                 .args(["-t", "tmpfs", "-o", "mode=700", "tmpfs"])
-                .arg(&place.path),
+                .arg(&scratch.path),
         )?;
-        place.mounted = true;
+        scratch.mounted = true;
     }
-    Ok(place)
+    Ok(scratch)
 }
 
-/// The files, links and directories of the layer, always the same of the same tree: of the small ones each so many, and large ones up to the size.
-fn files_of(root: &Path) -> Result<Vec<PathBuf>, String> {
-    let (mut small, mut large, mut rest) = (Vec::new(), Vec::new(), Vec::new());
-    let mut open = vec![root.to_owned()];
-    while let Some(directory) = open.pop() {
+/// Deterministically selects the entries of the layer: every nth small file, and large files until
+/// the target size is reached.
+fn select_files(root: &Path) -> Result<Vec<PathBuf>, String> {
+    let (mut small, mut large, mut dirs_and_links) = (Vec::new(), Vec::new(), Vec::new());
+    let mut pending_dirs = vec![root.to_owned()];
+    while let Some(directory) = pending_dirs.pop() {
         let failed = |error: std::io::Error| format!("reading {}: {error}", directory.display());
         let mut names: Vec<PathBuf> = fs::read_dir(&directory)
             .map_err(failed)?
@@ -229,19 +239,19 @@ fn files_of(root: &Path) -> Result<Vec<PathBuf>, String> {
             .collect::<Result<_, _>>()
             .map_err(failed)?;
         names.sort();
-        rest.push(directory);
+        dirs_and_links.push(directory);
         for path in names {
-            let Ok(found) = fs::symlink_metadata(&path) else {
+            let Ok(metadata) = fs::symlink_metadata(&path) else {
                 continue;
             };
-            if found.is_dir() {
-                open.push(path);
-            } else if found.is_symlink() {
-                rest.push(path);
-            } else if found.is_file() && found.size() <= SMALL_BYTES_MAX {
-                small.push((path, found.size()));
-            } else if found.is_file() && found.size() <= LARGE_BYTES_MAX {
-                large.push((path, found.size()));
+            if metadata.is_dir() {
+                pending_dirs.push(path);
+            } else if metadata.is_symlink() {
+                dirs_and_links.push(path);
+            } else if metadata.is_file() && metadata.size() <= SMALL_BYTES_MAX {
+                small.push((path, metadata.size()));
+            } else if metadata.is_file() && metadata.size() <= LARGE_BYTES_MAX {
+                large.push((path, metadata.size()));
             }
         }
     }
@@ -249,14 +259,14 @@ fn files_of(root: &Path) -> Result<Vec<PathBuf>, String> {
     let mut chosen: Vec<(PathBuf, u64)> = small.into_iter().step_by(step).take(FILES).collect();
     let mut bytes: u64 = chosen.iter().map(|(_, size)| size).sum();
     let step = (large.len() / 200).max(1);
-    for (path, size) in (0..step).flat_map(|at| large.iter().skip(at).step_by(step)) {
+    for (path, size) in (0..step).flat_map(|index| large.iter().skip(index).step_by(step)) {
         if bytes + size <= BYTES {
             bytes += size;
             chosen.push((path.clone(), *size));
         }
     }
     let mut all: Vec<PathBuf> = chosen.into_iter().map(|(path, _)| path).collect();
-    // Links and directories as they come with the files; every directory is there before what is in it.
+    // Add the symlinks and the parent directories. Sorting puts each directory before its contents.
     let used: std::collections::HashSet<PathBuf> = all
         .iter()
         .flat_map(|path| {
@@ -267,14 +277,15 @@ fn files_of(root: &Path) -> Result<Vec<PathBuf>, String> {
         })
         .collect();
     all.extend(
-        rest.into_iter()
+        dirs_and_links
+            .into_iter()
             .filter(|path| used.contains(path) || path.is_symlink()),
     );
     all.sort();
     Ok(all)
 }
 
-/// A gzip -6 layer of these files, without what is below directories.
+/// Creates a `gzip -6` layer of exactly these paths, without recursing into directories.
 fn pack(files: &[PathBuf], archive: &Path) -> Result<(), String> {
     let mut tar = Command::new("bash")
         .args(["-c", "set -o pipefail; tar -C / --create --no-recursion --null --files-from=- --file=- | gzip -6 >\"$1\"", "bash"])
@@ -301,8 +312,9 @@ fn pack(files: &[PathBuf], archive: &Path) -> Result<(), String> {
     Err(format!("packing {}: {status}", archive.display()))
 }
 
-/// Digests by the machine's own programs, which ours must agree with, and the size as gzip's last four bytes have it.
-fn measured(archive: PathBuf) -> Result<Layer, String> {
+/// Computes the expected digests with the host's tools, and reads the uncompressed size from the
+/// gzip trailer.
+fn describe_layer(archive: PathBuf) -> Result<Layer, String> {
     let output = Command::new("bash")
         .args([
             "-c",
@@ -313,10 +325,10 @@ fn measured(archive: PathBuf) -> Result<Layer, String> {
         .output()
         .map_err(|error| format!("running sha256sum: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let mut words = text
+    let mut tokens = text
         .lines()
         .filter_map(|line| line.split_whitespace().next());
-    let (Some(digest), Some(diff_id), Some(bytes)) = (words.next(), words.next(), words.next())
+    let (Some(digest), Some(diff_id), Some(bytes)) = (tokens.next(), tokens.next(), tokens.next())
     else {
         return Err(format!("measuring {}: {text:?}", archive.display()));
     };
@@ -330,90 +342,103 @@ fn measured(archive: PathBuf) -> Result<Layer, String> {
     })
 }
 
-fn one_layer(name: &str, layer: &Layer, place: &Place, rounds: usize) -> Result<(), String> {
-    let (mut ours, mut peers, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut our_cpu, mut peer_cpu) = (Vec::new(), Vec::new());
+fn bench_single_layer(
+    name: &str,
+    layer: &Layer,
+    scratch: &ScratchDir,
+    rounds: usize,
+) -> Result<(), String> {
+    let (mut shoal_times, mut tar_times, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut shoal_cpu, mut tar_cpu) = (Vec::new(), Vec::new());
     for round in 0..rounds {
-        let turn = |us: bool| -> Result<Took, String> {
-            let destination = place
-                .path
-                .join(format!("{}-{round}", if us { "shoal" } else { "tar" }));
+        let run_once = |is_shoal: bool| -> Result<Timing, String> {
+            let destination = scratch.path.join(format!(
+                "{}-{round}",
+                if is_shoal { "shoal" } else { "tar" }
+            ));
             sync();
-            let seconds = if us {
+            let seconds = if is_shoal {
                 timed(|| unpack(layer, &destination))?
             } else {
                 fs::create_dir(&destination)
-                    .map_err(|error| format!("making {}: {error}", destination.display()))?;
+                    .map_err(|error| format!("creating {}: {error}", destination.display()))?;
                 timed(|| tar_and_sum(layer, &destination))?
             };
             if round == 0 {
                 let count = count(&destination)?;
                 println!(
                     "  {} wrote {count} entries",
-                    if us { "shoal" } else { "tar" }
+                    if is_shoal { "shoal" } else { "tar" }
                 );
             }
-            place.done_with(&destination)?;
+            scratch.release_tree(&destination)?;
             Ok(seconds)
         };
-        let (first, second) = (turn(round % 2 == 0)?, turn(round % 2 != 0)?);
-        let (our, peer) = if round % 2 == 0 {
+        let (first, second) = (run_once(round % 2 == 0)?, run_once(round % 2 != 0)?);
+        let (shoal, tar) = if round % 2 == 0 {
             (first, second)
         } else {
             (second, first)
         };
-        ours.push(our.wall);
-        peers.push(peer.wall);
-        ratios.push(our.wall / peer.wall);
-        our_cpu.push(our.cpu);
-        peer_cpu.push(peer.cpu);
+        shoal_times.push(shoal.wall);
+        tar_times.push(tar.wall);
+        ratios.push(shoal.wall / tar.wall);
+        shoal_cpu.push(shoal.cpu);
+        tar_cpu.push(tar.cpu);
     }
     println!(
-        "  processors' time: shoal {:.2} s, tar and the others {:.2} s",
-        median(&mut our_cpu),
-        median(&mut peer_cpu)
+        "  CPU time: shoal {:.2} s, tar pipeline {:.2} s",
+        median(&mut shoal_cpu),
+        median(&mut tar_cpu)
     );
     let ratio = median(&mut ratios);
     println!(
         "| {name}: one layer | {:.2} s | {:.2} s | {ratio:.2} | at most {RATIO_MAX} | {} |",
-        median(&mut ours),
-        median(&mut peers),
+        median(&mut shoal_times),
+        median(&mut tar_times),
         if ratio <= RATIO_MAX { "met" } else { "not met" }
     );
     Ok(())
 }
 
-fn several(name: &str, layers: &[Layer], place: &Place, rounds: usize) -> Result<(), String> {
+fn bench_parallel(
+    name: &str,
+    layers: &[Layer],
+    scratch: &ScratchDir,
+    rounds: usize,
+) -> Result<(), String> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let (mut together, mut alone, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut parallel_times, mut sequential_times, mut ratios) =
+        (Vec::new(), Vec::new(), Vec::new());
     for round in 0..rounds {
-        let turn = |threads: usize, turn: usize| -> Result<Took, String> {
-            let tree = place.path.join(format!("trees-{round}-{turn}"));
-            fs::create_dir(&tree).map_err(|error| format!("making {}: {error}", tree.display()))?;
+        let run_once = |threads: usize, run_index: usize| -> Result<Timing, String> {
+            let tree = scratch.path.join(format!("trees-{round}-{run_index}"));
+            fs::create_dir(&tree)
+                .map_err(|error| format!("creating {}: {error}", tree.display()))?;
             sync();
             let next = std::sync::atomic::AtomicUsize::new(0);
             let seconds = timed(|| {
                 std::thread::scope(|scope| {
-                    let works: Vec<_> = (0..threads)
+                    let workers: Vec<_> = (0..threads)
                         .map(|_| {
                             scope.spawn(|| {
                                 loop {
-                                    let at =
+                                    let index =
                                         next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                                    let Some(layer) = layers.get(at) else {
+                                    let Some(layer) = layers.get(index) else {
                                         return Ok(());
                                     };
-                                    unpack(layer, &tree.join(at.to_string()))?;
+                                    unpack(layer, &tree.join(index.to_string()))?;
                                 }
                             })
                         })
                         .collect();
-                    works.into_iter().try_for_each(|work| {
-                        work.join().map_err(|_| "a thread panicked".to_owned())?
+                    workers.into_iter().try_for_each(|worker| {
+                        worker.join().map_err(|_| "a thread panicked".to_owned())?
                     })
                 })
             })?;
-            place.done_with(&tree)?;
+            scratch.release_tree(&tree)?;
             Ok(seconds)
         };
         let counts = if round % 2 == 0 {
@@ -421,43 +446,44 @@ fn several(name: &str, layers: &[Layer], place: &Place, rounds: usize) -> Result
         } else {
             [1, threads]
         };
-        let (first, second) = (turn(counts[0], 0)?, turn(counts[1], 1)?);
-        let (many, one) = if round % 2 == 0 {
+        let (first, second) = (run_once(counts[0], 0)?, run_once(counts[1], 1)?);
+        let (parallel, sequential) = if round % 2 == 0 {
             (first, second)
         } else {
             (second, first)
         };
-        together.push(many.wall);
-        alone.push(one.wall);
-        ratios.push(many.wall / one.wall);
+        parallel_times.push(parallel.wall);
+        sequential_times.push(sequential.wall);
+        ratios.push(parallel.wall / sequential.wall);
     }
     let ratio = median(&mut ratios);
     println!(
-        "| {name}: {} layers of {} MB, {threads} at once beside one by one | {:.2} s | {:.2} s | {ratio:.2} | below 1 | {} |",
+        "| {name}: {} layers of {} MB, {threads} in parallel vs. sequential | {:.2} s | {:.2} s | {ratio:.2} | below 1 | {} |",
         layers.len(),
         layers.iter().map(|layer| layer.bytes).sum::<u64>() / layers.len() as u64 / 1_000_000,
-        median(&mut together),
-        median(&mut alone),
+        median(&mut parallel_times),
+        median(&mut sequential_times),
         if ratio < 1.0 { "met" } else { "not met" }
     );
     Ok(())
 }
 
 fn unpack(layer: &Layer, destination: &Path) -> Result<(), String> {
-    let answer: Value = shoal_layers::unpack(&json!({
+    let result: Value = shoal_layers::unpack(&json!({
         "archive": layer.archive,
         "digest": layer.digest,
         "diffId": layer.diff_id,
         "destination": destination,
     }))
     .map_err(|failure| failure.to_string())?;
-    if answer["bytes"] == layer.bytes {
+    if result["bytes"] == layer.bytes {
         return Ok(());
     }
-    Err(format!("unpacking answered {answer}"))
+    Err(format!("unexpected unpack result: {result}"))
 }
 
-/// `tar -xzf` of what `sha256sum` reads too; the file system synced at the end, as ours is.
+/// Unpacks with `tar -xzf` while `sha256sum` reads the same input, then syncs the file system as
+/// Shoal does.
 fn tar_and_sum(layer: &Layer, destination: &Path) -> Result<(), String> {
     let output = Command::new("bash")
         .args([
@@ -482,17 +508,17 @@ fn tar_and_sum(layer: &Layer, destination: &Path) -> Result<(), String> {
     ))
 }
 
-/// Wall time, and the processors' time of this process and of those that it has waited for.
+/// The wall time and the CPU time, including that of reaped child processes.
 #[derive(Clone, Copy)]
-struct Took {
+struct Timing {
     wall: f64,
     cpu: f64,
 }
 
-fn timed(work: impl FnOnce() -> Result<(), String>) -> Result<Took, String> {
+fn timed(work: impl FnOnce() -> Result<(), String>) -> Result<Timing, String> {
     let (began, before) = (Instant::now(), cpu());
     work()?;
-    Ok(Took {
+    Ok(Timing {
         wall: began.elapsed().as_secs_f64(),
         cpu: cpu() - before,
     })
@@ -501,11 +527,11 @@ fn timed(work: impl FnOnce() -> Result<(), String>) -> Result<Took, String> {
 fn cpu() -> f64 {
     [libc::RUSAGE_SELF, libc::RUSAGE_CHILDREN]
         .into_iter()
-        .map(|who| {
+        .map(|scope| {
             // SAFETY: rusage is plain data.
             let mut used: libc::rusage = unsafe { std::mem::zeroed() };
-            // SAFETY: the struct is writable and lives over the call.
-            unsafe { libc::getrusage(who, &raw mut used) };
+            // SAFETY: the struct is writable and outlives the call.
+            unsafe { libc::getrusage(scope, &raw mut used) };
             let seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
             seconds(used.ru_utime) + seconds(used.ru_stime)
         })
@@ -524,11 +550,11 @@ fn count(directory: &Path) -> Result<usize, String> {
 fn size(path: &Path) -> Result<u64, String> {
     File::open(path)
         .and_then(|file| file.metadata())
-        .map(|found| found.len())
+        .map(|metadata| metadata.len())
         .map_err(|error| format!("reading {}: {error}", path.display()))
 }
 
-fn done(command: &mut Command) -> Result<(), String> {
+fn run_checked(command: &mut Command) -> Result<(), String> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{command:?}: {status}")),
@@ -536,7 +562,7 @@ fn done(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Writes that earlier turns have left are no part of this one.
+/// Flushes pending writes, so that earlier runs do not affect the next one.
 fn sync() {
     drop(Command::new("sync").status());
 }

@@ -1,6 +1,6 @@
-//! The calls that make archives of directories: `diff` and `export`.
+//! Implements `diff` and `export`, the calls that create archives from directories.
 
-use crate::diff::{self, Packing};
+use crate::diff::{self, CompressionFormat};
 use crate::{LayerError, sys};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 struct Diff {
     upper: PathBuf,
     #[serde(default)]
-    compression: Packing,
-    /// Leaves out the entry `./`.
+    compression: CompressionFormat,
+    /// Omits the `./` entry.
     #[serde(default)]
     omits_root: bool,
 }
@@ -27,37 +27,42 @@ struct Export {
     layers: Vec<PathBuf>,
     upper: Option<PathBuf>,
     #[serde(default)]
-    compression: Packing,
-    /// Leaves out the entry `./`.
+    compression: CompressionFormat,
+    /// Omits the `./` entry.
     #[serde(default)]
     omits_root: bool,
-    /// Only this of the one layer, which may be the root of a running container.
+    /// Restricts the export to one path of a single layer, which may be the root of a running
+    /// container.
     #[serde(default)]
-    part: Option<Part>,
+    part: Option<Subtree>,
 }
 
 #[derive(Deserialize)]
-struct Part {
+struct Subtree {
     path: String,
-    /// Its name in the archive; empty: a directory's entries stand for themselves.
+    /// The name of the path in the archive. If empty, a directory's entries are placed at the top
+    /// level.
     name: String,
-    /// Directories, relative to `path`, whose contents are left out.
+    /// Directories, relative to `path`, whose contents are omitted.
     #[serde(default)]
     unread: Vec<String>,
 }
 
-/// Most layers of one root, as overlayfs takes them.
+/// The maximum number of layers in one root, which is the limit of overlayfs.
 const LAYERS_MAX: usize = 500;
 
-/// Writes `{upper, compression}`, an upper directory of overlayfs, as a layer: whiteouts and opaque directories as `.wh.` files (OCI
-/// image-spec), the same bytes for the same tree. `ready` is called before the first byte.
+/// Writes the overlayfs upper directory in `{upper, compression}` as a layer. Whiteouts and opaque
+/// directories become `.wh.` files (OCI image-spec), and the same tree always yields the same
+/// bytes. `ready` is called before the first byte is written.
 ///
-/// Answers `{digest, size, diffId, bytes, files}`: of the archive as written, and of its tar. `not-found` without the directory,
-/// `invalid` for what no layer can say: names that begin with `.wh.`, parts that lie elsewhere (redirect_dir, metacopy), limits.
+/// Returns `{digest, size, diffId, bytes, files}`, which describe the written archive and its
+/// uncompressed tar. Fails with `not-found` if the directory is missing. Fails with `invalid` if a
+/// limit is exceeded or the directory cannot be represented as a layer (names that start with
+/// `.wh.`, redirect_dir, metacopy).
 pub fn diff(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Value, Failure> {
-    let request: Diff = read("diff", body)?;
-    let doing = format!("packing the changes in {}", request.upper.display());
-    pack(
+    let request: Diff = parse_request("diff", body)?;
+    let operation = format!("archiving the changes in {}", request.upper.display());
+    write_archive(
         &[request.upper],
         true,
         request.omits_root,
@@ -65,45 +70,49 @@ pub fn diff(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Value
         ready,
         out,
     )
-    .map_err(|error| error.into_failure(&doing))
+    .map_err(|error| error.into_failure(&operation))
 }
 
-/// Writes `{layers, upper, compression}`, layers from the lowest on and an upper directory or none, as the one tree that they show.
-/// With `part`, what is at a path of the only one. Answers and fails as `diff` does.
+/// Writes the merged view of `{layers, upper, compression}` as one archive. `layers` is ordered
+/// lowest first, and `upper` is optional. With `part`, it writes only one path of a single layer.
+/// The result and errors are those of `diff`.
 pub fn export(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Value, Failure> {
-    let request: Export = read("export", body)?;
+    let request: Export = parse_request("export", body)?;
     let mut paths = request.layers;
     paths.extend(request.upper);
-    let doing = match paths.last() {
+    let operation = match paths.last() {
         Some(top) => format!("exporting {} layers up to {}", paths.len(), top.display()),
         None => "exporting a root".into(),
     };
     if paths.is_empty() {
         return Err(Failure::invalid(
-            doing,
-            "there is neither a layer nor an upper directory",
+            operation,
+            "the request has no layers and no upper directory",
         ));
     }
     if paths.len() > LAYERS_MAX {
         return Err(Failure::invalid(
-            doing,
+            operation,
             format!("more than {LAYERS_MAX} layers"),
         ));
     }
     if let Some(part) = &request.part {
         let [root] = paths.as_slice() else {
-            return Err(Failure::invalid(doing, "a part is of one directory"));
+            return Err(Failure::invalid(
+                operation,
+                "part requires exactly one directory",
+            ));
         };
         let (path, name) = (part.path.as_bytes(), part.name.as_bytes());
-        let out = Late { ready, out };
+        let out = NotifyingWriter { ready, out };
         return open(root)
             .and_then(|root| diff::write_part(root.as_fd(), path, name, &part.unread, out))
             .map(|written| json!(written))
             .map_err(|error| {
-                error.into_failure(&format!("copying {:?} of a container", part.path))
+                error.into_failure(&format!("copying {:?} from a container", part.path))
             });
     }
-    pack(
+    write_archive(
         &paths,
         false,
         request.omits_root,
@@ -111,34 +120,41 @@ pub fn export(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Val
         ready,
         out,
     )
-    .map_err(|error| error.into_failure(&doing))
+    .map_err(|error| error.into_failure(&operation))
 }
 
-/// Writes directories, the lowest first, as `diff::write` does.
-fn pack(
+/// Opens the directories, which are ordered lowest first, and passes them to `diff::write`.
+fn write_archive(
     paths: &[PathBuf],
-    alone: bool,
+    as_diff: bool,
     omits_root: bool,
-    packing: Packing,
+    compression: CompressionFormat,
     ready: &dyn Fn(),
     out: &mut dyn Write,
 ) -> Result<Value, LayerError> {
     let layers: Result<_, _> = paths.iter().rev().map(|path| open(path)).collect();
     let layers = layers?;
     ready();
-    Ok(json!(diff::write(layers, alone, omits_root, packing, out)?))
+    Ok(json!(diff::write(
+        layers,
+        as_diff,
+        omits_root,
+        compression,
+        out
+    )?))
 }
 
-/// Says that it is ready before its first byte: until then what is missing is a plain refusal.
-struct Late<'a> {
+/// A writer that calls `ready` just before the first write, so that an earlier error can still be
+/// returned as a normal response.
+struct NotifyingWriter<'a> {
     ready: &'a dyn Fn(),
     out: &'a mut dyn Write,
 }
 
-impl Write for Late<'_> {
+impl Write for NotifyingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        static NOTHING: fn() = || {};
-        std::mem::replace(&mut self.ready, &NOTHING)();
+        static NO_OP: fn() = || {};
+        std::mem::replace(&mut self.ready, &NO_OP)();
         self.out.write(bytes)
     }
 
@@ -147,7 +163,7 @@ impl Write for Late<'_> {
     }
 }
 
-fn read<T: DeserializeOwned>(call: &str, body: &Value) -> Result<T, Failure> {
+fn parse_request<T: DeserializeOwned>(call: &str, body: &Value) -> Result<T, Failure> {
     T::deserialize(body)
         .map_err(|error| Failure::invalid(format!("reading the call {call}"), error.to_string()))
 }

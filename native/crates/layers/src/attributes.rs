@@ -1,25 +1,26 @@
-//! Extended attributes: which of a layer are kept, and how they are set.
+//! Filters and sets the extended attributes of layer entries.
 
 use crate::limits::XATTR_BYTES_MAX;
 use crate::tar::{Entry, Kind};
 use crate::{Escaped, LayerError};
 use std::io;
 
-/// How overlayfs says that nothing of the layers below shows in a directory.
+/// The attribute with which overlayfs hides the contents of lower layers in a directory.
 pub const OPAQUE: (&[u8], &[u8]) = (b"trusted.overlay.opaque", b"y");
 const CAPABILITY: &[u8] = b"security.capability";
 
-/// Attributes that mean the same on every machine. Above all none of overlayfs's own, by which a layer could lead it astray.
+/// Returns whether to preserve an attribute. Only portable ones are kept. In particular,
+/// overlayfs's own attributes are dropped, because a layer could use them to manipulate the mount.
 pub fn is_kept(key: &[u8], kind: Kind) -> bool {
-    let on_user_data = matches!(kind, Kind::File | Kind::Directory);
+    let allows_user_xattrs = matches!(kind, Kind::File | Kind::Directory);
     match key {
         CAPABILITY => kind == Kind::File,
         b"system.posix_acl_access" | b"system.posix_acl_default" => kind != Kind::SymbolicLink,
-        _ => on_user_data && key.starts_with(b"user.") && !key.starts_with(b"user.overlay."),
+        _ => allows_user_xattrs && key.starts_with(b"user.") && !key.starts_with(b"user.overlay."),
     }
 }
 
-/// Sets the attributes that are kept.
+/// Sets the entry's attributes that `is_kept` allows.
 pub fn set_xattrs(
     entry: &Entry,
     set: impl Fn(&[u8], &[u8]) -> io::Result<()>,
@@ -36,7 +37,8 @@ pub fn set_xattrs(
             )));
         }
         match set(key, value) {
-            // The file system has none of them. A capability that is lost would be a program that does not work, so that one is told.
+            // Ignore ENOTSUP, except for file capabilities, without which the executable would not
+            // work.
             Err(error) if error.raw_os_error() == Some(libc::ENOTSUP) && key != CAPABILITY => {}
             other => other.map_err(|error| {
                 LayerError::Write(
@@ -53,8 +55,8 @@ pub fn set_xattrs(
     Ok(())
 }
 
-/// Whether an access list comes with the entry: it changes the mode.
-pub fn has_access_list(entry: &Entry) -> bool {
+/// Returns whether the entry has a POSIX ACL. Setting an ACL changes the file mode.
+pub fn has_acl(entry: &Entry) -> bool {
     entry
         .xattrs
         .iter()

@@ -1,4 +1,4 @@
-//! Opens an archive and undoes its compression, told from its first bytes.
+//! Opens and decompresses an archive, detecting the compression format from its magic bytes.
 
 use crate::LayerError;
 use crate::limits::{COPY_BYTES, XZ_MEMORY_KIB_MAX};
@@ -10,22 +10,22 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
-/// How many bytes tell a compression.
+/// The number of bytes needed to detect the format.
 const HEAD_BYTES: usize = 6;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const BZIP2: &[u8] = b"BZh";
 const XZ: &[u8] = &[0xfd, b'7', b'z', b'X', b'Z', 0];
-/// Seen now and then, and taken by no docker.
+/// Detected only to give a clear error. Docker does not support lz4 either.
 const LZ4: &[u8] = &[0x04, 0x22, 0x4d, 0x18];
-/// Magic numbers 0x184D2A50 to 0x184D2A5F begin zstd frames that carry no content.
+/// The magic numbers 0x184D2A50 to 0x184D2A5F mark skippable zstd frames, which carry no content.
 const SKIPPABLE_MASK: u32 = 0xffff_fff0;
 const SKIPPABLE: u32 = 0x184d_2a50;
 
 /// Opens an archive file for reading.
 pub fn open(path: &Path) -> Result<File, LayerError> {
     let failed = |error: io::Error| LayerError::of_archive(path, &error);
-    // Looked at before it is opened: opening a pipe would wait for its other end.
+    // Check the type first, because opening a FIFO would block until it has a writer.
     if !fs::metadata(path).map_err(failed)?.is_file() {
         return Err(LayerError::Broken(
             "the archive is not a regular file".into(),
@@ -43,7 +43,7 @@ enum Kind {
     Zstd,
 }
 
-/// An archive whose first bytes have told its compression.
+/// An archive whose compression format has been detected.
 pub struct Archive<R> {
     source: BufReader<R>,
     head: Vec<u8>,
@@ -51,12 +51,12 @@ pub struct Archive<R> {
 }
 
 impl<R: Read> Archive<R> {
-    /// Reads the first bytes; refuses what is empty or compressed in a way that is not known here.
+    /// Detects the compression format. Rejects an empty archive and lz4.
     pub fn new(source: R) -> Result<Self, LayerError> {
         let mut source = BufReader::with_capacity(COPY_BYTES, source);
         let mut head = vec![0; HEAD_BYTES];
-        let got = read_some(&mut source, &mut head).map_err(LayerError::Read)?;
-        head.truncate(got);
+        let filled = read_some(&mut source, &mut head).map_err(LayerError::Read)?;
+        head.truncate(filled);
         if head.is_empty() {
             return Err(LayerError::Broken("the archive is empty".into()));
         }
@@ -83,7 +83,7 @@ impl<R: Read> Archive<R> {
         self.kind != Kind::Plain
     }
 
-    /// The uncompressed bytes; asked for once.
+    /// Returns a reader for the uncompressed bytes. Call it only once.
     pub fn decoder(&mut self) -> Box<dyn Read + '_> {
         let whole = io::Cursor::new(std::mem::take(&mut self.head)).chain(&mut self.source);
         match self.kind {
@@ -110,12 +110,13 @@ fn is_skippable(magic: &[u8]) -> bool {
         .is_ok_and(|bytes| u32::from_le_bytes(bytes) & SKIPPABLE_MASK == SKIPPABLE)
 }
 
-/// Bytes that were read to look at, and then the rest.
+/// A reader that yields the four peeked bytes, followed by the rest of the source.
 type Replayed<R> = io::Chain<io::Cursor<[u8; 4]>, R>;
 
-/// zstd frames one after the other, as parallel compressors write them, without those that are to be skipped.
+/// Decodes concatenated zstd frames, as parallel compressors write them, and ignores skippable
+/// frames.
 struct ZstdFrames<R: Read> {
-    /// Between frames the source; none once it has ended or failed.
+    /// The source between frames. It is `None` during a frame, and after the end or an error.
     source: Option<R>,
     frame: Option<StreamingDecoder<Replayed<R>, FrameDecoder>>,
 }
@@ -128,15 +129,15 @@ impl<R: Read> ZstdFrames<R> {
         }
     }
 
-    /// Goes on to the next frame with content; false at the end.
+    /// Advances to the next frame with content. Returns false at the end of the input.
     fn next_frame(&mut self) -> io::Result<bool> {
         while let Some(mut source) = self.source.take() {
             let mut head = [0; 4];
-            let got = read_some(&mut source, &mut head)?;
-            if got == 0 {
+            let filled = read_some(&mut source, &mut head)?;
+            if filled == 0 {
                 return Ok(false);
             }
-            if got < head.len() {
+            if filled < head.len() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             if is_skippable(&head) {
@@ -150,7 +151,8 @@ impl<R: Read> ZstdFrames<R> {
                 continue;
             }
             let replayed = io::Cursor::new(head).chain(source);
-            self.frame = Some(StreamingDecoder::new(replayed).map_err(|error| damaged(&error))?);
+            self.frame =
+                Some(StreamingDecoder::new(replayed).map_err(|error| corrupt_zstd(&error))?);
             return Ok(true);
         }
         Ok(false)
@@ -164,7 +166,7 @@ impl<R: Read> Read for ZstdFrames<R> {
         }
         loop {
             if let Some(frame) = &mut self.frame {
-                let count = frame.read(buffer).map_err(|error| damaged(&error))?;
+                let count = frame.read(buffer).map_err(|error| corrupt_zstd(&error))?;
                 if count > 0 {
                     return Ok(count);
                 }
@@ -178,20 +180,20 @@ impl<R: Read> Read for ZstdFrames<R> {
     }
 }
 
-fn damaged(error: &dyn std::fmt::Display) -> io::Error {
+fn corrupt_zstd(error: &dyn std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("zstd: {error}"))
 }
 
-/// Fills as much of the buffer as there is.
+/// Reads until the buffer is full or the input ends, and returns the number of bytes read.
 pub fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
-    let mut got = 0;
-    while got < buffer.len() {
-        match source.read(&mut buffer[got..]) {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match source.read(&mut buffer[filled..]) {
             Ok(0) => break,
-            Ok(count) => got += count,
+            Ok(count) => filled += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(got)
+    Ok(filled)
 }

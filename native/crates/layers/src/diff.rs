@@ -1,4 +1,5 @@
-//! Directories back into archives: what an upper directory changes, a whole root of several layers, and a new layer of an upper directory.
+//! Writes directories as tar archives: the changes in an upper directory, the merged view of
+//! several layers, or one path of a root.
 
 use crate::attributes::is_kept;
 use crate::digest::HashingReader;
@@ -18,45 +19,46 @@ use std::io::{self, BufWriter, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 
-/// As docker and gzip do.
+/// The default level of both Docker and gzip.
 const GZIP_LEVEL: u32 = 6;
 
 /// How an archive is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Packing {
+pub enum CompressionFormat {
     #[default]
     None,
     Gzip,
 }
 
-/// The archive that was written.
+/// The digests and sizes of a written archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Written {
-    /// `sha256:…` and length of the archive as it was written.
+    /// The digest (`sha256:…`) of the archive as written. `size` is its length.
     pub digest: String,
     pub size: u64,
-    /// The same of the uncompressed tar.
+    /// The digest of the uncompressed tar. `bytes` is its length.
     pub diff_id: String,
     pub bytes: u64,
     pub files: u64,
-    /// The sum of the sizes of its regular files.
+    /// The total size of the regular files.
     pub file_bytes: u64,
 }
 
-/// Writes layers, the uppermost first, as one archive. `alone`: the only one with its whiteouts, else as one tree.
-/// `omits_root` leaves out the entry `./`, as Docker does.
+/// Writes layers, ordered topmost first, as one archive. With `as_diff`, the single layer is
+/// written with its whiteouts; otherwise the layers are merged. `omits_root` omits the `./` entry,
+/// as Docker does.
 pub fn write(
     layers: Vec<OwnedFd>,
-    alone: bool,
+    as_diff: bool,
     omits_root: bool,
-    packing: Packing,
+    compression: CompressionFormat,
     mut out: impl Write,
 ) -> Result<Written, LayerError> {
-    let tree = |out: &mut dyn Write| {
-        let mut archive = Archive::new(out, alone);
-        walk::walk(layers, alone, &[], &mut |path, found| {
+    let write_tar = |out: &mut dyn Write| {
+        let mut archive = Archive::new(out, as_diff);
+        walk::walk(layers, as_diff, &[], &mut |path, found| {
             if omits_root && path.is_empty() && matches!(found, Found::Entry { .. }) {
                 return Ok(());
             }
@@ -64,20 +66,21 @@ pub fn write(
         })?;
         archive.finish()
     };
-    if packing == Packing::None {
-        return tree(&mut out);
+    if compression == CompressionFormat::None {
+        return write_tar(&mut out);
     }
     let out = HashingReader::new(BufWriter::with_capacity(COPY_BYTES, out));
     let mut encoder = GzEncoder::new(out, Compression::new(GZIP_LEVEL));
-    let mut written = tree(&mut encoder)?;
+    let mut written = write_tar(&mut encoder)?;
     let mut out = encoder.finish().map_err(writing)?;
     out.flush().map_err(writing)?;
     (_, written.digest, written.size) = out.into_parts();
     Ok(written)
 }
 
-/// Writes what is at `path` of a running root, a link at its end not followed, as an archive in which it is called `name`.
-/// The archive is not hashed, so the digests of the result are empty.
+/// Writes `path` of a running container's root as an archive, in which it is named `name`. A
+/// symlink in the last component is not followed. The archive is not hashed, so the digests in the
+/// result are empty.
 pub fn write_part(
     root: BorrowedFd<'_>,
     path: &[u8],
@@ -86,10 +89,10 @@ pub fn write_part(
     out: impl Write,
 ) -> Result<Written, LayerError> {
     let failed = |error: io::Error| reading(path, error);
-    // `a/` and `a/.` are the directory that a link leads to.
-    let (above, last) = paths::split_last(path);
+    // If `a` is a symlink, `a/` and `a/.` refer to its target directory.
+    let (parent_path, last) = paths::split_last(path);
     let parent =
-        sys::open_in_root(root, above, libc::O_PATH | libc::O_DIRECTORY).map_err(failed)?;
+        sys::open_in_root(root, parent_path, libc::O_PATH | libc::O_DIRECTORY).map_err(failed)?;
     let status = sys::status(parent.as_fd(), last)
         .map_err(failed)?
         .ok_or_else(|| failed(io::Error::from_raw_os_error(libc::ENOENT)))?;
@@ -97,13 +100,13 @@ pub fn write_part(
     if status.st_mode & libc::S_IFMT == libc::S_IFDIR {
         let top = sys::open_child(parent.as_fd(), last, libc::O_DIRECTORY).map_err(failed)?;
         walk::walk(vec![top], false, unread, &mut |path, found| {
-            let whole = match (name, path) {
+            let archive_path = match (name, path) {
                 (b"", path) => path.to_vec(),
                 (name, b"") => name.to_vec(),
                 (b"/", path) => [b"/", path].concat(),
                 (name, path) => [name, b"/", path].concat(),
             };
-            archive.add(&whole, found)
+            archive.add(&archive_path, found)
         })?;
     } else {
         let found = Found::Entry {
@@ -122,22 +125,23 @@ pub fn write_part(
 
 struct Archive<W: Write> {
     tar: TarWriter<BufWriter<W>>,
-    alone: bool,
-    /// Times are cut to whole seconds, as `docker cp` has them. A fraction needs a PAX record of 1 KiB for each file.
+    as_diff: bool,
+    /// Truncates times to whole seconds, as `docker cp` does. A fraction would need a 1 KiB PAX
+    /// record per file.
     whole_seconds: bool,
-    /// First paths of files that have several, by device and inode.
-    names: HashMap<(u64, u64), Vec<u8>>,
+    /// The first path of each hard-linked file, by device and inode.
+    hard_links: HashMap<(u64, u64), Vec<u8>>,
     buffer: Vec<u8>,
     file_bytes: u64,
 }
 
 impl<W: Write> Archive<W> {
-    fn new(out: W, alone: bool) -> Self {
+    fn new(out: W, as_diff: bool) -> Self {
         Self {
             tar: TarWriter::new(BufWriter::with_capacity(COPY_BYTES, out)),
             whole_seconds: false,
-            alone,
-            names: HashMap::new(),
+            as_diff,
+            hard_links: HashMap::new(),
             buffer: vec![0; COPY_BYTES],
             file_bytes: 0,
         }
@@ -145,7 +149,7 @@ impl<W: Write> Archive<W> {
 
     fn for_copy(out: W) -> Self {
         let mut archive = Self::new(out, false);
-        archive.tar.only_count();
+        archive.tar.disable_hashing();
         archive.whole_seconds = true;
         archive
     }
@@ -166,28 +170,31 @@ impl<W: Write> Archive<W> {
     fn add(&mut self, path: &[u8], found: Found<'_>) -> Result<(), LayerError> {
         if self.tar.entries() >= ENTRIES_MAX || self.tar.bytes() > TAR_BYTES_MAX {
             return Err(LayerError::Broken(format!(
-                "at {} it is over the limit of one layer, {ENTRIES_MAX} entries or {TAR_BYTES_MAX} bytes",
+                "at {}, the archive exceeds the layer limit of {ENTRIES_MAX} entries or {TAR_BYTES_MAX} bytes",
                 Escaped(path)
             )));
         }
         match found {
             Found::Whiteout => {
-                let at = path
+                let name_start = path
                     .iter()
                     .rposition(|byte| *byte == b'/')
-                    .map_or(0, |at| at + 1);
-                self.tar
-                    .entry(&marker([&path[..at], b".wh.", &path[at..]].concat()))
+                    .map_or(0, |name_start| name_start + 1);
+                self.tar.entry(&whiteout_entry(
+                    [&path[..name_start], b".wh.", &path[name_start..]].concat(),
+                ))
             }
-            Found::Opaque => self.tar.entry(&marker([path, b"/.wh..wh..opq"].concat())),
+            Found::Opaque => self
+                .tar
+                .entry(&whiteout_entry([path, b"/.wh..wh..opq"].concat())),
             Found::Entry {
                 parent,
                 name,
                 status,
             } => {
-                if self.alone && name.starts_with(b".wh.") {
+                if self.as_diff && name.starts_with(b".wh.") {
                     return Err(LayerError::Broken(format!(
-                        "{} has a name that layers use for what is removed; rename it",
+                        "{} has a name that is reserved for whiteouts; rename it",
                         Escaped(path)
                     )));
                 }
@@ -211,7 +218,8 @@ impl<W: Write> Archive<W> {
             libc::S_IFIFO => Kind::Fifo,
             libc::S_IFCHR => Kind::CharacterDevice { major, minor },
             libc::S_IFBLK => Kind::BlockDevice { major, minor },
-            // A socket means nothing without the process that listens at it, and tar has none.
+            // Skip sockets, which tar cannot represent and which are useless without their
+            // listener.
             _ => return Ok(()),
         };
         let mut entry = Entry {
@@ -236,12 +244,12 @@ impl<W: Write> Archive<W> {
         }
         if kind != Kind::Directory && status.st_nlink > 1 {
             let inode = (status.st_dev, status.st_ino);
-            if let Some(first) = self.names.get(&inode) {
+            if let Some(first) = self.hard_links.get(&inode) {
                 entry.kind = Kind::HardLink;
                 entry.link.clone_from(first);
                 return self.tar.entry(&entry);
             }
-            self.names.insert(inode, path.to_vec());
+            self.hard_links.insert(inode, path.to_vec());
         }
         let failed = |error: io::Error| reading(path, error);
         entry.xattrs = xattrs(parent, name, kind).map_err(failed)?;
@@ -259,51 +267,53 @@ impl<W: Write> Archive<W> {
         }
     }
 
-    /// The content, as long as the header says: of a file that shrinks meanwhile the rest is zeros, of one that grows it is left out.
+    /// Writes a file with exactly the size in its header. A file that shrinks during the read is
+    /// padded with zeros, and one that grows is truncated.
     fn file(&mut self, path: &[u8], entry: &Entry, file: File) -> Result<(), LayerError> {
         self.tar.entry(entry)?;
         self.file_bytes += entry.size;
-        let mut left = entry.size;
+        let mut remaining = entry.size;
         let mut content = file.chain(io::repeat(0));
-        while left > 0 {
-            let piece = &mut self.buffer[..left.min(COPY_BYTES as u64) as usize];
-            let read = content.read_exact(piece);
+        while remaining > 0 {
+            let chunk = &mut self.buffer[..remaining.min(COPY_BYTES as u64) as usize];
+            let read = content.read_exact(chunk);
             read.map_err(|error| reading(path, error))?;
-            self.tar.content(piece)?;
-            left -= piece.len() as u64;
+            self.tar.content(chunk)?;
+            remaining -= chunk.len() as u64;
         }
         self.tar.pad(entry.size)
     }
 }
 
-/// An empty file that says something of the layers below, the same at every time.
-fn marker(path: Vec<u8>) -> Entry {
+/// Returns a whiteout entry: an empty file with fixed metadata.
+fn whiteout_entry(path: Vec<u8>) -> Entry {
     Entry {
         path,
         ..Entry::default()
     }
 }
 
-/// The attributes that are kept, by their names in order.
+/// Returns the file's preserved extended attributes, sorted by name.
 fn xattrs(parent: BorrowedFd<'_>, name: &[u8], kind: Kind) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let mut found = Vec::new();
+    let mut attributes = Vec::new();
     for key in sys::xattr_names(parent, name)? {
         if is_kept(&key, kind)
             && let Some(value) = sys::xattr(parent, name, &key)?
         {
-            found.push((key, value));
+            attributes.push((key, value));
         }
     }
-    found.sort();
-    Ok(found)
+    attributes.sort();
+    Ok(attributes)
 }
 
-/// Opens the regular file that was found; nothing else that may be there by now, which could wait or be a device.
+/// Opens a regular file. Fails if it has been replaced since `status` was read, for example by a
+/// FIFO or a device.
 fn open_file(parent: BorrowedFd<'_>, name: &[u8], status: &Stat) -> io::Result<File> {
     let fd = sys::open_child(parent, name, libc::O_NONBLOCK | libc::O_NOCTTY)?;
     let file = File::from(fd);
-    let found = file.metadata()?;
-    if found.is_file() && found.ino() == status.st_ino {
+    let metadata = file.metadata()?;
+    if metadata.is_file() && metadata.ino() == status.st_ino {
         return Ok(file);
     }
     Err(io::Error::from_raw_os_error(libc::ESTALE))

@@ -1,9 +1,10 @@
-//! SHA-256 as images write it, and streams that are hashed on their way.
+//! SHA-256 digests in the image format, and a stream wrapper that computes them.
 
 use ring::digest::{Context, SHA256};
 use std::io::{self, Read, Write};
 
-/// A digest in the making. Hashing is most of the work of a pull, and ring has assembly also for processors without SHA instructions.
+/// An incremental SHA-256 digest. It uses ring, which has assembly even for CPUs without SHA
+/// instructions, because hashing is most of the work of a pull.
 pub struct Sha256Digest(Context);
 
 impl Default for Sha256Digest {
@@ -17,7 +18,7 @@ impl Sha256Digest {
         self.0.update(bytes);
     }
 
-    /// `sha256:` and 64 digits.
+    /// Returns the digest as `sha256:` followed by 64 hexadecimal digits.
     pub fn finish(self) -> String {
         let digest = self.0.finish();
         let digits = digest.as_ref().iter().map(|byte| format!("{byte:02x}"));
@@ -25,12 +26,12 @@ impl Sha256Digest {
     }
 }
 
-/// Hashes and counts what goes through it.
+/// Hashes and counts the bytes that are read or written through it.
 pub struct HashingReader<S> {
     inner: S,
     sum: Sha256Digest,
     bytes: u64,
-    only_counts: bool,
+    hashing_disabled: bool,
 }
 
 impl<S> HashingReader<S> {
@@ -39,25 +40,25 @@ impl<S> HashingReader<S> {
             inner,
             sum: Sha256Digest::default(),
             bytes: 0,
-            only_counts: false,
+            hashing_disabled: false,
         }
     }
 
-    /// Hashes no more, because nobody will ask for the digest.
-    pub fn only_count(&mut self) {
-        self.only_counts = true;
+    /// Disables hashing, for callers that do not need the digest.
+    pub fn disable_hashing(&mut self) {
+        self.hashing_disabled = true;
     }
 
     pub fn digest(self) -> String {
         self.sum.finish()
     }
 
-    /// How much went through so far.
+    /// Returns the number of bytes processed so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The stream, the digest and the length of what went through.
+    /// Returns the inner stream, the digest and the number of bytes processed.
     pub fn into_parts(self) -> (S, String, u64) {
         (self.inner, self.sum.finish(), self.bytes)
     }
@@ -66,7 +67,7 @@ impl<S> HashingReader<S> {
 impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
-        if !self.only_counts {
+        if !self.hashing_disabled {
             self.sum.update(&buffer[..count]);
         }
         self.bytes += count as u64;
@@ -77,7 +78,7 @@ impl<R: Read> Read for HashingReader<R> {
 impl<W: Write> Write for HashingReader<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(bytes)?;
-        if !self.only_counts {
+        if !self.hashing_disabled {
             self.sum.update(&bytes[..count]);
         }
         self.bytes += count as u64;
@@ -89,7 +90,7 @@ impl<W: Write> Write for HashingReader<W> {
     }
 }
 
-/// Whether a text is `sha256:` and 64 hexadecimal digits, as `finish` writes them.
+/// Returns whether `text` is `sha256:` followed by 64 lowercase hexadecimal digits.
 pub fn is_digest(text: &str) -> bool {
     text.strip_prefix("sha256:").is_some_and(|digits| {
         digits.len() == 64

@@ -1,4 +1,5 @@
-//! The directories that entries are in: resolved by the kernel with the tree as its root, made where they are missing, and kept open.
+//! Opens and caches the parent directories of archive entries. The kernel resolves each path with
+//! the tree as its root, and missing directories are created.
 
 use crate::limits::DEPTH_MAX;
 use crate::tar::Entry;
@@ -10,17 +11,18 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::rc::Rc;
 
-/// Of a directory that the archive implies without an entry for it.
+/// The mode of a parent directory that has no entry of its own in the archive.
 pub const IMPLIED_MODE: u32 = 0o755;
-/// Most directories kept open; the entries of a directory come near each other.
+/// The maximum number of cached directories. A few suffice, because the entries of a directory are
+/// usually adjacent.
 const OPEN_PARENTS_MAX: usize = 16;
 
-/// The tree's root and the parents of the last entries.
+/// The root of the tree and the most recently used parent directories.
 pub struct DirCache {
     root: OwnedFd,
-    /// The latest first, by their paths: forgotten when a name that they were resolved by may have changed.
+    /// Open directories by path, most recently used first.
     open: VecDeque<(Vec<u8>, Rc<OwnedFd>)>,
-    /// How long the path of the root is, as the kernel tells it.
+    /// The length of the root's path, as the kernel reports it.
     root_path_bytes: Option<usize>,
 }
 
@@ -37,31 +39,38 @@ impl DirCache {
         self.root.as_fd()
     }
 
-    /// A name that some were resolved by may be gone.
-    pub fn forget(&mut self) {
+    /// Empties the cache. Call it after removing a name through which a cached path may have been
+    /// resolved.
+    pub fn clear(&mut self) {
         self.open.clear();
     }
 
-    /// Opens the directory that an entry is in, making what is missing of it.
-    pub fn of(&mut self, entry: &Entry, above: &[&[u8]]) -> Result<Rc<OwnedFd>, LayerError> {
-        let path = above.join(&b'/');
-        if let Some(at) = self.open.iter().position(|(held, _)| *held == path) {
-            if at > 0
-                && let Some(held) = self.open.remove(at)
+    /// Opens the parent directory of an entry, creating any missing components.
+    pub fn open_parent(
+        &mut self,
+        entry: &Entry,
+        parent_parts: &[&[u8]],
+    ) -> Result<Rc<OwnedFd>, LayerError> {
+        let path = parent_parts.join(&b'/');
+        if let Some(index) = self.open.iter().position(|(cached, _)| *cached == path) {
+            if index > 0
+                && let Some(cached) = self.open.remove(index)
             {
-                self.open.push_front(held);
+                self.open.push_front(cached);
             }
             return Ok(Rc::clone(&self.open[0].1));
         }
-        let opened = self
-            .open_or_make(above)
-            .map_err(|error| match error.raw_os_error() {
-                Some(libc::ENOTDIR | libc::ELOOP | libc::EEXIST) => LayerError::Broken(format!(
-                    "entry {}: what it is in is no directory",
-                    Escaped(&entry.path)
-                )),
-                _ => writing(entry, error),
-            })?;
+        let opened =
+            self.open_or_create(parent_parts)
+                .map_err(|error| match error.raw_os_error() {
+                    Some(libc::ENOTDIR | libc::ELOOP | libc::EEXIST) => {
+                        LayerError::Broken(format!(
+                            "entry {}: its parent is not a directory",
+                            Escaped(&entry.path)
+                        ))
+                    }
+                    _ => writing(entry, error),
+                })?;
         self.check_depth(entry, opened.as_fd())?;
         let opened = Rc::new(opened);
         self.open.truncate(OPEN_PARENTS_MAX - 1);
@@ -69,7 +78,7 @@ impl DirCache {
         Ok(opened)
     }
 
-    fn open_or_make(&self, parts: &[&[u8]]) -> io::Result<OwnedFd> {
+    fn open_or_create(&self, parts: &[&[u8]]) -> io::Result<OwnedFd> {
         let open = |parts: &[&[u8]]| {
             sys::open_in_root(
                 self.root.as_fd(),
@@ -77,24 +86,28 @@ impl DirCache {
                 libc::O_RDONLY | libc::O_DIRECTORY,
             )
         };
-        // The longest front that is there; a dangling link is not, and making a directory in its place then fails.
-        let mut there = parts.len();
+        // Find the longest prefix that exists. A dangling symlink counts as missing, and creating a
+        // directory in its place then fails.
+        let mut existing = parts.len();
         let mut opened = loop {
-            match open(&parts[..there]) {
-                Err(error) if error.raw_os_error() == Some(libc::ENOENT) && there > 0 => there -= 1,
+            match open(&parts[..existing]) {
+                Err(error) if error.raw_os_error() == Some(libc::ENOENT) && existing > 0 => {
+                    existing -= 1
+                }
                 other => break other?,
             }
         };
-        for count in there..parts.len() {
+        for count in existing..parts.len() {
             sys::make_directory(opened.as_fd(), parts[count], IMPLIED_MODE)?;
-            // Whatever the process's umask is.
+            // Set the mode explicitly, to override the umask.
             sys::set_mode(opened.as_fd(), parts[count], IMPLIED_MODE)?;
             opened = open(&parts[..=count])?;
         }
         Ok(opened)
     }
 
-    /// Links make a path deeper than it looks, so the kernel is asked where the directory truly is.
+    /// Enforces the depth limit on the directory's real path, because symlinks can make it deeper
+    /// than the entry's path.
     fn check_depth(&mut self, entry: &Entry, directory: BorrowedFd<'_>) -> Result<(), LayerError> {
         let too_deep = || {
             LayerError::Broken(format!(
@@ -102,19 +115,19 @@ impl DirCache {
                 Escaped(&entry.path[..entry.path.len().min(64)])
             ))
         };
-        let path_of =
+        let real_path =
             |fd: BorrowedFd<'_>| fs::read_link(format!("/proc/thread-self/fd/{}", fd.as_raw_fd()));
         let root_bytes = match self.root_path_bytes {
             Some(bytes) => bytes,
             None => {
-                let bytes = path_of(self.root.as_fd())
+                let bytes = real_path(self.root.as_fd())
                     .map_err(|error| writing(entry, error))?
                     .as_os_str()
                     .len();
                 *self.root_path_bytes.insert(bytes)
             }
         };
-        match path_of(directory) {
+        match real_path(directory) {
             Ok(path) => {
                 let beneath = path.as_os_str().as_bytes().get(root_bytes..).unwrap_or(&[]);
                 if beneath.iter().filter(|byte| **byte == b'/').count() > DEPTH_MAX {

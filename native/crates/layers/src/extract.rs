@@ -1,9 +1,10 @@
-//! Writes the entries of a layer beneath a directory, whatever the archive says.
+//! Extracts the entries of an untrusted layer under a directory.
 //!
-//! Every parent is resolved by the kernel with the tree as its root, and every last component is made anew without following a link.
-//! So neither `..`, nor a link of the archive, nor a hard link, nor an entry that replaces another can touch anything outside.
+//! The kernel resolves every parent with the tree as its root, and the last component is always
+//! created without following symlinks. As a result, `..`, symlinks, hard links and entries that
+//! replace earlier ones cannot affect anything outside the tree.
 
-use crate::attributes::{OPAQUE, has_access_list, set_xattrs};
+use crate::attributes::{OPAQUE, has_acl, set_xattrs};
 use crate::dir_cache::{DirCache, IMPLIED_MODE, writing};
 use crate::limits::ENTRIES_MAX;
 use crate::paths::{self, Marker};
@@ -19,16 +20,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 
-/// Treatment of entries that are device nodes.
+/// How to handle entries that are device nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Devices {
-    /// The layer is refused.
+    /// Reject the layer.
     #[default]
     Refuse,
-    /// They are left out.
+    /// Skip the entries.
     Skip,
-    /// They are made; which of them a container may open, its device rules say.
+    /// Create the nodes. A container's device rules determine which ones it may open.
     Make,
 }
 
@@ -36,19 +37,19 @@ pub enum Devices {
 #[derive(Debug, Clone, Copy, Default, serde::Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Merge {
-    /// Replaces the owners in the archive.
+    /// Overrides the owners recorded in the archive.
     owner: Option<Owner>,
     /// Allows a file to replace an empty directory, and a directory to replace a file.
     replaces_other_types: bool,
-    /// Reads `../a` as `a` instead of refusing it.
+    /// Treats `../a` as `a` instead of rejecting it.
     confines_paths: bool,
 }
 
-/// What an archive held.
+/// Statistics of an extracted archive.
 #[derive(Debug, Clone, Copy)]
 pub struct Extracted {
     pub entries: u64,
-    /// The sum of the sizes of its regular files.
+    /// The total size of the regular files.
     pub file_bytes: u64,
 }
 
@@ -58,7 +59,8 @@ struct Owner {
     gid: u32,
 }
 
-/// Unpacks all entries and tells how many there were. The stream is left right after the archive's end.
+/// Extracts all entries and returns their statistics. The stream is left positioned just after the
+/// end of the archive.
 pub fn extract(
     tree: Tree,
     source: &mut impl BufRead,
@@ -117,7 +119,7 @@ fn extract_all(
             }
         }
         let parts = paths::components(&entry.path, &entry.path)?;
-        let marker = if tree.joins {
+        let marker = if tree.is_merging {
             Marker::None
         } else {
             paths::marker(&parts)
@@ -138,7 +140,7 @@ fn extract_all(
     })
 }
 
-/// Writes the content of the entry at hand right from where it was uncompressed.
+/// Writes the content of the current entry directly from the decompression buffer.
 fn write_content(
     tar: &mut Tar<&mut impl BufRead>,
     entry: &Entry,
@@ -152,93 +154,105 @@ fn write_content(
     }];
     let sparse = entry.sparse.as_ref();
     for part in sparse.map_or(&whole[..], |sparse| &sparse.parts) {
-        let mut done = 0;
-        while done < part.length {
-            let there = tar.content(part.length - done)?;
-            file.write_all_at(there, part.offset + done)
+        let mut written = 0;
+        while written < part.length {
+            let chunk = tar.content(part.length - written)?;
+            file.write_all_at(chunk, part.offset + written)
                 .map_err(failed)?;
-            let count = there.len();
+            let count = chunk.len();
             tar.used(count);
             progress.wrote(count as u64);
-            done += count as u64;
+            written += count as u64;
         }
     }
     sparse.map_or(Ok(()), |sparse| file.set_len(sparse.size).map_err(failed))
 }
 
-/// Writes the content of the entry at hand.
+/// A callback that writes the content of the current entry.
 type Content<'a> = &'a mut dyn FnMut(&mut File) -> Result<(), LayerError>;
 
-/// The tree that is being made.
+/// The directory tree that is being extracted.
 pub struct Tree {
     parents: DirCache,
-    /// Directories get their times last, as every entry in them changes it.
+    /// Directory timestamps are set last, because creating an entry changes its parent's timestamp.
     times: Vec<(Vec<u8>, Time)>,
-    created: Created,
-    /// It was there before, and its names are names: nothing is said of layers below.
-    joins: bool,
+    defaults: CreationDefaults,
+    /// Whether the archive is merged into an existing directory. In that case, `.wh.` names are
+    /// ordinary files rather than whiteouts.
+    is_merging: bool,
     merge: Merge,
 }
 
-/// Attributes that the kernel gives a new file without being asked, as far as they are known.
-struct Created {
+/// The ownership and mode that the kernel gives a new file by default.
+struct CreationDefaults {
     uid: u32,
     gid: u32,
-    /// The thread has no umask, and no directory of the tree hands on a group or an access list.
-    plain: bool,
+    /// Whether the defaults are known: the thread has no umask, and no directory in the tree passes
+    /// on a group or an ACL.
+    are_known: bool,
 }
 
 impl Tree {
-    /// An empty directory becomes the tree's root, as if by an entry that is not there.
+    /// Uses an empty directory as the root of a new tree, and gives it the mode of an implied
+    /// directory.
     pub fn new(root: OwnedFd) -> Result<Self, LayerError> {
-        let failed = |what: &'static str| move |error| LayerError::Write(what.into(), error);
+        let failed =
+            |operation: &'static str| move |error| LayerError::Write(operation.into(), error);
         sys::set_mode(root.as_fd(), b".", IMPLIED_MODE)
             .map_err(failed("setting the mode of the root"))?;
         sys::remove_default_access(root.as_fd())
-            .map_err(failed("removing the default access list of the root"))?;
+            .map_err(failed("removing the default ACL of the root"))?;
         let (uid, gid) = sys::effective_ids();
-        let found = sys::status(root.as_fd(), b".").map_err(failed("reading the root"))?;
-        let plain = sys::clear_thread_umask()
-            && found.is_some_and(|found| found.st_uid == uid && found.st_gid == gid);
+        let existing = sys::status(root.as_fd(), b".").map_err(failed("reading the root"))?;
+        let are_known = sys::clear_thread_umask()
+            && existing.is_some_and(|existing| existing.st_uid == uid && existing.st_gid == gid);
         Ok(Self {
             parents: DirCache::new(root),
             times: Vec::new(),
-            created: Created { uid, gid, plain },
-            joins: false,
+            defaults: CreationDefaults {
+                uid,
+                gid,
+                are_known,
+            },
+            is_merging: false,
             merge: Merge::default(),
         })
     }
 
-    /// A directory with whatever is in it: entries join it, and keep their own owners and modes.
-    pub fn joining(root: OwnedFd, merge: Merge) -> Self {
+    /// Uses an existing directory, into which the entries are merged. The directory keeps its owner
+    /// and mode.
+    pub fn merging_into(root: OwnedFd, merge: Merge) -> Self {
         sys::clear_thread_umask();
         let (uid, gid) = sys::effective_ids();
         Self {
             parents: DirCache::new(root),
             times: Vec::new(),
-            created: Created {
+            defaults: CreationDefaults {
                 uid,
                 gid,
-                plain: false,
+                are_known: false,
             },
-            joins: true,
+            is_merging: true,
             merge,
         }
     }
 
-    /// A file does not take a directory's place there, nor a directory a file's.
+    /// Rejects replacing a directory with a non-directory, or the reverse.
     fn check_kind(
         &self,
         entry: &Entry,
         parent: BorrowedFd<'_>,
         name: &[u8],
     ) -> Result<(), LayerError> {
-        let found = sys::status(parent, name).map_err(|error| writing(entry, error))?;
-        let Some(found) = found else {
+        let existing = sys::status(parent, name).map_err(|error| writing(entry, error))?;
+        let Some(existing) = existing else {
             return Ok(());
         };
         let path = Escaped(&entry.path);
-        match (is(&found, libc::S_IFDIR), entry.kind == Kind::Directory) {
+        match (
+            has_type(&existing, libc::S_IFDIR),
+            entry.kind == Kind::Directory,
+        ) {
             (true, false) => Err(LayerError::Broken(format!(
                 "cannot overwrite directory {path} with non-directory"
             ))),
@@ -249,21 +263,22 @@ impl Tree {
         }
     }
 
-    /// Adds one entry, in place of what an earlier one has put there; a directory joins an earlier one.
+    /// Adds one entry, replacing any earlier entry at the same path. A directory is merged with an
+    /// existing one.
     fn add(
         &mut self,
         entry: &Entry,
         parts: &[&[u8]],
         content: Content<'_>,
     ) -> Result<(), LayerError> {
-        let Some((&name, above)) = parts.split_last() else {
+        let Some((&name, parent_parts)) = parts.split_last() else {
             if entry.kind != Kind::Directory {
                 return Err(LayerError::Broken(format!(
                     "entry {} would replace the root",
                     Escaped(&entry.path)
                 )));
             }
-            if self.joins {
+            if self.is_merging {
                 return Ok(());
             }
             let root = self
@@ -275,16 +290,16 @@ impl Tree {
             return self.set_metadata(root.as_fd(), b".", entry, None);
         };
         let failed = |error: io::Error| writing(entry, error);
-        let parent = self.parents.of(entry, above)?;
+        let parent = self.parents.open_parent(entry, parent_parts)?;
         let parent = parent.as_fd();
-        if self.joins && !self.merge.replaces_other_types {
+        if self.is_merging && !self.merge.replaces_other_types {
             self.check_kind(entry, parent, name)?;
         }
         let permissions = entry.mode & 0o777;
-        let mut made_mode = Some(permissions);
+        let mut created_mode = Some(permissions);
         match entry.kind {
             Kind::File => {
-                let fd = self.make(entry, parent, name, || {
+                let fd = self.create_replacing(entry, parent, name, || {
                     sys::create_file(parent, name, permissions)
                 })?;
                 let mut file = File::from(fd);
@@ -293,32 +308,36 @@ impl Tree {
             }
             Kind::HardLink => return self.hard_link(entry, parent, name),
             Kind::Directory => {
-                let made = self.directory(entry, parent, name)?;
-                made_mode = made.then_some(IMPLIED_MODE);
+                let is_new = self.directory(entry, parent, name)?;
+                created_mode = is_new.then_some(IMPLIED_MODE);
                 self.times.push((parts.join(&b'/'), entry.modified));
             }
-            Kind::SymbolicLink => self.make(entry, parent, name, || {
+            Kind::SymbolicLink => self.create_replacing(entry, parent, name, || {
                 Ok(rustix::fs::symlinkat(&entry.link[..], parent, name)?)
             })?,
-            Kind::Fifo => self.make(entry, parent, name, || {
+            Kind::Fifo => self.create_replacing(entry, parent, name, || {
                 sys::make_node(parent, name, libc::S_IFIFO | permissions, 0, 0)
             })?,
-            Kind::CharacterDevice { major, minor } => self.make(entry, parent, name, || {
-                sys::make_node(parent, name, libc::S_IFCHR | permissions, major, minor)
-            })?,
-            Kind::BlockDevice { major, minor } => self.make(entry, parent, name, || {
-                sys::make_node(parent, name, libc::S_IFBLK | permissions, major, minor)
-            })?,
+            Kind::CharacterDevice { major, minor } => {
+                self.create_replacing(entry, parent, name, || {
+                    sys::make_node(parent, name, libc::S_IFCHR | permissions, major, minor)
+                })?
+            }
+            Kind::BlockDevice { major, minor } => {
+                self.create_replacing(entry, parent, name, || {
+                    sys::make_node(parent, name, libc::S_IFBLK | permissions, major, minor)
+                })?
+            }
         }
-        self.set_metadata(parent, name, entry, made_mode)?;
+        self.set_metadata(parent, name, entry, created_mode)?;
         if entry.kind != Kind::Directory {
             sys::set_time(parent, name, entry.modified).map_err(failed)?;
         }
         Ok(())
     }
 
-    /// Makes what must not be there, after removing what an earlier entry has put there.
-    fn make<T>(
+    /// Runs `attempt` to create an entry. If the name already exists, removes it and retries.
+    fn create_replacing<T>(
         &mut self,
         entry: &Entry,
         parent: BorrowedFd<'_>,
@@ -335,22 +354,22 @@ impl Tree {
         }
     }
 
-    /// Removes what an earlier entry has put at a name.
+    /// Removes whatever exists at `name`.
     fn clear(&mut self, parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<()> {
-        // A link that others were resolved by may be gone.
-        self.parents.forget();
+        // The removed name may be a symlink through which cached directories were resolved.
+        self.parents.clear();
         match sys::status(parent, name)? {
             // An existing directory may hold a container's data or a mounted volume, so only an empty one is replaced.
-            Some(found) if is(&found, libc::S_IFDIR) && self.joins => {
+            Some(existing) if has_type(&existing, libc::S_IFDIR) && self.is_merging => {
                 Ok(rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR)?)
             }
-            Some(found) if is(&found, libc::S_IFDIR) => remove_tree(parent, name),
+            Some(existing) if has_type(&existing, libc::S_IFDIR) => remove_tree(parent, name),
             Some(_) => sys::remove_file(parent, name),
             None => Ok(()),
         }
     }
 
-    /// Makes a directory (true), or joins the one that is there.
+    /// Creates a directory unless it already exists. Returns whether it was created.
     fn directory(
         &mut self,
         entry: &Entry,
@@ -362,23 +381,24 @@ impl Tree {
             Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {}
             other => return other.map(|()| true).map_err(failed),
         }
-        let Some(found) = sys::status(parent, name).map_err(failed)? else {
+        let Some(existing) = sys::status(parent, name).map_err(failed)? else {
             return Err(failed(io::Error::from_raw_os_error(libc::ENOENT)));
         };
-        if is(&found, libc::S_IFDIR) {
+        if has_type(&existing, libc::S_IFDIR) {
             return Ok(false);
         }
-        self.make(entry, parent, name, || {
+        self.create_replacing(entry, parent, name, || {
             sys::make_directory(parent, name, IMPLIED_MODE)
         })?;
-        // The layer takes a name away and gives a directory back: what was below must not show through it.
-        if is(&found, libc::S_IFCHR) && found.st_rdev == 0 {
+        // The directory replaces a whiteout, so make it opaque to keep the lower layers hidden.
+        if has_type(&existing, libc::S_IFCHR) && existing.st_rdev == 0 {
             sys::set_xattr(parent, name, OPAQUE.0, OPAQUE.1).map_err(failed)?;
         }
         Ok(true)
     }
 
-    /// Owner, attributes, mode and times of a file that was made with the permissions of its entry.
+    /// Sets the owner, extended attributes, mode and times of a file that was created with its
+    /// entry's permissions.
     fn finish_file(&self, file: &File, entry: &Entry) -> Result<(), LayerError> {
         let failed = |error: io::Error| writing(entry, error);
         let fd = file.as_fd();
@@ -387,7 +407,7 @@ impl Tree {
             sys::set_owner_of(fd, entry.uid, entry.gid).map_err(failed)?;
         }
         set_xattrs(entry, |key, value| sys::set_xattr_of(fd, key, value))?;
-        if !self.created.plain || entry.mode > 0o777 || has_access_list(entry) {
+        if !self.defaults.are_known || entry.mode > 0o777 || has_acl(entry) {
             let mode = fs::Permissions::from_mode(entry.mode);
             file.set_permissions(mode).map_err(failed)?;
         }
@@ -396,40 +416,40 @@ impl Tree {
 
     /// Whether a new file already belongs to the entry's owner.
     fn has_owner(&self, entry: &Entry) -> bool {
-        self.created.plain && entry.uid == self.created.uid && entry.gid == self.created.gid
+        self.defaults.are_known && entry.uid == self.defaults.uid && entry.gid == self.defaults.gid
     }
 
-    /// Owner, attributes and mode, in this order: a change of the owner takes set-id bits and capabilities away.
-    /// `made_mode`: with which mode it was made just now; None when it was there.
+    /// Sets the owner, extended attributes and mode. The owner comes first, because chown clears
+    /// set-ID bits and capabilities. `created_mode` is the mode that the entry was just created
+    /// with, or `None` if it already existed.
     fn set_metadata(
         &mut self,
         parent: BorrowedFd<'_>,
         name: &[u8],
         entry: &Entry,
-        made_mode: Option<u32>,
+        created_mode: Option<u32>,
     ) -> Result<(), LayerError> {
         let failed = |error: io::Error| writing(entry, error);
-        if !(made_mode.is_some() && self.has_owner(entry)) {
+        if !(created_mode.is_some() && self.has_owner(entry)) {
             sys::set_owner(parent, name, entry.uid, entry.gid).map_err(failed)?;
         }
         set_xattrs(entry, |key, value| sys::set_xattr(parent, name, key, value))?;
         let has_mode =
-            self.created.plain && made_mode == Some(entry.mode) && !has_access_list(entry);
+            self.defaults.are_known && created_mode == Some(entry.mode) && !has_acl(entry);
         if entry.kind != Kind::SymbolicLink && !has_mode {
             sys::set_mode(parent, name, entry.mode).map_err(failed)?;
         }
-        // With the mount option grpid, too, a new file would have the directory's group.
+        // With the `grpid` mount option, new files inherit the directory's group even without the
+        // setgid bit.
         if entry.kind == Kind::Directory
-            && (entry.gid != self.created.gid
-                || entry.mode & libc::S_ISGID != 0
-                || has_access_list(entry))
+            && (entry.gid != self.defaults.gid || entry.mode & libc::S_ISGID != 0 || has_acl(entry))
         {
-            self.created.plain = false;
+            self.defaults.are_known = false;
         }
         Ok(())
     }
 
-    /// A second name for an earlier entry, which has its own metadata.
+    /// Creates a hard link to an earlier entry, whose metadata is left unchanged.
     fn hard_link(
         &mut self,
         entry: &Entry,
@@ -439,25 +459,25 @@ impl Tree {
         let target = paths::components(&entry.path, &entry.link)?;
         let missing = || {
             LayerError::Broken(format!(
-                "entry {} is a hard link to {}, which no earlier entry of the layer made",
+                "entry {} is a hard link to {}, which no earlier entry of the layer created",
                 Escaped(&entry.path),
                 Escaped(&entry.link)
             ))
         };
-        let Some((&target_name, above)) = target.split_last() else {
+        let Some((&target_name, parent_parts)) = target.split_last() else {
             return Err(LayerError::Broken(format!(
                 "entry {} is a hard link to the root",
                 Escaped(&entry.path)
             )));
         };
         let flags = libc::O_PATH | libc::O_DIRECTORY;
-        let target_parent = match sys::open_in_root(self.parents.root(), &above.join(&b'/'), flags)
-        {
-            Err(error) if leads_nowhere(&error) => {
-                return Err(missing());
-            }
-            other => other.map_err(|error| writing(entry, error))?,
-        };
+        let target_parent =
+            match sys::open_in_root(self.parents.root(), &parent_parts.join(&b'/'), flags) {
+                Err(error) if is_unresolvable(&error) => {
+                    return Err(missing());
+                }
+                other => other.map_err(|error| writing(entry, error))?,
+            };
         let link = || sys::hard_link(target_parent.as_fd(), target_name, parent, name);
         let linked = match link() {
             Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {
@@ -480,55 +500,61 @@ impl Tree {
         }
     }
 
-    /// Says that a name of the layers below is gone.
-    fn whiteout(&mut self, entry: &Entry, above: &[&[u8]], name: &[u8]) -> Result<(), LayerError> {
+    /// Creates a whiteout, which hides a name in the lower layers.
+    fn whiteout(
+        &mut self,
+        entry: &Entry,
+        parent_parts: &[&[u8]],
+        name: &[u8],
+    ) -> Result<(), LayerError> {
         if matches!(name, b"" | b"." | b"..") {
             return Err(LayerError::Broken(format!(
-                "entry {} is a whiteout of no name",
+                "entry {} is a whiteout without a valid name",
                 Escaped(&entry.path)
             )));
         }
-        let parent = self.parents.of(entry, above)?;
+        let parent = self.parents.open_parent(entry, parent_parts)?;
         let failed = |error: io::Error| writing(entry, error);
         match sys::status(parent.as_fd(), name).map_err(failed)? {
             None => sys::make_node(parent.as_fd(), name, libc::S_IFCHR, 0, 0).map_err(failed),
-            // The layer puts a new one in its place; a directory must not join the one below.
-            Some(found) if found.st_mode & libc::S_IFMT == libc::S_IFDIR => {
+            // This layer already has a directory with that name. Make it opaque, so that it is not
+            // merged with the lower one.
+            Some(existing) if existing.st_mode & libc::S_IFMT == libc::S_IFDIR => {
                 sys::set_xattr(parent.as_fd(), name, OPAQUE.0, OPAQUE.1).map_err(failed)
             }
             Some(_) => Ok(()),
         }
     }
 
-    /// Says that nothing of the layers below shows in a directory.
+    /// Marks a directory as opaque, which hides its contents in the lower layers.
     fn opaque(&mut self, entry: &Entry, directory: &[&[u8]]) -> Result<(), LayerError> {
-        let parent = self.parents.of(entry, directory)?;
+        let parent = self.parents.open_parent(entry, directory)?;
         sys::set_xattr(parent.as_fd(), b".", OPAQUE.0, OPAQUE.1)
             .map_err(|error| writing(entry, error))
     }
 
-    /// Gives directories their times.
+    /// Sets the timestamps of the directories.
     fn finish(self) -> Result<(), LayerError> {
         let mut last: Option<(&[u8], OwnedFd)> = None;
         for (path, time) in &self.times {
-            let (above, name) = paths::split_last(path);
+            let (parent_path, name) = paths::split_last(path);
             let mut set = || {
-                let held = last.take().filter(|(held, _)| *held == above);
-                let parent = match held {
+                let cached = last.take().filter(|(cached, _)| *cached == parent_path);
+                let parent = match cached {
                     Some((_, parent)) => parent,
                     None => sys::open_in_root(
                         self.parents.root(),
-                        above,
+                        parent_path,
                         libc::O_PATH | libc::O_DIRECTORY,
                     )?,
                 };
                 let set = sys::set_time(parent.as_fd(), name, *time);
-                last = Some((above, parent));
+                last = Some((parent_path, parent));
                 set
             };
             match set() {
-                // A later entry replaced it, or what it was in.
-                Err(error) if leads_nowhere(&error) => {}
+                // A later entry replaced the directory or one of its parents.
+                Err(error) if is_unresolvable(&error) => {}
                 other => other.map_err(|error| {
                     LayerError::Write(format!("setting the time of {}", Escaped(path)), error)
                 })?,
@@ -538,18 +564,19 @@ impl Tree {
     }
 }
 
-/// Whether a path could not be followed because of what the tree holds.
-fn leads_nowhere(error: &io::Error) -> bool {
+/// Returns whether resolving a path failed because a component is missing, is not a directory, or
+/// is a symlink loop.
+fn is_unresolvable(error: &io::Error) -> bool {
     let errno = error.raw_os_error();
     matches!(errno, Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP))
 }
 
-fn is(found: &Stat, kind: u32) -> bool {
-    found.st_mode & libc::S_IFMT == kind
+fn has_type(existing: &Stat, kind: u32) -> bool {
+    existing.st_mode & libc::S_IFMT == kind
 }
 
 fn remove_tree(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<()> {
     let directory = format!("/proc/thread-self/fd/{}", parent.as_raw_fd());
-    // It does not follow links, neither at its start nor within.
+    // `remove_dir_all` does not follow symlinks, either at the top or inside the tree.
     fs::remove_dir_all(Path::new(&directory).join(std::ffi::OsStr::from_bytes(name)))
 }

@@ -88,7 +88,7 @@ pub fn unpack_stream(
     let failed = |error: LayerError| error.into_failure(&doing);
     if let Some(into) = &request.into {
         let directory = open_within(&request.destination, into).map_err(failed)?;
-        let tree = || Tree::joining(directory, request.merge);
+        let tree = || Tree::merging_into(directory, request.merge);
         ready();
         return pipeline::run(
             source,

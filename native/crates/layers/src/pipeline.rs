@@ -60,7 +60,7 @@ pub fn run<R: Read + Send, T: Send>(
     let compressed = archive.is_compressed();
     if !with_digests || !compressed {
         // The archive is the tar, which the next stage hashes.
-        archive.source().only_count();
+        archive.source().disable_hashing();
     }
     let (filled, to_hash) = sync_channel(BLOCKS);
     let (hashed, to_write) = sync_channel(BLOCKS);

@@ -26,8 +26,8 @@ impl<W: Write> TarWriter<W> {
     }
 
     /// Stops hashing; the digest that `finish` returns is meaningless then.
-    pub fn only_count(&mut self) {
-        self.out.only_count();
+    pub fn disable_hashing(&mut self) {
+        self.out.disable_hashing();
     }
 
     /// How many entries there are so far.

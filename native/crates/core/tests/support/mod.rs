@@ -137,7 +137,7 @@ impl Core {
         format!("/{}/{id}", self.name)
     }
 
-    /// Returns the path of a file in a container's cgroup for `controller`, on cgroup v1 or v2.
+    /// Returns the path of a file in a container's v1 cgroup for `controller`.
     pub fn cgroup_file(&self, controller: &str, id: &str, file: &str) -> PathBuf {
         PathBuf::from(format!(
             "/sys/fs/cgroup/{controller}{}/{file}",
