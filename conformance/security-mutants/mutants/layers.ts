@@ -206,6 +206,6 @@ export const layerMutants: readonly SecurityMutant[] = [
         replace: "        if false {",
       },
     ],
-    test: testsOf("shoal-layers", "--lib")("sparse::tests::maps_that_cannot_be_are_refused"),
+    test: testsOf("shoal-layers", "--lib")("sparse::tests::invalid_maps_are_rejected"),
   },
 ];

@@ -23,12 +23,12 @@ pub fn seccomp_json(bytes: &[u8]) {
 
 /// Generates a profile from the input, so that every input yields a valid one.
 pub fn seccomp_rules(bytes: &[u8]) {
-    let mut from = Bytes(bytes);
-    let arguments = std::array::from_fn(|_| from.boundary_value());
-    let (default_action, default_errno_ret) = from.action();
+    let mut input = Bytes(bytes);
+    let arguments = std::array::from_fn(|_| input.boundary_value());
+    let (default_action, default_errno_ret) = input.action();
     let architectures = Arch::ALL
         .iter()
-        .filter(|_| from.byte() % 2 == 0)
+        .filter(|_| input.byte() % 2 == 0)
         .map(|arch| arch.name().to_owned())
         .collect();
     let known: Vec<&str> = names().collect();
@@ -39,11 +39,11 @@ pub fn seccomp_rules(bytes: &[u8]) {
         listener_path: "/agent".to_owned(),
         ..Seccomp::default()
     };
-    let mut numbers = vec![u32::from(from.byte()) * 5, u32::MAX];
-    while !from.0.is_empty() && profile.syscalls.len() < RULES_MAX {
-        let (action, errno_ret) = from.action();
-        let syscall_names: Vec<String> = (0..=from.byte() % 4)
-            .map(|_| known[usize::from(from.byte()) * 2 % known.len()].to_owned())
+    let mut numbers = vec![u32::from(input.byte()) * 5, u32::MAX];
+    while !input.0.is_empty() && profile.syscalls.len() < RULES_MAX {
+        let (action, errno_ret) = input.action();
+        let syscall_names: Vec<String> = (0..=input.byte() % 4)
+            .map(|_| known[usize::from(input.byte()) * 2 % known.len()].to_owned())
             .collect();
         for name in &syscall_names {
             let number_on = |arch| number(name, arch);
@@ -54,13 +54,13 @@ pub fn seccomp_rules(bytes: &[u8]) {
                     .flat_map(|number| [number, number + 1]),
             );
         }
-        let args = (0..from.byte() % 4)
+        let args = (0..input.byte() % 4)
             .map(|_| {
-                let (selector, op) = (from.byte(), from.byte());
+                let (selector, op) = (input.byte(), input.byte());
                 // Often use the call's own argument, or that plus one, to hit the boundaries of
                 // comparisons.
                 let value = match selector % 3 {
-                    0 => from.boundary_value(),
+                    0 => input.boundary_value(),
                     1 => arguments[usize::from(selector) % 6],
                     _ => arguments[usize::from(selector) % 6].wrapping_add(1),
                 };
@@ -70,7 +70,7 @@ pub fn seccomp_rules(bytes: &[u8]) {
                     value_two: if op % 2 == 0 {
                         arguments[usize::from(selector) % 6]
                     } else {
-                        from.boundary_value()
+                        input.boundary_value()
                     },
                     op: OPERATORS[usize::from(op) % OPERATORS.len()].to_owned(),
                 }

@@ -169,5 +169,5 @@ fn parse_request<T: DeserializeOwned>(call: &str, body: &Value) -> Result<T, Fai
 }
 
 fn open(path: &Path) -> Result<std::os::fd::OwnedFd, LayerError> {
-    sys::open_directory(path).map_err(|error| LayerError::of_directory(path, &error))
+    sys::open_directory(path).map_err(|error| LayerError::from_directory_error(path, &error))
 }

@@ -30,7 +30,7 @@ pub fn set_xattrs(
             continue;
         }
         if value.len() > XATTR_BYTES_MAX {
-            return Err(LayerError::Broken(format!(
+            return Err(LayerError::Invalid(format!(
                 "entry {}: its attribute {} is longer than {XATTR_BYTES_MAX} bytes",
                 Escaped(&entry.path),
                 Escaped(key)

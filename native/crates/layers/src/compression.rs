@@ -24,10 +24,10 @@ const SKIPPABLE: u32 = 0x184d_2a50;
 
 /// Opens an archive file for reading.
 pub fn open(path: &Path) -> Result<File, LayerError> {
-    let failed = |error: io::Error| LayerError::of_archive(path, &error);
+    let failed = |error: io::Error| LayerError::from_archive_error(path, &error);
     // Check the type first, because opening a FIFO would block until it has a writer.
     if !fs::metadata(path).map_err(failed)?.is_file() {
-        return Err(LayerError::Broken(
+        return Err(LayerError::Invalid(
             "the archive is not a regular file".into(),
         ));
     }
@@ -58,10 +58,10 @@ impl<R: Read> Archive<R> {
         let filled = read_some(&mut source, &mut head).map_err(LayerError::Read)?;
         head.truncate(filled);
         if head.is_empty() {
-            return Err(LayerError::Broken("the archive is empty".into()));
+            return Err(LayerError::Invalid("the archive is empty".into()));
         }
         if head.starts_with(LZ4) {
-            return Err(LayerError::Broken(
+            return Err(LayerError::Invalid(
                 "the archive is compressed with lz4, which is not supported; use gzip, bzip2, xz, zstd or none".into(),
             ));
         }
@@ -85,13 +85,13 @@ impl<R: Read> Archive<R> {
 
     /// Returns a reader for the uncompressed bytes. Call it only once.
     pub fn decoder(&mut self) -> Box<dyn Read + '_> {
-        let whole = io::Cursor::new(std::mem::take(&mut self.head)).chain(&mut self.source);
+        let input = io::Cursor::new(std::mem::take(&mut self.head)).chain(&mut self.source);
         match self.kind {
-            Kind::Plain => Box::new(whole),
-            Kind::Gzip => Box::new(MultiGzDecoder::new(whole)),
-            Kind::Bzip2 => Box::new(MultiBzDecoder::new(whole)),
-            Kind::Xz => Box::new(XzReader::new_mem_limit(whole, true, XZ_MEMORY_KIB_MAX)),
-            Kind::Zstd => Box::new(ZstdFrames::new(whole)),
+            Kind::Plain => Box::new(input),
+            Kind::Gzip => Box::new(MultiGzDecoder::new(input)),
+            Kind::Bzip2 => Box::new(MultiBzDecoder::new(input)),
+            Kind::Xz => Box::new(XzReader::new_mem_limit(input, true, XZ_MEMORY_KIB_MAX)),
+            Kind::Zstd => Box::new(ZstdFrames::new(input)),
         }
     }
 

@@ -169,7 +169,7 @@ impl<W: Write> Archive<W> {
 
     fn add(&mut self, path: &[u8], found: Found<'_>) -> Result<(), LayerError> {
         if self.tar.entries() >= ENTRIES_MAX || self.tar.bytes() > TAR_BYTES_MAX {
-            return Err(LayerError::Broken(format!(
+            return Err(LayerError::Invalid(format!(
                 "at {}, the archive exceeds the layer limit of {ENTRIES_MAX} entries or {TAR_BYTES_MAX} bytes",
                 Escaped(path)
             )));
@@ -193,7 +193,7 @@ impl<W: Write> Archive<W> {
                 status,
             } => {
                 if self.as_diff && name.starts_with(b".wh.") {
-                    return Err(LayerError::Broken(format!(
+                    return Err(LayerError::Invalid(format!(
                         "{} has a name that is reserved for whiteouts; rename it",
                         Escaped(path)
                     )));

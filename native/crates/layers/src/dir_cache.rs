@@ -64,7 +64,7 @@ impl DirCache {
             self.open_or_create(parent_parts)
                 .map_err(|error| match error.raw_os_error() {
                     Some(libc::ENOTDIR | libc::ELOOP | libc::EEXIST) => {
-                        LayerError::Broken(format!(
+                        LayerError::Invalid(format!(
                             "entry {}: its parent is not a directory",
                             Escaped(&entry.path)
                         ))
@@ -110,7 +110,7 @@ impl DirCache {
     /// than the entry's path.
     fn check_depth(&mut self, entry: &Entry, directory: BorrowedFd<'_>) -> Result<(), LayerError> {
         let too_deep = || {
-            LayerError::Broken(format!(
+            LayerError::Invalid(format!(
                 "entry {} is more than {DEPTH_MAX} directories deep",
                 Escaped(&entry.path[..entry.path.len().min(64)])
             ))

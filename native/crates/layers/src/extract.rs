@@ -72,7 +72,7 @@ pub fn extract(
         .root()
         .try_clone_to_owned()
         .map_err(|error| LayerError::Write("opening the root".into(), error))?;
-    writeback::beside(root, |progress| {
+    writeback::with_background_sync(root, |progress| {
         extract_all(tree, source, open_end, devices, progress)
     })
 }
@@ -99,7 +99,7 @@ fn extract_all(
             (entry.uid, entry.gid) = (owner.uid, owner.gid);
         }
         if entries > ENTRIES_MAX {
-            return Err(LayerError::Broken(format!(
+            return Err(LayerError::Invalid(format!(
                 "it has more than {ENTRIES_MAX} entries, the limit of one layer"
             )));
         }
@@ -111,7 +111,7 @@ fn extract_all(
                 Devices::Make => {}
                 Devices::Skip => continue,
                 Devices::Refuse => {
-                    return Err(LayerError::Broken(format!(
+                    return Err(LayerError::Invalid(format!(
                         "entry {} is a device node, which is not allowed here",
                         Escaped(&entry.path)
                     )));
@@ -160,8 +160,8 @@ fn write_content(
             file.write_all_at(chunk, part.offset + written)
                 .map_err(failed)?;
             let count = chunk.len();
-            tar.used(count);
-            progress.wrote(count as u64);
+            tar.consume(count);
+            progress.record_write(count as u64);
             written += count as u64;
         }
     }
@@ -200,7 +200,7 @@ impl Tree {
             |operation: &'static str| move |error| LayerError::Write(operation.into(), error);
         sys::set_mode(root.as_fd(), b".", IMPLIED_MODE)
             .map_err(failed("setting the mode of the root"))?;
-        sys::remove_default_access(root.as_fd())
+        sys::remove_default_acl(root.as_fd())
             .map_err(failed("removing the default ACL of the root"))?;
         let (uid, gid) = sys::effective_ids();
         let existing = sys::status(root.as_fd(), b".").map_err(failed("reading the root"))?;
@@ -253,10 +253,10 @@ impl Tree {
             has_type(&existing, libc::S_IFDIR),
             entry.kind == Kind::Directory,
         ) {
-            (true, false) => Err(LayerError::Broken(format!(
+            (true, false) => Err(LayerError::Invalid(format!(
                 "cannot overwrite directory {path} with non-directory"
             ))),
-            (false, true) => Err(LayerError::Broken(format!(
+            (false, true) => Err(LayerError::Invalid(format!(
                 "cannot overwrite non-directory {path} with directory"
             ))),
             _ => Ok(()),
@@ -273,7 +273,7 @@ impl Tree {
     ) -> Result<(), LayerError> {
         let Some((&name, parent_parts)) = parts.split_last() else {
             if entry.kind != Kind::Directory {
-                return Err(LayerError::Broken(format!(
+                return Err(LayerError::Invalid(format!(
                     "entry {} would replace the root",
                     Escaped(&entry.path)
                 )));
@@ -404,14 +404,14 @@ impl Tree {
         let fd = file.as_fd();
         let chowned = !self.has_owner(entry);
         if chowned {
-            sys::set_owner_of(fd, entry.uid, entry.gid).map_err(failed)?;
+            sys::set_fd_owner(fd, entry.uid, entry.gid).map_err(failed)?;
         }
-        set_xattrs(entry, |key, value| sys::set_xattr_of(fd, key, value))?;
+        set_xattrs(entry, |key, value| sys::set_fd_xattr(fd, key, value))?;
         if !self.defaults.are_known || entry.mode > 0o777 || has_acl(entry) {
             let mode = fs::Permissions::from_mode(entry.mode);
             file.set_permissions(mode).map_err(failed)?;
         }
-        sys::set_time_of(fd, entry.modified).map_err(failed)
+        sys::set_fd_time(fd, entry.modified).map_err(failed)
     }
 
     /// Whether a new file already belongs to the entry's owner.
@@ -458,14 +458,14 @@ impl Tree {
     ) -> Result<(), LayerError> {
         let target = paths::components(&entry.path, &entry.link)?;
         let missing = || {
-            LayerError::Broken(format!(
+            LayerError::Invalid(format!(
                 "entry {} is a hard link to {}, which no earlier entry of the layer created",
                 Escaped(&entry.path),
                 Escaped(&entry.link)
             ))
         };
         let Some((&target_name, parent_parts)) = target.split_last() else {
-            return Err(LayerError::Broken(format!(
+            return Err(LayerError::Invalid(format!(
                 "entry {} is a hard link to the root",
                 Escaped(&entry.path)
             )));
@@ -490,7 +490,7 @@ impl Tree {
         match linked {
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Err(missing()),
             Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
-                Err(LayerError::Broken(format!(
+                Err(LayerError::Invalid(format!(
                     "entry {} is a hard link to the directory {}",
                     Escaped(&entry.path),
                     Escaped(&entry.link)
@@ -508,7 +508,7 @@ impl Tree {
         name: &[u8],
     ) -> Result<(), LayerError> {
         if matches!(name, b"" | b"." | b"..") {
-            return Err(LayerError::Broken(format!(
+            return Err(LayerError::Invalid(format!(
                 "entry {} is a whiteout without a valid name",
                 Escaped(&entry.path)
             )));

@@ -1,6 +1,8 @@
-//! Image layers: a tar, plain or compressed, becomes a directory that overlayfs can use as a lower layer.
+//! Image layers. Unpacks a plain or compressed tar archive into a directory that overlayfs can use
+//! as a lower layer.
 //!
-//! The layer is hashed while it is unpacked, so one pass both checks and writes it; it has its name only when all of it was right.
+//! A layer is hashed and written in a single pass. The directory gets its final name only after the
+//! whole layer has been verified.
 
 mod archive;
 mod attributes;
@@ -37,21 +39,22 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// Body of an `unpack` call.
+/// The body of an `unpack` call.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Request {
-    /// None: it comes as a stream.
+    /// The path of the archive, or `None` if it is streamed over the connection.
     archive: Option<PathBuf>,
-    /// Of the archive as it lies there.
+    /// The expected digest of the archive before decompression.
     #[serde(default)]
     digest: Option<String>,
-    /// Of the uncompressed tar.
+    /// The expected digest of the uncompressed tar.
     diff_id: Option<String>,
     destination: PathBuf,
     #[serde(default)]
     devices: Devices,
-    /// A directory below `destination`, which is there already, as the root of a running container: the entries join what it has.
+    /// An existing directory under `destination` to merge the entries into. `destination` is then
+    /// an existing tree, such as the root of a running container.
     #[serde(default)]
     into: Option<String>,
     /// Applies only together with `into`.
@@ -59,33 +62,36 @@ struct Request {
     merge: Merge,
 }
 
-/// Unpacks `{archive, digest, diffId, destination, devices}`: a tar, gzip or zstd (told from its bytes) into a directory that must not exist yet.
+/// Unpacks the archive in `{archive, digest, diffId, destination, devices}` into a directory that
+/// must not exist yet. The compression format is detected automatically.
 ///
-/// Answers `{digest, diffId, bytes, files}`: of the archive, and the others of the uncompressed tar. On failure the destination does not exist and nothing is left beside it:
-/// `already-exists` when it is there, `not-found` without an archive, `invalid` for an archive that is broken, leaves the root, is over
-/// a limit or has another digest than `diffId`, `full` for a full disk.
+/// Returns `{digest, diffId, bytes, files}`, where `digest` describes the archive and the rest the
+/// uncompressed tar. A failure leaves no files behind. The error code is `already-exists` if the
+/// destination exists, `not-found` if the archive does not, and `full` if the disk is full. It is
+/// `invalid` if the archive is corrupt, escapes the root, exceeds a limit or has the wrong digest.
 pub fn unpack(body: &Value) -> Result<Value, Failure> {
-    let (request, doing) = read_request(body)?;
+    let (request, operation) = read_request(body)?;
     let Some(archive) = &request.archive else {
         return Err(Failure::invalid(
-            doing,
-            "archive is null; an archive that is sent along is the only request of its connection",
+            operation,
+            "archive is null; a streamed archive must be the only request on its connection",
         ));
     };
     compression::open(archive)
         .and_then(|source| unpack_into(&request, source, &|| {}))
-        .map_err(|error| error.into_failure(&doing))
+        .map_err(|error| error.into_failure(&operation))
 }
 
-/// The same of an archive that comes as a stream. `ready` is called when everything but the archive is there, `give_up` when no more of it is wanted.
+/// Like `unpack`, but reads the archive from `source`. Calls `ready` when it is about to read the
+/// archive, and `abort` if it stops reading because of an error.
 pub fn unpack_stream(
     body: &Value,
     source: &mut (dyn Read + Send),
     ready: &dyn Fn(),
-    give_up: &(dyn Fn() + Sync),
+    abort: &(dyn Fn() + Sync),
 ) -> Result<Value, Failure> {
-    let (request, doing) = read_request(body)?;
-    let failed = |error: LayerError| error.into_failure(&doing);
+    let (request, operation) = read_request(body)?;
+    let failed = |error: LayerError| error.into_failure(&operation);
     if let Some(into) = &request.into {
         let directory = open_within(&request.destination, into).map_err(failed)?;
         let tree = || Tree::merging_into(directory, request.merge);
@@ -94,19 +100,19 @@ pub fn unpack_stream(
             source,
             false,
             |stream| extract::extract(tree(), stream, true, request.devices),
-            give_up,
+            abort,
         )
-        .map(|(files, measures)| measures.answer(files))
+        .map(|(files, digests)| digests.to_response(files))
         .map_err(failed);
     }
     if fs::symlink_metadata(&request.destination).is_ok() {
-        return Err(failed(staging::taken(&request.destination)));
+        return Err(failed(staging::already_exists(&request.destination)));
     }
     ready();
-    unpack_into(&request, source, give_up).map_err(failed)
+    unpack_into(&request, source, abort).map_err(failed)
 }
 
-/// Whether an `unpack` call has its archive sent along.
+/// Returns whether the archive of an `unpack` call is streamed over the connection.
 pub fn is_streamed(body: &Value) -> bool {
     body.get("archive").is_none_or(Value::is_null)
 }
@@ -118,68 +124,69 @@ fn read_request(body: &Value) -> Result<(Request, String), Failure> {
         Some(archive) => archive.display().to_string(),
         None => "a stream".to_owned(),
     };
-    let doing = format!("unpacking {archive} into {}", request.destination.display());
+    let operation = format!("unpacking {archive} into {}", request.destination.display());
     for (field, digest) in [("digest", &request.digest), ("diffId", &request.diff_id)] {
         if let Some(digest) = digest
             && !is_digest(digest)
         {
             return Err(Failure::invalid(
-                doing,
-                format!("{field} {digest:?} is not sha256: and 64 hexadecimal digits"),
+                operation,
+                format!("{field} {digest:?} is not sha256: followed by 64 hexadecimal digits"),
             ));
         }
     }
     if !request.destination.is_absolute() {
         return Err(Failure::invalid(
-            doing,
+            operation,
             "the destination is not an absolute path",
         ));
     }
-    Ok((request, doing))
+    Ok((request, operation))
 }
 
 fn unpack_into(
     request: &Request,
     source: impl io::Read + Send,
-    give_up: &(dyn Fn() + Sync),
+    abort: &(dyn Fn() + Sync),
 ) -> Result<Value, LayerError> {
     let staging = Staging::new(&request.destination)?;
     let root = staging.open()?;
     let open_end = request.diff_id.is_some();
-    let (files, measures) = pipeline::run(
+    let (files, digests) = pipeline::run(
         source,
         true,
         |stream| extract::extract(Tree::new(root)?, stream, open_end, request.devices),
-        give_up,
+        abort,
     )?;
     let LayerDigests {
         digest, diff_id, ..
-    } = &measures;
-    for (what, wanted, found) in [
+    } = &digests;
+    for (subject, expected, actual) in [
         ("archive", &request.digest, digest),
         ("tar", &request.diff_id, diff_id),
     ] {
-        if let Some(wanted) = wanted.as_ref().filter(|wanted| *wanted != found) {
-            return Err(LayerError::Broken(format!(
-                "the {what} has digest {found}, but {wanted} was asked for: the archive is damaged or another one"
+        if let Some(expected) = expected.as_ref().filter(|expected| *expected != actual) {
+            return Err(LayerError::Invalid(format!(
+                "the {subject} has digest {actual}, but {expected} was expected: the archive is damaged or is not the requested one"
             )));
         }
     }
     staging.publish().map_err(LayerError::Failure)?;
-    Ok(measures.answer(files))
+    Ok(digests.to_response(files))
 }
 
-/// A directory of a tree that somebody else may be changing; links lead to places of that tree only.
+/// Opens a directory in a tree that another process may be modifying. Symlinks are resolved within
+/// that tree.
 fn open_within(root: &Path, path: &str) -> Result<OwnedFd, LayerError> {
-    let of_root = |error| LayerError::of_directory(root, &error);
-    let root = sys::open_directory(root).map_err(of_root)?;
+    let root_error = |error| LayerError::from_directory_error(root, &error);
+    let root = sys::open_directory(root).map_err(root_error)?;
     let flags = libc::O_RDONLY | libc::O_DIRECTORY;
     sys::open_in_root(root.as_fd(), path.as_bytes(), flags)
         .map_err(|error| LayerError::Write(format!("opening the directory {path:?}"), error))
 }
 
-/// Reads a tar to its end and checks every header and path as unpacking does, writing nothing; the number of its entries.
-/// `open_end`: it may end without the two zero blocks.
+/// Validates every header and path of a tar archive without writing anything, and returns the
+/// number of entries. With `open_end`, the archive may end without its two zero blocks.
 pub fn scan(source: &mut impl io::Read, open_end: bool) -> Result<u64, Failure> {
     let mut tar = tar::Tar::new(io::BufReader::new(source), open_end);
     let mut entries = 0;
@@ -199,7 +206,7 @@ pub fn scan(source: &mut impl io::Read, open_end: bool) -> Result<u64, Failure> 
     Ok(entries)
 }
 
-/// Undoes the compression of an archive, of at most `bytes_max` bytes of it.
+/// Decompresses an archive, returning at most `bytes_max` bytes.
 pub fn decompress(archive: &[u8], bytes_max: u64) -> Result<Vec<u8>, Failure> {
     let read = || -> Result<Vec<u8>, LayerError> {
         let mut archive = compression::Archive::new(archive)?;
@@ -217,65 +224,65 @@ pub fn decompress(archive: &[u8], bytes_max: u64) -> Result<Vec<u8>, Failure> {
 /// Why a layer could not be unpacked.
 #[derive(Debug)]
 pub(crate) enum LayerError {
-    /// The archive is not what it should be.
-    Broken(String),
-    /// The archive could not be read to its end, or not decompressed.
+    /// The archive is invalid.
+    Invalid(String),
+    /// Reading or decompressing the archive failed.
     Read(io::Error),
-    /// The file system refused: what was being done with which entry.
+    /// A file system operation failed. The string describes the operation and the entry.
     Write(String, io::Error),
     Failure(Failure),
 }
 
 impl LayerError {
-    fn into_failure(self, doing: &str) -> Failure {
+    fn into_failure(self, operation: &str) -> Failure {
         match self {
-            Self::Broken(message) => Failure::invalid(doing, message),
+            Self::Invalid(message) => Failure::invalid(operation, message),
             Self::Read(error) if error.kind() == io::ErrorKind::UnexpectedEof => Failure::invalid(
-                doing,
-                "the archive is truncated: it ends in the middle; fetch or write it again",
+                operation,
+                "the archive is truncated; download or create it again",
             ),
-            // Decompressors tell damage without an errno; a failing disk has one.
+            // Decompression errors have no errno, whereas disk errors do.
             Self::Read(error) if error.raw_os_error().is_none() => {
-                Failure::invalid(doing, format!("the archive is damaged: {error}"))
+                Failure::invalid(operation, format!("the archive is damaged: {error}"))
             }
-            Self::Read(error) => Failure::io(format!("{doing}: reading the archive"), &error),
-            Self::Write(what, error) => Failure::io(format!("{doing}: {what}"), &error),
+            Self::Read(error) => Failure::io(format!("{operation}: reading the archive"), &error),
+            Self::Write(subject, error) => Failure::io(format!("{operation}: {subject}"), &error),
             Self::Failure(failure) => Failure {
-                doing: doing.to_owned(),
+                doing: operation.to_owned(),
                 ..failure
             },
         }
     }
 
-    /// A directory that was to be read cannot be.
-    fn of_directory(path: &Path, error: &io::Error) -> Self {
+    /// Converts an error from opening a source directory.
+    fn from_directory_error(path: &Path, error: &io::Error) -> Self {
         let mut failure = Failure::io("", error);
         match error.raw_os_error() {
             Some(libc::ENOENT) => {
                 failure.code = FailureCode::NotFound;
-                failure.message = format!("there is no directory {}", path.display());
+                failure.message = format!("directory {} does not exist", path.display());
             }
             Some(libc::ENOTDIR | libc::ELOOP) => {
                 failure.code = FailureCode::Invalid;
-                failure.message = format!("{} is no directory", path.display());
+                failure.message = format!("{} is not a directory", path.display());
             }
             _ => {}
         }
         Self::Failure(failure)
     }
 
-    /// The archive file itself cannot be used.
-    fn of_archive(path: &Path, error: &io::Error) -> Self {
+    /// Converts an error from opening the archive file.
+    fn from_archive_error(path: &Path, error: &io::Error) -> Self {
         let mut failure = Failure::io("", error);
         if error.kind() == io::ErrorKind::NotFound {
             failure.code = FailureCode::NotFound;
-            failure.message = format!("there is no archive {}", path.display());
+            failure.message = format!("archive {} does not exist", path.display());
         }
         Self::Failure(failure)
     }
 }
 
-/// Bytes of a name in an archive, as they can be shown.
+/// Displays a name from an archive as a quoted, escaped string.
 pub(crate) struct Escaped<'a>(pub &'a [u8]);
 
 impl fmt::Display for Escaped<'_> {
@@ -289,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shared_fixture_is_read_whole() {
+    fn the_shared_fixture_is_parsed_completely() {
         let text = include_str!("../../../testdata/requests.json");
         let frames: Vec<serde_json::Value> = serde_json::from_str(text).expect("fixture");
         let frame = frames

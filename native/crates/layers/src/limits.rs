@@ -1,22 +1,25 @@
-//! How much one layer may be. Each is far over what real images have and far under what would fill a node before anybody noticed.
+//! Limits for a single layer. They are far above what real images need, but low enough to stop a
+//! layer from filling a node unnoticed.
 
-/// Most entries of one layer.
+/// The maximum number of entries in a layer.
 pub const ENTRIES_MAX: u64 = 1_000_000;
-/// Most bytes of one uncompressed tar: 64 GiB.
+/// The maximum size of an uncompressed tar: 64 GiB.
 pub const TAR_BYTES_MAX: u64 = 64 << 30;
-/// Longest path in an archive, as in the kernel.
+/// The maximum length of a path in an archive, which is the kernel's limit.
 pub const PATH_BYTES_MAX: usize = 4096;
-/// Most directories above an entry, symbolic links followed: what removes a layer holds a descriptor for each.
+/// The maximum directory depth after resolving symlinks. Removing a layer needs one open descriptor
+/// per level.
 pub const DEPTH_MAX: usize = 256;
-/// Most bytes of one extended header (PAX records or a GNU long name).
+/// The maximum size of an extended header (PAX records or a GNU long name).
 pub const EXTENDED_HEADER_BYTES_MAX: u64 = 1 << 20;
-/// Longest value of an extended attribute, as in the kernel.
+/// The maximum size of an extended attribute value, which is the kernel's limit.
 pub const XATTR_BYTES_MAX: usize = 64 * 1024;
-/// How much is read and written at once.
+/// The buffer size for reads and writes.
 pub const COPY_BYTES: usize = 256 * 1024;
-/// Most parts of one file with holes.
+/// The maximum number of data segments in a sparse file.
 pub const SPARSE_PARTS_MAX: usize = 1 << 20;
-/// Attributes of one entry, as the kernel bounds the list of their names.
+/// The maximum number of extended attributes per entry. The kernel also limits the list of their
+/// names.
 pub const XATTRS_MAX: usize = 1024;
-/// Most memory for undoing xz, in KiB: four times what `xz -9` asks for.
+/// The memory limit for xz decompression, in KiB. It is four times what `xz -9` needs.
 pub const XZ_MEMORY_KIB_MAX: u32 = 256 * 1024;

@@ -1,29 +1,29 @@
-//! Names in an archive as lists of components beneath the root.
+//! Splits the paths in an archive into components, and recognizes whiteout names.
 
 use crate::limits::PATH_BYTES_MAX;
 use crate::{Escaped, LayerError};
 
-/// Longest component, as in the kernel.
+/// The maximum length of a path component, which is the kernel's limit.
 const COMPONENT_BYTES_MAX: usize = 255;
 
-/// The components that a name means when the archive's root is `/`. A leading `/` is that root, and `..` inside it is taken by its letters;
-/// a name that climbs out is refused, named.
+/// Splits a path into components relative to the archive's root. A leading `/` refers to that root,
+/// and `..` is resolved lexically. A path that escapes the root is rejected.
 pub fn components<'a>(entry: &[u8], name: &'a [u8]) -> Result<Vec<&'a [u8]>, LayerError> {
-    let broken = |why: &str| {
-        LayerError::Broken(format!(
-            "entry {}: path {} {why}",
+    let invalid = |reason: &str| {
+        LayerError::Invalid(format!(
+            "entry {}: path {} {reason}",
             Escaped(entry),
             Escaped(name)
         ))
     };
     if name.len() > PATH_BYTES_MAX {
-        return Err(LayerError::Broken(format!(
+        return Err(LayerError::Invalid(format!(
             "entry {}: its path is longer than {PATH_BYTES_MAX} bytes",
             Escaped(&entry[..entry.len().min(64)])
         )));
     }
     if name.contains(&0) {
-        return Err(broken("holds a NUL byte"));
+        return Err(invalid("contains a NUL byte"));
     }
     let mut parts: Vec<&[u8]> = Vec::new();
     for part in name.split(|byte| *byte == b'/') {
@@ -31,11 +31,11 @@ pub fn components<'a>(entry: &[u8], name: &'a [u8]) -> Result<Vec<&'a [u8]>, Lay
             b"" | b"." => {}
             b".." => {
                 if parts.pop().is_none() {
-                    return Err(broken("leaves the root"));
+                    return Err(invalid("leaves the root"));
                 }
             }
             part if part.len() > COMPONENT_BYTES_MAX => {
-                return Err(broken("has a component longer than 255 bytes"));
+                return Err(invalid("has a component longer than 255 bytes"));
             }
             part => parts.push(part),
         }
@@ -43,7 +43,7 @@ pub fn components<'a>(entry: &[u8], name: &'a [u8]) -> Result<Vec<&'a [u8]>, Lay
     Ok(parts)
 }
 
-/// The name without the `..` components that would climb above the root, as a chroot resolves it.
+/// Removes the `..` components that would escape the root, as a chroot would.
 pub fn confined(name: &[u8]) -> Vec<u8> {
     let mut depth = 0usize;
     let kept = name.split(|byte| *byte == b'/').filter(|part| {
@@ -58,16 +58,16 @@ pub fn confined(name: &[u8]) -> Vec<u8> {
     kept.collect::<Vec<_>>().join(&b'/')
 }
 
-/// Meaning of a last component for the layers below (OCI image-spec, "Whiteouts").
+/// The effect of an entry's name on the lower layers (OCI image-spec, "Whiteouts").
 #[derive(Debug, PartialEq, Eq)]
 pub enum Marker<'a> {
-    /// An entry of its own.
+    /// An ordinary entry.
     None,
-    /// The named entry of the layers below is gone.
+    /// Hides the named entry in the lower layers.
     Whiteout(&'a [u8]),
-    /// All entries of the layers below in this directory are gone.
+    /// Hides all of this directory's entries in the lower layers.
     Opaque,
-    /// Bookkeeping of aufs, which means nothing here.
+    /// AUFS metadata, which is ignored.
     Ignored,
 }
 
@@ -75,12 +75,12 @@ const WHITEOUT: &[u8] = b".wh.";
 const AUFS: &[u8] = b".wh..wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
 
-/// Reads the marker in a path.
+/// Classifies a path by its whiteout marker.
 pub fn marker<'a>(parts: &[&'a [u8]]) -> Marker<'a> {
-    let Some((&last, above)) = parts.split_last() else {
+    let Some((&last, parents)) = parts.split_last() else {
         return Marker::None;
     };
-    if above.iter().any(|part| part.starts_with(AUFS)) {
+    if parents.iter().any(|part| part.starts_with(AUFS)) {
         return Marker::Ignored;
     }
     match last.strip_prefix(WHITEOUT) {
@@ -91,7 +91,8 @@ pub fn marker<'a>(parts: &[&'a [u8]]) -> Marker<'a> {
     }
 }
 
-/// The directory and the last name of a path, which is `.` where there is none.
+/// Splits a path into its parent and its last component. An empty last component is returned as
+/// `.`.
 pub fn split_last(path: &[u8]) -> (&[u8], &[u8]) {
     let mut parts = path.rsplitn(2, |byte| *byte == b'/');
     let name = parts.next().filter(|name| !name.is_empty());
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn names_mean_components() {
+    fn paths_are_split_into_components() {
         for (name, parts) in [
             ("./a/b", Some("a b")),
             ("/a//b/", Some("a b")),
@@ -122,8 +123,8 @@ mod tests {
             ("/../b", None),
             ("a\0b", None),
         ] {
-            let got = components(name.as_bytes(), name.as_bytes()).ok();
-            let text = got.map(|parts| {
+            let actual = components(name.as_bytes(), name.as_bytes()).ok();
+            let text = actual.map(|parts| {
                 parts
                     .iter()
                     .map(|part| String::from_utf8_lossy(part))
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_are_told_apart() {
+    fn whiteout_markers_are_recognized() {
         let read =
             |path: &'static str| marker(&path.split('/').map(str::as_bytes).collect::<Vec<_>>());
         assert_eq!(read("a/b"), Marker::None);

@@ -1,21 +1,22 @@
-//! PAX extended headers (POSIX pax, "pax Extended Header"): records that overrule the fields of the next entry.
+//! Parses PAX extended headers (POSIX pax, "pax Extended Header"), whose records override the
+//! fields of the next entry.
 
 use crate::limits::XATTRS_MAX;
 use crate::sparse;
 use crate::{Escaped, LayerError};
 
-/// When an entry was changed.
+/// The modification time of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Time {
     pub seconds: i64,
-    /// 0 to 999,999,999, always upwards from the seconds.
+    /// From 0 to 999,999,999. It is added to `seconds`, even if that is negative.
     pub nanoseconds: u32,
 }
 
 const XATTR: &str = "SCHILY.xattr.";
 const SPARSE: &str = "GNU.sparse.";
 
-/// Values of the records; None where there is no record.
+/// The parsed records. A field is `None` if its record is absent.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Records {
     pub path: Option<Vec<u8>>,
@@ -28,36 +29,39 @@ pub struct Records {
     pub sparse: Option<sparse::Records>,
 }
 
-/// Reads the records of one header into `records`. Keys that we do not know are passed over, as the format asks for.
+/// Parses the records of one header into `records`. Unknown keys are ignored, as the format
+/// requires.
 pub fn read(mut bytes: &[u8], records: &mut Records) -> Result<(), LayerError> {
     while !bytes.is_empty() {
-        let (key, value, rest) =
-            record(bytes).ok_or_else(|| LayerError::Broken("a PAX header is malformed".into()))?;
+        let (key, value, rest) = parse_record(bytes)
+            .ok_or_else(|| LayerError::Invalid("a PAX header is malformed".into()))?;
         bytes = rest;
-        let bad = || {
-            LayerError::Broken(format!(
-                "a PAX header says {key} is {}, which cannot be",
+        let invalid_value = || {
+            LayerError::Invalid(format!(
+                "a PAX header has an invalid {key}: {}",
                 Escaped(value)
             ))
         };
-        let text = || std::str::from_utf8(value).map_err(|_| bad());
+        let text = || std::str::from_utf8(value).map_err(|_| invalid_value());
         match key {
             "path" => records.path = Some(value.to_vec()),
             "linkpath" => records.link = Some(value.to_vec()),
-            "size" => records.size = Some(text()?.parse().map_err(|_| bad())?),
-            "uid" => records.uid = Some(text()?.parse().map_err(|_| bad())?),
-            "gid" => records.gid = Some(text()?.parse().map_err(|_| bad())?),
-            "mtime" => records.modified = Some(time(text()?).ok_or_else(bad)?),
+            "size" => records.size = Some(text()?.parse().map_err(|_| invalid_value())?),
+            "uid" => records.uid = Some(text()?.parse().map_err(|_| invalid_value())?),
+            "gid" => records.gid = Some(text()?.parse().map_err(|_| invalid_value())?),
+            "mtime" => records.modified = Some(parse_time(text()?).ok_or_else(invalid_value)?),
             _ => {
                 if let Some(key) = key.strip_prefix(SPARSE) {
                     let sparse = records.sparse.get_or_insert_default();
                     if !sparse.set(key, value)? {
-                        return Err(bad());
+                        return Err(invalid_value());
                     }
                 } else if let Some(name) = key.strip_prefix(XATTR) {
-                    records.xattrs.retain(|(held, _)| held != name.as_bytes());
+                    records
+                        .xattrs
+                        .retain(|(existing, _)| existing != name.as_bytes());
                     if records.xattrs.len() >= XATTRS_MAX {
-                        return Err(LayerError::Broken(format!(
+                        return Err(LayerError::Invalid(format!(
                             "a PAX header has more than {XATTRS_MAX} attributes"
                         )));
                     }
@@ -71,15 +75,16 @@ pub fn read(mut bytes: &[u8], records: &mut Records) -> Result<(), LayerError> {
     Ok(())
 }
 
-/// The first record, `LENGTH KEY=VALUE\n`, and what follows it.
-fn record(bytes: &[u8]) -> Option<(&str, &[u8], &[u8])> {
-    let blank = bytes.iter().take(20).position(|byte| *byte == b' ')?;
-    let digits = std::str::from_utf8(&bytes[..blank]).ok()?;
+/// Parses the first record, `LENGTH KEY=VALUE\n`, and returns its key, its value and the remaining
+/// bytes.
+fn parse_record(bytes: &[u8]) -> Option<(&str, &[u8], &[u8])> {
+    let space = bytes.iter().take(20).position(|byte| *byte == b' ')?;
+    let digits = std::str::from_utf8(&bytes[..space]).ok()?;
     let length: usize = digits
         .parse()
         .ok()
         .filter(|_| digits.bytes().all(|digit| digit.is_ascii_digit()))?;
-    let body = bytes.get(blank + 1..length)?.strip_suffix(b"\n")?;
+    let body = bytes.get(space + 1..length)?.strip_suffix(b"\n")?;
     let equals = body.iter().position(|byte| *byte == b'=')?;
     Some((
         std::str::from_utf8(&body[..equals]).ok()?,
@@ -88,8 +93,8 @@ fn record(bytes: &[u8]) -> Option<(&str, &[u8], &[u8])> {
     ))
 }
 
-/// Seconds with a fraction of any length; what is finer than a nanosecond is cut.
-fn time(text: &str) -> Option<Time> {
+/// Parses seconds with an optional fraction, which is truncated to nanoseconds.
+fn parse_time(text: &str) -> Option<Time> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let seconds: i64 = whole.parse().ok()?;
     if !fraction.bytes().all(|digit| digit.is_ascii_digit()) {
@@ -97,7 +102,8 @@ fn time(text: &str) -> Option<Time> {
     }
     let digits = fraction.bytes().chain(std::iter::repeat(b'0')).take(9);
     let nanoseconds = digits.fold(0u32, |sum, digit| sum * 10 + u32::from(digit - b'0'));
-    // A fraction of a negative time goes further down; the kernel wants it upwards.
+    // PAX subtracts the fraction of a negative time, but the kernel expects nonnegative
+    // nanoseconds.
     if whole.starts_with('-') && nanoseconds > 0 {
         return Some(Time {
             seconds: seconds.checked_sub(1)?,

@@ -1,7 +1,8 @@
-//! One pass over a layer on several cores: read and decompressed by one thread, hashed by the next, written by a third.
+//! Processes a layer in one pass with three threads: one reads and decompresses, one hashes, and
+//! one writes.
 //!
-//! Blocks of bytes go round: from the reader over the hasher to the writer, and empty back to the reader, so that nothing is copied
-//! and a slow stage holds the others up instead of filling the memory.
+//! A fixed set of buffers circulates from the reader to the hasher to the writer and back. This
+//! avoids copies, and a slow stage blocks the others instead of increasing memory usage.
 
 use crate::LayerError;
 use crate::compression::{Archive, read_some};
@@ -13,23 +14,23 @@ use std::panic::resume_unwind;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, Builder, ScopedJoinHandle};
 
-/// How many blocks go round: two for each stage, and some for their unevenness.
+/// The number of circulating buffers: two per stage, plus slack for uneven speeds.
 const BLOCKS: usize = 8;
 
-/// Digests and length of all that was read; the digests are empty where nobody wants them.
+/// The digests and size of an archive. The digests are empty if hashing was disabled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LayerDigests {
-    /// `sha256:…` of the archive as it came.
+    /// The digest of the archive before decompression.
     pub digest: String,
-    /// `sha256:…` of the uncompressed tar.
+    /// The digest of the uncompressed tar.
     pub diff_id: String,
-    /// Length of the uncompressed tar.
+    /// The size of the uncompressed tar.
     pub bytes: u64,
 }
 
 impl LayerDigests {
-    /// The answer of a call that has unpacked an archive.
-    pub(crate) fn answer(&self, files: crate::extract::Extracted) -> Value {
+    /// Builds the response to an `unpack` call.
+    pub(crate) fn to_response(&self, files: crate::extract::Extracted) -> Value {
         json!({
             "digest": self.digest,
             "diffId": self.diff_id,
@@ -40,26 +41,28 @@ impl LayerDigests {
     }
 }
 
-/// Some uncompressed bytes: the first `length` of the buffer.
+/// A buffer whose first `length` bytes are uncompressed data.
 struct Block {
     buffer: Vec<u8>,
     length: usize,
 }
 
-/// Gives the uncompressed bytes of `source` to `write`, which runs on a thread of its own, reads what it leaves, and measures all.
+/// Decompresses `source` and passes it to `write`, which runs on its own thread. Anything that
+/// `write` leaves unread still counts toward the digests and the size.
 ///
-/// `with_digests`: hashing takes longer than all the rest, so files that become no layer are not hashed.
-/// `give_up` is called when `write` fails, so that a `source` that is waited for can be ended.
+/// Hashing is the slowest stage, so `with_digests` is false for archives that do not become layers.
+/// `abort` is called if `write` fails, so that the caller can unblock a pending read of `source`.
 pub fn run<R: Read + Send, T: Send>(
     source: R,
     with_digests: bool,
     write: impl FnOnce(&mut Stream) -> Result<T, LayerError> + Send,
-    give_up: &(dyn Fn() + Sync),
+    abort: &(dyn Fn() + Sync),
 ) -> Result<(T, LayerDigests), LayerError> {
     let mut archive = Archive::new(HashingReader::new(source))?;
     let compressed = archive.is_compressed();
     if !with_digests || !compressed {
-        // The archive is the tar, which the next stage hashes.
+        // The archive needs no hash of its own: either no digests are wanted, or it is the tar that
+        // the next stage hashes.
         archive.source().disable_hashing();
     }
     let (filled, to_hash) = sync_channel(BLOCKS);
@@ -67,7 +70,7 @@ pub fn run<R: Read + Send, T: Send>(
     let (recycled, empty) = sync_channel(BLOCKS);
     for _ in 0..BLOCKS {
         let buffer = vec![0; COPY_BYTES];
-        // There is room for all of them.
+        // This cannot block, because the channel has room for all blocks.
         drop(recycled.send(Block { buffer, length: 0 }));
     }
     thread::scope(|scope| {
@@ -85,7 +88,7 @@ pub fn run<R: Read + Send, T: Send>(
                     blocks: to_write,
                     recycled,
                     block: None,
-                    at: 0,
+                    offset: 0,
                 };
                 let written = write(&mut stream).and_then(|value| {
                     stream.drain()?;
@@ -93,14 +96,14 @@ pub fn run<R: Read + Send, T: Send>(
                 });
                 drop(stream);
                 if written.is_err() {
-                    give_up();
+                    abort();
                 }
                 written
             })
             .map_err(failed)?;
-        let written = joined(writing);
-        let digest = joined(reading);
-        let (diff_id, bytes) = joined(hashing);
+        let written = join_stage(writing);
+        let digest = join_stage(reading);
+        let (diff_id, bytes) = join_stage(hashing);
         let value = written?;
         let digest = if compressed && with_digests {
             digest
@@ -118,18 +121,18 @@ pub fn run<R: Read + Send, T: Send>(
     })
 }
 
-fn joined<T>(handle: ScopedJoinHandle<'_, T>) -> T {
+fn join_stage<T>(handle: ScopedJoinHandle<'_, T>) -> T {
     handle.join().unwrap_or_else(|panic| resume_unwind(panic))
 }
 
-/// The first stage; answers the digest of what it has read.
+/// The first stage: reads and decompresses. Returns the digest of the input.
 fn fill<R: Read>(
     mut archive: Archive<HashingReader<R>>,
     empty: &Receiver<Block>,
     filled: &SyncSender<io::Result<Block>>,
 ) -> String {
     let mut decoder = archive.decoder();
-    // An error of a channel is the end of the stage behind, which tells why.
+    // A channel error means that a later stage has stopped, and that stage reports the cause.
     while let Ok(mut block) = empty.recv() {
         match read_some(&mut decoder, &mut block.buffer) {
             Ok(0) => break,
@@ -149,7 +152,7 @@ fn fill<R: Read>(
     archive.into_source().digest()
 }
 
-/// The second stage; answers digest and length of the tar.
+/// The second stage: returns the digest and size of the tar.
 fn hash(
     to_hash: &Receiver<io::Result<Block>>,
     hashed: &SyncSender<io::Result<Block>>,
@@ -173,25 +176,25 @@ fn hash(
             }
             Ok(block)
         });
-        let ends = block.is_err();
-        if hashed.send(block).is_err() || ends {
+        let is_last = block.is_err();
+        if hashed.send(block).is_err() || is_last {
             break;
         }
     }
     (sum.map(Sha256Digest::finish).unwrap_or_default(), bytes)
 }
 
-/// The uncompressed bytes, for the third stage.
+/// The uncompressed stream that the third stage reads.
 pub struct Stream {
     blocks: Receiver<io::Result<Block>>,
     recycled: SyncSender<Block>,
     block: Option<Block>,
-    /// How much of the block is used.
-    at: usize,
+    /// The number of bytes consumed from the current block.
+    offset: usize,
 }
 
 impl Stream {
-    /// Bytes after the end of the archive count for the digest.
+    /// Consumes any bytes after the end of the archive, because they are part of the digest.
     fn drain(&mut self) -> Result<(), LayerError> {
         loop {
             let length = self.fill_buf().map_err(LayerError::Read)?.len();
@@ -208,23 +211,23 @@ impl BufRead for Stream {
         if self
             .block
             .as_ref()
-            .is_none_or(|block| self.at == block.length)
+            .is_none_or(|block| self.offset == block.length)
         {
             if let Some(block) = self.block.take() {
-                // The reader may have ended.
+                // Ignore errors: the reader may have finished.
                 drop(self.recycled.send(block));
             }
-            self.at = 0;
+            self.offset = 0;
             self.block = self.blocks.recv().ok().transpose()?;
         }
         Ok(self
             .block
             .as_ref()
-            .map_or(&[], |block| &block.buffer[self.at..block.length]))
+            .map_or(&[], |block| &block.buffer[self.offset..block.length]))
     }
 
     fn consume(&mut self, amount: usize) {
-        self.at += amount;
+        self.offset += amount;
     }
 }
 

@@ -1,16 +1,17 @@
-//! Files with holes, as GNU tar writes them: which parts of the file the archive holds (GNU tar manual, "Storing Sparse Files").
+//! Parses the maps of sparse files, which list the data segments stored in the archive (GNU tar
+//! manual, "Storing Sparse Files").
 
 use crate::limits::{SPARSE_PARTS_MAX, TAR_BYTES_MAX};
 use crate::{Escaped, LayerError};
 
-/// A part of the file that is in the archive.
+/// A data segment of a sparse file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
     pub offset: u64,
     pub length: u64,
 }
 
-/// The file that a sparse entry means: its length, and the parts of it, which lie in the archive one after the other.
+/// A sparse file: its logical size and its data segments, which the archive stores consecutively.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sparse {
     pub size: u64,
@@ -18,39 +19,41 @@ pub struct Sparse {
 }
 
 impl Sparse {
-    /// Checks a map: ascending, inside the file, and as long as what the archive holds of it.
+    /// Validates a map. The segments must be ascending, lie within the file, and add up to the
+    /// `stored` size.
     pub fn new(path: &[u8], size: u64, parts: Vec<Part>, stored: u64) -> Result<Self, LayerError> {
-        let broken =
-            |why: String| LayerError::Broken(format!("sparse entry {}: {why}", Escaped(path)));
+        let invalid = |reason: String| {
+            LayerError::Invalid(format!("sparse entry {}: {reason}", Escaped(path)))
+        };
         if size > TAR_BYTES_MAX {
-            return Err(broken(format!(
-                "its {size} bytes are over the limit of {TAR_BYTES_MAX}"
+            return Err(invalid(format!(
+                "its size of {size} bytes exceeds the limit of {TAR_BYTES_MAX}"
             )));
         }
-        let (mut end, mut held) = (0, 0);
+        let (mut end, mut total) = (0, 0);
         for part in &parts {
             let next = part.offset.checked_add(part.length);
             match next {
                 Some(next) if part.offset >= end && next <= size => end = next,
                 _ => {
-                    return Err(broken(format!(
-                        "its part of {} bytes at {} overlaps or lies outside",
+                    return Err(invalid(format!(
+                        "its part of {} bytes at {} overlaps another part or lies outside the file",
                         part.length, part.offset
                     )));
                 }
             }
-            held += part.length;
+            total += part.length;
         }
-        if held != stored {
-            return Err(broken(format!(
-                "its parts have {held} bytes, but the archive holds {stored}"
+        if total != stored {
+            return Err(invalid(format!(
+                "its parts have {total} bytes, but the archive holds {stored}"
             )));
         }
         Ok(Self { size, parts })
     }
 }
 
-/// A map that comes number by number, bounded.
+/// Builds a sparse map of limited size from a sequence of numbers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Map {
     parts: Vec<Part>,
@@ -58,13 +61,13 @@ pub struct Map {
 }
 
 impl Map {
-    /// The next number: an offset, then a length.
+    /// Adds the next number. Offsets and lengths alternate.
     pub fn push(&mut self, number: u64) -> Result<(), LayerError> {
         match self.offset.take() {
             None => self.offset = Some(number),
             Some(offset) => {
                 if self.parts.len() >= SPARSE_PARTS_MAX {
-                    return Err(LayerError::Broken(format!(
+                    return Err(LayerError::Invalid(format!(
                         "a sparse file has more than {SPARSE_PARTS_MAX} parts"
                     )));
                 }
@@ -77,16 +80,16 @@ impl Map {
         Ok(())
     }
 
-    /// All parts; None when a length is missing.
+    /// Returns the segments, or `None` if the last offset has no length.
     pub fn finish(self) -> Option<Vec<Part>> {
         self.offset.is_none().then_some(self.parts)
     }
 }
 
-/// PAX records of a sparse file, in any of their four versions.
+/// The PAX records of a sparse file, in any version of the format.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Records {
-    /// Version 1: the map is in front of the content.
+    /// The major version. In version 1, the map precedes the file's content.
     pub major: Option<u64>,
     pub name: Option<Vec<u8>>,
     pub size: Option<u64>,
@@ -94,14 +97,14 @@ pub struct Records {
 }
 
 impl Records {
-    /// Takes the record `GNU.sparse.KEY`; false when its value cannot be.
+    /// Applies the record `GNU.sparse.KEY`. Returns false if its value is invalid.
     pub fn set(&mut self, key: &str, value: &[u8]) -> Result<bool, LayerError> {
         let number = |text| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
         match key {
             "name" => self.name = Some(value.to_vec()),
             "map" => {
-                for word in value.split(|byte| *byte == b',') {
-                    let Some(number) = number(word) else {
+                for field in value.split(|byte| *byte == b',') {
+                    let Some(number) = number(field) else {
                         return Ok(false);
                     };
                     self.map.push(number)?;
@@ -115,7 +118,8 @@ impl Records {
                     "major" => self.major = Some(number),
                     "size" | "realsize" => self.size = Some(number),
                     "offset" | "numbytes" => self.map.push(number)?,
-                    // The minor version changes nothing for us, and the map's length tells itself.
+                    // The minor version makes no difference here, and the segment count follows
+                    // from the map.
                     _ => {}
                 }
             }
@@ -134,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_that_cannot_be_are_refused() {
+    fn invalid_maps_are_rejected() {
         assert!(Sparse::new(b"a", 10, vec![part(0, 3), part(5, 5)], 8).is_ok());
         assert!(Sparse::new(b"a", 10, vec![part(10, 0)], 0).is_ok());
         for (size, parts, stored) in [

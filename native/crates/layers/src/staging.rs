@@ -1,4 +1,4 @@
-//! A directory that gets its name only when it is whole.
+//! A staging directory that is renamed to its destination only when it is complete.
 
 use crate::{Escaped, LayerError, sys};
 use shoal_protocol::{Doing, Failure, FailureCode};
@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Between the destination's name and a number, while it is being made.
-const MARK: &str = ".unpacking-";
+/// The separator between the destination's name and a unique suffix in a staging directory's name.
+const STAGING_INFIX: &str = ".unpacking-";
 
 static NEXT: AtomicU64 = AtomicU64::new(0);
-/// Directories that this process is filling now; any other with the mark was left by one that was killed.
+/// The staging directories that this process is using. Any other one was left by a killed process.
 static ACTIVE: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// A directory beside its destination. It is removed when it is dropped before it was published.
+/// A staging directory next to its destination. Dropping it before `publish` removes it.
 pub struct Staging {
     parent: PathBuf,
     name: OsString,
@@ -29,30 +29,31 @@ pub struct Staging {
 }
 
 impl Staging {
-    /// Makes the directory, after removing what a killed process has left of the same destination.
+    /// Creates the staging directory, after removing stale ones for the same destination.
     pub fn new(destination: &Path) -> Result<Self, LayerError> {
         let (Some(parent), Some(name)) = (destination.parent(), destination.file_name()) else {
-            return Err(LayerError::Broken(format!(
+            return Err(LayerError::Invalid(format!(
                 "the destination {} has no name",
                 destination.display()
             )));
         };
         if fs::symlink_metadata(destination).is_ok() {
-            return Err(taken(destination));
+            return Err(already_exists(destination));
         }
-        let failed = |what: String| move |error: io::Error| LayerError::Write(what, error);
+        let failed =
+            |operation: String| move |error: io::Error| LayerError::Write(operation, error);
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(parent)
-            .map_err(failed(format!("making {}", parent.display())))?;
+            .map_err(failed(format!("creating {}", parent.display())))?;
         spread_layers(parent);
         let mut active = active();
-        remove_left(parent, name, &active)
-            .map_err(failed("removing what an earlier unpacking left".into()))?;
+        remove_stale(parent, name, &active)
+            .map_err(failed("removing the leftovers of an earlier unpack".into()))?;
         let mut working_name = name.to_owned();
         working_name.push(format!(
-            "{MARK}{}-{}",
+            "{STAGING_INFIX}{}-{}",
             std::process::id(),
             NEXT.fetch_add(1, Ordering::Relaxed)
         ));
@@ -60,7 +61,7 @@ impl Staging {
         fs::DirBuilder::new()
             .mode(0o755)
             .create(&working)
-            .map_err(failed(format!("making {}", working.display())))?;
+            .map_err(failed(format!("creating {}", working.display())))?;
         active.insert(working.clone());
         Ok(Self {
             parent: parent.to_owned(),
@@ -76,7 +77,7 @@ impl Staging {
         })
     }
 
-    /// Puts everything on the disk and gives the directory its name.
+    /// Syncs the contents to disk and renames the directory to its destination.
     pub fn publish(mut self) -> Result<(), Failure> {
         let parent = sys::open_directory(&self.parent).doing("")?;
         let working = sys::open_directory(&self.working).doing("")?;
@@ -84,14 +85,14 @@ impl Staging {
         let from = self
             .working
             .file_name()
-            .expect("it was made with a name")
+            .expect("the staging path has a file name")
             .as_bytes();
         if let Err(error) = sys::rename_new(parent.as_fd(), from, self.name.as_bytes()) {
             return Err(match error.raw_os_error() {
                 Some(libc::EEXIST) => Failure::new(
                     FailureCode::AlreadyExists,
                     "",
-                    format!("{} appeared meanwhile", Escaped(self.name.as_bytes())),
+                    format!("{} was created concurrently", Escaped(self.name.as_bytes())),
                 ),
                 _ => Failure::io("", &error),
             });
@@ -99,7 +100,8 @@ impl Staging {
         active().remove(&self.working);
         self.published = true;
         fs::File::from(parent).sync_all().map_err(|error| {
-            // Whether the name is on the disk is unknown: without it, nobody relies on it.
+            // The rename may not be durable, so remove the layer on drop rather than let callers
+            // rely on it.
             self.working = self.parent.join(&self.name);
             self.published = false;
             Failure::io("", &error)
@@ -114,7 +116,7 @@ impl Drop for Staging {
         }
         if let Err(error) = fs::remove_dir_all(&self.working) {
             eprintln!(
-                "shoal-core: layers: cannot remove {}: {error}; the next unpacking of this layer tries again",
+                "shoal-core: layers: cannot remove {}: {error}; the next unpack of this layer will retry",
                 self.working.display()
             );
         }
@@ -122,9 +124,9 @@ impl Drop for Staging {
     }
 }
 
-/// Layers have nothing to do with each other. Beside each other, ext4 would make the files of each where those of the last were:
-/// two at once wait for the same bitmaps, and without a journal every new file passes over all that were removed in the last minutes.
-/// Only a hint, so a file system that does not take it is as well.
+/// Asks ext4 to place each layer in its own block groups. Otherwise, concurrent unpacks contend for
+/// the same bitmaps, and without a journal, every file creation scans the recently deleted inodes.
+/// This is only a hint, so errors are ignored.
 fn spread_layers(parent: &Path) {
     drop(sys::open_directory(parent).and_then(|parent| sys::spread_children(parent.as_fd())));
 }
@@ -133,17 +135,17 @@ fn active() -> MutexGuard<'static, BTreeSet<PathBuf>> {
     ACTIVE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub fn taken(destination: &Path) -> LayerError {
+pub fn already_exists(destination: &Path) -> LayerError {
     LayerError::Failure(Failure::new(
         FailureCode::AlreadyExists,
         "",
-        format!("{} exists already", destination.display()),
+        format!("{} already exists", destination.display()),
     ))
 }
 
-fn remove_left(parent: &Path, name: &OsStr, active: &BTreeSet<PathBuf>) -> io::Result<()> {
+fn remove_stale(parent: &Path, name: &OsStr, active: &BTreeSet<PathBuf>) -> io::Result<()> {
     let mut prefix = name.as_bytes().to_vec();
-    prefix.extend_from_slice(MARK.as_bytes());
+    prefix.extend_from_slice(STAGING_INFIX.as_bytes());
     for entry in fs::read_dir(parent)? {
         let path = entry?.path();
         if path

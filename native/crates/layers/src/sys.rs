@@ -1,4 +1,5 @@
-//! System calls beneath a directory descriptor. No name here is ever resolved outside the tree it is of.
+//! File system calls relative to a directory descriptor. None of them resolves a name outside the
+//! tree.
 
 use crate::limits::XATTR_BYTES_MAX;
 use crate::pax::Time;
@@ -12,9 +13,10 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-/// The kernel gives up a safe resolution when a rename anywhere gets in its way; then it is asked again, at most this often.
+/// The maximum number of retries of openat2, which fails with EAGAIN if it races with a rename
+/// anywhere on the system.
 const RESOLVE_ATTEMPTS_MAX: u32 = 128;
-/// Longest list of attribute names, as in the kernel (XATTR_LIST_MAX).
+/// The maximum size of a list of attribute names (the kernel's XATTR_LIST_MAX).
 const XATTR_LIST_BYTES_MAX: usize = 64 * 1024;
 
 const NO_FOLLOW: AtFlags = AtFlags::SYMLINK_NOFOLLOW;
@@ -23,7 +25,7 @@ fn open_flags(flags: i32) -> OFlags {
     OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC
 }
 
-/// Opens a path as if `root` were `/`: links, absolute ones too, and `..` stay beneath it.
+/// Opens a path as if `root` were `/`. Neither symlinks nor `..` can escape it.
 pub fn open_in_root(root: BorrowedFd<'_>, path: &[u8], flags: i32) -> io::Result<OwnedFd> {
     let path = if path.is_empty() { b"." } else { path };
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
@@ -36,22 +38,23 @@ pub fn open_in_root(root: BorrowedFd<'_>, path: &[u8], flags: i32) -> io::Result
     }
 }
 
-/// Opens what is at a name for reading; a link is refused.
+/// Opens a directory entry for reading. Fails if it is a symlink.
 pub fn open_child(parent: BorrowedFd<'_>, name: &[u8], flags: i32) -> io::Result<OwnedFd> {
     let flags = open_flags(flags | libc::O_RDONLY | libc::O_NOFOLLOW);
     Ok(fs::openat(parent, name, flags, Mode::empty())?)
 }
 
-/// Target of a link.
+/// Returns the target of a symlink.
 pub fn link_target(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<Vec<u8>> {
     Ok(fs::readlinkat(parent, name, Vec::new())?.into_bytes())
 }
 
-/// Names of the extended attributes of what is at a name, a link not followed; none where the file system has none.
+/// Lists a file's extended attributes without following symlinks. The list is empty if the file
+/// system does not support them.
 pub fn xattr_names(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<Vec<Vec<u8>>> {
     let mut names = vec![0u8; XATTR_LIST_BYTES_MAX];
-    match fs::llistxattr(path_of(parent, name), &mut names) {
-        Ok(got) => Ok(names[..got]
+    match fs::llistxattr(proc_path(parent, name), &mut names) {
+        Ok(length) => Ok(names[..length]
             .split(|byte| *byte == 0)
             .filter(|name| !name.is_empty())
             .map(<[u8]>::to_vec)
@@ -61,12 +64,12 @@ pub fn xattr_names(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<Vec<Vec<u8
     }
 }
 
-/// The value of an extended attribute of what is at a name, a link not followed; None where it has none of that name.
+/// Reads an extended attribute without following symlinks. Returns `None` if it is not set.
 pub fn xattr(parent: BorrowedFd<'_>, name: &[u8], key: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let mut value = vec![0u8; XATTR_BYTES_MAX];
-    match fs::lgetxattr(path_of(parent, name), key, &mut value) {
-        Ok(got) => {
-            value.truncate(got);
+    match fs::lgetxattr(proc_path(parent, name), key, &mut value) {
+        Ok(length) => {
+            value.truncate(length);
             Ok(Some(value))
         }
         Err(Errno::NODATA | Errno::NOTSUP) => Ok(None),
@@ -74,13 +77,13 @@ pub fn xattr(parent: BorrowedFd<'_>, name: &[u8], key: &[u8]) -> io::Result<Opti
     }
 }
 
-/// Opens a directory by its path from outside the tree; a link at its end is refused.
+/// Opens a directory by its host path. Fails if the last component is a symlink.
 pub fn open_directory(path: &Path) -> io::Result<OwnedFd> {
     let flags = open_flags(libc::O_RDONLY | libc::O_DIRECTORY | libc::O_NOFOLLOW);
     Ok(fs::open(path, flags, Mode::empty())?)
 }
 
-/// Creates a file that must not exist, for writing; its mode is cut by the umask.
+/// Creates a new file for writing. The umask applies to `mode`.
 pub fn create_file(parent: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Result<OwnedFd> {
     let flags = open_flags(libc::O_CREAT | libc::O_EXCL | libc::O_WRONLY | libc::O_NOFOLLOW);
     Ok(fs::openat(parent, name, flags, Mode::from_raw_mode(mode))?)
@@ -90,18 +93,18 @@ pub fn make_directory(parent: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Res
     Ok(fs::mkdirat(parent, name, Mode::from_raw_mode(mode))?)
 }
 
-/// Another name for what is at `from`; a link there is not followed.
+/// Creates a hard link to `from` without following symlinks.
 pub fn hard_link(
     from_parent: BorrowedFd<'_>,
     from: &[u8],
     parent: BorrowedFd<'_>,
     name: &[u8],
 ) -> io::Result<()> {
-    let as_it_is = AtFlags::empty();
-    Ok(fs::linkat(from_parent, from, parent, name, as_it_is)?)
+    let no_follow = AtFlags::empty();
+    Ok(fs::linkat(from_parent, from, parent, name, no_follow)?)
 }
 
-/// Makes a device node or FIFO; `mode` holds its type.
+/// Creates a device node or a FIFO. `mode` includes the file type.
 pub fn make_node(
     parent: BorrowedFd<'_>,
     name: &[u8],
@@ -114,7 +117,7 @@ pub fn make_node(
     Ok(fs::mknodat(parent, name, kind, mode, device)?)
 }
 
-/// The file at a name, a link not followed; None when there is none.
+/// Returns a file's status without following symlinks, or `None` if it does not exist.
 pub fn status(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<Option<Stat>> {
     match fs::statat(parent, name, NO_FOLLOW) {
         Err(Errno::NOENT) => Ok(None),
@@ -126,7 +129,7 @@ pub fn remove_file(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<()> {
     Ok(fs::unlinkat(parent, name, AtFlags::empty())?)
 }
 
-/// An owner as the kernel is told it: the highest number means that it stays.
+/// Converts IDs for chown, where `u32::MAX` means "leave unchanged".
 fn owner(uid: u32, gid: u32) -> (Option<Uid>, Option<Gid>) {
     (
         (uid != u32::MAX).then(|| Uid::from_raw(uid)),
@@ -134,13 +137,13 @@ fn owner(uid: u32, gid: u32) -> (Option<Uid>, Option<Gid>) {
     )
 }
 
-/// Sets the owner of what is at a name, a link not followed.
+/// Sets a file's owner without following symlinks.
 pub fn set_owner(parent: BorrowedFd<'_>, name: &[u8], uid: u32, gid: u32) -> io::Result<()> {
     let (uid, gid) = owner(uid, gid);
     Ok(fs::chownat(parent, name, uid, gid, NO_FOLLOW)?)
 }
 
-/// Sets the mode of what is at a name, which must be no link.
+/// Sets a file's mode. The file must not be a symlink.
 pub fn set_mode(parent: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Result<()> {
     let mode = Mode::from_raw_mode(mode);
     Ok(fs::chmodat(parent, name, mode, AtFlags::empty())?)
@@ -157,37 +160,38 @@ fn both_times(time: Time) -> Timestamps {
     }
 }
 
-/// Sets when what is at a name was read and changed, a link not followed.
+/// Sets a file's access and modification times without following symlinks.
 pub fn set_time(parent: BorrowedFd<'_>, name: &[u8], time: Time) -> io::Result<()> {
     let times = both_times(time);
     Ok(fs::utimensat(parent, name, &times, NO_FOLLOW)?)
 }
 
 /// Sets the owner of an open file.
-pub fn set_owner_of(file: BorrowedFd<'_>, uid: u32, gid: u32) -> io::Result<()> {
+pub fn set_fd_owner(file: BorrowedFd<'_>, uid: u32, gid: u32) -> io::Result<()> {
     let (uid, gid) = owner(uid, gid);
     Ok(fs::fchown(file, uid, gid)?)
 }
 
-/// Sets when an open file was read and changed.
-pub fn set_time_of(file: BorrowedFd<'_>, time: Time) -> io::Result<()> {
+/// Sets the access and modification times of an open file.
+pub fn set_fd_time(file: BorrowedFd<'_>, time: Time) -> io::Result<()> {
     Ok(fs::futimens(file, &both_times(time))?)
 }
 
 /// Sets an extended attribute of an open file.
-pub fn set_xattr_of(file: BorrowedFd<'_>, key: &[u8], value: &[u8]) -> io::Result<()> {
+pub fn set_fd_xattr(file: BorrowedFd<'_>, key: &[u8], value: &[u8]) -> io::Result<()> {
     Ok(fs::fsetxattr(file, key, value, XattrFlags::empty())?)
 }
 
-/// Takes from a directory the access list that what is made in it would get.
-pub fn remove_default_access(directory: BorrowedFd<'_>) -> io::Result<()> {
+/// Removes a directory's default ACL, which new files would inherit.
+pub fn remove_default_acl(directory: BorrowedFd<'_>) -> io::Result<()> {
     match fs::fremovexattr(directory, "system.posix_acl_default") {
         Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
         other => Ok(other?),
     }
 }
 
-/// Has ext4 put every directory that is made in this one where there is most room, instead of beside it (chattr(1), T). Other file systems refuse.
+/// Makes ext4 spread this directory's subdirectories across block groups (the T attribute in
+/// chattr(1)). Fails on other file systems.
 pub fn spread_children(directory: BorrowedFd<'_>) -> io::Result<()> {
     let flags = fs::ioctl_getflags(directory)?;
     if flags.contains(IFlags::TOPDIR) {
@@ -196,14 +200,14 @@ pub fn spread_children(directory: BorrowedFd<'_>) -> io::Result<()> {
     Ok(fs::ioctl_setflags(directory, flags | IFlags::TOPDIR)?)
 }
 
-/// User and group of what this process makes.
+/// Returns the effective user and group IDs.
 pub fn effective_ids() -> (u32, u32) {
     (geteuid().as_raw(), getegid().as_raw())
 }
 
-/// Gives this thread a umask of its own, of 0; false where the kernel does not let it have one.
+/// Gives this thread a private umask of 0. Returns false if the kernel does not allow that.
 pub fn clear_thread_umask() -> bool {
-    // SAFETY: no pointers. What was shared (umask, working directory, root) this thread from now on has for itself.
+    // SAFETY: no pointers are passed. The thread gets its own umask, working directory and root.
     if unsafe { libc::unshare(libc::CLONE_FS) } != 0 {
         return false;
     }
@@ -211,20 +215,21 @@ pub fn clear_thread_umask() -> bool {
     true
 }
 
-/// Sets an extended attribute of what is at a name, a link not followed.
+/// Sets an extended attribute without following symlinks.
 pub fn set_xattr(parent: BorrowedFd<'_>, name: &[u8], key: &[u8], value: &[u8]) -> io::Result<()> {
-    let path = path_of(parent, name);
+    let path = proc_path(parent, name);
     Ok(fs::lsetxattr(path, key, value, XattrFlags::empty())?)
 }
 
-/// Renames within one directory; fails with EEXIST when the new name is taken.
+/// Renames a file within a directory. Fails with EEXIST if the new name exists.
 pub fn rename_new(parent: BorrowedFd<'_>, from: &[u8], to: &[u8]) -> io::Result<()> {
     let flags = RenameFlags::NOREPLACE;
     Ok(fs::renameat_with(parent, from, parent, to, flags)?)
 }
 
-/// A name in a directory as a path, for calls that take no directory descriptor on every kernel: the link in /proc leads to just that directory.
-fn path_of(parent: BorrowedFd<'_>, name: &[u8]) -> Vec<u8> {
+/// Builds a /proc path to `name` in `parent`, for calls that do not accept a directory descriptor
+/// on every kernel.
+fn proc_path(parent: BorrowedFd<'_>, name: &[u8]) -> Vec<u8> {
     let directory = format!("/proc/thread-self/fd/{}/", parent.as_raw_fd());
     [directory.as_bytes(), name].concat()
 }

@@ -1,4 +1,4 @@
-//! Reading tar: ustar, PAX, GNU long names and sparse files, entry by entry from a stream that is read once.
+//! A streaming tar reader that supports ustar, PAX, GNU long names and sparse files.
 
 use crate::compression::read_some;
 use crate::limits::{EXTENDED_HEADER_BYTES_MAX, PATH_BYTES_MAX};
@@ -28,7 +28,7 @@ pub enum Kind {
     },
 }
 
-/// One entry; its content, of `size` bytes, is read from the reader before the next entry.
+/// An archive entry. Its `size` bytes of content follow it in the stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Entry {
     pub path: Vec<u8>,
@@ -41,17 +41,18 @@ pub struct Entry {
     pub gid: u32,
     pub modified: Time,
     pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Where the content belongs, of a file with holes.
+    /// The sparse map, if this is a sparse file.
     pub sparse: Option<Sparse>,
 }
 
-/// Reads entries. Content that is not read is passed over.
+/// Reads the entries of a tar archive. Unread content is skipped.
 pub struct Tar<R> {
     source: R,
-    /// Content of the entry at hand that is still to come, and what fills its last block.
+    /// The number of unread content bytes in the current entry. `padding` bytes follow them.
     content: u64,
     padding: u64,
-    /// Whether the archive may end without the two zero blocks: its digest will tell whether it is whole.
+    /// Whether the archive may end without its two zero blocks. Truncation is then detected by the
+    /// digest.
     open_end: bool,
 }
 
@@ -65,7 +66,7 @@ impl<R: BufRead> Tar<R> {
         }
     }
 
-    /// The next entry; None at the end of the archive.
+    /// Returns the next entry, or `None` at the end of the archive.
     pub fn next(&mut self) -> Result<Option<Entry>, LayerError> {
         let mut records = Records::default();
         let mut long_path = None;
@@ -80,25 +81,25 @@ impl<R: BufRead> Tar<R> {
             let header = Header(&block);
             header.check()?;
             let size = header.number(124, 12, "size")?;
-            // PAX sizes are of the entry, never of the headers before it.
-            let mut set = |size: u64| {
+            // A PAX size applies only to the entry itself, not to the extended headers before it.
+            let mut set_content_size = |size: u64| {
                 self.content = size;
                 self.padding = size.next_multiple_of(BLOCK_BYTES as u64) - size;
             };
             match header.0[156] {
                 b'x' => {
-                    set(size);
-                    pax::read(&self.extended(size)?, &mut records)?;
+                    set_content_size(size);
+                    pax::read(&self.read_extended_header(size)?, &mut records)?;
                 }
-                // Of all entries that follow; writers put comments here, and readers of layers pass it over.
-                b'g' => set(size),
+                // A global PAX header. Writers use it for comments, and layer readers skip it.
+                b'g' => set_content_size(size),
                 b'L' => {
-                    set(size);
-                    long_path = Some(until_nul(&self.extended(size)?).to_vec());
+                    set_content_size(size);
+                    long_path = Some(until_nul(&self.read_extended_header(size)?).to_vec());
                 }
                 b'K' => {
-                    set(size);
-                    long_link = Some(until_nul(&self.extended(size)?).to_vec());
+                    set_content_size(size);
+                    long_link = Some(until_nul(&self.read_extended_header(size)?).to_vec());
                 }
                 flag => {
                     let pax_sparse = records.sparse.take();
@@ -109,17 +110,17 @@ impl<R: BufRead> Tar<R> {
                         .or(long_path)
                         .unwrap_or_else(|| header.path());
                     let kind = header.kind(flag, &path)?;
-                    // Only files have content, whatever the size field of another entry says.
+                    // Only regular files have content, regardless of the size field.
                     let size = if kind == Kind::File {
                         records.size.unwrap_or(size)
                     } else {
                         0
                     };
-                    set(size);
+                    set_content_size(size);
                     let sparse = match (flag, pax_sparse) {
                         (b'S', _) => Some(self.old_sparse(&block, &path)?),
-                        (_, Some(told)) if kind == Kind::File => {
-                            Some(self.pax_sparse(told, &path)?)
+                        (_, Some(sparse_records)) if kind == Kind::File => {
+                            Some(self.pax_sparse(sparse_records, &path)?)
                         }
                         _ => None,
                     };
@@ -131,13 +132,13 @@ impl<R: BufRead> Tar<R> {
                             .unwrap_or_else(|| until_nul(&block[157..257]).to_vec()),
                         kind,
                         size,
-                        mode: header.small(100, 8, "mode")? & 0o7777,
+                        mode: header.number_u32(100, 8, "mode")? & 0o7777,
                         uid: records
                             .uid
-                            .map_or_else(|| header.small(108, 8, "uid"), Ok)?,
+                            .map_or_else(|| header.number_u32(108, 8, "uid"), Ok)?,
                         gid: records
                             .gid
-                            .map_or_else(|| header.small(116, 8, "gid"), Ok)?,
+                            .map_or_else(|| header.number_u32(116, 8, "gid"), Ok)?,
                         modified: match records.modified {
                             Some(time) => time,
                             None => Time {
@@ -150,7 +151,7 @@ impl<R: BufRead> Tar<R> {
                         path,
                     };
                     if entry.path.len() > PATH_BYTES_MAX || entry.link.len() > PATH_BYTES_MAX {
-                        return Err(LayerError::Broken(format!(
+                        return Err(LayerError::Invalid(format!(
                             "entry {}…: a path is longer than {PATH_BYTES_MAX} bytes",
                             Escaped(&entry.path[..entry.path.len().min(64)])
                         )));
@@ -161,26 +162,28 @@ impl<R: BufRead> Tar<R> {
         }
     }
 
-    /// Content of the entry at hand as it lies there, at most `most` bytes; none at its end. Then `used` tells how much of it was taken.
-    pub fn content(&mut self, most: u64) -> Result<&[u8], LayerError> {
-        let want = usize::try_from(self.content.min(most)).unwrap_or(usize::MAX);
-        if want == 0 {
+    /// Returns up to `limit` buffered content bytes of the current entry, or an empty slice at its
+    /// end. Call `consume` to advance.
+    pub fn content(&mut self, limit: u64) -> Result<&[u8], LayerError> {
+        let length_max = usize::try_from(self.content.min(limit)).unwrap_or(usize::MAX);
+        if length_max == 0 {
             return Ok(&[]);
         }
-        let there = self.source.fill_buf().map_err(LayerError::Read)?;
-        if there.is_empty() {
+        let buffered = self.source.fill_buf().map_err(LayerError::Read)?;
+        if buffered.is_empty() {
             return Err(LayerError::Read(io::ErrorKind::UnexpectedEof.into()));
         }
-        Ok(&there[..there.len().min(want)])
+        Ok(&buffered[..buffered.len().min(length_max)])
     }
 
-    /// Takes what `content` has shown.
-    pub fn used(&mut self, count: usize) {
+    /// Consumes bytes returned by `content`.
+    pub fn consume(&mut self, count: usize) {
         self.source.consume(count);
         self.content -= count as u64;
     }
 
-    /// The map of GNU tar's own format: four parts in the header, and 21 in each block that follows.
+    /// Reads a sparse map in the old GNU format: 4 segments in the header, and 21 in each extension
+    /// block.
     fn old_sparse(&mut self, block: &[u8; BLOCK_BYTES], path: &[u8]) -> Result<Sparse, LayerError> {
         let mut map = Map::default();
         let header = Header(block);
@@ -198,32 +201,37 @@ impl<R: BufRead> Tar<R> {
         Sparse::new(path, size, map.finish().unwrap_or_default(), self.content)
     }
 
-    /// The map of PAX: in its records, or in version 1 in front of the content, as lines of digits that fill whole blocks.
-    fn pax_sparse(&mut self, told: sparse::Records, path: &[u8]) -> Result<Sparse, LayerError> {
-        let broken = || {
-            LayerError::Broken(format!(
+    /// Reads a PAX sparse map. It is stored in the records, or in version 1 before the content, as
+    /// decimal lines padded to whole blocks.
+    fn pax_sparse(
+        &mut self,
+        sparse_records: sparse::Records,
+        path: &[u8],
+    ) -> Result<Sparse, LayerError> {
+        let malformed = || {
+            LayerError::Invalid(format!(
                 "sparse entry {}: its map is malformed",
                 Escaped(path)
             ))
         };
-        let mut map = told.map;
-        if told.major.is_some_and(|major| major > 0) {
-            let (mut block, mut at) = ([0; BLOCK_BYTES], BLOCK_BYTES);
+        let mut map = sparse_records.map;
+        if sparse_records.major.is_some_and(|major| major > 0) {
+            let (mut block, mut offset) = ([0; BLOCK_BYTES], BLOCK_BYTES);
             let mut number = || -> Result<u64, LayerError> {
                 let mut value: Option<u64> = None;
                 loop {
-                    if at == BLOCK_BYTES {
+                    if offset == BLOCK_BYTES {
                         self.content = self
                             .content
                             .checked_sub(BLOCK_BYTES as u64)
-                            .ok_or_else(broken)?;
+                            .ok_or_else(malformed)?;
                         self.source
                             .read_exact(&mut block)
                             .map_err(LayerError::Read)?;
-                        at = 0;
+                        offset = 0;
                     }
-                    let byte = block[at];
-                    at += 1;
+                    let byte = block[offset];
+                    offset += 1;
                     match (byte, value) {
                         (b'\n', Some(value)) => return Ok(value),
                         (b'0'..=b'9', _) => {
@@ -232,9 +240,9 @@ impl<R: BufRead> Tar<R> {
                                 .checked_mul(10)
                                 .and_then(|value| value.checked_add(u64::from(byte - b'0')))
                                 .map(Some)
-                                .ok_or_else(broken)?;
+                                .ok_or_else(malformed)?;
                         }
-                        _ => return Err(broken()),
+                        _ => return Err(malformed()),
                     }
                 }
             };
@@ -244,11 +252,17 @@ impl<R: BufRead> Tar<R> {
                 map.push(number()?)?;
             }
         }
-        let size = told.size.ok_or_else(broken)?;
-        Sparse::new(path, size, map.finish().ok_or_else(broken)?, self.content)
+        let size = sparse_records.size.ok_or_else(malformed)?;
+        Sparse::new(
+            path,
+            size,
+            map.finish().ok_or_else(malformed)?,
+            self.content,
+        )
     }
 
-    /// The next header block; None at a zero block, or at the end where that is allowed.
+    /// Reads the next header block. Returns `None` for a zero block, or at the end of the input if
+    /// `open_end` is set.
     fn block(&mut self) -> Result<Option<[u8; BLOCK_BYTES]>, LayerError> {
         let mut block = [0; BLOCK_BYTES];
         match read_some(&mut self.source, &mut block).map_err(LayerError::Read)? {
@@ -258,10 +272,10 @@ impl<R: BufRead> Tar<R> {
         }
     }
 
-    fn extended(&mut self, size: u64) -> Result<Vec<u8>, LayerError> {
+    fn read_extended_header(&mut self, size: u64) -> Result<Vec<u8>, LayerError> {
         if size > EXTENDED_HEADER_BYTES_MAX {
-            return Err(LayerError::Broken(format!(
-                "an extended header of {size} bytes is over the limit of {EXTENDED_HEADER_BYTES_MAX}"
+            return Err(LayerError::Invalid(format!(
+                "an extended header of {size} bytes exceeds the limit of {EXTENDED_HEADER_BYTES_MAX}"
             )));
         }
         let mut bytes = vec![0; usize::try_from(size).expect("under the limit")];
@@ -287,20 +301,21 @@ impl<R: BufRead> Tar<R> {
 struct Header<'a>(&'a [u8; BLOCK_BYTES]);
 
 impl Header<'_> {
-    /// Checks the checksum: of all bytes, its own field counted as blanks. Some old writers summed signed bytes.
+    /// Verifies the checksum, which is the sum of all bytes with the checksum field read as spaces.
+    /// Some old writers summed signed bytes.
     fn check(&self) -> Result<(), LayerError> {
-        let wanted = octal(&self.0[148..156]);
+        let expected = octal(&self.0[148..156]);
         let mut block = *self.0;
         block[148..156].fill(b' ');
         let bytes = || block.into_iter();
         let unsigned: u64 = bytes().map(u64::from).sum();
         let signed: i64 = bytes().map(|byte| i64::from(byte.cast_signed())).sum();
-        if wanted == Some(unsigned)
-            || wanted.and_then(|sum| i64::try_from(sum).ok()) == Some(signed)
+        if expected == Some(unsigned)
+            || expected.and_then(|sum| i64::try_from(sum).ok()) == Some(signed)
         {
             return Ok(());
         }
-        Err(LayerError::Broken(
+        Err(LayerError::Invalid(
             "it is not a tar archive, or it is damaged: a header's checksum is wrong".into(),
         ))
     }
@@ -308,12 +323,12 @@ impl Header<'_> {
     fn kind(&self, flag: u8, path: &[u8]) -> Result<Kind, LayerError> {
         let device = |this: &Self| {
             Ok::<_, LayerError>((
-                this.small(329, 8, "device major")?,
-                this.small(337, 8, "device minor")?,
+                this.number_u32(329, 8, "device major")?,
+                this.number_u32(337, 8, "device minor")?,
             ))
         };
         Ok(match flag {
-            // Before ustar a directory was told by its name.
+            // Before ustar, a trailing slash marked a directory.
             0 | b'0' | b'7' if path.ends_with(b"/") => Kind::Directory,
             0 | b'0' | b'7' | b'S' => Kind::File,
             b'1' => Kind::HardLink,
@@ -323,7 +338,7 @@ impl Header<'_> {
             b'5' => Kind::Directory,
             b'6' => Kind::Fifo,
             other => {
-                return Err(LayerError::Broken(format!(
+                return Err(LayerError::Invalid(format!(
                     "entry {} is of an unknown type {:?}",
                     Escaped(path),
                     char::from(other)
@@ -332,19 +347,19 @@ impl Header<'_> {
         })
     }
 
-    /// Parts of a sparse file: offset and length in twelve digits each, as many as there are.
-    fn sparse_parts(&self, at: usize, most: usize, map: &mut Map) -> Result<(), LayerError> {
-        for at in (0..most).map(|index| at + 24 * index) {
-            if self.0[at] == 0 {
+    /// Reads up to `limit` sparse segments, each a 12-byte offset and a 12-byte length.
+    fn sparse_parts(&self, offset: usize, limit: usize, map: &mut Map) -> Result<(), LayerError> {
+        for offset in (0..limit).map(|index| offset + 24 * index) {
+            if self.0[offset] == 0 {
                 break;
             }
-            map.push(self.number(at, 12, "sparse offset")?)?;
-            map.push(self.number(at + 12, 12, "sparse length")?)?;
+            map.push(self.number(offset, 12, "sparse offset")?)?;
+            map.push(self.number(offset + 12, 12, "sparse length")?)?;
         }
         Ok(())
     }
 
-    /// Prefix and name of ustar; the name alone of every other format.
+    /// Returns the entry's path. Only ustar headers have a prefix field.
     fn path(&self) -> Vec<u8> {
         let name = until_nul(&self.0[..100]);
         let prefix = until_nul(&self.0[345..500]);
@@ -354,37 +369,44 @@ impl Header<'_> {
         [prefix, b"/", name].concat()
     }
 
-    fn number(&self, at: usize, length: usize, what: &str) -> Result<u64, LayerError> {
-        u64::try_from(self.signed(at, length, what)?).map_err(|_| self.bad(what))
+    fn number(&self, offset: usize, length: usize, field_name: &str) -> Result<u64, LayerError> {
+        u64::try_from(self.signed(offset, length, field_name)?)
+            .map_err(|_| self.invalid_field(field_name))
     }
 
-    fn small(&self, at: usize, length: usize, what: &str) -> Result<u32, LayerError> {
-        u32::try_from(self.signed(at, length, what)?).map_err(|_| self.bad(what))
+    fn number_u32(
+        &self,
+        offset: usize,
+        length: usize,
+        field_name: &str,
+    ) -> Result<u32, LayerError> {
+        u32::try_from(self.signed(offset, length, field_name)?)
+            .map_err(|_| self.invalid_field(field_name))
     }
 
-    /// A number in octal digits, or, with the first bit set, in base 256.
-    fn signed(&self, at: usize, length: usize, what: &str) -> Result<i64, LayerError> {
-        let field = &self.0[at..at + length];
+    /// Parses a number in octal, or in base 256 if the first bit is set.
+    fn signed(&self, offset: usize, length: usize, field_name: &str) -> Result<i64, LayerError> {
+        let field = &self.0[offset..offset + length];
         let value = if field[0] & 0x80 != 0 {
-            // The bit after the mark is the sign.
+            // The bit after the base-256 marker is the sign.
             let first = i128::from((field[0] << 1).cast_signed() >> 1);
             let append = |value, byte: &u8| (value << 8) | i128::from(*byte);
             i64::try_from(field[1..].iter().fold(first, append)).ok()
         } else {
             octal(field).and_then(|value| i64::try_from(value).ok())
         };
-        value.ok_or_else(|| self.bad(what))
+        value.ok_or_else(|| self.invalid_field(field_name))
     }
 
-    fn bad(&self, what: &str) -> LayerError {
-        LayerError::Broken(format!(
-            "the header of entry {} has a {what} that cannot be",
+    fn invalid_field(&self, field_name: &str) -> LayerError {
+        LayerError::Invalid(format!(
+            "the header of entry {} has an invalid {field_name}",
             Escaped(&self.path())
         ))
     }
 }
 
-/// Octal digits between blanks and NULs; none at all is 0.
+/// Parses octal digits padded with spaces or NULs. An empty field is 0.
 fn octal(field: &[u8]) -> Option<u64> {
     let rest = field.iter().skip_while(|byte| **byte == b' ');
     let mut digits = rest.take_while(|byte| !matches!(byte, b' ' | 0));

@@ -1,17 +1,17 @@
-//! Writing tar: ustar where it holds an entry, and PAX records for what it does not.
+//! A tar writer. It uses ustar headers, and PAX records for values that do not fit in them.
 
 use crate::digest::HashingReader;
 use crate::tar::{BLOCK_BYTES, Entry, Kind, Time};
 use crate::{Escaped, LayerError};
 use std::io::{self, Write};
 
-/// Largest values of ustar's octal fields.
+/// The largest values that fit in ustar's octal fields.
 const ID_MAX: u32 = 0o7_777_777;
 const SIZE_MAX: u64 = 0o77_777_777_777;
 const NAME_BYTES: usize = 100;
 const PREFIX_BYTES: usize = 155;
 
-/// Writes entries, hashed and counted.
+/// Writes tar entries, and hashes and counts the output.
 pub struct TarWriter<W: Write> {
     out: HashingReader<W>,
     entries: u64,
@@ -25,22 +25,23 @@ impl<W: Write> TarWriter<W> {
         }
     }
 
-    /// Stops hashing; the digest that `finish` returns is meaningless then.
+    /// Disables hashing, which makes the digest returned by `finish` meaningless.
     pub fn disable_hashing(&mut self) {
         self.out.disable_hashing();
     }
 
-    /// How many entries there are so far.
+    /// Returns the number of entries written.
     pub fn entries(&self) -> u64 {
         self.entries
     }
 
-    /// How many bytes there are so far.
+    /// Returns the number of bytes written.
     pub fn bytes(&self) -> u64 {
         self.out.bytes()
     }
 
-    /// One entry without content, or the head of one with content: then `content` follows, as long as the entry's size, and `pad`.
+    /// Writes an entry's header. For a file, then call `content` for exactly `entry.size` bytes,
+    /// followed by `pad`.
     pub fn entry(&mut self, entry: &Entry) -> Result<(), LayerError> {
         let mut records = Vec::new();
         let mut header = [0; BLOCK_BYTES];
@@ -48,45 +49,49 @@ impl<W: Write> TarWriter<W> {
             header[345..345 + prefix.len()].copy_from_slice(prefix);
             header[..name.len()].copy_from_slice(name);
         } else {
-            record(&mut records, b"path", &entry.path);
+            append_record(&mut records, b"path", &entry.path);
             header[..NAME_BYTES].copy_from_slice(&entry.path[..NAME_BYTES]);
         }
         if entry.link.len() <= NAME_BYTES {
             header[157..157 + entry.link.len()].copy_from_slice(&entry.link);
         } else {
-            record(&mut records, b"linkpath", &entry.link);
+            append_record(&mut records, b"linkpath", &entry.link);
             header[157..257].copy_from_slice(&entry.link[..NAME_BYTES]);
         }
-        for (at, key, id) in [(108, b"uid", entry.uid), (116, b"gid", entry.gid)] {
+        for (offset, key, id) in [(108, b"uid", entry.uid), (116, b"gid", entry.gid)] {
             if id > ID_MAX {
-                record(&mut records, key, id.to_string().as_bytes());
+                append_record(&mut records, key, id.to_string().as_bytes());
             } else {
-                octal(&mut header[at..at + 8], u64::from(id));
+                write_octal(&mut header[offset..offset + 8], u64::from(id));
             }
         }
         if entry.size > SIZE_MAX {
-            record(&mut records, b"size", entry.size.to_string().as_bytes());
+            append_record(&mut records, b"size", entry.size.to_string().as_bytes());
         } else {
-            octal(&mut header[124..136], entry.size);
+            write_octal(&mut header[124..136], entry.size);
         }
         let seconds = u64::try_from(entry.modified.seconds)
             .ok()
             .filter(|seconds| *seconds <= SIZE_MAX);
         if seconds.is_none() || entry.modified.nanoseconds > 0 {
-            record(&mut records, b"mtime", decimal(entry.modified).as_bytes());
+            append_record(
+                &mut records,
+                b"mtime",
+                format_time(entry.modified).as_bytes(),
+            );
         }
-        octal(&mut header[136..148], seconds.unwrap_or(0));
+        write_octal(&mut header[136..148], seconds.unwrap_or(0));
         for (key, value) in &entry.xattrs {
             if key.contains(&b'=') || std::str::from_utf8(key).is_err() {
-                return Err(LayerError::Broken(format!(
-                    "{}: its attribute {} has a name that no archive can hold; remove the attribute",
+                return Err(LayerError::Invalid(format!(
+                    "{}: its attribute {} has a name that cannot be stored in a tar archive; remove the attribute",
                     Escaped(&entry.path),
                     Escaped(key)
                 )));
             }
-            record(&mut records, &[b"SCHILY.xattr.", &key[..]].concat(), value);
+            append_record(&mut records, &[b"SCHILY.xattr.", &key[..]].concat(), value);
         }
-        octal(&mut header[100..108], u64::from(entry.mode));
+        write_octal(&mut header[100..108], u64::from(entry.mode));
         let (flag, major, minor) = match entry.kind {
             Kind::File => (b'0', 0, 0),
             Kind::HardLink => (b'1', 0, 0),
@@ -97,8 +102,8 @@ impl<W: Write> TarWriter<W> {
             Kind::Fifo => (b'6', 0, 0),
         };
         header[156] = flag;
-        octal(&mut header[329..337], u64::from(major));
-        octal(&mut header[337..345], u64::from(minor));
+        write_octal(&mut header[329..337], u64::from(major));
+        write_octal(&mut header[337..345], u64::from(minor));
         if !records.is_empty() {
             self.records(&records)?;
         }
@@ -107,19 +112,19 @@ impl<W: Write> TarWriter<W> {
         Ok(())
     }
 
-    /// Some of the content of the entry at hand.
+    /// Writes part of the current entry's content.
     pub fn content(&mut self, bytes: &[u8]) -> Result<(), LayerError> {
         self.out.write_all(bytes).map_err(writing)
     }
 
-    /// Fills the last block of `size` bytes of content.
+    /// Pads `size` bytes of content to a whole block.
     pub fn pad(&mut self, size: u64) -> Result<(), LayerError> {
         let rest = size.next_multiple_of(BLOCK_BYTES as u64) - size;
         let rest = usize::try_from(rest).unwrap_or(0);
         self.content(&[0; BLOCK_BYTES][..rest])
     }
 
-    /// Ends the archive; answers what it was written to, its digest and its length.
+    /// Terminates the archive, and returns the inner writer, the digest and the length.
     pub fn finish(mut self) -> Result<(W, String, u64), LayerError> {
         self.content(&[0; 2 * BLOCK_BYTES])?;
         self.out.flush().map_err(writing)?;
@@ -129,11 +134,11 @@ impl<W: Write> TarWriter<W> {
     fn records(&mut self, records: &[u8]) -> Result<(), LayerError> {
         let mut header = [0; BLOCK_BYTES];
         header[..11].copy_from_slice(b"PaxHeaders/");
-        octal(&mut header[100..108], 0o644);
-        octal(&mut header[108..116], 0);
-        octal(&mut header[116..124], 0);
-        octal(&mut header[124..136], records.len() as u64);
-        octal(&mut header[136..148], 0);
+        write_octal(&mut header[100..108], 0o644);
+        write_octal(&mut header[108..116], 0);
+        write_octal(&mut header[116..124], 0);
+        write_octal(&mut header[124..136], records.len() as u64);
+        write_octal(&mut header[136..148], 0);
         header[156] = b'x';
         self.header(&mut header)?;
         self.content(records)?;
@@ -153,27 +158,28 @@ pub fn writing(error: io::Error) -> LayerError {
     LayerError::Write("writing the archive".into(), error)
 }
 
-/// Prefix and name as ustar has them; None when it has no room for the path.
+/// Splits a path into ustar's prefix and name fields. Returns `None` if it does not fit.
 fn split(path: &[u8]) -> Option<(&[u8], &[u8])> {
     if path.len() <= NAME_BYTES {
         return Some((&[], path));
     }
-    // The slash between them is not stored, and the name is not empty: a directory's own slash is no place to cut.
+    // The separating slash is not stored. The name must not be empty, so do not split at a
+    // directory's trailing slash.
     let from = path.len().checked_sub(NAME_BYTES + 1)?;
     let to = PREFIX_BYTES.min(path.len().checked_sub(2)?);
-    let at = (from..=to).find(|at| path[*at] == b'/' && *at > 0)?;
-    Some((&path[..at], &path[at + 1..]))
+    let offset = (from..=to).find(|offset| path[*offset] == b'/' && *offset > 0)?;
+    Some((&path[..offset], &path[offset + 1..]))
 }
 
-/// Digits, filled up with zeros, and a NUL.
-fn octal(field: &mut [u8], value: u64) {
+/// Writes a zero-padded octal number, leaving the field's last byte as NUL.
+fn write_octal(field: &mut [u8], value: u64) {
     let width = field.len() - 1;
     let digits = format!("{value:0width$o}");
     field[..width].copy_from_slice(&digits.as_bytes()[digits.len() - width..]);
 }
 
-/// `LENGTH KEY=VALUE\n`, where the length counts itself.
-fn record(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+/// Appends the record `LENGTH KEY=VALUE\n`, where the length includes its own digits.
+fn append_record(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     let rest = key.len() + value.len() + 3;
     let mut length = rest + 1;
     while length != rest + length.to_string().len() {
@@ -187,10 +193,11 @@ fn record(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     records.push(b'\n');
 }
 
-/// Seconds with as many digits after the point as there are.
-fn decimal(time: Time) -> String {
+/// Formats a time as decimal seconds without trailing zeros.
+fn format_time(time: Time) -> String {
     const SECOND_NS: i128 = 1_000_000_000;
-    // PAX counts the fraction away from zero, the kernel upwards.
+    // PAX subtracts the fraction of a negative time, whereas the kernel's nanoseconds are always
+    // added.
     let ns = i128::from(time.seconds) * SECOND_NS + i128::from(time.nanoseconds);
     let sign = if ns < 0 { "-" } else { "" };
     let (whole, fraction) = (ns.abs() / SECOND_NS, ns.abs() % SECOND_NS);
@@ -219,16 +226,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn written_entries_round_trip_through_the_reader() {
         let long = "directory/".repeat(12) + "name";
         let longer = "directory/".repeat(40) + "name";
-        let one = "x".repeat(101);
+        let long_name = "x".repeat(101);
         let mut entries: Vec<Entry> = [
             &b"a"[..],
             b"\xff\xfe",
             long.as_bytes(),
             longer.as_bytes(),
-            one.as_bytes(),
+            long_name.as_bytes(),
         ]
         .into_iter()
         .map(entry)

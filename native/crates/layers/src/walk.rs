@@ -1,6 +1,8 @@
-//! Layers as they lie on the disk, walked as one tree or as what one of them changes: always in the same order, parents first.
+//! Walks layer directories in a deterministic order, parents first, either as a merged tree or as
+//! the changes of a single layer.
 //!
-//! Every step is by descriptor and name and follows no link, so that a program that still writes there can lead it nowhere.
+//! Every step uses a directory descriptor and never follows symlinks, so a process that is still
+//! writing to the tree cannot redirect the walk outside it.
 
 use crate::limits::{DEPTH_MAX, PATH_BYTES_MAX};
 use crate::{Escaped, LayerError, sys};
@@ -13,36 +15,37 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 const OPAQUE: &[u8] = b"trusted.overlay.opaque";
-/// By these overlayfs finds the rest of a directory or file elsewhere, so that the layer alone does not say what it is.
-const ELSEWHERE: [&[u8]; 2] = [b"trusted.overlay.redirect", b"trusted.overlay.metacopy"];
+/// With these attributes, overlayfs takes part of a file or directory from another location, so the
+/// layer is not self-contained.
+const INDIRECTION_XATTRS: [&[u8]; 2] = [b"trusted.overlay.redirect", b"trusted.overlay.metacopy"];
 
-/// The entry at a path, over all layers.
+/// What the walk finds at a path.
 pub enum Found<'a> {
-    /// Something by its name in its directory; of directories of several layers the uppermost.
+    /// A file or directory. If several layers have the directory, this is the topmost one.
     Entry {
         parent: BorrowedFd<'a>,
         name: &'a [u8],
         status: Stat,
     },
-    /// The path is of the layers below, and gone.
+    /// A whiteout, which hides the path in the lower layers.
     Whiteout,
-    /// Nothing of the layers below shows in this directory.
+    /// An opaque directory, which hides its contents in the lower layers.
     Opaque,
 }
 
-/// Takes what is found, with its path without a leading `/`; the root's is empty.
+/// The callback for each result. Paths have no leading `/`, and the root's path is empty.
 pub type Visit<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<(), LayerError> + 'a;
 
-/// Walks directories that lie on each other, the uppermost first. `alone`: what the only one says of layers below is visited too.
-/// The directories at the paths in `unread` are visited without their contents.
+/// Walks a stack of directories, ordered topmost first. With `as_diff`, whiteouts and opaque
+/// markers are visited too. The directories listed in `unread` are visited without their contents.
 pub fn walk(
     layers: Vec<OwnedFd>,
-    alone: bool,
+    as_diff: bool,
     unread: &[String],
     visit: &mut Visit<'_>,
 ) -> Result<(), LayerError> {
     let Some(top) = layers.first() else {
-        return Err(LayerError::Broken("there is no layer".into()));
+        return Err(LayerError::Invalid("there is no layer".into()));
     };
     let failed = |error| LayerError::Write("reading the root".into(), error);
     let status = sys::status(top.as_fd(), b".")
@@ -55,7 +58,7 @@ pub fn walk(
     };
     visit(b"", root)?;
     let mut walker = Walker {
-        alone,
+        as_diff,
         unread,
         path: Vec::new(),
         visit,
@@ -64,7 +67,7 @@ pub fn walk(
 }
 
 struct Walker<'a, 'b> {
-    alone: bool,
+    as_diff: bool,
     unread: &'a [String],
     path: Vec<u8>,
     visit: &'a mut Visit<'b>,
@@ -73,51 +76,56 @@ struct Walker<'a, 'b> {
 impl Walker<'_, '_> {
     fn directory(&mut self, layers: &[OwnedFd], depth: usize) -> Result<(), LayerError> {
         if depth > DEPTH_MAX {
-            return Err(LayerError::Broken(format!(
+            return Err(LayerError::Invalid(format!(
                 "{}… is more than {DEPTH_MAX} directories deep, the limit of one layer",
                 Escaped(&self.path[..self.path.len().min(64)])
             )));
         }
-        // Of each name, the uppermost layer that has it.
+        // Map each name to the topmost layer that contains it.
         let mut names: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
-        for (at, layer) in layers.iter().enumerate() {
+        for (index, layer) in layers.iter().enumerate() {
             for name in read_names(layer).map_err(|error| self.reading(error))? {
-                names.entry(name).or_insert(at);
+                names.entry(name).or_insert(index);
             }
         }
-        let before = self.path.len();
-        for (name, at) in names {
-            if before > 0 {
+        let parent_len = self.path.len();
+        for (name, index) in names {
+            if parent_len > 0 {
                 self.path.push(b'/');
             }
             self.path.extend_from_slice(&name);
             if self.path.len() > PATH_BYTES_MAX {
-                return Err(LayerError::Broken(format!(
+                return Err(LayerError::Invalid(format!(
                     "{}… is longer than {PATH_BYTES_MAX} bytes",
                     Escaped(&self.path[..64])
                 )));
             }
-            self.name(&layers[at..], &name, depth)?;
-            self.path.truncate(before);
+            self.visit_name(&layers[index..], &name, depth)?;
+            self.path.truncate(parent_len);
         }
         Ok(())
     }
 
-    /// One name, which the first of these directories has.
-    fn name(&mut self, layers: &[OwnedFd], name: &[u8], depth: usize) -> Result<(), LayerError> {
+    /// Visits a name that exists in the first of `layers`.
+    fn visit_name(
+        &mut self,
+        layers: &[OwnedFd],
+        name: &[u8],
+        depth: usize,
+    ) -> Result<(), LayerError> {
         let top = layers[0].as_fd();
-        // Gone since it was listed: as if it had never been.
+        // Skip an entry that was removed after the directory was listed.
         let Some(status) = sys::status(top, name).map_err(|error| self.reading(error))? else {
             return Ok(());
         };
         if is_whiteout(&status) {
-            return if self.alone {
+            return if self.as_diff {
                 (self.visit)(&self.path, Found::Whiteout)
             } else {
                 Ok(())
             };
         }
-        self.check_whole(top, name, &status)?;
+        self.check_self_contained(top, name, &status)?;
         let found = Found::Entry {
             parent: top,
             name,
@@ -143,7 +151,7 @@ impl Walker<'_, '_> {
             let opaque = sys::xattr(opened.as_fd(), b".", OPAQUE)
                 .map_err(|error| self.reading(error))?
                 .is_some_and(|value| value == b"y");
-            if merged.is_empty() && opaque && self.alone {
+            if merged.is_empty() && opaque && self.as_diff {
                 (self.visit)(&self.path, Found::Opaque)?;
             }
             merged.push(opened);
@@ -154,7 +162,7 @@ impl Walker<'_, '_> {
         self.directory(&merged, depth + 1)
     }
 
-    fn check_whole(
+    fn check_self_contained(
         &self,
         parent: BorrowedFd<'_>,
         name: &[u8],
@@ -163,13 +171,13 @@ impl Walker<'_, '_> {
         if !matches!(status.st_mode & libc::S_IFMT, libc::S_IFDIR | libc::S_IFREG) {
             return Ok(());
         }
-        for key in ELSEWHERE {
+        for key in INDIRECTION_XATTRS {
             if sys::xattr(parent, name, key)
                 .map_err(|error| self.reading(error))?
                 .is_some()
             {
-                return Err(LayerError::Broken(format!(
-                    "{} has the attribute {}: a part of it lies elsewhere, as overlayfs was mounted with redirect_dir or metacopy",
+                return Err(LayerError::Invalid(format!(
+                    "{} has the attribute {}: part of it is stored elsewhere, because overlayfs was mounted with redirect_dir or metacopy",
                     Escaped(&self.path),
                     Escaped(key)
                 )));
@@ -192,7 +200,7 @@ pub fn is_whiteout(status: &Stat) -> bool {
 }
 
 fn read_names(directory: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
-    // The link in /proc leads to just this directory.
+    // The /proc link resolves to exactly this directory.
     let path = format!("/proc/thread-self/fd/{}", directory.as_raw_fd());
     fs::read_dir(Path::new(&path))?
         .map(|entry| entry.map(|entry| entry.file_name().as_bytes().to_vec()))

@@ -1,4 +1,5 @@
-//! Has the disk take what is unpacked while more is unpacked, so that little is left to wait for at the end.
+//! Syncs the file system in the background during an unpack, so that the final sync has little left
+//! to write.
 
 use crate::LayerError;
 use std::os::fd::OwnedFd;
@@ -6,46 +7,54 @@ use std::panic::resume_unwind;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, Builder};
 
-/// After so many bytes of content what there is goes to the disk: enough for long writes, and the end waits for little more than this.
-const DUE_BYTES: u64 = 64 << 20;
+/// The number of content bytes between two syncs. It is large enough for efficient writes, and
+/// bounds the work left for the final sync.
+const SYNC_INTERVAL_BYTES: u64 = 64 << 20;
 
-/// How much was written since the disk was last asked to take it.
+/// Counts the bytes written since the last sync request.
 pub struct Progress {
-    due: SyncSender<()>,
+    sync_sender: SyncSender<()>,
     bytes: u64,
 }
 
 impl Progress {
-    /// So many more bytes were written to files.
-    pub fn wrote(&mut self, bytes: u64) {
+    /// Records written bytes, and requests a sync if one is due.
+    pub fn record_write(&mut self, bytes: u64) {
         self.bytes += bytes;
-        // While the disk is still busy with the last ones, the next bytes ask again.
-        if self.bytes >= DUE_BYTES && self.due.try_send(()).is_ok() {
+        // If a sync request is already queued, the next write tries again.
+        if self.bytes >= SYNC_INTERVAL_BYTES && self.sync_sender.try_send(()).is_ok() {
             self.bytes = 0;
         }
     }
 }
 
-/// Runs `work` beside a thread that syncs the file system of `root` whenever enough was written.
+/// Runs `work` while another thread syncs the file system of `root` whenever enough data has been
+/// written.
 ///
-/// The kernel tells each failed write once, to whoever syncs first (syncfs(2)), so one that this thread is told fails the work.
-pub fn beside<T>(
+/// The kernel reports a failed write only to the first sync after it (syncfs(2)), so a sync error
+/// in that thread fails the whole call.
+pub fn with_background_sync<T>(
     root: OwnedFd,
     work: impl FnOnce(&mut Progress) -> Result<T, LayerError>,
 ) -> Result<T, LayerError> {
-    let (due, is_due) = sync_channel(1);
+    let (sync_sender, sync_requests) = sync_channel(1);
     thread::scope(|scope| {
         let syncing = Builder::new()
             .name("layer-sync".into())
             .spawn_scoped(scope, move || {
-                is_due.iter().try_for_each(|()| rustix::fs::syncfs(&root))
+                sync_requests
+                    .iter()
+                    .try_for_each(|()| rustix::fs::syncfs(&root))
             })
             .map_err(|error| LayerError::Write("starting a thread".into(), error))?;
-        let mut progress = Progress { due, bytes: 0 };
-        let done = work(&mut progress);
+        let mut progress = Progress {
+            sync_sender,
+            bytes: 0,
+        };
+        let result = work(&mut progress);
         drop(progress);
         let synced = syncing.join().unwrap_or_else(|panic| resume_unwind(panic));
-        let value = done?;
+        let value = result?;
         synced.map_err(|error| LayerError::Write("writing to the disk".into(), error.into()))?;
         Ok(value)
     })
@@ -58,26 +67,32 @@ mod tests {
     use std::os::fd::AsFd;
 
     #[test]
-    fn the_disk_is_asked_once_for_so_many_bytes_and_never_waited_for() {
-        let (due, is_due) = sync_channel(1);
-        let mut progress = Progress { due, bytes: 0 };
-        progress.wrote(DUE_BYTES - 1);
-        assert!(is_due.try_recv().is_err());
-        progress.wrote(1);
-        progress.wrote(DUE_BYTES);
-        progress.wrote(DUE_BYTES);
-        assert!(is_due.try_recv().is_ok());
-        assert!(is_due.try_recv().is_err(), "one at a time");
-        progress.wrote(1);
+    fn a_sync_is_requested_per_interval_without_blocking() {
+        let (sync_sender, sync_requests) = sync_channel(1);
+        let mut progress = Progress {
+            sync_sender,
+            bytes: 0,
+        };
+        progress.record_write(SYNC_INTERVAL_BYTES - 1);
+        assert!(sync_requests.try_recv().is_err());
+        progress.record_write(1);
+        progress.record_write(SYNC_INTERVAL_BYTES);
+        progress.record_write(SYNC_INTERVAL_BYTES);
+        assert!(sync_requests.try_recv().is_ok());
         assert!(
-            is_due.try_recv().is_ok(),
-            "what had to wait is not forgotten"
+            sync_requests.try_recv().is_err(),
+            "only one request is queued"
+        );
+        progress.record_write(1);
+        assert!(
+            sync_requests.try_recv().is_ok(),
+            "a deferred sync is requested later"
         );
     }
 
     #[test]
-    fn a_disk_that_fails_fails_the_work() {
-        // A descriptor that is of no file that can be synced: syncfs answers EBADF for O_PATH.
+    fn a_sync_error_fails_the_work() {
+        // syncfs fails with EBADF for an O_PATH descriptor.
         let root = std::fs::File::from(
             sys::open_in_root(
                 sys::open_directory(std::path::Path::new("/"))
@@ -88,8 +103,8 @@ mod tests {
             )
             .unwrap(),
         );
-        let failed = beside(root.into(), |progress| {
-            progress.wrote(DUE_BYTES);
+        let failed = with_background_sync(root.into(), |progress| {
+            progress.record_write(SYNC_INTERVAL_BYTES);
             Ok(())
         });
         assert!(matches!(failed, Err(LayerError::Write(_, _))), "{failed:?}");
