@@ -3,7 +3,7 @@ import { type SecurityMutant, testsOf } from "../mutant.ts";
 
 const hostile = testsOf("shoal-layers", "hostile");
 const refusals = hostile("hostile_archives_are_refused_and_leave_nothing");
-const links = testsOf("shoal-layers", "links")("links_of_an_archive_are_never_followed");
+const links = testsOf("shoal-layers", "links")("symlinks_in_an_archive_are_never_followed");
 const unpack = testsOf("shoal-layers", "unpack");
 
 export const layerMutants: readonly SecurityMutant[] = [
@@ -115,7 +115,7 @@ export const layerMutants: readonly SecurityMutant[] = [
         replace: "        _ => on_user_data,",
       },
     ],
-    test: unpack("every_kind_of_entry_becomes_what_it_says"),
+    test: unpack("every_entry_type_is_unpacked_correctly"),
   },
   {
     name: "layer-whiteout-of-the-parent",
@@ -154,7 +154,7 @@ export const layerMutants: readonly SecurityMutant[] = [
         replace: ".as_ref().filter(|wanted| false && *",
       },
     ],
-    test: unpack("calls_that_cannot_work_say_why"),
+    test: unpack("invalid_calls_return_descriptive_errors"),
   },
   {
     name: "layer-deep-without-limit",

@@ -1,8 +1,9 @@
-//! Directories back into archives: what is packed and unpacked again is the same, and what no archive can say is refused.
+//! Tests creating archives from directories: a round trip preserves the tree, and trees that an
+//! archive cannot represent are rejected.
 
 mod common;
 
-use common::{World, digest, is_root, set_xattr, xattr};
+use common::{Fixture, digest, is_root, set_xattr, xattr};
 use serde_json::{Value, json};
 use shoal_layers::{diff, export, unpack, unpack_stream};
 use shoal_protocol::FailureCode;
@@ -14,7 +15,7 @@ use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt, chown
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Everything that a tree says, path by path; of files with several names, which they are.
+/// Describes every path in a tree, including which paths are hard links to the same file.
 fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
     let mut found = BTreeMap::new();
     let mut open = vec![root.to_owned()];
@@ -48,7 +49,7 @@ fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
                 .or_insert_with(|| relative.clone());
             *first = first.clone().min(relative.clone());
         }
-        // A whiteout says that a name is gone, and nothing else.
+        // A whiteout has no metadata worth comparing.
         if status.rdev() == 0 && status.file_type().is_char_device() {
             found.insert(relative, "whiteout".into());
             continue;
@@ -77,8 +78,12 @@ fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
     found
 }
 
-/// Compares listings; tells only what differs.
-fn assert_same(got: &BTreeMap<PathBuf, String>, wanted: &BTreeMap<PathBuf, String>, what: &str) {
+/// Compares two listings and reports only the differences.
+fn assert_same(
+    actual: &BTreeMap<PathBuf, String>,
+    expected: &BTreeMap<PathBuf, String>,
+    what: &str,
+) {
     let only = |these: &BTreeMap<PathBuf, String>, those: &BTreeMap<PathBuf, String>| {
         these
             .iter()
@@ -86,16 +91,16 @@ fn assert_same(got: &BTreeMap<PathBuf, String>, wanted: &BTreeMap<PathBuf, Strin
             .map(|(path, line)| format!("{}: {line}", path.display()))
             .collect::<Vec<_>>()
     };
-    assert_eq!(only(got, wanted), only(wanted, got), "{what}");
+    assert_eq!(only(actual, expected), only(expected, actual), "{what}");
 }
 
 fn node(path: &Path, mode: u32, device: u64) {
     let path = CString::new(path.as_os_str().as_bytes()).unwrap();
-    // SAFETY: the path is NUL-terminated and lives over the call.
+    // SAFETY: the path is NUL-terminated and outlives the call.
     assert_eq!(unsafe { libc::mknod(path.as_ptr(), mode, device) }, 0);
 }
 
-/// A tree with one of everything.
+/// Creates a tree with one entry of every kind.
 fn upper(root: &Path) {
     fs::create_dir_all(root.join("etc/deep/er")).unwrap();
     fs::write(root.join("etc/passwd"), "root:x:0:0").unwrap();
@@ -148,12 +153,12 @@ fn packed(body: &Value) -> (Vec<u8>, Value) {
 }
 
 #[test]
-fn what_is_packed_and_unpacked_is_the_same() {
+fn a_tree_survives_a_round_trip_through_an_archive() {
     if !is_root("what_is_packed_and_unpacked_is_the_same") {
         return;
     }
-    let world = World::new();
-    let from = world.directory.join("upper");
+    let fixture = Fixture::new();
+    let from = fixture.directory.join("upper");
     upper(&from);
     let before = listing(&from);
     let (bytes, answer) = packed(&json!({"upper": from}));
@@ -170,29 +175,32 @@ fn what_is_packed_and_unpacked_is_the_same() {
     assert_eq!(gzipped["size"], gzip.len());
     assert_eq!(gzipped["diffId"], answer["diffId"]);
     for (name, archive, answer) in [("plain", &bytes, &answer), ("gzip", &gzip, &gzipped)] {
-        let path = world.directory.join("archive");
+        let path = fixture.directory.join("archive");
         fs::write(&path, archive).unwrap();
         let unpacked = unpack(&json!({
             "archive": path,
             "digest": answer["digest"],
             "diffId": answer["diffId"],
-            "destination": world.layer(name),
+            "destination": fixture.layer(name),
             "devices": "make",
         }))
         .unwrap();
         for key in ["digest", "diffId", "bytes", "files"] {
             assert_eq!(unpacked[key], answer[key], "{key}");
         }
-        assert_same(&listing(&world.layer(name)), &before, name);
+        assert_same(&listing(&fixture.layer(name)), &before, name);
         assert_eq!(
-            xattr(&world.layer(name).join("opaque"), "trusted.overlay.origin"),
+            xattr(
+                &fixture.layer(name).join("opaque"),
+                "trusted.overlay.origin"
+            ),
             None
         );
     }
-    // The archive is one that others read, with the same content.
+    // An external tar reads the same contents from the archive.
     let listed = Command::new("tar")
         .args(["--list", "--file"])
-        .arg(world.directory.join("archive"))
+        .arg(fixture.directory.join("archive"))
         .output()
         .unwrap();
     assert!(listed.status.success(), "{listed:?}");
@@ -210,13 +218,13 @@ fn what_is_packed_and_unpacked_is_the_same() {
 }
 
 #[test]
-fn a_real_overlay_is_exported_as_it_shows() {
+fn export_matches_the_merged_view_of_a_real_overlay() {
     if !is_root("a_real_overlay_is_exported_as_it_shows") {
         return;
     }
-    let world = World::new();
+    let fixture = Fixture::new();
     let dir = |name: &str| {
-        let path = world.directory.join(name);
+        let path = fixture.directory.join(name);
         fs::create_dir_all(&path).unwrap();
         path
     };
@@ -248,7 +256,7 @@ fn a_real_overlay_is_exported_as_it_shows() {
         .unwrap();
     assert!(mounted.status.success(), "{mounted:?}");
     let changed = std::panic::catch_unwind(|| {
-        // Typical changes of programs to a root.
+        // Make the changes that a container typically makes to its root.
         fs::remove_file(merged.join("tool")).unwrap();
         fs::remove_dir_all(merged.join("opaque")).unwrap();
         fs::create_dir(merged.join("opaque")).unwrap();
@@ -271,11 +279,11 @@ fn a_real_overlay_is_exported_as_it_shows() {
     )
     .unwrap();
     assert_eq!(answer["digest"], digest(&bytes));
-    let path = world.directory.join("archive");
+    let path = fixture.directory.join("archive");
     fs::write(&path, &bytes).unwrap();
-    unpack(&json!({"archive": path, "diffId": answer["diffId"], "destination": world.layer("root"), "devices": "make"})).unwrap();
-    let mut unpacked = listing(&world.layer("root"));
-    // overlayfs shows its own attribute to nobody, and the unpacked root has no such directory.
+    unpack(&json!({"archive": path, "diffId": answer["diffId"], "destination": fixture.layer("root"), "devices": "make"})).unwrap();
+    let mut unpacked = listing(&fixture.layer("root"));
+    // overlayfs hides its own attribute, and the unpacked root has no opaque directory.
     for tree in [&mut shown, &mut unpacked] {
         for line in tree.values_mut() {
             *line = line.replace("Some([121])", "None");
@@ -283,15 +291,17 @@ fn a_real_overlay_is_exported_as_it_shows() {
     }
     assert_same(&unpacked, &shown, "exported");
 
-    // The difference on top of the same layers shows the same.
+    // Applying the diff to the same lower layers yields the same view.
     let mut difference = Vec::new();
     diff(&json!({"upper": changes}), &|| {}, &mut difference).unwrap();
     fs::write(&path, &difference).unwrap();
-    unpack(&json!({"archive": path, "destination": world.layer("difference"), "devices": "make"}))
-        .unwrap();
+    unpack(
+        &json!({"archive": path, "destination": fixture.layer("difference"), "devices": "make"}),
+    )
+    .unwrap();
     let mut again = Vec::new();
     export(
-        &json!({"layers": [low, middle, world.layer("difference")], "upper": null}),
+        &json!({"layers": [low, middle, fixture.layer("difference")], "upper": null}),
         &|| {},
         &mut again,
     )
@@ -303,20 +313,24 @@ fn a_real_overlay_is_exported_as_it_shows() {
 }
 
 #[test]
-fn what_no_layer_can_say_is_refused() {
+fn trees_that_a_layer_cannot_represent_are_rejected() {
     if !is_root("what_no_layer_can_say_is_refused") {
         return;
     }
-    let world = World::new();
+    let fixture = Fixture::new();
     let refused = |name: &str, words: &str, make: &dyn Fn(&Path)| {
-        let from = world.directory.join(name);
+        let from = fixture.directory.join(name);
         fs::create_dir(&from).unwrap();
         make(&from);
         let mut bytes = Vec::new();
         let failure = diff(&json!({"upper": from}), &|| {}, &mut bytes).unwrap_err();
         assert_eq!(failure.code, FailureCode::Invalid, "{name}: {failure}");
         assert!(failure.message.contains(words), "{name}: {failure}");
-        assert_eq!(world.left(), Vec::<String>::new(), "{name} left something");
+        assert_eq!(
+            fixture.left(),
+            Vec::<String>::new(),
+            "{name} left something"
+        );
     };
     refused("wh", "\".wh.x\"", &|from| {
         fs::write(from.join(".wh.x"), "").unwrap()
@@ -342,14 +356,14 @@ fn what_no_layer_can_say_is_refused() {
         FailureCode::NotFound
     );
     assert_eq!(
-        code(&json!({"upper": world.directory.join("outside")})),
+        code(&json!({"upper": fixture.directory.join("outside")})),
         FailureCode::Invalid
     );
     assert_eq!(
-        code(&json!({"upper": world.directory, "compression": "rar"})),
+        code(&json!({"upper": fixture.directory, "compression": "rar"})),
         FailureCode::Invalid
     );
-    let link = world.directory.join("a-link");
+    let link = fixture.directory.join("a-link");
     symlink("/etc", &link).unwrap();
     assert_eq!(
         code(&json!({"upper": link})),
@@ -366,24 +380,24 @@ fn what_no_layer_can_say_is_refused() {
         .code,
         FailureCode::Invalid
     );
-    // Links out of the tree are links, and their targets are not read.
-    let from = world.directory.join("links");
+    // Symlinks that point outside the tree are archived as symlinks, without reading their targets.
+    let from = fixture.directory.join("links");
     fs::create_dir(&from).unwrap();
-    symlink(world.directory.join("outside"), from.join("out")).unwrap();
+    symlink(fixture.directory.join("outside"), from.join("out")).unwrap();
     let (bytes, _) = packed(&json!({"upper": from}));
     assert!(!bytes.windows(9).any(|window| window == b"untouched"));
 }
 
 #[test]
-fn a_stream_is_unpacked_as_it_comes_and_given_up_at_the_first_error() {
-    let world = World::new();
-    let from = world.directory.join("source");
+fn a_stream_is_unpacked_incrementally_and_aborted_at_the_first_error() {
+    let fixture = Fixture::new();
+    let from = fixture.directory.join("source");
     fs::create_dir(&from).unwrap();
     let file = fs::File::create(from.join("file")).unwrap();
     file.write_all_at(&[5; 3_000_000], 0).unwrap();
     let (bytes, answer) = packed(&json!({"upper": from, "compression": "gzip"}));
     let body =
-        json!({"archive": null, "diffId": answer["diffId"], "destination": world.layer("one")});
+        json!({"archive": null, "diffId": answer["diffId"], "destination": fixture.layer("one")});
     let (mut source, sink) = std::io::pipe().unwrap();
     let unpacked = std::thread::scope(|scope| {
         let body = &body;
@@ -400,12 +414,12 @@ fn a_stream_is_unpacked_as_it_comes_and_given_up_at_the_first_error() {
     })
     .unwrap();
     assert_eq!(unpacked["digest"], digest(&bytes));
-    assert!(fs::read(world.layer("one").join("file")).unwrap() == [5; 3_000_000]);
+    assert!(fs::read(fixture.layer("one").join("file")).unwrap() == [5; 3_000_000]);
 
-    // A stream that is no archive is refused though it goes on for ever.
+    // An invalid stream is rejected even if it never ends.
     let (mut ours, mut theirs) = std::os::unix::net::UnixStream::pair().unwrap();
     let other = theirs.try_clone().unwrap();
-    let body = json!({"archive": null, "diffId": null, "destination": world.layer("two")});
+    let body = json!({"archive": null, "diffId": null, "destination": fixture.layer("two")});
     let failure = std::thread::scope(|scope| {
         scope.spawn(move || {
             let zeros = [1; 4096];
@@ -417,7 +431,7 @@ fn a_stream_is_unpacked_as_it_comes_and_given_up_at_the_first_error() {
     })
     .unwrap_err();
     assert_eq!(failure.code, FailureCode::Invalid, "{failure}");
-    assert_eq!(world.left(), ["one"]);
+    assert_eq!(fixture.left(), ["one"]);
     let mut nothing = std::io::empty();
     let failure = unpack_stream(&body, &mut nothing, &|| {}, &|| {}).unwrap_err();
     assert!(failure.message.contains("empty"), "{failure}");

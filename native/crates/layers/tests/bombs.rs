@@ -1,19 +1,19 @@
-//! Small archives that would become much: refused at a limit, with nothing left.
+//! Tests that archive bombs are rejected at a limit and leave nothing behind.
 
 mod common;
 
-use common::{Builder, World};
+use common::{Builder, Fixture};
 use flate2::{Compression, write::GzEncoder};
 use shoal_layers::ENTRIES_MAX;
 use shoal_protocol::FailureCode;
 use std::io::Write;
 
-/// A million entries in a few megabytes.
+/// The archive holds a million entries in a few megabytes.
 #[test]
-fn entries_end_at_the_limit_of_one_layer() {
+fn too_many_entries_are_rejected() {
     const MEMBER_ENTRIES: u64 = 1000;
-    let world = World::new();
-    // aufs's bookkeeping, which makes no file.
+    let fixture = Fixture::new();
+    // Use AUFS metadata entries, which create no files.
     let one = Builder::default()
         .file(".wh..wh.plnk/1.2", b"")
         .bytes
@@ -26,9 +26,9 @@ fn entries_end_at_the_limit_of_one_layer() {
     let mut archive = packed(&one).repeat(usize::try_from(ENTRIES_MAX / MEMBER_ENTRIES).unwrap());
     archive.extend(packed(&Builder::default().file("last", b"").end()));
     assert!(archive.len() < 16 << 20, "{} bytes", archive.len());
-    let failure = world.unpack_as("bomb", &archive, None).unwrap_err();
+    let failure = fixture.unpack_as("bomb", &archive, None).unwrap_err();
     assert_eq!(failure.code, FailureCode::Invalid);
     let words = format!("more than {ENTRIES_MAX} entries");
     assert!(failure.message.contains(&words), "{failure}");
-    assert_eq!(world.left(), Vec::<String>::new());
+    assert_eq!(fixture.left(), Vec::<String>::new());
 }

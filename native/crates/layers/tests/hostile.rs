@@ -1,20 +1,21 @@
-//! Archives that are made to do harm: refused by name, nothing left, nothing outside touched.
+//! Tests that malicious archives are rejected with a specific error, leave nothing behind and
+//! modify nothing outside the layer.
 
 mod common;
 
-use common::{Builder, World, checked, is_root};
+use common::{Builder, Fixture, checked, is_root};
 use shoal_protocol::FailureCode;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-/// Name, archive, and words of its refusal.
+/// The name of a case, its archive, and the text that the error must contain.
 type Case = (&'static str, Vec<u8>, &'static str);
 
 fn good() -> Builder {
     Builder::default().file("before", b"x")
 }
 
-/// Names and links that lead out of the root, or nowhere.
+/// Cases with paths and links that escape the root or cannot be resolved.
 fn escapes(outside: &str) -> Vec<Case> {
     vec![
         (
@@ -107,12 +108,12 @@ fn escapes(outside: &str) -> Vec<Case> {
     ]
 }
 
-/// Paths and headers beyond the limits.
-fn excesses() -> Vec<Case> {
+/// Cases with paths and headers that exceed the limits.
+fn over_limits() -> Vec<Case> {
     let deep = |count: usize| "d/".repeat(count) + "f";
     let deep_by_links = {
         let mut tar = Builder::default();
-        // Each link leads 40 directories further down than the one before.
+        // Each symlink points 40 directories deeper than the previous one.
         for level in 0..20 {
             let from = if level == 0 {
                 String::new()
@@ -164,8 +165,8 @@ fn excesses() -> Vec<Case> {
     ]
 }
 
-/// Extended headers and maps of sparse files that cannot be.
-fn wrong_maps() -> Vec<Case> {
+/// Cases with invalid extended headers and sparse maps.
+fn invalid_maps() -> Vec<Case> {
     let sparse = |parts: &[(u64, u64)], real: u64, stored: usize| {
         let mut bytes = Builder::default()
             .header(b"s", b'S', b"", 0o644, stored)
@@ -175,7 +176,7 @@ fn wrong_maps() -> Vec<Case> {
             let map = format!("{offset:011o} {length:011o} ");
             bytes[386 + 24 * at..386 + 24 * (at + 1)].copy_from_slice(map.as_bytes());
         }
-        // Base 256, as what is beyond eleven digits is written.
+        // Numbers that exceed eleven octal digits are written in base 256.
         bytes[483] = 0x80;
         bytes[487..495].copy_from_slice(&real.to_be_bytes());
         let block: [u8; 512] = bytes[..512].try_into().unwrap();
@@ -226,8 +227,8 @@ fn wrong_maps() -> Vec<Case> {
     ]
 }
 
-/// Entries of forbidden kinds, and damaged archives.
-fn wrong_entries() -> Vec<Case> {
+/// Cases with forbidden entry types and corrupt archives.
+fn invalid_entries() -> Vec<Case> {
     let mut wrong_sum = good().file("x", b"y").end();
     wrong_sum[512 * 2 + 10] ^= 1;
     let sized = |field: &[u8]| {
@@ -292,24 +293,34 @@ fn hostile_archives_are_refused_and_leave_nothing() {
     if !is_root("hostile_archives_are_refused_and_leave_nothing") {
         return;
     }
-    let world = World::new();
-    let outside = world.directory.join("outside");
+    let fixture = Fixture::new();
+    let outside = fixture.directory.join("outside");
     let outside = outside.to_str().unwrap();
-    let cases = [escapes(outside), excesses(), wrong_maps(), wrong_entries()].concat();
+    let cases = [
+        escapes(outside),
+        over_limits(),
+        invalid_maps(),
+        invalid_entries(),
+    ]
+    .concat();
     for (name, archive, words) in cases {
-        match world.unpack_as("bad", &archive, None) {
-            Ok(_) if words.is_empty() => fs::remove_dir_all(world.layer("bad")).unwrap(),
+        match fixture.unpack_as("bad", &archive, None) {
+            Ok(_) if words.is_empty() => fs::remove_dir_all(fixture.layer("bad")).unwrap(),
             Ok(_) => panic!("{name} was unpacked"),
             Err(failure) => {
                 assert_eq!(failure.code, FailureCode::Invalid, "{name}: {failure}");
                 assert!(failure.message.contains(words), "{name}: {failure}");
             }
         }
-        assert_eq!(world.left(), Vec::<String>::new(), "{name} left something");
+        assert_eq!(
+            fixture.left(),
+            Vec::<String>::new(),
+            "{name} left something"
+        );
         assert_eq!(fs::read_to_string(outside).unwrap(), "untouched", "{name}");
         assert_eq!(fs::metadata(outside).unwrap().nlink(), 1, "{name}");
     }
-    // Links that lead out are only links: what is written through them lands inside.
+    // A symlink may point outside the root, but files written through it stay inside.
     let tar = good()
         .link("up", "../..")
         .file("up/outside", b"inside")
@@ -317,7 +328,7 @@ fn hostile_archives_are_refused_and_leave_nothing() {
         .directory("etc")
         .file("abs/passwd", b"mine")
         .end();
-    let layer = world.unpack(&tar);
+    let layer = fixture.unpack(&tar);
     assert_eq!(
         (
             fs::read_to_string(layer.join("outside")).unwrap(),
@@ -329,8 +340,8 @@ fn hostile_archives_are_refused_and_leave_nothing() {
 }
 
 #[test]
-fn no_bytes_make_the_reader_panic_or_leave_anything() {
-    let world = World::new();
+fn random_input_never_panics_or_leaves_files() {
+    let fixture = Fixture::new();
     let seed = Builder::default()
         .directory("d")
         .pax(&[("path", b"d/x"), ("SCHILY.xattr.user.a", b"b")])
@@ -353,22 +364,22 @@ fn no_bytes_make_the_reader_panic_or_leave_anything() {
             let at = (random() % (archive.len() as u64 - 1024)) as usize;
             archive[at] = random() as u8;
         }
-        // With right checksums the fields themselves are reached.
+        // Correct the checksums, so that the parser reaches the other fields.
         for at in (0..archive.len() - 1024).step_by(512) {
             let block: [u8; 512] = archive[at..at + 512].try_into().unwrap();
             if block[257..262] == *b"ustar" {
                 archive[at..at + 512].copy_from_slice(&checked(block));
             }
         }
-        match world.unpack_as("fuzz", &archive, None) {
-            Ok(_) => fs::remove_dir_all(world.layer("fuzz")).unwrap(),
+        match fixture.unpack_as("fuzz", &archive, None) {
+            Ok(_) => fs::remove_dir_all(fixture.layer("fuzz")).unwrap(),
             Err(_) => refused += 1,
         }
-        assert_eq!(world.left(), Vec::<String>::new());
+        assert_eq!(fixture.left(), Vec::<String>::new());
     }
     assert!(refused > 20, "only {refused} were refused");
     assert_eq!(
-        fs::read_to_string(world.directory.join("outside")).unwrap(),
+        fs::read_to_string(fixture.directory.join("outside")).unwrap(),
         "untouched"
     );
 }

@@ -1,18 +1,19 @@
-//! Links of an archive that lead out of the layer: nothing that is said of them is done to what they lead to.
+//! Tests that the metadata of a symlink in an archive is never applied to its target outside the
+//! layer.
 
 mod common;
 
-use common::{Builder, World, is_root};
+use common::{Builder, Fixture, is_root};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 #[test]
-fn links_of_an_archive_are_never_followed() {
+fn symlinks_in_an_archive_are_never_followed() {
     if !is_root("links_of_an_archive_are_never_followed") {
         return;
     }
-    let world = World::new();
-    let outside = world.directory.join("outside");
+    let fixture = Fixture::new();
+    let outside = fixture.directory.join("outside");
     let target = outside.to_str().unwrap();
     let look = || {
         let found = fs::metadata(&outside).unwrap();
@@ -31,7 +32,7 @@ fn links_of_an_archive_are_never_followed() {
         .pax(&owned)
         .hard_link("hard", "link")
         .end();
-    let layer = world.unpack(&archive);
+    let layer = fixture.unpack(&archive);
     for name in ["link", "hard"] {
         let found = fs::symlink_metadata(layer.join(name)).unwrap();
         assert!(found.file_type().is_symlink(), "{name}");

@@ -1,17 +1,18 @@
-//! Where the file system is asked to put layers.
+//! Tests the placement hint that asks the file system to spread layers across block groups.
 
 mod common;
 
-use common::{Builder, World};
+use common::{Builder, Fixture};
 use std::fs;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-/// The attributes of a directory as FS_IOC_GETFLAGS tells them, or with `set` as they were taken; None where the file system has none.
+/// Returns a directory's inode flags (FS_IOC_GETFLAGS), after applying `set` if given. Returns
+/// `None` if the file system does not support them.
 fn flags(directory: &Path, set: Option<i32>) -> Option<i32> {
     let file = fs::File::open(directory).unwrap();
     let request = |name, flags: *mut i32| {
-        // SAFETY: both requests are of one int, which lives over the call.
+        // SAFETY: both requests take a pointer to an int, which outlives the call.
         unsafe { libc::ioctl(file.as_raw_fd(), name, flags) == 0 }
     };
     let mut flags = set.unwrap_or(0);
@@ -22,19 +23,19 @@ fn flags(directory: &Path, set: Option<i32>) -> Option<i32> {
 }
 
 #[test]
-fn the_directory_of_layers_spreads_them_and_keeps_its_other_attributes() {
+fn the_layers_directory_gets_the_topdir_flag_and_keeps_its_other_flags() {
     const TOP_DIRECTORY: i32 = 0x2_0000;
     const NO_DUMP: i32 = 0x40;
-    let world = World::new();
-    let layers = world.directory.join("layers");
+    let fixture = Fixture::new();
+    let layers = fixture.directory.join("layers");
     let before = flags(&layers, Some(NO_DUMP));
-    let other = world.directory.join("other");
+    let other = fixture.directory.join("other");
     fs::create_dir(&other).unwrap();
     let taken = flags(&other, Some(TOP_DIRECTORY));
-    world.unpack(&Builder::default().file("a", b"a").end());
+    fixture.unpack(&Builder::default().file("a", b"a").end());
     let after = flags(&layers, None);
     match (before, taken) {
-        // Flags that ext4 adds by itself, as that of extents, are in both.
+        // Flags that ext4 sets automatically, such as the extents flag, appear in both values.
         (Some(before), Some(_)) => assert_eq!(after, Some(before | TOP_DIRECTORY)),
         _ => assert_eq!(after, before, "a file system without the attribute"),
     }

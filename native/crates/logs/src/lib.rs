@@ -1,5 +1,7 @@
-//! How a program's output becomes the records of its log: cut into lines, and escaped as docker does. The one part of a container's life that
-//! is as fast as our code is, and therefore built for speed, apart from the rest (`[profile.release.package]`).
+//! Converts container output to log records: splits it into lines and escapes it as Docker does.
+//!
+//! Log throughput is bound by this code rather than by the kernel, so it is a separate crate that
+//! is optimized for speed (see `[profile.release.package]`).
 
 pub mod framer;
 pub mod record;

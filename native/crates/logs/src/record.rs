@@ -1,15 +1,15 @@
-//! One record of a json-file log, `{"log","stream","time"}`, byte for byte as docker writes it.
+//! Encodes json-file log records, `{"log","stream","time"}`, byte for byte as Docker does.
 
 use memchr::memchr;
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Bytes looked at in one step while nothing needs escaping; the compiler makes vector instructions of it.
+/// The number of bytes checked for escaping in one step. The compiler vectorizes the check.
 const STRIDE_BYTES: usize = 16;
-/// Longest that one byte becomes: `\u001b`.
+/// The maximum length of one escaped byte, as in `\u001b`.
 const ESCAPE_BYTES_MAX: usize = 6;
 
-/// Which stream a record is from.
+/// The stream that a record came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stream {
     Stdout,
@@ -17,7 +17,7 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// As the record has it.
+    /// Returns the name used in log records.
     pub fn name(self) -> &'static str {
         match self {
             Self::Stdout => "stdout",
@@ -25,7 +25,7 @@ impl Stream {
         }
     }
 
-    /// As docker's 8-byte frames have it.
+    /// Returns the number used in Docker's 8-byte frame headers.
     pub fn number(self) -> u8 {
         match self {
             Self::Stdout => 1,
@@ -42,7 +42,7 @@ pub struct Timestamp {
 }
 
 impl Timestamp {
-    /// The clock's.
+    /// Returns the current wall-clock time.
     pub fn now() -> Self {
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -53,11 +53,11 @@ impl Timestamp {
         }
     }
 
-    /// RFC 3339 with as many digits as are needed, as Go's RFC3339Nano.
+    /// Formats the time as RFC 3339 without trailing zeros, like Go's RFC3339Nano.
     pub fn rfc3339(self) -> String {
         let days = self.seconds.div_euclid(86_400);
         let second = self.seconds.rem_euclid(86_400);
-        let (year, month, day) = civil(days);
+        let (year, month, day) = civil_from_days(days);
         let mut text = format!(
             "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}",
             second / 3600,
@@ -73,25 +73,27 @@ impl Timestamp {
     }
 }
 
-/// Year, month and day of a day number since 1970-01-01, by eras of 400 years that begin on a 1st of March.
-fn civil(days: i64) -> (i64, i64, i64) {
+/// Converts days since 1970-01-01 to year, month and day. It calculates in 400-year eras that start
+/// on March 1.
+fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
-    let of_era = days.rem_euclid(146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 {
-        shifted + 3
+    let day_of_era = days.rem_euclid(146_097);
+    let year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let month_from_march = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
+    let month = if month_from_march < 10 {
+        month_from_march + 3
     } else {
-        shifted - 9
+        month_from_march - 9
     };
     (year_of_era + era * 400 + i64::from(month <= 2), month, day)
 }
 
-/// The end of every record of one stream at one moment, after the text; made once for all pieces of a read.
-/// `attributes` is empty, or the result of `attributes()`.
+/// Builds the part of a record that follows the log text. It is shared by all pieces of one read.
+/// `attributes` is either empty or the result of `attributes()`.
 pub fn ending(stream: Stream, attributes: &str, now: Timestamp) -> String {
     format!(
         "\",\"stream\":\"{}\",{attributes}\"time\":\"{}\"}}\n",
@@ -100,7 +102,8 @@ pub fn ending(stream: Stream, attributes: &str, now: Timestamp) -> String {
     )
 }
 
-/// The `attrs` field of a record with its trailing comma; empty when there are no attributes.
+/// Returns a record's `attrs` field with its trailing comma, or an empty string if there are no
+/// attributes.
 pub fn attributes(pairs: &BTreeMap<String, String>) -> String {
     if pairs.is_empty() {
         return String::new();
@@ -117,45 +120,47 @@ pub fn attributes(pairs: &BTreeMap<String, String>) -> String {
     String::from_utf8_lossy(&field).into_owned()
 }
 
-/// Appends the record of one piece; `ending` is of `ending()`.
-pub fn append_record(to: &mut Vec<u8>, piece: &[u8], ending: &str) {
-    to.extend_from_slice(b"{\"log\":\"");
-    escape(to, piece);
-    to.extend_from_slice(ending.as_bytes());
+/// Appends the record for one piece. `ending` is the result of `ending()`.
+pub fn append_record(out: &mut Vec<u8>, piece: &[u8], ending: &str) {
+    out.extend_from_slice(b"{\"log\":\"");
+    escape(out, piece);
+    out.extend_from_slice(ending.as_bytes());
 }
 
-/// JSON text as docker's encoder writes it: HTML signs and line separators as \u, bytes that are not UTF-8 as U+FFFD each.
-pub fn escape(to: &mut Vec<u8>, bytes: &[u8]) {
+/// Escapes text for JSON as Docker's encoder does. HTML characters and line separators become
+/// Unicode escapes, and each invalid UTF-8 byte becomes U+FFFD.
+pub fn escape(out: &mut Vec<u8>, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
-        escape_text(to, chunk.valid().as_bytes());
+        escape_text(out, chunk.valid().as_bytes());
         for _ in chunk.invalid() {
-            to.extend_from_slice(b"\\ufffd");
+            out.extend_from_slice(b"\\ufffd");
         }
     }
 }
 
-/// U+2028 and U+2029, which JavaScript takes for line ends, are escaped too; they are rare enough to be looked for apart.
-fn escape_text(to: &mut Vec<u8>, mut text: &[u8]) {
+/// Also escapes U+2028 and U+2029, which JavaScript treats as line endings. They are rare, so a
+/// separate search finds them.
+fn escape_text(out: &mut Vec<u8>, mut text: &[u8]) {
     let mut from = 0;
     while let Some(at) = memchr(0xe2, &text[from..]).map(|at| from + at) {
         if let Some([0x80, last @ (0xa8 | 0xa9)]) = text.get(at + 1..at + 3) {
-            escape_bytes(to, &text[..at]);
-            to.extend_from_slice(b"\\u202");
-            to.push(hex(*last));
+            escape_bytes(out, &text[..at]);
+            out.extend_from_slice(b"\\u202");
+            out.push(hex(*last));
             (text, from) = (&text[at + 3..], 0);
         } else {
             from = at + 1;
         }
     }
-    escape_bytes(to, text);
+    escape_bytes(out, text);
 }
 
-fn escape_bytes(to: &mut Vec<u8>, text: &[u8]) {
-    let mut plain = 0;
+fn escape_bytes(out: &mut Vec<u8>, text: &[u8]) {
+    let mut unescaped_start = 0;
     let mut at = 0;
     while at < text.len() {
         let stride = &text[at..text.len().min(at + STRIDE_BYTES)];
-        // No branch inside, so that all bytes are compared at once.
+        // The check has no branches, so that it can be vectorized.
         let special = stride
             .iter()
             .fold(false, |found, byte| found | is_special(*byte));
@@ -163,9 +168,9 @@ fn escape_bytes(to: &mut Vec<u8>, text: &[u8]) {
         if !special {
             continue;
         }
-        to.extend_from_slice(&text[plain..at - stride.len()]);
-        plain = at;
-        // A whole word is stored for each byte, and as much of it counts as the byte needs.
+        out.extend_from_slice(&text[unescaped_start..at - stride.len()]);
+        unescaped_start = at;
+        // Copy a full 8-byte word for each byte, and advance only by its escaped length.
         let mut escaped = [0; STRIDE_BYTES * ESCAPE_BYTES_MAX + 8];
         let mut length = 0;
         for byte in stride {
@@ -173,17 +178,17 @@ fn escape_bytes(to: &mut Vec<u8>, text: &[u8]) {
             escaped[length..length + 8].copy_from_slice(word);
             length += usize::from(*bytes);
         }
-        to.extend_from_slice(&escaped[..length]);
+        out.extend_from_slice(&escaped[..length]);
     }
-    to.extend_from_slice(&text[plain..]);
+    out.extend_from_slice(&text[unescaped_start..]);
 }
 
-/// Whether a byte cannot stay as it is.
+/// Returns whether a byte needs escaping.
 const fn is_special(byte: u8) -> bool {
     byte < 0x20 || matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&')
 }
 
-/// The escaped form of each byte, and how many bytes of it count.
+/// The escaped form of each byte, and its length.
 static ESCAPES: [([u8; 8], u8); 256] = {
     let mut table = [([0; 8], 1); 256];
     let mut at = 0;
@@ -211,7 +216,7 @@ static ESCAPES: [([u8; 8], u8); 256] = {
     table
 };
 
-/// The digit of a byte's lower half.
+/// Returns the hexadecimal digit for the low four bits of a byte.
 const fn hex(byte: u8) -> u8 {
     b"0123456789abcdef"[(byte & 0xf) as usize]
 }

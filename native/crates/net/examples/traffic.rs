@@ -1,5 +1,8 @@
-//! A server and clients that load the overlay network, for benchmarks and for tests that count lost requests.
-//! `traffic serve PORT`, `traffic stream ADDRESS:PORT SECONDS`, `traffic connect SECONDS THREADS RATE ADDRESS:PORT...`.
+//! A server and clients that generate load on the overlay network, for benchmarks and for tests
+//! that count lost requests.
+//!
+//! Usage: `traffic serve PORT`, `traffic stream ADDRESS:PORT SECONDS` or `traffic connect SECONDS
+//! THREADS RATE ADDRESS:PORT...`.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,21 +11,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// First byte of a connection that is only read; any other wants an answer.
+/// The first byte of a connection that only sends data. Any other first byte requests a response.
 const STREAM: u8 = b'S';
-/// Bytes that are written at once to a stream.
-const PIECE_BYTES: usize = 128 * 1024;
-/// How long a connection may take from its first packet to its last byte.
+/// The size of each write to a stream.
+const CHUNK_BYTES: usize = 128 * 1024;
+/// The timeout for connecting and for each read.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a server that was told to end goes on with what it was asked before.
-const DRAIN: Duration = Duration::from_secs(2);
+/// After SIGTERM, the server exits once no connection has arrived for this long.
+const DRAIN_PERIOD: Duration = Duration::from_secs(2);
 
-static TOLD_TO_END: AtomicBool = AtomicBool::new(false);
+static SHUTDOWN_REQUESTED: AtomicBool = AtomicBool::new(false);
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let done = match words.as_slice() {
+    let result = match words.as_slice() {
         ["serve", port] => number(port).and_then(serve),
         ["stream", to, seconds] => address(to)
             .and_then(|to| stream(to, Duration::from_secs(number(seconds)?))),
@@ -31,7 +34,7 @@ fn main() -> ExitCode {
         }
         _ => Err("usage: traffic serve PORT | stream ADDRESS:PORT SECONDS | connect SECONDS THREADS RATE ADDRESS:PORT...".to_owned()),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             eprintln!("traffic: {message}");
@@ -40,13 +43,13 @@ fn main() -> ExitCode {
     }
 }
 
-/// Answers every connection until SIGTERM, then finishes what is under way.
+/// Serves connections until SIGTERM, then drains them.
 fn serve(port: u16) -> Result<(), String> {
-    extern "C" fn end(_signal: libc::c_int) {
-        TOLD_TO_END.store(true, Ordering::Relaxed);
+    extern "C" fn on_sigterm(_signal: libc::c_int) {
+        SHUTDOWN_REQUESTED.store(true, Ordering::Relaxed);
     }
     // SAFETY: the handler only stores into an atomic.
-    unsafe { libc::signal(libc::SIGTERM, end as *const () as libc::sighandler_t) };
+    unsafe { libc::signal(libc::SIGTERM, on_sigterm as *const () as libc::sighandler_t) };
     let listener = TcpListener::bind(("0.0.0.0", port))
         .map_err(|error| format!("listening on port {port}: {error}"))?;
     listener
@@ -57,10 +60,10 @@ fn serve(port: u16) -> Result<(), String> {
         match listener.accept() {
             Ok((peer, _)) => {
                 last = Instant::now();
-                std::thread::spawn(move || answer(peer));
+                std::thread::spawn(move || handle_connection(peer));
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                if TOLD_TO_END.load(Ordering::Relaxed) && last.elapsed() > DRAIN {
+                if SHUTDOWN_REQUESTED.load(Ordering::Relaxed) && last.elapsed() > DRAIN_PERIOD {
                     return Ok(());
                 }
                 wait_readable(&listener);
@@ -70,7 +73,7 @@ fn serve(port: u16) -> Result<(), String> {
     }
 }
 
-/// Sleeps until a connection comes, or for a moment, so that a signal is noticed.
+/// Waits for a connection, with a short timeout so that a signal is noticed.
 fn wait_readable(listener: &TcpListener) {
     use std::os::fd::AsRawFd;
     let mut poll = libc::pollfd {
@@ -78,18 +81,19 @@ fn wait_readable(listener: &TcpListener) {
         events: libc::POLLIN,
         revents: 0,
     };
-    // SAFETY: one valid pollfd for the time of the call.
+    // SAFETY: the pointer refers to one pollfd that outlives the call.
     unsafe { libc::poll(&mut poll, 1, 200) };
 }
 
-/// One answer of some bytes, or everything read until the end of a stream. A peer that goes away is its own affair.
-fn answer(mut peer: TcpStream) {
+/// Sends a short response, or reads a stream to its end. Errors from a disconnected peer are
+/// ignored.
+fn handle_connection(mut peer: TcpStream) {
     let _ = peer.set_nonblocking(false);
     let _ = peer.set_read_timeout(Some(REQUEST_TIMEOUT));
-    let mut piece = vec![0; PIECE_BYTES];
-    match peer.read(&mut piece) {
-        Ok(length) if length > 0 && piece[0] == STREAM => {
-            while peer.read(&mut piece).is_ok_and(|length| length > 0) {}
+    let mut chunk = vec![0; CHUNK_BYTES];
+    match peer.read(&mut chunk) {
+        Ok(length) if length > 0 && chunk[0] == STREAM => {
+            while peer.read(&mut chunk).is_ok_and(|length| length > 0) {}
         }
         Ok(length) if length > 0 => {
             let _ = peer.write_all(b"HTTP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nok\n");
@@ -99,17 +103,17 @@ fn answer(mut peer: TcpStream) {
     let _ = peer.shutdown(Shutdown::Write);
 }
 
-/// Sends as much as goes for a while; prints gigabits a second.
+/// Sends data as fast as possible for the given time, and prints the throughput in Gbit/s.
 fn stream(to: SocketAddr, time: Duration) -> Result<(), String> {
     let mut peer = TcpStream::connect_timeout(&to, REQUEST_TIMEOUT)
         .map_err(|error| format!("connecting to {to}: {error}"))?;
-    let piece = vec![STREAM; PIECE_BYTES];
+    let chunk = vec![STREAM; CHUNK_BYTES];
     let started = Instant::now();
     let mut bytes = 0usize;
     while started.elapsed() < time {
-        peer.write_all(&piece)
+        peer.write_all(&chunk)
             .map_err(|error| format!("streaming to {to}: {error}"))?;
-        bytes += piece.len();
+        bytes += chunk.len();
     }
     println!(
         "{:.3}",
@@ -127,7 +131,8 @@ struct Counts {
     slowest: Duration,
 }
 
-/// New connections, one request each, over all targets in turn; RATE a second altogether, 0 for as many as go. Prints JSON.
+/// Opens a new connection for each request, cycling through the targets, and prints the results as
+/// JSON. `rate` is the total number of requests per second, or 0 for unlimited.
 fn connect_all(seconds: &str, threads: &str, rate: &str, targets: &[&str]) -> Result<(), String> {
     let time = Duration::from_secs(number(seconds)?);
     let threads: u32 = number(threads)?;
@@ -147,38 +152,38 @@ fn connect_all(seconds: &str, threads: &str, rate: &str, targets: &[&str]) -> Re
                 } else {
                     Duration::from_secs(1) * threads / rate
                 };
-                let mut own = Counts::default();
+                let mut local = Counts::default();
                 let mut next = started + pause * index / threads;
                 for target in targets.iter().cycle().skip(index as usize) {
                     if started.elapsed() >= time {
                         break;
                     }
-                    if let Some(early) = next.checked_duration_since(Instant::now()) {
-                        std::thread::sleep(early);
+                    if let Some(delay) = next.checked_duration_since(Instant::now()) {
+                        std::thread::sleep(delay);
                     }
                     next += pause;
-                    let asked = Instant::now();
+                    let sent_at = Instant::now();
                     match request(*target) {
-                        Ok(()) => own.answered += 1,
+                        Ok(()) => local.answered += 1,
                         Err(error) => {
-                            own.failed += 1;
-                            own.first_failure.get_or_insert_with(|| {
+                            local.failed += 1;
+                            local.first_failure.get_or_insert_with(|| {
                                 format!(
                                     "{target} after {} ms, at {} ms: {error}",
-                                    asked.elapsed().as_millis(),
+                                    sent_at.elapsed().as_millis(),
                                     started.elapsed().as_millis()
                                 )
                             });
                         }
                     }
-                    own.slowest = own.slowest.max(asked.elapsed());
+                    local.slowest = local.slowest.max(sent_at.elapsed());
                 }
-                let mut all = counts.lock().expect("no thread panics while it counts");
-                all.answered += own.answered;
-                all.failed += own.failed;
-                all.slowest = all.slowest.max(own.slowest);
-                if all.first_failure.is_none() {
-                    all.first_failure = own.first_failure;
+                let mut totals = counts.lock().expect("no thread panics while it counts");
+                totals.answered += local.answered;
+                totals.failed += local.failed;
+                totals.slowest = totals.slowest.max(local.slowest);
+                if totals.first_failure.is_none() {
+                    totals.first_failure = local.first_failure;
                 }
             })
         })
@@ -186,15 +191,15 @@ fn connect_all(seconds: &str, threads: &str, rate: &str, targets: &[&str]) -> Re
     for worker in workers {
         worker.join().map_err(|_| "a thread panicked".to_owned())?;
     }
-    let all = counts.lock().expect("all threads have ended");
+    let totals = counts.lock().expect("all threads have ended");
     println!(
         "{}",
         serde_json::json!({
-            "answered": all.answered,
-            "failed": all.failed,
-            "firstFailure": all.first_failure,
-            "slowestMs": all.slowest.as_millis() as u64,
-            "perSecond": all.answered as f64 / started.elapsed().as_secs_f64(),
+            "answered": totals.answered,
+            "failed": totals.failed,
+            "firstFailure": totals.first_failure,
+            "slowestMs": totals.slowest.as_millis() as u64,
+            "perSecond": totals.answered as f64 / started.elapsed().as_secs_f64(),
         })
     );
     Ok(())
@@ -204,20 +209,23 @@ fn request(to: SocketAddr) -> std::io::Result<()> {
     let mut peer = TcpStream::connect_timeout(&to, REQUEST_TIMEOUT)?;
     peer.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     peer.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
-    let mut answer = Vec::with_capacity(256);
-    peer.read_to_end(&mut answer)?;
-    if answer.is_empty() {
-        return Err(std::io::Error::new(ErrorKind::UnexpectedEof, "no answer"));
+    let mut response = Vec::with_capacity(256);
+    peer.read_to_end(&mut response)?;
+    if response.is_empty() {
+        return Err(std::io::Error::new(
+            ErrorKind::UnexpectedEof,
+            "empty response",
+        ));
     }
     Ok(())
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {
     text.parse()
-        .map_err(|_| format!("\"{text}\" is no ADDRESS:PORT"))
+        .map_err(|_| format!("\"{text}\" is not a valid ADDRESS:PORT"))
 }
 
 fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
     text.parse()
-        .map_err(|_| format!("\"{text}\" is no number in range"))
+        .map_err(|_| format!("\"{text}\" is not a number in the valid range"))
 }

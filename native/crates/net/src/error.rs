@@ -1,24 +1,24 @@
-//! Why a step on a sandbox did not work, and the failure that it is told as.
+//! The error type for sandbox operations, and its conversion to a protocol `Failure`.
 
 use crate::netlink::socket::NetlinkError;
 use shoal_protocol::{Failure, FailureCode};
 use std::io;
 
-/// Why a step on a sandbox did not work.
+/// An error from an operation on a sandbox.
 #[derive(Debug)]
 pub enum SandboxError {
     Kernel(NetlinkError),
     Io(io::Error),
-    /// A value of the request cannot be.
+    /// The request contains an invalid value.
     Invalid(String),
-    /// Something that must be there first is not.
+    /// A prerequisite does not exist.
     Missing(String),
-    /// Something else is in the way.
+    /// The operation conflicts with an existing resource.
     Conflict(String),
 }
 
 impl SandboxError {
-    /// The failure that is told, with what was being done.
+    /// Converts the error to a `Failure`. `doing` describes the operation.
     pub fn failure(self, doing: impl Into<String>) -> Failure {
         match self {
             Self::Io(error) => Failure::io(doing, &error),
@@ -45,7 +45,7 @@ impl SandboxError {
     }
 }
 
-/// Message about a value that cannot be read.
+/// Treats a parser's error message as an invalid value.
 impl From<String> for SandboxError {
     fn from(message: String) -> Self {
         Self::Invalid(message)

@@ -19,7 +19,7 @@ use serde::Serialize;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
 
-/// A bridge as the kernel has it (NativeHostBridge of src/wire/native.ts).
+/// The state of a bridge in the kernel (`NativeHostBridge` in src/wire/native.ts).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HostBridgeSnapshot {
@@ -40,13 +40,13 @@ pub struct HostBridgeSettings {
 }
 
 /// Creates a bridge, or changes it in place.
-pub fn add(host: &mut Host, wanted: &HostBridgeAdd) -> Result<(), SandboxError> {
-    let device = types::interface_name(&wanted.device)?;
-    let gateway: Cidr = wanted.address.parse()?;
-    let ipv6: Option<Cidr<Ipv6Addr>> = wanted.ipv6.as_deref().map(str::parse).transpose()?;
-    let local_route = wanted.local_route.as_deref().map(Ipv4Addr::read);
-    let mtu = types::checked_mtu(wanted.mtu)?;
-    let (mode, isolated) = (wanted.mode, wanted.isolated);
+pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError> {
+    let device = types::interface_name(&desired.device)?;
+    let gateway: Cidr = desired.address.parse()?;
+    let ipv6: Option<Cidr<Ipv6Addr>> = desired.ipv6.as_deref().map(str::parse).transpose()?;
+    let local_route = desired.local_route.as_deref().map(Ipv4Addr::read);
+    let mtu = types::checked_mtu(desired.mtu)?;
+    let (mode, isolated) = (desired.mode, desired.isolated);
     if find(host, device)?.is_none() {
         let bridge = link::create(device, "bridge", 0, |data| {
             data.u32(nl::IFLA_BR_STP_STATE, 0)
@@ -57,8 +57,8 @@ pub fn add(host: &mut Host, wanted: &HostBridgeAdd) -> Result<(), SandboxError> 
         host.socket.request(&bridge.u32(nl::IFLA_GROUP, GROUP))?;
     }
     let index = require(&mut host.socket, device)?.index;
-    let owned = link::message(nl::RTM_SETLINK, index).string(nl::IFLA_IFALIAS, &host.owner);
-    host.socket.request(&owned)?;
+    let set_alias = link::message(nl::RTM_SETLINK, index).string(nl::IFLA_IFALIAS, &host.owner);
+    host.socket.request(&set_alias)?;
     // The rules come before the addresses, so that the network is never reachable without its isolation.
     let rules = BridgeRules {
         gateway,
@@ -77,13 +77,13 @@ pub fn add(host: &mut Host, wanted: &HostBridgeAdd) -> Result<(), SandboxError> 
         settings::of_ipv6(&[device])
     })?;
     if isolated && has_bridge_filter(host)? {
-        let filtered = link::change_kind(index, "bridge", |data| {
+        let enable_filtering = link::change_kind(index, "bridge", |data| {
             data.u8(nl::IFLA_BR_NF_CALL_IPTABLES, 1)
                 .u8(nl::IFLA_BR_NF_CALL_IP6TABLES, 1)
         });
-        host.socket.request(&filtered)?;
+        host.socket.request(&enable_filtering)?;
     }
-    // An MTU that is set after the creation stays when the last port is removed.
+    // Set the MTU after creation, so that it persists when the last port is removed.
     host.socket
         .request(&link::change(index).u32(nl::IFLA_MTU, mtu))?;
     link::set_address(&mut host.socket, index, gateway)?;
@@ -105,7 +105,7 @@ pub fn add(host: &mut Host, wanted: &HostBridgeAdd) -> Result<(), SandboxError> 
     Ok(link::set_address(&mut host.socket, index, gateway)?)
 }
 
-/// Removes a bridge and the ports of its containers. A bridge that is gone is not an error.
+/// Removes a bridge and the ports of its containers. A missing bridge is not an error.
 pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     let device = types::interface_name(device)?;
     if let Some(bridge) = find(host, device)? {
@@ -136,11 +136,19 @@ pub fn add_endpoint(
     let Host {
         namespace, socket, ..
     } = host;
-    let mark = |port: &str| namespace::inside(namespace, || namespace::disable_ipv6(port));
-    veth::connect(socket, &bridge, container, endpoint, (flags, GROUP), mark)
+    let configure_port =
+        |port: &str| namespace::inside(namespace, || namespace::disable_ipv6(port));
+    veth::connect(
+        socket,
+        &bridge,
+        container,
+        endpoint,
+        (flags, GROUP),
+        configure_port,
+    )
 }
 
-/// Removes a container's veth pair. A pair that is gone is not an error.
+/// Removes a container's veth pair. A missing pair is not an error.
 pub fn remove_endpoint(host: &mut Host, port: &str) -> Result<(), SandboxError> {
     let port = types::interface_name(port)?;
     match refuse_foreign_port(host, port)? {
@@ -149,8 +157,9 @@ pub fn remove_endpoint(host: &mut Host, port: &str) -> Result<(), SandboxError> 
     }
 }
 
-/// Returns the flags of a port. The packet filter isolates containers where it sees bridged frames, so that they still reach
-/// each other's published ports. Without br_netfilter the bridge isolates them.
+/// Returns the flags for a bridge port. With br_netfilter, the packet filter isolates containers,
+/// so that they can still reach each other's published ports. Without it, the bridge's port
+/// isolation is used.
 pub fn port_flags(host: &Host, isolated: bool) -> Result<PortFlags, SandboxError> {
     Ok(PortFlags {
         learning: true,
@@ -215,14 +224,16 @@ fn find(host: &mut Host, device: &str) -> Result<Option<Link>, SandboxError> {
     }
 }
 
-/// The kernel ignores an alias in the request that creates a link, so a bridge without one was left by a crash right after that request.
+/// Returns whether a link is one of this core's bridges. The alias is set by a second request, so a
+/// bridge without one was left by a crash between the two.
 fn is_own(host: &Host, link: &Link) -> bool {
     link.kind == "bridge"
         && link.group == GROUP
         && link.alias.as_ref().is_none_or(|alias| *alias == host.owner)
 }
 
-/// An uplink on a bridge has an alias. Ports that the operator added are in another group.
+/// Returns whether a port belongs to a container. Uplinks have an alias, and ports that the
+/// operator added are in another device group.
 fn is_container_port(port: &Link, bridge: &Link) -> bool {
     port.master == Some(bridge.index) && is_container_veth(port)
 }

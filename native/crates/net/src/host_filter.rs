@@ -17,16 +17,17 @@ use crate::types::{Address, Cidr};
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The prefix of uplink names. Releases before the device group marked their uplinks with it alone.
+/// The prefix of uplink names. Older releases did not set the device group, and identified their
+/// uplinks only by this prefix.
 pub const DEVICE_PREFIX: &str = "shoal";
 /// The device group of all interfaces that Shoal creates on the host: `shoa` as a number.
 pub const GROUP: u32 = u32::from_be_bytes(*b"shoa");
-/// The IPv6 prefix of uplinks: a unique local one whose global ID spells `shoal`.
+/// The IPv6 prefix of uplinks: a unique local prefix whose global ID spells `shoal`.
 pub const UPLINK_PREFIX: [u8; 12] = [0xfd, 0x73, 0x68, 0x6f, 0x61, 0x6c, 0, 0, 0, 0, 0, 0];
 /// Maps protocol, port and host address to an address and port of a container or sandbox.
 pub const PUBLISHED: &str = "published-ports";
-/// The same without the host address, for ports that are published on all addresses. One map with a constant in its key would do,
-/// but `nft` cannot load its own listing of such a rule.
+/// Like `PUBLISHED`, but without the host address, for ports published on all addresses. A single
+/// map with a constant in its key would work, but `nft` cannot load its own listing of such a rule.
 pub const PUBLISHED_ON_ALL: &str = "published-on-all-addresses";
 /// Maps the name of a bridge to the chain that masquerades its containers. The comment holds the bridge's settings.
 const BRIDGES: &str = "bridges";
@@ -74,18 +75,18 @@ pub fn structure(transaction: &mut Transaction) {
             .verdict(NF_DROP)
     });
     transaction.rule("arrived", |rule| {
-        ours(rule, Meta::InputGroup)
+        match_own_interface(rule, Meta::InputGroup)
             .load(0, IP_SOURCE)
             .equals(0, &[127])
             .verdict(NF_DROP)
     });
-    published::<Ipv4Addr>(transaction, IP_DESTINATION);
-    forwarded(transaction);
+    add_published_rules::<Ipv4Addr>(transaction, IP_DESTINATION);
+    add_forward_rules(transaction);
     transaction.hooked_chain(NAT_CHAIN, AFTER_ROUTING);
     // Packets from a sandbox have the link-local address of its uplink.
     for device in [Meta::InputName, Meta::InputGroup] {
         transaction.rule(NAT_CHAIN, |rule| {
-            ours(rule, device)
+            match_own_interface(rule, device)
                 .load(0, IP_SOURCE)
                 .equals(0, &[169, 254])
                 .masquerade()
@@ -93,51 +94,54 @@ pub fn structure(transaction: &mut Transaction) {
     }
     for device in [Meta::OutputName, Meta::OutputGroup] {
         transaction.rule(NAT_CHAIN, |rule| {
-            ours(rule, device)
+            match_own_interface(rule, device)
                 .load(0, IP_SOURCE)
                 .equals(0, &[127])
                 .masquerade()
         });
     }
-    follow_bridges(transaction);
+    jump_to_bridge_chains(transaction);
 }
 
 /// Creates the IPv6 table, or restores its fixed rules.
 pub fn structure_ipv6(transaction: &mut Transaction) {
     transaction.table();
-    published::<Ipv6Addr>(transaction, IPV6_DESTINATION);
-    forwarded(transaction);
+    add_published_rules::<Ipv6Addr>(transaction, IPV6_DESTINATION);
+    add_forward_rules(transaction);
     transaction.hooked_chain(NAT_CHAIN, AFTER_ROUTING);
     transaction.rule(NAT_CHAIN, |rule| {
         rule.load(0, IPV6_SOURCE)
             .equals(0, &UPLINK_PREFIX)
             .masquerade()
     });
-    follow_bridges(transaction);
+    jump_to_bridge_chains(transaction);
 }
 
-/// Brings the table that an earlier core left into the current form, in one step so that no connection misses its port.
+/// Migrates the table of an earlier core to the current layout. It uses one transaction, so that
+/// published ports stay reachable.
 pub fn adopt<A: Address>(filter: &mut Filter) -> Result<(), NetlinkError> {
     if !is_present::<A>(filter)? {
         return Ok(());
     }
     let mut old = filter.elements(A::FAMILY, PUBLISHED)?;
-    old.retain(|one| Port::<A>::of_key(&one.key).is_some_and(|port| port.address.is_none()));
-    let moved = |one: &Element| {
+    old.retain(|element| {
+        Port::<A>::of_key(&element.key).is_some_and(|port| port.address.is_none())
+    });
+    let moved = |element: &Element| {
         Some(Element::new(
-            Port::<A>::of_key(&one.key)?.key(),
-            one.data.clone(),
+            Port::<A>::of_key(&element.key)?.key(),
+            element.data.clone(),
         ))
     };
     let new: Vec<Element> = old.iter().filter_map(moved).collect();
     filter.commit(A::FAMILY, |transaction| {
-        structure_of::<A>(transaction);
+        structure_for_family::<A>(transaction);
         transaction.remove(PUBLISHED, &old);
         transaction.put(PUBLISHED_ON_ALL, &new);
     })
 }
 
-fn structure_of<A: Address>(transaction: &mut Transaction) {
+fn structure_for_family<A: Address>(transaction: &mut Transaction) {
     if A::IS_IPV6 {
         structure_ipv6(transaction)
     } else {
@@ -145,7 +149,8 @@ fn structure_of<A: Address>(transaction: &mut Transaction) {
     }
 }
 
-/// Returns whether the table exists and has its fixed rules. Other programs flush the ruleset.
+/// Returns whether the table exists and has its fixed rules. Another program may have flushed the
+/// ruleset.
 pub fn is_present<A: Address>(filter: &mut Filter) -> Result<bool, NetlinkError> {
     filter.has_rules_in(A::FAMILY, FORWARD_CHAIN)
 }
@@ -156,25 +161,26 @@ pub fn put_bridge<A: Address>(
     device: &str,
     rules: BridgeRules<A>,
 ) -> Result<(), NetlinkError> {
-    let before = elements_of::<A>(filter, device)?;
+    let existing = bridge_elements::<A>(filter, device)?;
     let is_present = is_present::<A>(filter)?;
-    let (name, chain) = (interface_key(device), chain_of(device));
+    let (name, chain) = (interface_key(device), bridge_chain_name(device));
     let source = if A::IS_IPV6 { IPV6_SOURCE } else { IP_SOURCE };
     let from_subnet = |rule: Expressions| rule.load(0, source).in_subnet(0, rules.gateway);
     filter.commit(A::FAMILY, |transaction| {
         if !is_present {
-            structure_of::<A>(transaction);
+            structure_for_family::<A>(transaction);
         }
-        for (set, elements) in &before {
+        for (set, elements) in &existing {
             transaction.remove(set, elements);
         }
         transaction.chain(&chain);
         if rules.mode == BridgeMode::Internal {
             transaction.put(INTERNAL, &[Element::new(name.clone(), Data::None)]);
         } else {
-            // The reply of a published port must return through the host, also when the client is on the same bridge.
+            // Replies from a published port must return through the host, even if the client is on
+            // the same bridge.
             transaction.rule(&chain, |rule| {
-                let rule = ours(from_subnet(rule), Meta::OutputGroup);
+                let rule = match_own_interface(from_subnet(rule), Meta::OutputGroup);
                 has_bits(rule, Connection::Status, STATUS_REDIRECTED).masquerade()
             });
         }
@@ -197,31 +203,31 @@ pub fn put_bridge<A: Address>(
 
 /// Removes the rules of a bridge, if it has any.
 pub fn remove_bridge<A: Address>(filter: &mut Filter, device: &str) -> Result<(), NetlinkError> {
-    let found = elements_of::<A>(filter, device)?;
+    let found = bridge_elements::<A>(filter, device)?;
     filter.commit(A::FAMILY, |transaction| {
         for (set, elements) in &found {
             transaction.remove(set, elements);
             if *set == BRIDGES && !elements.is_empty() {
-                transaction.remove_chain(&chain_of(device));
+                transaction.remove_chain(&bridge_chain_name(device));
             }
         }
     })
 }
 
-/// Returns the rules that are in force, by the key of the bridge's name.
+/// Returns the active rules of each bridge, keyed by the `interface_key` of its name.
 pub fn bridges<A: Address>(
     filter: &mut Filter,
 ) -> Result<HashMap<Vec<u8>, BridgeRules<A>>, NetlinkError> {
     if !is_present::<A>(filter)? {
         return Ok(HashMap::new());
     }
-    let read = |one: Element| Some((one.key, BridgeRules::parse(&one.comment?)?));
+    let read = |element: Element| Some((element.key, BridgeRules::parse(&element.comment?)?));
     let elements = filter.elements(A::FAMILY, BRIDGES)?;
     Ok(elements.into_iter().filter_map(read).collect())
 }
 
 /// Returns the elements that name a bridge, with their sets.
-fn elements_of<A: Address>(
+fn bridge_elements<A: Address>(
     filter: &mut Filter,
     device: &str,
 ) -> Result<[(&'static str, Vec<Element>); 3], NetlinkError> {
@@ -236,12 +242,13 @@ fn elements_of<A: Address>(
     ])
 }
 
-fn chain_of(device: &str) -> String {
+fn bridge_chain_name(device: &str) -> String {
     format!("bridge-{device}")
 }
 
-/// A routed packet has an input interface. A bridged one has only the output interface, which is then the same bridge.
-fn follow_bridges(transaction: &mut Transaction) {
+/// Adds the rules that jump to each bridge's chain. A routed packet is matched by its input
+/// interface. A bridged packet has only an output interface, which is the bridge itself.
+fn jump_to_bridge_chains(transaction: &mut Transaction) {
     transaction.set(BRIDGES, INTERFACE, Some(CHAIN));
     for device in [Meta::InputName, Meta::OutputName] {
         transaction.rule(NAT_CHAIN, |rule| rule.meta(0, device).follow(BRIDGES, 0));
@@ -249,7 +256,7 @@ fn follow_bridges(transaction: &mut Transaction) {
 }
 
 /// Adds the map of published ports and its lookups: first for the destination address, then for all addresses.
-fn published<A: Address>(transaction: &mut Transaction, destination: Field) {
+fn add_published_rules<A: Address>(transaction: &mut Transaction, destination: Field) {
     let address = Kind::address::<A>();
     let (key, target) = (PROTOCOL_PORT.and(address), address.and(PORT));
     transaction.set(PUBLISHED, key, Some(target));
@@ -266,7 +273,7 @@ fn published<A: Address>(transaction: &mut Transaction, destination: Field) {
 }
 
 /// Filters the packets that the host forwards to and from containers.
-fn forwarded(transaction: &mut Transaction) {
+fn add_forward_rules(transaction: &mut Transaction) {
     transaction.set(CONNECTED, INTERFACE.and(INTERFACE), None);
     transaction.set(INTERNAL, INTERFACE, None);
     transaction.hooked_chain(FORWARD_CHAIN, FORWARDED);
@@ -291,7 +298,7 @@ fn forwarded(transaction: &mut Transaction) {
         transaction.rule(FORWARD_CHAIN, |rule| {
             const SYN: u8 = 2;
             const SYN_AND_RESET: u8 = 6;
-            ours(rule, device)
+            match_own_interface(rule, device)
                 .protocol(Protocol::Tcp)
                 .load(0, TCP_FLAGS)
                 .mask(0, &[SYN_AND_RESET])
@@ -306,10 +313,12 @@ fn forwarded(transaction: &mut Transaction) {
             (Connection::Status, STATUS_REDIRECTED),
         ] {
             transaction.rule(FORWARD_CHAIN, |rule| {
-                has_bits(ours(rule, device), key, bits).verdict(NF_ACCEPT)
+                has_bits(match_own_interface(rule, device), key, bits).verdict(NF_ACCEPT)
             });
         }
-        transaction.rule(FORWARD_CHAIN, |rule| ours(rule, device).verdict(NF_DROP));
+        transaction.rule(FORWARD_CHAIN, |rule| {
+            match_own_interface(rule, device).verdict(NF_DROP)
+        });
     }
 }
 
@@ -320,8 +329,8 @@ fn has_bits(rule: Expressions, key: Connection, bits: u32) -> Expressions {
         .differs(0, &[0; 4])
 }
 
-/// Matches Shoal's interfaces by their group, or by their prefix.
-fn ours(rule: Expressions, key: Meta) -> Expressions {
+/// Matches Shoal's interfaces by device group or by name prefix.
+fn match_own_interface(rule: Expressions, key: Meta) -> Expressions {
     let rule = rule.meta(0, key);
     match key {
         Meta::InputGroup | Meta::OutputGroup => rule.equals(0, &GROUP.to_ne_bytes()),

@@ -31,7 +31,7 @@ const INFO_BYTES: usize = 84;
 pub struct Changes {
     /// Another program changed Shoal's nftables table.
     pub own_table: bool,
-    /// Other rules changed, or the list of other programs' bridges did.
+    /// Other rules changed, or the set of other programs' bridges changed.
     pub host: bool,
     /// Notifications were lost, so anything may have changed.
     pub overflow: bool,

@@ -1,6 +1,6 @@
-//! Archives written by hand, wrong ones too, and a place to unpack them.
+//! Test helpers that build valid and invalid archives, and provide a directory to unpack them in.
 
-#![allow(dead_code, reason = "each test file uses a part of it")]
+#![allow(dead_code, reason = "each test file uses only some of the helpers")]
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -14,12 +14,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// A directory with an archive, a place for layers, and a file outside that no layer may touch.
-pub struct World {
+/// A temporary directory with an archive, a directory for layers, and an outside file that no layer
+/// may modify.
+pub struct Fixture {
     pub directory: PathBuf,
 }
 
-impl World {
+impl Fixture {
     pub fn new() -> Self {
         let directory = std::env::temp_dir().join(format!(
             "shlt-{}-{}",
@@ -62,7 +63,7 @@ impl World {
     }
 }
 
-impl Drop for World {
+impl Drop for Fixture {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.directory).expect("a test removes what it made");
     }
@@ -87,7 +88,7 @@ pub fn is_root(test: &str) -> bool {
     root
 }
 
-/// Writes tars by hand, wrong ones too.
+/// Builds tar archives byte by byte, including invalid ones.
 #[derive(Default)]
 pub struct Builder {
     pub bytes: Vec<u8>,
@@ -184,7 +185,7 @@ pub fn set_xattr(path: &Path, key: &str, value: &[u8]) {
         CString::new(path.as_os_str().as_bytes()).unwrap(),
         CString::new(key).unwrap(),
     );
-    // SAFETY: both strings are NUL-terminated, pointer and length are of the same slice.
+    // SAFETY: both strings are NUL-terminated, and the pointer and length come from the same slice.
     let set = unsafe {
         libc::lsetxattr(
             path.as_ptr(),

@@ -1,6 +1,6 @@
-//! Archives of other programs and in other formats.
+//! Tests archives written by other tools and in other formats.
 
-use crate::common::{Builder, World, digest, is_root};
+use crate::common::{Builder, Fixture, digest, is_root};
 use serde_json::json;
 use shoal_protocol::FailureCode;
 use std::ffi::OsStr;
@@ -11,8 +11,8 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::process::Command;
 
 #[test]
-fn compressions_are_told_from_the_bytes() {
-    let world = World::new();
+fn the_compression_format_is_detected_from_magic_bytes() {
+    let fixture = Fixture::new();
     let content: Vec<u8> = (0..3_000_000u32).map(|at| (at / 7 % 251) as u8).collect();
     let tar = Builder::default().file("big", &content).end();
     let gzip = |bytes: &[u8]| {
@@ -48,7 +48,7 @@ fn compressions_are_told_from_the_bytes() {
             [&skippable[..], &zstd(front), &skippable, &zstd(back)].concat(),
         ),
     ] {
-        let answer = world
+        let answer = fixture
             .unpack_as(name, &archive, Some(&digest(&tar)))
             .unwrap();
         assert_eq!(
@@ -57,11 +57,11 @@ fn compressions_are_told_from_the_bytes() {
             "{name}"
         );
         assert!(
-            fs::read(world.layer(name).join("big")).unwrap() == content,
+            fs::read(fixture.layer(name).join("big")).unwrap() == content,
             "{name}"
         );
     }
-    let made = world.left().len();
+    let made = fixture.left().len();
     let half = |archive: Vec<u8>| archive[..archive.len() / 2].to_vec();
     for (name, archive, words) in [
         ("cut gzip", gzip(&tar)[..5000].to_vec(), "truncated"),
@@ -94,20 +94,20 @@ fn compressions_are_told_from_the_bytes() {
             "damaged",
         ),
     ] {
-        let failure = world.unpack_as("failed", &archive, None).unwrap_err();
+        let failure = fixture.unpack_as("failed", &archive, None).unwrap_err();
         assert_eq!(failure.code, FailureCode::Invalid, "{name}: {failure}");
         assert!(failure.message.contains(words), "{name}: {failure}");
-        assert_eq!(world.left().len(), made, "{name} left something");
+        assert_eq!(fixture.left().len(), made, "{name} left something");
     }
 }
 
 #[test]
-fn archives_of_gnu_tar_are_read() {
+fn gnu_tar_archives_are_read() {
     if !is_root("archives_of_gnu_tar_are_read") {
         return;
     }
-    let world = World::new();
-    let source = world.directory.join("source");
+    let fixture = Fixture::new();
+    let source = fixture.directory.join("source");
     let long = "very-long-directory-name/".repeat(12);
     fs::create_dir_all(source.join(&long)).unwrap();
     fs::write(source.join(&long).join("file"), "deep").unwrap();
@@ -118,7 +118,7 @@ fn archives_of_gnu_tar_are_read() {
     fs::write(source.join(OsStr::from_bytes(b"not-utf8-\xff")), "odd").unwrap();
     std::os::unix::fs::chown(source.join("plain"), Some(3_000_000), Some(5)).unwrap();
     for format in ["gnu", "pax"] {
-        let archive = world.directory.join("gnu.tar");
+        let archive = fixture.directory.join("gnu.tar");
         let made = Command::new("tar")
             .args(["--format", format, "-cf"])
             .arg(&archive)
@@ -128,14 +128,14 @@ fn archives_of_gnu_tar_are_read() {
             .output()
             .unwrap();
         assert!(made.status.success(), "{made:?}");
-        world
+        fixture
             .unpack_as(format, &fs::read(&archive).unwrap(), None)
             .unwrap();
         let same = Command::new("diff")
             .arg("-r")
             .arg("--no-dereference")
             .arg(&source)
-            .arg(world.layer(format))
+            .arg(fixture.layer(format))
             .output()
             .unwrap();
         assert!(
@@ -146,7 +146,7 @@ fn archives_of_gnu_tar_are_read() {
         for name in ["plain", "second", "link", "", &long] {
             let (from, to) = (
                 fs::symlink_metadata(source.join(name)).unwrap(),
-                fs::symlink_metadata(world.layer(format).join(name)).unwrap(),
+                fs::symlink_metadata(fixture.layer(format).join(name)).unwrap(),
             );
             assert_eq!(
                 (
@@ -164,13 +164,13 @@ fn archives_of_gnu_tar_are_read() {
 }
 
 #[test]
-fn sparse_files_of_every_format_get_their_holes_back() {
-    let world = World::new();
-    let source = world.directory.join("source");
+fn sparse_files_keep_their_holes_in_every_format() {
+    let fixture = Fixture::new();
+    let source = fixture.directory.join("source");
     fs::create_dir(&source).unwrap();
     let file = fs::File::create(source.join("holes")).unwrap();
     file.set_len(9 << 20).unwrap();
-    // More parts than GNU tar's header and its first block have room for.
+    // Use more segments than fit in GNU tar's header and first extension block.
     for part in 0..60u64 {
         file.write_all_at(&[part as u8 + 1; 4096], part * 128 * 1024)
             .unwrap();
@@ -189,7 +189,7 @@ fn sparse_files_of_every_format_get_their_holes_back() {
     .into_iter()
     .enumerate()
     {
-        let archive = world.directory.join("sparse.tar");
+        let archive = fixture.directory.join("sparse.tar");
         let made = Command::new("tar")
             .args(format.split(' '))
             .arg("--sparse")
@@ -204,11 +204,11 @@ fn sparse_files_of_every_format_get_their_holes_back() {
         let bytes = fs::read(&archive).unwrap();
         assert!(bytes.len() < 1 << 20, "tar kept the holes out of {format}");
         let name = at.to_string();
-        world
+        fixture
             .unpack_as(&name, &bytes, None)
             .unwrap_or_else(|failure| panic!("{format}: {failure}"));
         for file in ["holes", "all-hole"] {
-            let unpacked = world.layer(&name).join(file);
+            let unpacked = fixture.layer(&name).join(file);
             assert!(
                 fs::read(source.join(file)).unwrap() == fs::read(&unpacked).unwrap(),
                 "{format}: {file}"

@@ -1,10 +1,11 @@
-//! Layers unpacked for real: what they become, and what calls that cannot work say.
+//! Tests unpacking layers to a real file system: the resulting trees, and the errors for invalid
+//! calls.
 
 #[path = "../common/mod.rs"]
 mod common;
 mod formats;
 
-use common::{Builder, World, digest, is_root, xattr};
+use common::{Builder, Fixture, digest, is_root, xattr};
 use serde_json::json;
 use shoal_layers::unpack;
 use shoal_protocol::FailureCode;
@@ -15,11 +16,11 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
-fn every_kind_of_entry_becomes_what_it_says() {
+fn every_entry_type_is_unpacked_correctly() {
     if !is_root("every_kind_of_entry_becomes_what_it_says") {
         return;
     }
-    let world = World::new();
+    let fixture = Fixture::new();
     let capability = [1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let long = "long/".repeat(40) + "name";
     let tar = Builder::default()
@@ -52,7 +53,7 @@ fn every_kind_of_entry_becomes_what_it_says() {
         .file("/rooted", b"z")
         .header(b"old-style-directory/", 0, b"", 0o711, 0)
         .end();
-    let world_layer = world.unpack(&tar);
+    let world_layer = fixture.unpack(&tar);
     let status = |name: &str| fs::symlink_metadata(world_layer.join(name)).unwrap();
     let text = |name: &str| fs::read_to_string(world_layer.join(name)).unwrap();
     assert_eq!(
@@ -109,7 +110,7 @@ fn every_kind_of_entry_becomes_what_it_says() {
     assert_eq!(text("implied/lib64/through-a-link"), "y");
     assert_eq!(text("rooted"), "z");
     assert_eq!(status("old-style-directory").mode() & 0o7777, 0o711);
-    assert_eq!(world.left(), ["one"]);
+    assert_eq!(fixture.left(), ["one"]);
 }
 
 #[test]
@@ -117,7 +118,7 @@ fn later_entries_replace_earlier_ones() {
     if !is_root("later_entries_replace_earlier_ones") {
         return;
     }
-    let world = World::new();
+    let fixture = Fixture::new();
     let tar = Builder::default()
         .file("a", b"1")
         .file("a", b"2")
@@ -136,7 +137,7 @@ fn later_entries_replace_earlier_ones() {
         .directory("x")
         .file("x/own", b"not in d")
         .end();
-    let layer = world.unpack(&tar);
+    let layer = fixture.unpack(&tar);
     let text = |name: &str| fs::read_to_string(layer.join(name)).unwrap();
     assert_eq!(
         [
@@ -150,7 +151,7 @@ fn later_entries_replace_earlier_ones() {
     );
     assert!(!layer.join("d/own").exists());
     assert_eq!(
-        fs::read_to_string(world.directory.join("outside")).unwrap(),
+        fs::read_to_string(fixture.directory.join("outside")).unwrap(),
         "untouched"
     );
 }
@@ -160,7 +161,7 @@ fn whiteouts_hide_lower_layers_in_a_real_overlay() {
     if !is_root("whiteouts_hide_lower_layers_in_a_real_overlay") {
         return;
     }
-    let world = World::new();
+    let fixture = Fixture::new();
     let lower = Builder::default()
         .file("gone", b"")
         .file("kept", b"")
@@ -175,7 +176,7 @@ fn whiteouts_hide_lower_layers_in_a_real_overlay() {
         .file(".wh.gone", b"")
         .file("emptied/.wh..wh..opq", b"")
         .file("emptied/c", b"")
-        // A whiteout and then a directory of the same name, and the other way round.
+        // Add a whiteout followed by a directory of the same name, and the reverse.
         .file(".wh.anew", b"")
         .directory("anew")
         .file("anew/new", b"")
@@ -187,29 +188,29 @@ fn whiteouts_hide_lower_layers_in_a_real_overlay() {
         .file(".wh..wh.plnk/1.2", b"")
         .file(".wh..wh.aufs", b"")
         .end();
-    world.unpack_as("lower", &lower, None).unwrap();
-    let answer = world.unpack_as("upper", &upper, None).unwrap();
+    fixture.unpack_as("lower", &lower, None).unwrap();
+    let answer = fixture.unpack_as("upper", &upper, None).unwrap();
     assert_eq!(
         answer,
         json!({"digest": digest(&upper), "diffId": digest(&upper), "bytes": upper.len(), "files": 13, "fileBytes": 5})
     );
-    let gone = fs::symlink_metadata(world.layer("upper").join("gone")).unwrap();
+    let gone = fs::symlink_metadata(fixture.layer("upper").join("gone")).unwrap();
     assert!(gone.file_type().is_char_device() && gone.rdev() == 0);
     assert_eq!(
         xattr(
-            &world.layer("upper").join("emptied"),
+            &fixture.layer("upper").join("emptied"),
             "trusted.overlay.opaque"
         )
         .as_deref(),
         Some(&b"y"[..])
     );
 
-    let merged = world.directory.join("merged");
+    let merged = fixture.directory.join("merged");
     fs::create_dir(&merged).unwrap();
     let options = format!(
         "lowerdir={}:{}",
-        world.layer("upper").display(),
-        world.layer("lower").display()
+        fixture.layer("upper").display(),
+        fixture.layer("lower").display()
     );
     let mounted = Command::new("mount")
         .args(["-t", "overlay", "overlay", "-o", &options])
@@ -259,37 +260,37 @@ fn whiteouts_hide_lower_layers_in_a_real_overlay() {
 }
 
 #[test]
-fn calls_that_cannot_work_say_why() {
-    let world = World::new();
+fn invalid_calls_return_descriptive_errors() {
+    let fixture = Fixture::new();
     let tar = Builder::default().file("a", b"1").end();
     let other = digest(b"other");
-    let failure = world.unpack_as("one", &tar, Some(&other)).unwrap_err();
+    let failure = fixture.unpack_as("one", &tar, Some(&other)).unwrap_err();
     assert_eq!(failure.code, FailureCode::Invalid);
     assert!(
         failure.message.contains(&digest(&tar)) && failure.message.contains(&other),
         "{failure}"
     );
-    assert_eq!(world.left(), Vec::<String>::new());
+    assert_eq!(fixture.left(), Vec::<String>::new());
     assert_eq!(
-        world
+        fixture
             .unpack_as("one", &tar, Some("sha256:ABC"))
             .unwrap_err()
             .code,
         FailureCode::Invalid
     );
-    // A known digest proves an archive without its end marks whole.
+    // An archive without end blocks is accepted if its digest matches.
     let open_end = Builder::default().file("a", b"1").bytes;
-    world
+    fixture
         .unpack_as("open", &open_end, Some(&digest(&open_end)))
         .unwrap();
 
-    world.unpack_as("one", &tar, None).unwrap();
+    fixture.unpack_as("one", &tar, None).unwrap();
     assert_eq!(
-        world.unpack_as("one", &tar, None).unwrap_err().code,
+        fixture.unpack_as("one", &tar, None).unwrap_err().code,
         FailureCode::AlreadyExists
     );
     assert_eq!(
-        fs::read_to_string(world.layer("one").join("a")).unwrap(),
+        fs::read_to_string(fixture.layer("one").join("a")).unwrap(),
         "1",
         "the one that is there stays"
     );
@@ -297,21 +298,21 @@ fn calls_that_cannot_work_say_why() {
     assert_eq!(
         unpack(&body(
             Path::new("/nonexistent/archive"),
-            &world.layer("two")
+            &fixture.layer("two")
         ))
         .unwrap_err()
         .code,
         FailureCode::NotFound
     );
     assert_eq!(
-        unpack(&body(&world.directory, &world.layer("two")))
+        unpack(&body(&fixture.directory, &fixture.layer("two")))
             .unwrap_err()
             .code,
         FailureCode::Invalid
     );
     assert_eq!(
         unpack(&body(
-            &world.directory.join("archive"),
+            &fixture.directory.join("archive"),
             Path::new("relative")
         ))
         .unwrap_err()
@@ -320,21 +321,21 @@ fn calls_that_cannot_work_say_why() {
     );
     assert_eq!(unpack(&json!({})).unwrap_err().code, FailureCode::Invalid);
 
-    // The next core removes the remains of a killed one.
-    let stale = world.directory.join("layers/two.unpacking-1-0");
+    // The next core removes the leftovers of a killed one.
+    let stale = fixture.directory.join("layers/two.unpacking-1-0");
     fs::create_dir_all(stale.join("etc")).unwrap();
     fs::write(stale.join("etc/x"), "").unwrap();
-    world.unpack_as("two", &tar, None).unwrap();
+    fixture.unpack_as("two", &tar, None).unwrap();
     assert!(!stale.exists());
 }
 
 #[test]
-fn device_nodes_are_made_only_where_it_is_said() {
+fn device_nodes_are_created_only_on_request() {
     if !is_root("device_nodes_are_made_only_where_it_is_said") {
         return;
     }
-    let world = World::new();
-    let archive = world.directory.join("archive");
+    let fixture = Fixture::new();
+    let archive = fixture.directory.join("archive");
     let mut node = Builder::default()
         .header(b"null", b'3', b"", 0o666, 0)
         .bytes;
@@ -344,7 +345,7 @@ fn device_nodes_are_made_only_where_it_is_said() {
     tar.extend(Builder::default().file("after", b"x").end());
     fs::write(&archive, &tar).unwrap();
     let call = |devices: &str| {
-        let destination = world.layer(devices);
+        let destination = fixture.layer(devices);
         unpack(
             &json!({"archive": archive, "diffId": null, "destination": destination, "devices": devices}),
         )
@@ -355,10 +356,10 @@ fn device_nodes_are_made_only_where_it_is_said() {
         "{failure}"
     );
     call("skip").unwrap();
-    assert!(!world.layer("skip").join("null").exists());
-    assert!(world.layer("skip").join("after").exists());
+    assert!(!fixture.layer("skip").join("null").exists());
+    assert!(fixture.layer("skip").join("after").exists());
     call("make").unwrap();
-    let made = fs::metadata(world.layer("make").join("null")).unwrap();
+    let made = fs::metadata(fixture.layer("make").join("null")).unwrap();
     assert!(made.file_type().is_char_device());
     assert_eq!(
         (made.rdev(), made.mode() & 0o7777),
@@ -369,16 +370,16 @@ fn device_nodes_are_made_only_where_it_is_said() {
 
 #[test]
 fn the_digest_of_the_archive_itself_is_checked() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let tar = Builder::default().file("a", b"1").end();
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(&tar).unwrap();
     let archive = encoder.finish().unwrap();
-    let path = world.directory.join("archive");
+    let path = fixture.directory.join("archive");
     fs::write(&path, &archive).unwrap();
     let call = |wanted: &str| {
         unpack(
-            &json!({"archive": path, "digest": wanted, "diffId": digest(&tar), "destination": world.layer("one")}),
+            &json!({"archive": path, "digest": wanted, "diffId": digest(&tar), "destination": fixture.layer("one")}),
         )
     };
     let failure = call(&digest(&tar)).unwrap_err();
@@ -386,7 +387,7 @@ fn the_digest_of_the_archive_itself_is_checked() {
         failure.message.contains("the archive has digest"),
         "{failure}"
     );
-    assert_eq!(world.left(), Vec::<String>::new());
+    assert_eq!(fixture.left(), Vec::<String>::new());
     assert_eq!(call("sha256:1").unwrap_err().code, FailureCode::Invalid);
     let answer = call(&digest(&archive)).unwrap();
     assert_eq!(answer["digest"], digest(&archive));

@@ -12,7 +12,7 @@ fn frame(parts: &[&[u8]]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn framer_gives_lines_and_pieces_and_loses_nothing() {
+fn framer_splits_lines_and_long_pieces_without_losing_bytes() {
     assert_eq!(
         frame(&[b"a\nb", b"c\n", b"tail"]),
         [b"a\n".to_vec(), b"bc\n".to_vec(), b"tail".to_vec()]
@@ -30,9 +30,9 @@ fn framer_gives_lines_and_pieces_and_loses_nothing() {
     assert_eq!(pieces.concat(), euro);
 }
 
-/// Records are the same however the bytes are cut into parts.
+/// The pieces are the same regardless of how the input is chunked.
 #[test]
-fn framer_does_not_depend_on_how_the_bytes_come() {
+fn framer_is_independent_of_chunk_boundaries() {
     let mut text = b"one\n\ntwo\n".to_vec();
     text.extend_from_slice(&vec![b'y'; PIECE_BYTES_MAX + 100]);
     text.extend_from_slice("\n€€€\nend".as_bytes());

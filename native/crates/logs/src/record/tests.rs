@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn record_is_as_docker_writes_it() {
+fn record_matches_dockers_encoding() {
     let noon = Timestamp {
         seconds: 1_700_000_000,
         nanoseconds: 120_000_000,
@@ -18,9 +18,9 @@ fn record_is_as_docker_writes_it() {
     );
 }
 
-/// Every byte at every place of a stride, against the plainest way to do it.
+/// Compares every byte at every position of a stride with a naive implementation.
 #[test]
-fn escape_finds_a_special_byte_wherever_it_stands() {
+fn escape_finds_a_special_byte_at_any_position() {
     for byte in 0..=255u8 {
         for at in 0..70 {
             let mut text = vec![b'x'; 70];
@@ -41,7 +41,7 @@ fn escape_finds_a_special_byte_wherever_it_stands() {
 }
 
 #[test]
-fn rfc3339_knows_the_calendar() {
+fn rfc3339_formats_calendar_dates_correctly() {
     for (seconds, nanoseconds, want) in [
         (0, 0, "1970-01-01T00:00:00Z"),
         (951_782_400, 1, "2000-02-29T00:00:00.000000001Z"),

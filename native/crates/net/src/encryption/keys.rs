@@ -1,16 +1,17 @@
-//! Keys of single directions between two nodes, derived from the swarm's secrets, which never meet a packet.
+//! Derives a key for each direction between two nodes from the swarm's secrets. The secrets
+//! themselves never encrypt packets.
 
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::net::Ipv4Addr;
 
-/// 128 bits for AES, and the four bytes that begin each of its nonces.
+/// A 128-bit AES key, followed by the four-byte salt that starts each nonce.
 pub const KEY_BYTES: usize = 20;
 pub const SECRET_BYTES: usize = 32;
-/// Numbers of secrets that a kernel state can tell apart; a node has at most three at once.
-const SECRETS_APART: u32 = 4;
+/// How many secrets an SPI can distinguish. A node has at most three at a time.
+const SECRET_SLOTS: u32 = 4;
 
-/// A key as the kernel takes it. It is never printed.
+/// A key in the kernel's format. Its `Debug` output omits the bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key([u8; KEY_BYTES]);
 
@@ -21,7 +22,7 @@ impl Key {
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
-    /// True where the kernel keeps its keys to itself (lockdown).
+    /// Returns whether the kernel has redacted the key, as it does in lockdown mode.
     pub fn is_hidden(&self) -> bool {
         self.0 == [0; KEY_BYTES]
     }
@@ -33,7 +34,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// One of the swarm's secrets, with its number. It is never printed.
+/// One of the swarm's secrets, with its number. Its `Debug` output omits the bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
     pub number: u32,
@@ -47,25 +48,28 @@ impl fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// Reads its 64 hexadecimal digits.
+    /// Parses a secret from 64 hexadecimal digits.
     pub fn read(number: u32, text: &str) -> Result<Self, String> {
-        let wrong = || {
+        let invalid = || {
             format!(
                 "secret {number} is not {} hexadecimal digits",
                 2 * SECRET_BYTES
             )
         };
         if text.len() != 2 * SECRET_BYTES || !text.is_ascii() {
-            return Err(wrong());
+            return Err(invalid());
         }
         let mut bytes = [0; SECRET_BYTES];
-        for (at, byte) in bytes.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).map_err(|_| wrong())?;
+        for (index, byte) in bytes.iter_mut().enumerate() {
+            *byte =
+                u8::from_str_radix(&text[2 * index..2 * index + 2], 16).map_err(|_| invalid())?;
         }
         Ok(Self { number, bytes })
     }
 
-    /// The key for packets from one node to another: no two directions share one, so no two nodes can use a nonce twice. All parts have fixed lengths.
+    /// Derives the key for packets from one node to another. Each direction has its own key, so two
+    /// nodes never use the same key and nonce. All hash inputs have fixed lengths, so their
+    /// concatenation is unambiguous.
     pub fn key(&self, from: Ipv4Addr, to: Ipv4Addr) -> Key {
         let digest = Sha256::new()
             .chain_update(b"shoal overlay network 1")
@@ -78,8 +82,9 @@ impl Secret {
         Key(key)
     }
 
-    /// The number (SPI) that packets of a node carry: 30 bits of its address, so that a receiver can tell its peers apart, and two of the secret's number.
-    pub fn packet_number(&self, from: Ipv4Addr) -> u32 {
-        (from.to_bits() << 2) | (self.number % SECRETS_APART)
+    /// Returns the SPI for packets from a node: 30 bits of its address, which identify the sender,
+    /// and two bits of the secret's number.
+    pub fn spi(&self, from: Ipv4Addr) -> u32 {
+        (from.to_bits() << 2) | (self.number % SECRET_SLOTS)
     }
 }

@@ -1,7 +1,8 @@
-//! Encrypted VXLAN packets between nodes: IPsec in transport mode, for the packets of one UDP port.
+//! Encrypts VXLAN traffic between nodes, using IPsec in transport mode on one UDP port.
 //!
-//! Two policies, which name no node, want every packet to that port encrypted. So one whose key is missing is dropped and never sent or taken as it is.
-//! The packet filter drops such packets as well, should somebody remove the policies.
+//! Two policies, which apply to all peers, require encryption for every packet to that port. A
+//! packet without a key is therefore dropped, never sent or accepted in plaintext. The packet
+//! filter also drops plaintext packets, in case the policies are removed.
 
 mod keys;
 #[cfg(test)]
@@ -25,35 +26,37 @@ use std::collections::HashMap;
 use std::net::Ipv4Addr;
 use xfrm::{Direction, KnownState, State};
 
-/// Chains of our table that drop what is not encrypted.
-const ARRIVING: &str = "encrypted-arriving";
-const LEAVING: &str = "encrypted-leaving";
-/// Packets after which a state that sends is made anew: the kernel ends one after 2^32, and looks at it come more often than that.
+/// The chains in Shoal's table that drop unencrypted packets.
+const INBOUND_CHAIN: &str = "encrypted-arriving";
+const OUTBOUND_CHAIN: &str = "encrypted-leaving";
+/// The packet count after which an outbound state is recreated. The kernel expires a state after
+/// 2^32 packets, and the states are checked often enough to act before that.
 const SENT_MAX: u32 = 1 << 31;
 
-/// The wanted encryption of this node.
+/// The desired encryption configuration of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
     port: u16,
     local: Ipv4Addr,
     remotes: Vec<Ipv4Addr>,
     secrets: Vec<Secret>,
-    /// Number of the secret that packets are sent with; all are good for those that arrive.
+    /// The number of the secret used for sending. All secrets are accepted for receiving.
     sending: u32,
 }
 
-/// The encryption as the kernel has it; without remotes and secrets where that is not what this process applied last.
+/// The encryption configuration in the kernel. It is empty if it differs from what this process
+/// last applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct EncryptionSnapshot {
     pub port: u16,
     pub local: String,
     pub remotes: Vec<String>,
-    /// Their numbers alone.
+    /// The numbers of the secrets, without their values.
     pub secrets: Vec<u32>,
     pub sending: u32,
 }
 
-/// Encryption between this node and others.
+/// Manages the encryption between this node and its peers.
 #[derive(Default)]
 pub struct Encryption {
     socket: Option<NetlinkSocket>,
@@ -61,10 +64,10 @@ pub struct Encryption {
 }
 
 impl Wanted {
-    /// Reads the values of an operation.
+    /// Parses and validates the fields of an `EncryptionPut` operation.
     pub fn read(put: &EncryptionPut) -> Result<Self, String> {
         let sending = put.sending;
-        let wanted = Self {
+        let desired = Self {
             port: put.port,
             local: Ipv4Addr::read(&put.local)?,
             remotes: Ipv4Addr::read_all(&put.remotes)?,
@@ -75,13 +78,20 @@ impl Wanted {
                 .collect::<Result<_, _>>()?,
             sending,
         };
-        if wanted.secrets.iter().all(|secret| secret.number != sending) {
-            return Err(format!("there is no secret {sending} to send with"));
+        if desired
+            .secrets
+            .iter()
+            .all(|secret| secret.number != sending)
+        {
+            return Err(format!(
+                "the sending secret {sending} is not in the list of secrets"
+            ));
         }
-        Ok(wanted)
+        Ok(desired)
     }
 
-    /// The states that the kernel should have: to each node one, and from each node one for every secret.
+    /// Returns the desired IPsec states: for each peer, one outbound state and one inbound state
+    /// per secret.
     fn states(&self) -> Vec<State> {
         let mut states = Vec::with_capacity(self.remotes.len() * (self.secrets.len() + 1));
         for remote in &self.remotes {
@@ -106,7 +116,7 @@ impl Wanted {
     }
 }
 
-/// A step from the kernel's states to the wanted ones.
+/// One change that moves the kernel's states toward the desired ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Step {
     Add(State),
@@ -114,46 +124,49 @@ enum Step {
 }
 
 impl Encryption {
-    /// Has the kernel drop every packet to the port that is not encrypted, from now on.
+    /// Makes the kernel drop all unencrypted packets to the port.
     pub fn guard(&mut self, host: &mut Host, port: u16) -> Result<(), SandboxError> {
         let socket = self.socket(host)?;
-        let own = policies(socket).map_err(explained)?;
-        for direction in [Direction::Arriving, Direction::Leaving] {
-            let replace = own.contains(&(direction, port));
+        let existing = policies(socket).map_err(explain_unsupported)?;
+        for direction in [Direction::Inbound, Direction::Outbound] {
+            let replace = existing.contains(&(direction, port));
             match socket.request(&xfrm::put_policy(direction, port, replace)) {
                 Err(error) if error.is(libc::EEXIST) => {
                     return Err(SandboxError::Conflict(format!(
                         "the host already has an IPsec policy for UDP port {port}; remove it, or use another --data-path-port"
                     )));
                 }
-                other => other.map_err(explained)?,
+                other => other.map_err(explain_unsupported)?,
             }
         }
-        host.filter
-            .change(host_filter::structure, |change| drop_plain(change, port))?;
+        host.filter.change(host_filter::structure, |change| {
+            drop_unencrypted(change, port)
+        })?;
         Ok(())
     }
 
-    /// Makes the kernel's states the wanted ones. Keys for packets that arrive come first and go last, so that none is lost.
-    pub fn put(&mut self, host: &mut Host, wanted: Wanted) -> Result<(), SandboxError> {
+    /// Reconciles the kernel's states with the desired ones. Inbound keys are added first and
+    /// removed last, so that no packet is lost.
+    pub fn put(&mut self, host: &mut Host, desired: Wanted) -> Result<(), SandboxError> {
         self.applied = None;
-        self.guard(host, wanted.port)?;
+        self.guard(host, desired.port)?;
         let socket = self.socket(host)?;
-        let steps = steps(&states(socket)?, &wanted.states(), wanted.local)?;
-        take(socket, &steps)?;
+        let steps = steps(&states(socket)?, &desired.states(), desired.local)?;
+        apply_steps(socket, &steps)?;
         for (direction, port) in policies(socket)? {
-            if port != wanted.port {
+            if port != desired.port {
                 socket.request(&xfrm::remove_policy(direction, port))?;
             }
         }
-        self.applied = Some(wanted);
+        self.applied = Some(desired);
         Ok(())
     }
 
-    /// Removes all that is ours. No device may use the port any more.
+    /// Removes all of Shoal's states, policies and chains. The port must no longer be used by any
+    /// device.
     pub fn remove(&mut self, host: &mut Host) -> Result<(), SandboxError> {
         self.applied = None;
-        for chain in [ARRIVING, LEAVING] {
+        for chain in [INBOUND_CHAIN, OUTBOUND_CHAIN] {
             let remove = |transaction: &mut Transaction| transaction.remove_chain(chain);
             ignore(libc::ENOENT, host.filter.commit(AF_INET, remove))?;
         }
@@ -162,17 +175,18 @@ impl Encryption {
             .into_iter()
             .map(|known| Step::Remove(known.state))
             .collect();
-        take(socket, &all)?;
-        // Last, as they tell that something is left.
+        apply_steps(socket, &all)?;
+        // Remove the policies last, because their presence shows that the cleanup is incomplete.
         for (direction, port) in policies(socket)? {
             socket.request(&xfrm::remove_policy(direction, port))?;
         }
         Ok(())
     }
 
-    /// Reads the kernel's encryption back; None when it has nothing of ours.
+    /// Reads the configuration from the kernel. Returns `None` if it has none of Shoal's states or
+    /// policies.
     pub fn dump(&mut self, host: &mut Host) -> Result<Option<EncryptionSnapshot>, SandboxError> {
-        // A kernel without IPsec has none.
+        // A kernel without IPsec has nothing to report.
         let Ok(socket) = self.socket(host) else {
             return Ok(None);
         };
@@ -180,59 +194,62 @@ impl Encryption {
         if states.is_empty() && policies.is_empty() {
             return Ok(None);
         }
-        let guarded = host.filter.has_rules(ARRIVING)? && host.filter.has_rules(LEAVING)?;
-        let whole = self.applied.as_ref().filter(|wanted| {
+        let guarded =
+            host.filter.has_rules(INBOUND_CHAIN)? && host.filter.has_rules(OUTBOUND_CHAIN)?;
+        let intact = self.applied.as_ref().filter(|desired| {
             guarded
                 && policies.len() == 2
-                && policies.iter().all(|(_, port)| *port == wanted.port)
-                && steps(&states, &wanted.states(), wanted.local).is_ok_and(|left| left.is_empty())
+                && policies.iter().all(|(_, port)| *port == desired.port)
+                && steps(&states, &desired.states(), desired.local)
+                    .is_ok_and(|remaining| remaining.is_empty())
         });
-        Ok(Some(whole.map(Wanted::snapshot).unwrap_or_default()))
+        Ok(Some(intact.map(Wanted::snapshot).unwrap_or_default()))
     }
 
-    /// The socket for IPsec, of the host's namespace.
+    /// Returns the XFRM socket in the host's namespace, opening it on first use.
     fn socket(&mut self, host: &Host) -> Result<&mut NetlinkSocket, SandboxError> {
         if self.socket.is_none() {
             let opened = namespace::inside(&host.namespace, NetlinkSocket::open_xfrm);
-            self.socket = Some(opened.map_err(|error| explained(error.into()))?);
+            self.socket = Some(opened.map_err(|error| explain_unsupported(error.into()))?);
         }
         Ok(self.socket.as_mut().expect("it was opened"))
     }
 }
 
-/// Why this kernel cannot encrypt packets between nodes; None when it can. It is tried in a namespace of its own, and loads the kernel's modules.
+/// Returns why this kernel cannot encrypt traffic, or `None` if it can. The probe runs in a
+/// temporary namespace and loads the required kernel modules.
 pub fn problem() -> Option<String> {
     let secret = Secret::read(0, &"5".repeat(2 * keys::SECRET_BYTES)).expect("hexadecimal digits");
     let (from, to) = (Ipv4Addr::new(192, 0, 2, 1), Ipv4Addr::new(192, 0, 2, 2));
     let state = state(&secret, from, to);
-    let tried = namespace::inside_new(|| {
-        let refused = NetlinkSocket::open_xfrm()?
+    let probe_result = namespace::inside_new(|| {
+        let rejection = NetlinkSocket::open_xfrm()?
             .request(&xfrm::add_state(&state))
             .err();
-        Ok(refused.map(|error| explained(error).to_string()))
+        Ok(rejection.map(|error| explain_unsupported(error).to_string()))
     });
-    tried.unwrap_or_else(|error| Some(explained(error.into()).to_string()))
+    probe_result.unwrap_or_else(|error| Some(explain_unsupported(error.into()).to_string()))
 }
 
-/// The kernel's state for packets from one node to another.
+/// Builds the IPsec state for packets from one node to another.
 fn state(secret: &Secret, from: Ipv4Addr, to: Ipv4Addr) -> State {
     State {
         from,
         to,
-        number: secret.packet_number(from),
+        number: secret.spi(from),
         key: secret.key(from, to),
     }
 }
 
-/// A refusal that says what the kernel lacks.
-fn explained(error: NetlinkError) -> NetlinkError {
-    let lacking = [
+/// Adds an explanation to an error that indicates missing kernel support.
+fn explain_unsupported(error: NetlinkError) -> NetlinkError {
+    let unsupported = [
         libc::EPROTONOSUPPORT,
         libc::ENOSYS,
         libc::EAFNOSUPPORT,
         libc::ENOENT,
     ];
-    if !lacking.contains(&error.errno) {
+    if !unsupported.contains(&error.errno) {
         return error;
     }
     NetlinkError {
@@ -243,47 +260,55 @@ fn explained(error: NetlinkError) -> NetlinkError {
     }
 }
 
-/// Steps from the states that there are to the wanted ones.
-fn steps(have: &[KnownState], want: &[State], local: Ipv4Addr) -> Result<Vec<Step>, String> {
-    let known: HashMap<_, _> = have
+/// Computes the steps that turn the current states into the desired ones.
+fn steps(
+    current: &[KnownState],
+    desired_states: &[State],
+    local: Ipv4Addr,
+) -> Result<Vec<Step>, String> {
+    let known: HashMap<_, _> = current
         .iter()
         .map(|known| ((known.state.to, known.state.number), known))
         .collect();
-    let mut wanted: HashMap<(Ipv4Addr, u32), &State> = HashMap::with_capacity(want.len());
-    // For packets that arrive first.
+    let mut desired: HashMap<(Ipv4Addr, u32), &State> =
+        HashMap::with_capacity(desired_states.len());
+    // Inbound states are added before outbound states.
     let mut added = [Vec::new(), Vec::new()];
-    for state in want {
-        let place = (state.to, state.number);
-        if let Some(other) = wanted.insert(place, state) {
+    for state in desired_states {
+        let id = (state.to, state.number);
+        if let Some(other) = desired.insert(id, state) {
             return Err(format!(
-                "packets of the nodes {} and {} cannot be told apart: their addresses differ in the first two bits alone; give one another address with --data-path-addr",
+                "packets from the nodes {} and {} cannot be distinguished, because their addresses differ only in the first two bits; change one of them with --data-path-addr",
                 other.from, state.from
             ));
         }
-        let there = known.get(&place);
-        if there.is_some_and(|there| is_good(there, state)) {
+        let existing_state = known.get(&id);
+        if existing_state.is_some_and(|existing_state| is_up_to_date(existing_state, state)) {
             continue;
         }
         let group = &mut added[usize::from(state.from == local)];
-        group.extend(there.map(|there| Step::Remove(there.state.clone())));
+        group.extend(
+            existing_state.map(|existing_state| Step::Remove(existing_state.state.clone())),
+        );
         group.push(Step::Add(state.clone()));
     }
-    let stale = |sends: bool| {
-        have.iter()
-            .filter(|known| !wanted.contains_key(&(known.state.to, known.state.number)))
-            .filter(move |known| (known.state.from == local) == sends)
+    let stale = |outbound: bool| {
+        current
+            .iter()
+            .filter(|known| !desired.contains_key(&(known.state.to, known.state.number)))
+            .filter(move |known| (known.state.from == local) == outbound)
             .map(|known| Step::Remove(known.state.clone()))
     };
     let removed: Vec<Step> = stale(true).chain(stale(false)).collect();
     Ok(added.into_iter().flatten().chain(removed).collect())
 }
 
-fn is_good(known: &KnownState, wanted: &State) -> bool {
-    let same_key = known.state.key == wanted.key || known.state.key.is_hidden();
-    known.state.from == wanted.from && same_key && known.sent < SENT_MAX
+fn is_up_to_date(known: &KnownState, desired: &State) -> bool {
+    let same_key = known.state.key == desired.key || known.state.key.is_hidden();
+    known.state.from == desired.from && same_key && known.sent < SENT_MAX
 }
 
-fn take(socket: &mut NetlinkSocket, steps: &[Step]) -> Result<(), SandboxError> {
+fn apply_steps(socket: &mut NetlinkSocket, steps: &[Step]) -> Result<(), SandboxError> {
     let messages: Vec<_> = steps
         .iter()
         .map(|step| match step {
@@ -292,11 +317,11 @@ fn take(socket: &mut NetlinkSocket, steps: &[Step]) -> Result<(), SandboxError> 
         })
         .collect();
     let outcomes = socket.batch(&messages)?;
-    for (step, refused) in steps.iter().zip(outcomes) {
-        match (step, refused) {
-            // It is gone already.
+    for (step, rejection) in steps.iter().zip(outcomes) {
+        match (step, rejection) {
+            // The state has already been removed.
             (Step::Remove(_), Some(error)) if error.is(libc::ESRCH) => {}
-            (_, Some(error)) => return Err(explained(error).into()),
+            (_, Some(error)) => return Err(explain_unsupported(error).into()),
             (_, None) => {}
         }
     }
@@ -311,22 +336,22 @@ fn policies(socket: &mut NetlinkSocket) -> Result<Vec<(Direction, u16)>, Netlink
     socket.dump(&xfrm::all_policies(), xfrm::read_policy)
 }
 
-/// Chains that drop packets to the port which came or would leave unencrypted.
-fn drop_plain(change: &mut Transaction, port: u16) {
+/// Adds chains that drop unencrypted inbound and outbound packets to the port.
+fn drop_unencrypted(change: &mut Transaction, port: u16) {
     let to_port = |rule: Expressions| {
         rule.protocol(Protocol::Udp)
             .load(0, DESTINATION_PORT)
             .equals(0, &port.to_be_bytes())
     };
-    change.hooked_chain(ARRIVING, ARRIVED);
-    change.rule(ARRIVING, |rule| {
+    change.hooked_chain(INBOUND_CHAIN, ARRIVED);
+    change.rule(INBOUND_CHAIN, |rule| {
         to_port(rule)
             .meta(0, Meta::Decrypted)
             .equals(0, &[0])
             .verdict(NF_DROP)
     });
-    change.hooked_chain(LEAVING, BEFORE_CONNECTIONS);
-    change.rule(LEAVING, |rule| {
+    change.hooked_chain(OUTBOUND_CHAIN, BEFORE_CONNECTIONS);
+    change.rule(OUTBOUND_CHAIN, |rule| {
         to_port(rule)
             .to_be_encrypted(0)
             .equals(0, &[0])

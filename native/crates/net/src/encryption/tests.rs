@@ -1,4 +1,4 @@
-//! Messages are compared with those of `ip xfrm` (iproute2 6.1), as strace shows them.
+//! Compares the netlink messages with those of `ip xfrm` (iproute2 6.1), as captured with strace.
 
 use super::xfrm::{add_state, put_policy, read_policy, read_state, remove_state};
 use super::*;
@@ -10,8 +10,8 @@ const ONE: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 2);
 const TWO: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 3);
 const THREE: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 4);
 
-/// The bytes behind a message's header, with runs of zeros as their number in brackets.
-fn written(message: &Message) -> String {
+/// Formats a message's payload, abbreviating each run of zeros as its length in brackets.
+fn format_payload(message: &Message) -> String {
     let mut bytes = Vec::new();
     message.write(&mut bytes, 0, 0);
     let mut text = String::new();
@@ -40,7 +40,7 @@ fn body(message: &Message) -> Vec<u8> {
 }
 
 #[test]
-fn messages_are_those_of_ip_xfrm() {
+fn messages_match_those_of_ip_xfrm() {
     let key: [u8; 20] = std::array::from_fn(|at| u8::try_from(at).unwrap());
     let state = State {
         from: ONE,
@@ -50,31 +50,31 @@ fn messages_are_those_of_ip_xfrm() {
     };
     // ip xfrm state add src 192.168.0.2 dst 192.168.0.3 proto esp spi 0xa0000c01 reqid 0x73686f61 mode transport aead 'rfc4106(gcm(aes))' 0x00…13 128
     assert_eq!(
-        written(&add_state(&state)),
+        format_payload(&add_state(&state)),
         "[56]c0a8[1]03[12]a0[1]0c0132[3]c0a8[1]02[12]ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff[80]616f687302[11]60[1]12[1]726663343130362867636d286165732929[47]a0[3]80[4]0102030405060708090a0b0c0d0e0f10111213"
     );
     // ip xfrm state delete src 192.168.0.2 dst 192.168.0.3 proto esp spi 0xa0000c01
     assert_eq!(
-        written(&remove_state(&state)),
+        format_payload(&remove_state(&state)),
         "c0a8[1]03[12]a0[1]0c0102[1]32[1]14[1]0d[1]c0a8[1]02[12]"
     );
     // ip xfrm policy add dir out proto udp dport 4790 priority 1 tmpl proto esp reqid 0x73686f61 mode transport
     assert_eq!(
-        written(&put_policy(Direction::Leaving, 4790, true)),
+        format_payload(&put_policy(Direction::Outbound, 4790, true)),
         "[32]12b6ffff[4]02[3]11[11]ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff[64]01[7]01[7]44[1]05[21]32[23]616f6873[4]ffffffffffffffffffffffff"
     );
     assert_eq!(
         read_state(&body(&add_state(&state))),
         Some(KnownState { state, sent: 0 })
     );
-    for direction in [Direction::Arriving, Direction::Leaving] {
+    for direction in [Direction::Inbound, Direction::Outbound] {
         let there = body(&put_policy(direction, 4790, true));
         assert_eq!(read_policy(&there), Some((direction, 4790)));
     }
 }
 
 #[test]
-fn states_and_policies_of_others_are_not_ours() {
+fn foreign_states_and_policies_are_ignored() {
     let state = wanted(&[TWO], &[1], 1).states().remove(0);
     let mut bytes = body(&add_state(&state));
     bytes[208] ^= 1;
@@ -96,9 +96,9 @@ fn wanted(remotes: &[Ipv4Addr], secrets: &[u32], sending: u32) -> Wanted {
     }
 }
 
-/// States that the kernel has once the steps are taken.
-fn after(have: &[KnownState], steps: &[Step]) -> Vec<KnownState> {
-    let mut known = have.to_vec();
+/// Returns the kernel's states after applying the steps.
+fn after(current: &[KnownState], steps: &[Step]) -> Vec<KnownState> {
+    let mut known = current.to_vec();
     for step in steps {
         match step {
             Step::Add(state) => {
@@ -115,8 +115,9 @@ fn after(have: &[KnownState], steps: &[Step]) -> Vec<KnownState> {
     known
 }
 
-/// Whether packets that leave a node with one encryption arrive at the other.
-fn passes(from: &[KnownState], to: &[KnownState]) -> bool {
+/// Returns whether a node with the states `to` can decrypt packets from a node with the states
+/// `from`.
+fn can_decrypt(from: &[KnownState], to: &[KnownState]) -> bool {
     let sent: Vec<_> = from
         .iter()
         .filter(|known| (known.state.from, known.state.to) == (ONE, TWO))
@@ -128,7 +129,7 @@ fn passes(from: &[KnownState], to: &[KnownState]) -> bool {
 }
 
 #[test]
-fn no_packet_is_lost_while_secrets_change_on_one_node_after_the_other() {
+fn no_packet_is_lost_during_a_rolling_secret_rotation() {
     let mirrored = |secrets: &[u32], sending| Wanted {
         local: TWO,
         remotes: vec![ONE, THREE],
@@ -146,13 +147,16 @@ fn no_packet_is_lost_while_secrets_change_on_one_node_after_the_other() {
         let secrets = [now - 1, now, now + 1];
         let next = steps(&sender, &wanted(&[TWO], &secrets, now).states(), ONE).unwrap();
         let other = steps(&receiver, &mirrored(&secrets, now).states(), TWO).unwrap();
-        // Each step by itself, with the receiver before and after its own.
+        // Check each step separately, both before and after the receiver has rotated.
         let late = receiver.clone();
         receiver = after(&receiver, &other);
         for count in 1..=next.len() {
             let there = after(&sender, &next[..count]);
-            assert!(passes(&there, &late), "{now}: step {count}, receiver late");
-            assert!(passes(&there, &receiver), "{now}: step {count}");
+            assert!(
+                can_decrypt(&there, &late),
+                "{now}: step {count}, receiver late"
+            );
+            assert!(can_decrypt(&there, &receiver), "{now}: step {count}");
         }
         sender = after(&sender, &next);
         assert_eq!(sender.len(), 4);
@@ -165,24 +169,24 @@ fn no_packet_is_lost_while_secrets_change_on_one_node_after_the_other() {
 }
 
 #[test]
-fn a_state_with_another_key_or_many_packets_is_made_anew() {
+fn a_state_with_a_different_key_or_too_many_packets_is_recreated() {
     let want = wanted(&[TWO], &[1], 1);
-    let have = after(&[], &steps(&[], &want.states(), ONE).unwrap());
-    let mut used = have.clone();
+    let current = after(&[], &steps(&[], &want.states(), ONE).unwrap());
+    let mut used = current.clone();
     used[1].sent = SENT_MAX;
-    let mut other = have.clone();
+    let mut other = current.clone();
     other[0].state.key = want.secrets[0].key(THREE, ONE);
     for (known, at) in [(&used, 1), (&other, 0)] {
         let state = |list: &[KnownState]| list[at].state.clone();
         assert_eq!(
             steps(known, &want.states(), ONE).unwrap(),
-            [Step::Remove(state(known)), Step::Add(state(&have))]
+            [Step::Remove(state(known)), Step::Add(state(&current))]
         );
     }
 }
 
 #[test]
-fn addresses_that_packets_cannot_tell_apart_are_refused() {
+fn addresses_with_the_same_spi_are_rejected() {
     let want = wanted(
         &[Ipv4Addr::new(10, 0, 0, 1), Ipv4Addr::new(74, 0, 0, 1)],
         &[1],

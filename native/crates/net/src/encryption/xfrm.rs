@@ -1,4 +1,5 @@
-//! Messages of the kernel's IPsec (linux/xfrm.h). A state holds the key of one direction between two nodes; a policy says which packets must be encrypted.
+//! Netlink messages for the kernel's IPsec framework (linux/xfrm.h). A state holds the key for one
+//! direction between two nodes. A policy selects the packets that must be encrypted.
 
 use super::keys::{KEY_BYTES, Key};
 use crate::netlink::attributes::Attributes;
@@ -12,7 +13,7 @@ const XFRM_MSG_GETSA: u16 = 0x12;
 const XFRM_MSG_NEWPOLICY: u16 = 0x13;
 const XFRM_MSG_DELPOLICY: u16 = 0x14;
 const XFRM_MSG_GETPOLICY: u16 = 0x15;
-/// Adds a policy, or takes the place of one for the same packets.
+/// Adds a policy, or replaces one with the same selector.
 const XFRM_MSG_UPDPOLICY: u16 = 0x19;
 const XFRMA_TMPL: u16 = 5;
 const XFRMA_REPLAY_VAL: u16 = 10;
@@ -21,31 +22,32 @@ const XFRMA_ALG_AEAD: u16 = 18;
 
 const PROTOCOL_ESP: u8 = 50;
 const PROTOCOL_UDP: u8 = 17;
-/// Number that marks states and policies as ours: `shoa`.
+/// The request ID that marks Shoal's states and policies: the bytes `shoa`.
 pub const OWNER: u32 = u32::from_be_bytes(*b"shoa");
 const ALGORITHM: &[u8] = b"rfc4106(gcm(aes))";
 const ALGORITHM_NAME_BYTES: usize = 64;
-/// Length of the checksum behind each packet.
+/// The length of the integrity check value that follows each packet.
 const CHECKSUM_BITS: u32 = 128;
-/// An address of either family.
+/// The size of an address field, which fits both IPv4 and IPv6.
 const ADDRESS_BYTES: usize = 16;
 const SELECTOR_BYTES: usize = 56;
 const STATE_BYTES: usize = 224;
 const POLICY_BYTES: usize = 168;
 const TEMPLATE_BYTES: usize = 64;
-/// Both structures begin with a selector, and have their lifetimes at these offsets.
-const STATE_LIFETIME_AT: usize = 96;
-const POLICY_LIFETIME_AT: usize = SELECTOR_BYTES;
+/// The offsets of the lifetime limits in a state and in a policy. Both start with a selector.
+const STATE_LIFETIME_OFFSET: usize = 96;
+const POLICY_LIFETIME_OFFSET: usize = SELECTOR_BYTES;
 
-/// Which packets a policy is asked about.
+/// The direction of the packets that a policy applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Direction {
-    Arriving = 0,
-    Leaving = 1,
+    Inbound = 0,
+    Outbound = 1,
 }
 
-/// The key for packets from one node to another. The kernel tells states apart by destination and number.
+/// An IPsec state: the key for packets from one node to another. The kernel identifies it by
+/// destination and `number`, which is the SPI.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     pub from: Ipv4Addr,
@@ -54,39 +56,39 @@ pub struct State {
     pub key: Key,
 }
 
-/// A state as the kernel has it.
+/// A state read from the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownState {
     pub state: State,
-    /// Packets that were sent with it.
+    /// The number of packets sent with this state.
     pub sent: u32,
 }
 
-/// A structure under construction: bytes that are written at their offsets.
-struct Fixed<const N: usize>([u8; N]);
+/// Builds a fixed-size C struct by writing fields at their offsets.
+struct StructBuilder<const N: usize>([u8; N]);
 
-impl<const N: usize> Fixed<N> {
+impl<const N: usize> StructBuilder<N> {
     fn new() -> Self {
         Self([0; N])
     }
-    fn put(mut self, at: usize, bytes: &[u8]) -> Self {
-        self.0[at..at + bytes.len()].copy_from_slice(bytes);
+    fn put(mut self, offset: usize, bytes: &[u8]) -> Self {
+        self.0[offset..offset + bytes.len()].copy_from_slice(bytes);
         self
     }
-    /// Limits of bytes and packets that are never reached, and none of time.
-    fn unlimited(self, at: usize) -> Self {
-        self.put(at, &[0xff; 32])
+    /// Sets unlimited byte and packet limits. The time limits stay 0, which means no expiry.
+    fn unlimited(self, offset: usize) -> Self {
+        self.put(offset, &[0xff; 32])
     }
 }
 
 /// Adds a state.
 pub fn add_state(state: &State) -> Message {
-    let fixed = Fixed::<STATE_BYTES>::new()
+    let fixed = StructBuilder::<STATE_BYTES>::new()
         .put(56, &state.to.octets())
         .put(72, &state.number.to_be_bytes())
         .put(76, &[PROTOCOL_ESP])
         .put(80, &state.from.octets())
-        .unlimited(STATE_LIFETIME_AT)
+        .unlimited(STATE_LIFETIME_OFFSET)
         .put(208, &OWNER.to_ne_bytes())
         .put(212, &u16::from(nl::AF_INET).to_ne_bytes());
     let mut algorithm = ALGORITHM.to_vec();
@@ -100,7 +102,7 @@ pub fn add_state(state: &State) -> Message {
 
 /// Removes a state.
 pub fn remove_state(state: &State) -> Message {
-    let fixed = Fixed::<24>::new()
+    let fixed = StructBuilder::<24>::new()
         .put(0, &state.to.octets())
         .put(16, &state.number.to_be_bytes())
         .put(20, &u16::from(nl::AF_INET).to_ne_bytes())
@@ -111,15 +113,15 @@ pub fn remove_state(state: &State) -> Message {
 /// Requires encryption for UDP packets to a port, from any source. Without `replace`, an existing policy is an error.
 pub fn put_policy(direction: Direction, port: u16, replace: bool) -> Message {
     const PRIORITY: u32 = 1;
-    let fixed = Fixed::<POLICY_BYTES>::new()
+    let fixed = StructBuilder::<POLICY_BYTES>::new()
         .put(0, &selector(port))
-        .unlimited(POLICY_LIFETIME_AT)
+        .unlimited(POLICY_LIFETIME_OFFSET)
         .put(152, &PRIORITY.to_ne_bytes())
         .put(160, &[direction as u8]);
-    let template = Fixed::<TEMPLATE_BYTES>::new()
+    let template = StructBuilder::<TEMPLATE_BYTES>::new()
         .put(20, &[PROTOCOL_ESP])
         .put(44, &OWNER.to_ne_bytes())
-        // Every algorithm.
+        // Allow every algorithm.
         .put(52, &[0xff; 12]);
     let kind = if replace {
         XFRM_MSG_UPDPOLICY
@@ -131,7 +133,7 @@ pub fn put_policy(direction: Direction, port: u16, replace: bool) -> Message {
 
 /// Removes the policy of a port.
 pub fn remove_policy(direction: Direction, port: u16) -> Message {
-    let fixed = Fixed::<64>::new()
+    let fixed = StructBuilder::<64>::new()
         .put(0, &selector(port))
         .put(60, &[direction as u8]);
     Message::new(XFRM_MSG_DELPOLICY, 0, &fixed.0)
@@ -145,17 +147,22 @@ pub fn all_policies() -> Message {
     Message::new(XFRM_MSG_GETPOLICY, 0, &[])
 }
 
-/// Reads a state; None when it is not ours.
+/// Parses a state. Returns `None` if it does not belong to Shoal.
 pub fn read_state(body: &[u8]) -> Option<KnownState> {
     let (fixed, rest) = body.split_at_checked(STATE_BYTES)?;
     if fixed[76] != PROTOCOL_ESP || fixed[208..212] != OWNER.to_ne_bytes() {
         return None;
     }
     let attributes = Attributes::new(rest);
-    let key_at = ALGORITHM_NAME_BYTES + 8;
+    let key_offset = ALGORITHM_NAME_BYTES + 8;
     let key = attributes
         .get(XFRMA_ALG_AEAD)
-        .and_then(|bytes| bytes.get(key_at..key_at + KEY_BYTES)?.try_into().ok())
+        .and_then(|bytes| {
+            bytes
+                .get(key_offset..key_offset + KEY_BYTES)?
+                .try_into()
+                .ok()
+        })
         .unwrap_or([0; KEY_BYTES]);
     Some(KnownState {
         state: State {
@@ -168,22 +175,22 @@ pub fn read_state(body: &[u8]) -> Option<KnownState> {
     })
 }
 
-/// Reads a policy's direction and port; None when it is not ours.
+/// Parses a policy's direction and port. Returns `None` if it does not belong to Shoal.
 pub fn read_policy(body: &[u8]) -> Option<(Direction, u16)> {
     let (fixed, rest) = body.split_at_checked(POLICY_BYTES)?;
     let template = Attributes::new(rest).get(XFRMA_TMPL)?;
     if template.get(44..48)? != OWNER.to_ne_bytes() {
         return None;
     }
-    let direction = [Direction::Arriving, Direction::Leaving]
+    let direction = [Direction::Inbound, Direction::Outbound]
         .into_iter()
         .find(|known| *known as u8 == fixed[160])?;
     Some((direction, u16::from_be_bytes([fixed[32], fixed[33]])))
 }
 
-/// UDP packets of IPv4 to a port.
+/// Builds the selector for IPv4 UDP packets to a port.
 fn selector(port: u16) -> [u8; SELECTOR_BYTES] {
-    Fixed::new()
+    StructBuilder::new()
         .put(32, &port.to_be_bytes())
         .put(34, &[0xff; 2])
         .put(40, &u16::from(nl::AF_INET).to_ne_bytes())
@@ -192,10 +199,10 @@ fn selector(port: u16) -> [u8; SELECTOR_BYTES] {
 }
 
 fn address(address: Ipv4Addr) -> [u8; ADDRESS_BYTES] {
-    Fixed::new().put(0, &address.octets()).0
+    StructBuilder::new().put(0, &address.octets()).0
 }
 
-fn read_address(bytes: &[u8], at: usize) -> Option<Ipv4Addr> {
-    let octets: [u8; 4] = bytes.get(at..at + 4)?.try_into().ok()?;
+fn read_address(bytes: &[u8], offset: usize) -> Option<Ipv4Addr> {
+    let octets: [u8; 4] = bytes.get(offset..offset + 4)?.try_into().ok()?;
     Some(octets.into())
 }
