@@ -142,14 +142,14 @@ pub fn escape(out: &mut Vec<u8>, bytes: &[u8]) {
 /// separate search finds them.
 fn escape_text(out: &mut Vec<u8>, mut text: &[u8]) {
     let mut from = 0;
-    while let Some(at) = memchr(0xe2, &text[from..]).map(|at| from + at) {
-        if let Some([0x80, last @ (0xa8 | 0xa9)]) = text.get(at + 1..at + 3) {
-            escape_bytes(out, &text[..at]);
+    while let Some(position) = memchr(0xe2, &text[from..]).map(|position| from + position) {
+        if let Some([0x80, last @ (0xa8 | 0xa9)]) = text.get(position + 1..position + 3) {
+            escape_bytes(out, &text[..position]);
             out.extend_from_slice(b"\\u202");
             out.push(hex(*last));
-            (text, from) = (&text[at + 3..], 0);
+            (text, from) = (&text[position + 3..], 0);
         } else {
-            from = at + 1;
+            from = position + 1;
         }
     }
     escape_bytes(out, text);
@@ -157,19 +157,19 @@ fn escape_text(out: &mut Vec<u8>, mut text: &[u8]) {
 
 fn escape_bytes(out: &mut Vec<u8>, text: &[u8]) {
     let mut unescaped_start = 0;
-    let mut at = 0;
-    while at < text.len() {
-        let stride = &text[at..text.len().min(at + STRIDE_BYTES)];
+    let mut position = 0;
+    while position < text.len() {
+        let stride = &text[position..text.len().min(position + STRIDE_BYTES)];
         // The check has no branches, so that it can be vectorized.
         let special = stride
             .iter()
             .fold(false, |found, byte| found | is_special(*byte));
-        at += stride.len();
+        position += stride.len();
         if !special {
             continue;
         }
-        out.extend_from_slice(&text[unescaped_start..at - stride.len()]);
-        unescaped_start = at;
+        out.extend_from_slice(&text[unescaped_start..position - stride.len()]);
+        unescaped_start = position;
         // Copy a full 8-byte word for each byte, and advance only by its escaped length.
         let mut escaped = [0; STRIDE_BYTES * ESCAPE_BYTES_MAX + 8];
         let mut length = 0;
@@ -191,10 +191,10 @@ const fn is_special(byte: u8) -> bool {
 /// The escaped form of each byte, and its length.
 static ESCAPES: [([u8; 8], u8); 256] = {
     let mut table = [([0; 8], 1); 256];
-    let mut at = 0;
-    while at < 256 {
-        let byte = at as u8;
-        table[at].0[0] = byte;
+    let mut position = 0;
+    while position < 256 {
+        let byte = position as u8;
+        table[position].0[0] = byte;
         if is_special(byte) {
             let short = match byte {
                 b'\n' => b'n',
@@ -202,7 +202,7 @@ static ESCAPES: [([u8; 8], u8); 256] = {
                 b'"' | b'\\' => byte,
                 _ => 0,
             };
-            table[at] = if short == 0 {
+            table[position] = if short == 0 {
                 (
                     [b'\\', b'u', b'0', b'0', hex(byte >> 4), hex(byte), 0, 0],
                     6,
@@ -211,7 +211,7 @@ static ESCAPES: [([u8; 8], u8); 256] = {
                 ([b'\\', short, 0, 0, 0, 0, 0, 0], 2)
             };
         }
-        at += 1;
+        position += 1;
     }
     table
 };

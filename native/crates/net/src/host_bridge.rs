@@ -52,7 +52,7 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
             data.u32(nl::IFLA_BR_STP_STATE, 0)
                 .u8(nl::IFLA_BR_MCAST_SNOOPING, 0)
         });
-        let mac = types::mac_of(gateway.address);
+        let mac = types::derive_mac(gateway.address);
         let bridge = bridge.attribute(nl::IFLA_ADDRESS, &mac.0);
         host.socket.request(&bridge.u32(nl::IFLA_GROUP, GROUP))?;
     }
@@ -74,7 +74,7 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
         if ipv6.is_none() {
             return namespace::disable_ipv6(device);
         }
-        settings::of_ipv6(&[device])
+        settings::enable_ipv6_on(&[device])
     })?;
     if isolated && has_bridge_filter(host)? {
         let enable_filtering = link::change_kind(index, "bridge", |data| {

@@ -4,7 +4,7 @@ use crate::netfilter::Filter;
 use crate::netfilter::constants::{NF_ACCEPT, NF_DROP};
 use crate::netfilter::expressions::{
     Connection, Expressions, Field, IP_DESTINATION, IP_SOURCE, IPV6_DESTINATION, IPV6_SOURCE, Meta,
-    STATE_KNOWN, STATUS_REDIRECTED, TCP_FLAGS, interface_key,
+    STATE_ESTABLISHED_OR_RELATED, STATUS_REDIRECTED, TCP_FLAGS, interface_key,
 };
 use crate::netfilter::transaction::{
     AFTER_ROUTING, ARRIVED, BEFORE_ROUTING, CHAIN, Data, Element, FORWARDED, FROM_THIS_MACHINE,
@@ -261,7 +261,7 @@ fn add_published_rules<A: Address>(transaction: &mut Transaction, destination: F
     let (key, target) = (PROTOCOL_PORT.and(address), address.and(PORT));
     transaction.set(PUBLISHED, key, Some(target));
     transaction.set(PUBLISHED_ON_ALL, PROTOCOL_PORT, Some(target));
-    let port = |rule: Expressions| rule.to_this_machine().protocol_and_port();
+    let port = |rule: Expressions| rule.to_local_address().protocol_and_port();
     let publish = |rule: Expressions, map| rule.map(map, None, 0).redirect::<A>(true);
     for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", FROM_THIS_MACHINE)] {
         transaction.hooked_chain(chain, hook);
@@ -303,13 +303,13 @@ fn add_forward_rules(transaction: &mut Transaction) {
                 .load(0, TCP_FLAGS)
                 .mask(0, &[SYN_AND_RESET])
                 .equals(0, &[SYN])
-                .clamp_segments()
+                .clamp_mss()
         });
     }
     // Only replies and connections to published ports enter a network.
     for device in [Meta::OutputGroup, Meta::OutputName] {
         for (key, bits) in [
-            (Connection::State, STATE_KNOWN),
+            (Connection::State, STATE_ESTABLISHED_OR_RELATED),
             (Connection::Status, STATUS_REDIRECTED),
         ] {
             transaction.rule(FORWARD_CHAIN, |rule| {

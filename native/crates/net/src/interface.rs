@@ -61,7 +61,7 @@ pub fn configure(
     namespace::inside(container, || {
         settings::set(&format!("ipv4/conf/{name}/arp_notify"), "1")?;
         if endpoint.ipv6.is_some() {
-            settings::of_ipv6(&[name])?;
+            settings::enable_ipv6_on(&[name])?;
             settings::set(&format!("ipv6/conf/{name}/ndisc_notify"), "1")?;
         } else {
             namespace::disable_ipv6(name)?;
@@ -91,8 +91,9 @@ pub fn configure(
     Ok(())
 }
 
-/// Updates the neighbours that cached another MAC address for the interface's IP addresses. With `arp_notify` and `ndisc_notify`,
-/// the kernel sends a gratuitous ARP request and an unsolicited neighbour advertisement whenever the MAC address is set.
+/// Updates neighbors that have cached a different MAC address for the interface's IP addresses.
+/// With `arp_notify` and `ndisc_notify`, the kernel sends a gratuitous ARP request and an
+/// unsolicited neighbor advertisement whenever the MAC address is set.
 pub fn announce(inner: &mut NetlinkSocket, endpoint: &Endpoint<'_>) -> Result<(), SandboxError> {
     let index = require(inner, endpoint.name)?.index;
     let set_mac = link::change(index).attribute(nl::IFLA_ADDRESS, &endpoint.mac.0);

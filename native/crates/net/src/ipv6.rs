@@ -1,6 +1,7 @@
-//! IPv6 of networks, beside their IPv4 and by the same devices.
+//! Adds IPv6 to a network, on the same devices that carry its IPv4 traffic.
 //!
-//! A published port leads straight to its container, as each has an address of its own that this machine has a route to.
+//! A published port forwards directly to its container, because the host has a route to each
+//! container's IPv6 address.
 
 use crate::error::SandboxError;
 use crate::host_filter::{self, UPLINK_PREFIX};
@@ -15,49 +16,62 @@ use crate::types::Cidr;
 use crate::uplink::{self, HOST_ADDRESS, Host};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Gives a sandbox's bridge an IPv6 address, and its containers a way out where the sandbox has an uplink.
+/// Assigns an IPv6 address to a sandbox's bridge, and sets up IPv6 egress if the sandbox has an
+/// uplink.
 pub fn add(
     host: &mut Host,
     name: &str,
     sandbox: &mut NamedNetns,
     address: Cidr<Ipv6Addr>,
 ) -> Result<(), SandboxError> {
-    // The VXLAN device answers for containers of other nodes, which it does by IPv6 only where it has it itself.
+    // The VXLAN device answers neighbor solicitations for remote containers only if it has IPv6
+    // enabled itself.
     let tunnel = link::find(&mut sandbox.socket, VXLAN)?.map(|_| VXLAN);
     let devices: Vec<&str> = [BRIDGE].into_iter().chain(tunnel).collect();
     namespace::inside(&sandbox.namespace, || {
         settings::route_ipv6()?;
-        settings::of_ipv6(&devices)
+        settings::enable_ipv6_on(&devices)
     })?;
     let bridge = require(&mut sandbox.socket, BRIDGE)?.index;
     set_address(&mut sandbox.socket, bridge, address)?;
-    let ways = uplink::all(host)?;
-    let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
+    let uplinks = uplink::all(host)?;
+    let Some(host_uplink) = uplinks
+        .iter()
+        .find(|host_uplink| host_uplink.sandbox == name)
+    else {
         return Ok(());
     };
     sandbox.filter.commit(AF_INET6, services::structure_ipv6)?;
     host.filter.commit(AF_INET6, host_filter::structure_ipv6)?;
-    namespace::inside(&sandbox.namespace, || settings::of_ipv6(&[GATEWAY]))?;
-    namespace::inside(&host.namespace, || settings::of_ipv6(&[&way.device]))?;
-    let outer = require(&mut host.socket, &way.device)?.index;
+    namespace::inside(&sandbox.namespace, || settings::enable_ipv6_on(&[GATEWAY]))?;
+    namespace::inside(&host.namespace, || {
+        settings::enable_ipv6_on(&[&host_uplink.device])
+    })?;
+    let outer = require(&mut host.socket, &host_uplink.device)?.index;
     let inner = require(&mut sandbox.socket, GATEWAY)?.index;
-    let (here, there) = (link_address(HOST_ADDRESS), link_address(way.address));
+    let (host_ip, sandbox_ip) = (
+        link_address(HOST_ADDRESS),
+        link_address(host_uplink.address),
+    );
     let (inside, outside) = (&mut sandbox.socket, &mut host.socket);
-    set_address(inside, inner, Cidr::single(there))?;
-    inside.request(&route::direct(Cidr::single(here), inner))?;
-    inside.request(&route::default(here, inner))?;
-    set_address(outside, outer, Cidr::single(here))?;
-    outside.request(&route::direct(Cidr::single(there), outer))?;
-    Ok(route::add_unless_present(outside, address, there, outer)?)
+    set_address(inside, inner, Cidr::single(sandbox_ip))?;
+    inside.request(&route::direct(Cidr::single(host_ip), inner))?;
+    inside.request(&route::default(host_ip, inner))?;
+    set_address(outside, outer, Cidr::single(host_ip))?;
+    outside.request(&route::direct(Cidr::single(sandbox_ip), outer))?;
+    Ok(route::add_unless_present(
+        outside, address, sandbox_ip, outer,
+    )?)
 }
 
-/// The one of `addresses` that is of the bridge's network, once all that leads to it is there.
+/// Returns the bridge's IPv6 subnet address. If the sandbox has an uplink, returns `None` until the
+/// uplink and the host's filter rules are also set up for IPv6.
 pub fn read(
     host: &mut Host,
     device: Option<&str>,
-    addresses_of_bridge: &[Cidr<Ipv6Addr>],
+    bridge_addresses: &[Cidr<Ipv6Addr>],
 ) -> Result<Option<Cidr<Ipv6Addr>>, SandboxError> {
-    let found = addresses_of_bridge
+    let found = bridge_addresses
         .iter()
         .find(|cidr| !cidr.is_single())
         .copied();
@@ -65,12 +79,15 @@ pub fn read(
         return Ok(found);
     };
     let outer = require(&mut host.socket, device)?.index;
-    let of_uplink = link::addresses::<Ipv6Addr>(&mut host.socket, outer);
+    let uplink_addresses = link::addresses::<Ipv6Addr>(&mut host.socket, outer);
     let has_rules = host_filter::is_present::<Ipv6Addr>(&mut host.filter)?;
-    Ok(found.filter(|_| has_rules && of_uplink.is_ok_and(|there| !there.is_empty())))
+    Ok(
+        found
+            .filter(|_| has_rules && uplink_addresses.is_ok_and(|addresses| !addresses.is_empty())),
+    )
 }
 
-/// The IPv6 address on a link between a sandbox and this machine that goes with its IPv4 one.
+/// Derives the IPv6 address of one end of an uplink from its IPv4 address.
 fn link_address(address: Ipv4Addr) -> Ipv6Addr {
     let mut octets = [0; 16];
     octets[..12].copy_from_slice(&UPLINK_PREFIX);

@@ -1,4 +1,5 @@
-//! The node's networks: bridges on the host, sandboxes of bridge, VXLAN and veth, and the resolver that containers ask at 127.0.0.11.
+//! Node networking: bridges on the host, sandboxes with a bridge, a VXLAN device and veth pairs,
+//! and the DNS resolver that containers reach at 127.0.0.11.
 
 pub mod encryption;
 mod error;
@@ -49,14 +50,16 @@ use shoal_protocol::{Failure, FailureCode};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Tells where a container's network namespace is (`/proc/PID/ns/net`); None when it has none.
+/// Returns the path of a container's network namespace (`/proc/PID/ns/net`), or `None` if it has
+/// none.
 pub type ContainerNetns = Box<dyn Fn(&str) -> Option<PathBuf> + Send + Sync>;
 
-/// Where things are.
+/// The paths that `NetHandler` uses.
 pub struct NetConfig {
-    /// Holds one pin per sandbox; becomes a mount point of its own.
+    /// The directory with one namespace bind mount per sandbox. It is made a mount point itself.
     pub netns_dir: PathBuf,
-    /// Holds the resolver's tables, so that a restarted core answers at once.
+    /// The directory for the resolver's tables, which let a restarted core answer queries
+    /// immediately.
     pub state_dir: PathBuf,
     pub container_netns: ContainerNetns,
 }
@@ -70,8 +73,9 @@ pub struct NetHandler {
 }
 
 impl NetHandler {
-    /// Adopts the sandboxes and resolver tables that an earlier core left, and answers DNS from then on.
-    /// The calling thread must be in the host's network namespace: tunnels end there, and names are asked from there.
+    /// Adopts the sandboxes and resolver tables of the previous core, and starts serving DNS. The
+    /// calling thread must be in the host's network namespace, where tunnels terminate and upstream
+    /// queries originate.
     pub fn new(config: NetConfig) -> Result<Self, Failure> {
         let container_netns = Arc::new(config.container_netns);
         let mut networks = Networks::new(&config.netns_dir)?;
@@ -86,21 +90,23 @@ impl NetHandler {
         })
     }
 
-    /// Applies `{ops}` in order, going on after failures; answers `{failures}`, one for each, null for success.
+    /// Applies `{ops}` in order, continuing after failures. Returns `{failures}`, with one entry
+    /// per operation and null for success.
     pub fn network(&self, body: &Value) -> Result<Value, Failure> {
-        let doing = "applying network operations";
+        let operation = "applying network operations";
         let operations = body
             .get("ops")
             .and_then(Value::as_array)
-            .ok_or_else(|| Failure::invalid(doing, "`ops` is missing or is no list"))?;
+            .ok_or_else(|| Failure::invalid(operation, "`ops` is missing or is not a list"))?;
         if operations.len() > OPERATIONS_MAX {
             let message = format!(
-                "{} operations are over the limit of {OPERATIONS_MAX} in one call; send them in several",
+                "{} operations exceed the limit of {OPERATIONS_MAX} per call; split them into several calls",
                 operations.len()
             );
-            return Err(Failure::new(FailureCode::Invalid, doing, message));
+            return Err(Failure::new(FailureCode::Invalid, operation, message));
         }
-        // A panic in another call leaves the kernel as the authority: every operation looks before it acts.
+        // A poisoned lock is safe to use, because every operation reads the current state from the
+        // kernel.
         let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
         let failures = networks.apply(operations, &|id| (self.container_netns)(id));
         Ok(json!({ "failures": failures }))
@@ -110,15 +116,16 @@ impl NetHandler {
     pub fn network_dump(&self) -> Result<Value, Failure> {
         let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
         let (sandboxes, ports) = networks.dump(&|id| (self.container_netns)(id))?;
-        let mut answer =
+        let mut response =
             json!({ "sandboxes": sandboxes, "bridges": networks.dump_bridges()?, "ports": ports });
         if let Some(encryption) = networks.dump_encryption()? {
-            answer["encryption"] = json!(encryption);
+            response["encryption"] = json!(encryption);
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Tells what this machine's kernel can do for networks: `{encryption}`, null or why it cannot encrypt.
+    /// Reports the kernel's networking support as `{encryption}`, which is null or the reason why
+    /// encryption is unavailable.
     pub fn network_features(&self) -> Value {
         json!({ "encryption": encryption::problem() })
     }
@@ -141,22 +148,23 @@ impl NetHandler {
         ))?))
     }
 
-    /// Pings `{targets}` out of a sandbox or of this machine, and answers `{answered}`, true or false for each.
+    /// Pings `{targets}` from a sandbox or from the host. Returns `{answered}`, with one boolean
+    /// per target.
     pub fn network_probe(&self, body: &Value) -> Result<Value, Failure> {
-        let doing = "pinging";
-        let invalid = |why: String| Failure::invalid(doing, why);
+        let operation = "pinging";
+        let invalid = |reason: String| Failure::invalid(operation, reason);
         let probe = Probe::deserialize(body).map_err(|error| invalid(error.to_string()))?;
         let timeout = probe.timeout().map_err(invalid)?;
         let namespace = match &probe.sandbox {
             Some(name) => {
-                // Let go before the packets are waited for.
+                // The lock is released before waiting for the replies.
                 let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
-                Some(networks.namespace_of(name)?)
+                Some(networks.sandbox_namespace(name)?)
             }
             None => None,
         };
         let answered = probe::ping(namespace.as_ref(), &probe.targets, timeout)
-            .map_err(|error| Failure::io(doing, &error))?;
+            .map_err(|error| Failure::io(operation, &error))?;
         Ok(json!({ "answered": answered }))
     }
 
@@ -166,13 +174,13 @@ impl NetHandler {
         Ok(json!({}))
     }
 
-    /// A container's namespace is there: when it is a client, its resolver listens from now on. A failure to listen is told by the
-    /// next `resolver` call that names the client, and tried again by it.
+    /// Starts the resolver's listener in a container's namespace, if the container is a client. If
+    /// that fails, the next `resolver` call that names the client retries and reports the error.
     pub fn container_started(&self, id: &str) {
         self.resolver.container_started(id);
     }
 
-    /// A container is gone: its sockets are closed and it is forgotten as a client.
+    /// Closes a deleted container's resolver sockets and removes it as a client.
     pub fn container_removed(&self, id: &str) {
         self.resolver.container_removed(id);
     }

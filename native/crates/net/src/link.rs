@@ -1,4 +1,4 @@
-//! Links and their addresses as the kernel tells them.
+//! Reads and changes network links and their addresses over netlink.
 
 use crate::error::SandboxError;
 use crate::netlink::attributes::Attributes;
@@ -9,12 +9,13 @@ use crate::types::{Address, Cidr, Mac, octets};
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Devices of a sandbox: its bridge, its tunnel to the other nodes, and its end of the link to this machine.
+/// The devices in a sandbox: the bridge, the tunnel to other nodes, and the sandbox's end of the
+/// uplink to the host.
 pub const BRIDGE: &str = "br0";
 pub const VXLAN: &str = "vxlan0";
 pub const GATEWAY: &str = "gw0";
 
-/// A link, the part of it that we set.
+/// The properties of a link that Shoal uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Link {
     pub index: u32,
@@ -24,20 +25,20 @@ pub struct Link {
     pub running: bool,
     pub mtu: u32,
     pub mac: Option<Mac>,
-    /// Index of the bridge that it is a port of.
+    /// The index of the bridge that the link is attached to.
     pub master: Option<u32>,
-    /// Index of the link at its other end, in that end's namespace.
+    /// The index of the peer link, in the peer's namespace.
     pub peer: Option<u32>,
-    /// `veth`, `bridge`, `vxlan`; empty for hardware.
+    /// For example `veth`, `bridge` or `vxlan`. Empty for physical devices.
     pub kind: String,
     pub vxlan: Option<Vxlan>,
-    /// A text that whoever made it left on it.
+    /// The free-form description set by the link's creator.
     pub alias: Option<String>,
-    /// A number by which the packet filter knows links of one kind.
+    /// The device group, which packet filter rules can match.
     pub group: u32,
 }
 
-/// Properties by which a VXLAN device is the one that is wanted.
+/// The properties that identify a VXLAN device's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vxlan {
     pub vni: u32,
@@ -45,29 +46,30 @@ pub struct Vxlan {
     pub port: u16,
 }
 
-/// The link of this name; None when there is none.
+/// Returns the link with this name, or `None` if it does not exist.
 pub fn find(socket: &mut NetlinkSocket, name: &str) -> Result<Option<Link>, NetlinkError> {
     let found = socket.get(&message(nl::RTM_GETLINK, 0).string(nl::IFLA_IFNAME, name));
     ignore(libc::ENODEV, found.map(|body| parse(&body)))
 }
 
-/// All links of the namespace.
+/// Lists all links in the namespace.
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Link>, NetlinkError> {
     socket.dump(&message(nl::RTM_GETLINK, 0), parse)
 }
 
-/// Removes a link; nothing to do when it is gone.
+/// Removes a link. A missing link is not an error.
 pub fn remove(socket: &mut NetlinkSocket, index: u32) -> Result<(), NetlinkError> {
     let removed = socket.request(&message(nl::RTM_DELLINK, index));
     ignore(libc::ENODEV, removed)
 }
 
-/// A request (`RTM_*`) about the link of this index; 0 names none.
+/// Builds an `RTM_*` request for the link with this index. Use 0 to address no specific link.
 pub fn message(kind: u16, index: u32) -> Message {
     Message::new(kind, 0, &link_fixed(nl::AF_UNSPEC, index, 0, 0))
 }
 
-/// A request that makes a link with these flags (`IFF_*`); `data` adds the settings of its kind.
+/// Builds a request that creates a link with the given `IFF_*` flags. `data` adds the settings
+/// specific to its kind.
 pub fn create(name: &str, kind: &str, flags: u32, data: impl Fn(Message) -> Message) -> Message {
     let fixed = link_fixed(nl::AF_UNSPEC, 0, flags, flags);
     Message::new(nl::RTM_NEWLINK, nl::NLM_F_CREATE | nl::NLM_F_EXCL, &fixed)
@@ -78,14 +80,14 @@ pub fn create(name: &str, kind: &str, flags: u32, data: impl Fn(Message) -> Mess
         })
 }
 
-/// A request that makes a veth pair; `settings` adds those of the peer.
+/// Builds a request that creates a veth pair. `settings` adds the peer's attributes.
 pub fn veth_pair(name: &str, peer: &str, settings: impl Fn(Message) -> Message) -> Message {
     let fixed = link_fixed(nl::AF_UNSPEC, 0, 0, 0);
     let peer = |end: Message| settings(end.raw(&fixed).string(nl::IFLA_IFNAME, peer));
     create(name, "veth", 0, |data| data.nest(nl::VETH_INFO_PEER, peer))
 }
 
-/// A request that changes a link: up, and what the caller adds.
+/// Builds a request that brings a link up. The caller can add further attributes.
 pub fn change(index: u32) -> Message {
     Message::new(
         nl::RTM_NEWLINK,
@@ -94,7 +96,7 @@ pub fn change(index: u32) -> Message {
     )
 }
 
-/// A request that changes the settings of a link's kind.
+/// Builds a request that changes the settings specific to a link's kind.
 pub fn change_kind(index: u32, kind: &str, data: impl Fn(Message) -> Message) -> Message {
     message(nl::RTM_NEWLINK, index).nest(nl::IFLA_LINKINFO, |info| {
         info.string(nl::IFLA_INFO_KIND, kind)
@@ -109,11 +111,12 @@ pub fn addresses_by_link<A: Address>(
     let all = all_addresses::<A>(socket)?;
     Ok(all
         .into_iter()
-        .map(|(index, own, _)| (index, own))
+        .map(|(index, local, _)| (index, local))
         .collect())
 }
 
-/// The addresses of a family, each with the index of its link and the address at the other end, which is itself unless that was told.
+/// Returns all addresses of a family as (link index, address, peer address). Without a configured
+/// peer, the peer address is the address itself.
 fn all_addresses<A: Address>(
     socket: &mut NetlinkSocket,
 ) -> Result<Vec<(u32, Cidr<A>, A)>, NetlinkError> {
@@ -122,60 +125,69 @@ fn all_addresses<A: Address>(
         let (&[family, prefix_length, _, _, index @ ..], rest) = body.split_first_chunk::<8>()?;
         let address = |kind| A::from_bytes(Attributes::new(rest).get(kind)?);
         let peer = address(nl::IFA_ADDRESS);
-        let own = Cidr::new(address(nl::IFA_LOCAL).or(peer)?, prefix_length);
-        (family == A::FAMILY).then(|| (u32::from_ne_bytes(index), own, peer.unwrap_or(own.address)))
+        let local = Cidr::new(address(nl::IFA_LOCAL).or(peer)?, prefix_length);
+        (family == A::FAMILY).then(|| {
+            (
+                u32::from_ne_bytes(index),
+                local,
+                peer.unwrap_or(local.address),
+            )
+        })
     })
 }
 
-/// Addresses of a link in the kernel's order, without the link-local ones of IPv6, which the kernel gave it.
+/// Returns a link's addresses in the kernel's order, excluding automatic IPv6 link-local addresses.
 pub fn addresses<A: Address>(
     socket: &mut NetlinkSocket,
     index: u32,
 ) -> Result<Vec<Cidr<A>>, NetlinkError> {
     let automatic = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     let mut all = all_addresses::<A>(socket)?;
-    all.retain(|(owner, own, _)| *owner == index && !automatic(own.address.into()));
-    Ok(all.into_iter().map(|(_, own, _)| own).collect())
+    all.retain(|(owner, local, _)| *owner == index && !automatic(local.address.into()));
+    Ok(all.into_iter().map(|(_, local, _)| local).collect())
 }
 
-/// All IPv4 addresses of the namespace.
+/// Returns all IPv4 addresses in the namespace.
 pub fn own_addresses(socket: &mut NetlinkSocket) -> Result<Vec<Ipv4Addr>, NetlinkError> {
     let all = all_addresses(socket)?;
-    Ok(all.into_iter().map(|(_, own, _)| own.address).collect())
+    Ok(all.into_iter().map(|(_, local, _)| local.address).collect())
 }
 
-/// By link, the IPv4 address at its other end, where that was told.
+/// Returns the IPv4 peer address of each link that has one, by link index.
 pub fn peers(socket: &mut NetlinkSocket) -> Result<HashMap<u32, Ipv4Addr>, NetlinkError> {
     let all = all_addresses::<Ipv4Addr>(socket)?.into_iter();
-    let told = all.filter(|(_, own, peer)| own.address != *peer);
-    Ok(told.map(|(index, _, peer)| (index, peer)).collect())
+    let with_peer = all.filter(|(_, local, peer)| local.address != *peer);
+    Ok(with_peer.map(|(index, _, peer)| (index, peer)).collect())
 }
 
-/// Makes `wanted` the only address of its family on a link; services' addresses stay beside it, but not on an uplink (one IPv6 address by itself).
+/// Sets `desired` as a link's address, and removes its other addresses of that family. Single-host
+/// addresses belong to services and are kept, except on an IPv6 uplink, where `desired` is itself a
+/// single-host address.
 pub fn set_address<A: Address>(
     socket: &mut NetlinkSocket,
     index: u32,
-    wanted: Cidr<A>,
+    desired: Cidr<A>,
 ) -> Result<(), NetlinkError> {
-    let there = addresses(socket, index)?;
-    for &cidr in &there {
-        if cidr != wanted && (!cidr.is_single() || (A::IS_IPV6 && wanted.is_single())) {
+    let existing = addresses(socket, index)?;
+    for &cidr in &existing {
+        if cidr != desired && (!cidr.is_single() || (A::IS_IPV6 && desired.is_single())) {
             remove_address(socket, index, cidr)?;
         }
     }
-    if there.contains(&wanted) {
+    if existing.contains(&desired) {
         return Ok(());
     }
-    socket.request(&add_address(index, wanted, wanted.address))
+    socket.request(&add_address(index, desired, desired.address))
 }
 
-/// A request that gives a link an address; `peer` is at the other end, or the address itself.
+/// Builds a request that adds an address to a link. `peer` is the point-to-point peer, or the
+/// address itself if there is none.
 pub fn add_address<A: Address>(index: u32, cidr: Cidr<A>, peer: A) -> Message {
     let fixed = address_fixed(A::FAMILY, cidr.prefix_length, index);
-    // Others need not be asked whether they have it.
+    // Skip duplicate address detection.
     let flags = if A::IS_IPV6 { libc::IFA_F_NODAD } else { 0 };
-    let put = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
-    let message = Message::new(nl::RTM_NEWADDR, put, &fixed)
+    let create_or_replace = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
+    let message = Message::new(nl::RTM_NEWADDR, create_or_replace, &fixed)
         .u32(nl::IFA_FLAGS, flags)
         .attribute(nl::IFA_LOCAL, &octets(cidr.address))
         .attribute(nl::IFA_ADDRESS, &octets(peer));
@@ -189,7 +201,7 @@ pub fn add_address<A: Address>(index: u32, cidr: Cidr<A>, peer: A) -> Message {
     }
 }
 
-/// Takes an address from a link; nothing to do when it is gone.
+/// Removes an address from a link. A missing address is not an error.
 pub fn remove_address<A: Address>(
     socket: &mut NetlinkSocket,
     index: u32,
@@ -239,7 +251,7 @@ pub(crate) fn parse(body: &[u8]) -> Option<Link> {
     })
 }
 
-/// The link of this name, which an earlier operation must have made.
+/// Returns the link with this name, which an earlier operation must have created.
 pub fn require(socket: &mut NetlinkSocket, name: &str) -> Result<Link, SandboxError> {
     find(socket, name)?
         .ok_or_else(|| SandboxError::Missing(format!("it has no {name}; add that first")))

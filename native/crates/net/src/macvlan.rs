@@ -1,6 +1,7 @@
-//! Interfaces of containers that stand beside one of this machine's own, each with a MAC address of its own on the wire.
+//! Macvlan interfaces, which attach containers to a host interface, each with its own MAC address.
 //!
-//! The kernel makes such an interface in the container's namespace and leaves nothing here, so the sandbox's packet filter remembers who has one.
+//! The kernel creates such an interface directly in the container's namespace and leaves no trace
+//! in the sandbox. The endpoints are therefore recorded in a set in the sandbox's packet filter.
 
 use crate::error::SandboxError;
 use crate::interface;
@@ -20,37 +21,40 @@ use std::os::fd::OwnedFd;
 
 const KIND: &str = "macvlan";
 const VLAN: &str = "vlan";
-/// Parent for a network without one on this machine: a veth pair whose other end is unused, as the kernel wants some parent.
-const OWN_PARENT: &str = "parent0";
-const OWN_PARENT_END: &str = "parent1";
-/// VLAN devices that we made have this text on them, and then the sandboxes that use them.
-const MARK: &str = "shoal";
+/// The kernel requires a parent, so a network without one on the host uses a veth pair whose other
+/// end is unused.
+const PLACEHOLDER_PARENT: &str = "parent0";
+const PLACEHOLDER_PEER: &str = "parent1";
+/// The alias prefix of VLAN devices that Shoal created. The names of the sandboxes that use the
+/// device follow it.
+const ALIAS_PREFIX: &str = "shoal";
 const VLAN_ID_MAX: u16 = 4094;
 
-/// Gives a container its interface. Gives the addresses of containers that were found to be gone.
+/// Creates a container's macvlan interface. Returns the addresses of the stale container entries
+/// that it replaced.
 pub fn add_endpoint(
     host: &mut Host,
     (name, sandbox): (&str, &mut NamedNetns),
     (container_id, container): (&str, &OwnedFd),
     endpoint: &Endpoint<'_>,
-    wanted: &Macvlan,
+    config: &Macvlan,
 ) -> Result<Vec<Ipv4Addr>, SandboxError> {
     services::prepare(sandbox)?;
-    let parent = match &wanted.parent {
+    let parent = match &config.parent {
         Some(parent) => parent_on_host(host, name, parent)?,
-        None => own_parent(&mut sandbox.socket)?,
+        None => placeholder_parent(&mut sandbox.socket)?,
     };
     let mut inner = namespace::inside(container, NetlinkSocket::open)?;
     let existing = link::find(&mut inner, endpoint.name)?;
     match &existing {
-        Some(there) if there.kind == KIND => {}
+        Some(found_link) if found_link.kind == KIND => {}
         Some(_) => return Err(veth::name_taken(endpoint.name)),
         None => {
-            let from = match wanted.parent {
+            let from = match config.parent {
                 Some(_) => &mut host.socket,
                 None => &mut sandbox.socket,
             };
-            let mode = |data: Message| data.u32(nl::IFLA_MACVLAN_MODE, wanted.mode as u32);
+            let mode = |data: Message| data.u32(nl::IFLA_MACVLAN_MODE, config.mode as u32);
             let interface = link::create(endpoint.name, KIND, 0, mode)
                 .u32(nl::IFLA_LINK, parent.index)
                 .attribute(nl::IFLA_ADDRESS, &endpoint.mac.0);
@@ -58,7 +62,7 @@ pub fn add_endpoint(
         }
     }
     let end = require(&mut inner, endpoint.name)?;
-    // In mode passthru the kernel gives it the parent's.
+    // In passthru mode, the kernel assigns the parent's MAC address.
     if end.mac != Some(endpoint.mac) {
         inner.request(&link::change(end.index).attribute(nl::IFLA_ADDRESS, &endpoint.mac.0))?;
     }
@@ -70,16 +74,22 @@ pub fn add_endpoint(
         return Err(error);
     }
     // In passthru mode, setting the MAC address would change the parent interface.
-    if existing.is_none() && wanted.mode != MacvlanMode::Passthru {
+    if existing.is_none() && config.mode != MacvlanMode::Passthru {
         interface::announce(&mut inner, endpoint)?;
     }
     let address = endpoint.address.address;
     let note = format!("{} {container_id} {}", endpoint.port, endpoint.name);
-    let same = |known: &Element| known.key.starts_with(&address.octets());
-    Ok(services::add_container(sandbox, address, note, same)?)
+    let has_same_address = |element: &Element| element.key.starts_with(&address.octets());
+    Ok(services::add_container(
+        sandbox,
+        address,
+        note,
+        has_same_address,
+    )?)
 }
 
-/// A sandbox ends: its containers lose their interfaces, and VLAN devices that were made for it alone go.
+/// Cleans up before a sandbox is removed: deletes its containers' interfaces, and the VLAN devices
+/// that no other sandbox uses.
 pub fn clear(
     host: &mut Host,
     (name, sandbox): (&str, &mut NamedNetns),
@@ -90,29 +100,29 @@ pub fn clear(
     }
     remove_endpoints(sandbox, container, |_| true)?;
     for link in link::all(&mut host.socket)? {
-        let Some(mut users) = users_of(&link) else {
+        let Some(mut users) = vlan_users(&link) else {
             continue;
         };
-        let before = users.len();
+        let previous_count = users.len();
         users.retain(|user| user != name);
         if users.is_empty() {
             link::remove(&mut host.socket, link.index)?;
-        } else if users.len() < before {
-            mark(host, link.index, &users)?;
+        } else if users.len() < previous_count {
+            set_vlan_users(host, link.index, &users)?;
         }
     }
     Ok(())
 }
 
-/// Takes the interfaces of the wanted ports away, where their containers are still there.
+/// Removes the interfaces of the selected ports from the containers that still exist.
 pub fn remove_endpoints(
     sandbox: &mut NamedNetns,
     container: ContainerNamespace<'_>,
-    is_wanted: impl Fn(&str) -> bool,
+    is_selected: impl Fn(&str) -> bool,
 ) -> Result<(), SandboxError> {
-    for (port, id, name) in remembered(sandbox)? {
-        if is_wanted(&port)
-            && let Some((mut inner, found)) = interface_of(container, &id, &name)?
+    for (port, id, name) in recorded_endpoints(sandbox)? {
+        if is_selected(&port)
+            && let Some((mut inner, found)) = find_interface(container, &id, &name)?
         {
             link::remove(&mut inner, found.index)?;
         }
@@ -120,14 +130,14 @@ pub fn remove_endpoints(
     Ok(())
 }
 
-/// The ports whose containers have their interface.
+/// Lists the ports whose interface exists and is up.
 pub fn ports(
     sandbox: &mut NamedNetns,
     container: ContainerNamespace<'_>,
 ) -> Result<Vec<String>, SandboxError> {
     let mut found = Vec::new();
-    for (port, id, name) in remembered(sandbox)? {
-        if interface_of(container, &id, &name)?.is_some_and(|(_, link)| link.up) {
+    for (port, id, name) in recorded_endpoints(sandbox)? {
+        if find_interface(container, &id, &name)?.is_some_and(|(_, link)| link.up) {
             found.push(port);
         }
     }
@@ -135,44 +145,45 @@ pub fn ports(
     Ok(found)
 }
 
-/// An interface of this machine, or the VLAN device `eth0.50` that its name stands for, made on `eth0`.
+/// Returns the host interface with this name. For a name such as `eth0.50`, creates the VLAN device
+/// on `eth0` if necessary.
 fn parent_on_host(host: &mut Host, sandbox: &str, name: &str) -> Result<Link, SandboxError> {
     if let Some(found) = link::find(&mut host.socket, name)? {
-        if let Some(mut users) = users_of(&found)
+        if let Some(mut users) = vlan_users(&found)
             && !users.iter().any(|user| user == sandbox)
         {
             users.push(sandbox.to_owned());
-            mark(host, found.index, &users)?;
+            set_vlan_users(host, found.index, &users)?;
         }
         return Ok(found);
     }
-    let missing = |what: &str| {
+    let missing = |interface_name: &str| {
         SandboxError::Missing(format!(
-            "the requested parent interface {what} was not found on this machine"
+            "the requested parent interface {interface_name} was not found on this machine"
         ))
     };
-    let (below, id) = name
+    let (base, id) = name
         .rsplit_once('.')
-        .and_then(|(below, id)| Some((below, id.parse::<u16>().ok()?)))
+        .and_then(|(base, id)| Some((base, id.parse::<u16>().ok()?)))
         .filter(|(_, id)| (1..=VLAN_ID_MAX).contains(id))
         .ok_or_else(|| missing(name))?;
-    let below = link::find(&mut host.socket, below)?.ok_or_else(|| missing(below))?;
+    let base = link::find(&mut host.socket, base)?.ok_or_else(|| missing(base))?;
     let id = |data: Message| data.attribute(nl::IFLA_VLAN_ID, &id.to_ne_bytes());
     let device = link::create(name, VLAN, nl::IFF_UP, id)
-        .u32(nl::IFLA_LINK, below.index)
-        .string(nl::IFLA_IFALIAS, &format!("{MARK} {sandbox}"));
+        .u32(nl::IFLA_LINK, base.index)
+        .string(nl::IFLA_IFALIAS, &format!("{ALIAS_PREFIX} {sandbox}"));
     host.socket.request(&device).map_err(|error| {
         SandboxError::Missing(format!("failed to create {name} vlan link: {error}"))
     })?;
     require(&mut host.socket, name)
 }
 
-/// The sandboxes that a VLAN device of ours was made for; None for any other device.
-fn users_of(link: &Link) -> Option<Vec<String>> {
+/// Returns the sandboxes that use a VLAN device created by Shoal, or `None` for any other device.
+fn vlan_users(link: &Link) -> Option<Vec<String>> {
     let users = link
         .alias
         .as_deref()?
-        .strip_prefix(MARK)?
+        .strip_prefix(ALIAS_PREFIX)?
         .strip_prefix(' ')?;
     let users: Vec<String> = users.split(' ').map(str::to_owned).collect();
     // An operator's own alias may also begin with the product's name.
@@ -180,35 +191,41 @@ fn users_of(link: &Link) -> Option<Vec<String>> {
     (link.kind == VLAN && is_marked).then_some(users)
 }
 
-fn mark(host: &mut Host, index: u32, users: &[String]) -> Result<(), SandboxError> {
-    let text = format!("{MARK} {}", users.join(" "));
+fn set_vlan_users(host: &mut Host, index: u32, users: &[String]) -> Result<(), SandboxError> {
+    let text = format!("{ALIAS_PREFIX} {}", users.join(" "));
     Ok(host
         .socket
         .request(&link::change(index).string(nl::IFLA_IFALIAS, &text))?)
 }
 
-/// The parent of a network without one on this machine.
-fn own_parent(socket: &mut NetlinkSocket) -> Result<Link, SandboxError> {
-    if link::find(socket, OWN_PARENT)?.is_none() {
-        socket.request(&link::veth_pair(OWN_PARENT, OWN_PARENT_END, |peer| peer))?;
+/// Returns the placeholder parent for a network that has none on the host, creating it if
+/// necessary.
+fn placeholder_parent(socket: &mut NetlinkSocket) -> Result<Link, SandboxError> {
+    if link::find(socket, PLACEHOLDER_PARENT)?.is_none() {
+        socket.request(&link::veth_pair(
+            PLACEHOLDER_PARENT,
+            PLACEHOLDER_PEER,
+            |peer| peer,
+        ))?;
     }
-    // An end without the other one has no carrier, and passes nothing on.
-    for end in [OWN_PARENT_END, OWN_PARENT] {
+    // Bring up both ends, because a veth whose peer is down has no carrier and forwards nothing.
+    for end in [PLACEHOLDER_PEER, PLACEHOLDER_PARENT] {
         let found = require(socket, end)?;
         if !found.up {
             socket.request(&link::change(found.index))?;
         }
     }
-    require(socket, OWN_PARENT)
+    require(socket, PLACEHOLDER_PARENT)
 }
 
-/// A container's interface, and a socket of its namespace; None when either is gone.
-fn interface_of(
+/// Returns a socket in a container's namespace and its macvlan interface, or `None` if either no
+/// longer exists.
+fn find_interface(
     container: ContainerNamespace<'_>,
     id: &str,
     name: &str,
 ) -> Result<Option<(NetlinkSocket, Link)>, SandboxError> {
-    // A container may end at any moment.
+    // The container may exit at any moment.
     let Some(Ok(opened)) = container(id).map(|path| namespace::open(&path)) else {
         return Ok(None);
     };
@@ -217,8 +234,10 @@ fn interface_of(
     Ok(found.map(|link| (inner, link)))
 }
 
-/// Port, container and interface of each that was given one.
-fn remembered(sandbox: &mut NamedNetns) -> Result<Vec<(String, String, String)>, SandboxError> {
+/// Returns the port, container ID and interface name of each recorded endpoint.
+fn recorded_endpoints(
+    sandbox: &mut NamedNetns,
+) -> Result<Vec<(String, String, String)>, SandboxError> {
     let elements = sandbox.filter.elements(nl::AF_INET, CONTAINERS)?;
     Ok(elements
         .iter()

@@ -35,7 +35,8 @@ pub fn set(
     Ok(())
 }
 
-/// Finds the container's end by its index, because the container may have renamed it.
+/// Sets the MTU of the container's end of a port. It is found by index, because the container may
+/// have renamed it.
 fn set_in_container(path: &Path, port: &Link, mtu: u32) -> Result<(), SandboxError> {
     let namespace = match namespace::open(path) {
         // The container has exited.
@@ -51,7 +52,7 @@ fn set_in_container(path: &Path, port: &Link, mtu: u32) -> Result<(), SandboxErr
     Ok(())
 }
 
-/// A link that has just disappeared with its container is not an error.
+/// Sets a link's MTU. It is not an error if the link was just removed with its container.
 fn set_link(socket: &mut NetlinkSocket, index: u32, mtu: u32) -> Result<(), NetlinkError> {
     let request = link::message(nl::RTM_SETLINK, index).u32(nl::IFLA_MTU, mtu);
     ignore(libc::ENODEV, socket.request(&request))

@@ -1,4 +1,5 @@
-//! Sandboxes as files: each network namespace is pinned by a bind mount at DIRECTORY/NAME, so that it outlives the core.
+//! Named network namespaces for sandboxes. Each is pinned by a bind mount at DIRECTORY/NAME, so
+//! that it outlives the core.
 
 use crate::namespace;
 use crate::netfilter::Filter;
@@ -12,27 +13,28 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// Longest name of a sandbox.
+/// The maximum length of a sandbox name.
 pub const NAME_BYTES_MAX: usize = 64;
 /// Prefix of the sandboxes that the daemon creates (`sandboxPrefix` in src/overlay-net/plan/plan.ts).
 pub const SANDBOX_PREFIX: &str = "ov-";
 
-/// The directory of pins.
+/// The directory that holds the pinned namespaces.
 pub struct NamedNetnsDir {
     directory: PathBuf,
 }
 
-/// A pinned namespace, opened.
+/// An open handle to a pinned namespace.
 pub struct NamedNetns {
     pub namespace: OwnedFd,
     pub socket: NetlinkSocket,
     pub filter: Filter,
-    /// Tells this namespace from another that may be pinned by the same name later.
+    /// Distinguishes this namespace from a later one with the same name.
     pub inode: u64,
 }
 
 impl NamedNetnsDir {
-    /// Makes the directory a private mount, where it is not one, and clears files that pin nothing (left by a reboot or by a crash before the mount).
+    /// Makes the directory a private mount point, and removes files with no namespace mounted on
+    /// them. A reboot, or a crash before the mount, leaves such files.
     pub fn prepare(directory: &Path) -> io::Result<Self> {
         fs::DirBuilder::new()
             .recursive(true)
@@ -42,7 +44,8 @@ impl NamedNetnsDir {
         if !is_mount_point(&directory)? {
             mount_bind(&directory, &directory)?;
         }
-        // Private: a pin that other mount namespaces received as a copy would keep a removed sandbox alive.
+        // If the mounts propagated to other mount namespaces, their copies would keep a removed
+        // sandbox alive.
         mount_change(&directory, MountPropagationFlags::PRIVATE)?;
         let netns_dir = Self { directory };
         for name in netns_dir.entries()? {
@@ -53,7 +56,7 @@ impl NamedNetnsDir {
         Ok(netns_dir)
     }
 
-    /// Names of all pinned sandboxes, sorted.
+    /// Returns the sorted names of all pinned sandboxes.
     pub fn names(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for name in self.entries()? {
@@ -65,7 +68,7 @@ impl NamedNetnsDir {
         Ok(names)
     }
 
-    /// The namespace that the pin holds now; None when there is no pin.
+    /// Returns the inode of the namespace pinned under this name, or `None` if there is none.
     pub fn inode(&self, name: &str) -> io::Result<Option<u64>> {
         let path = self.path(name);
         if !is_pin(&path)? {
@@ -74,7 +77,7 @@ impl NamedNetnsDir {
         Ok(Some(fs::metadata(&path)?.ino()))
     }
 
-    /// Opens a pinned sandbox; None when there is no such pin.
+    /// Opens a pinned sandbox, or returns `None` if it does not exist.
     pub fn open(&self, name: &str) -> io::Result<Option<NamedNetns>> {
         if self.inode(name)?.is_none() {
             return Ok(None);
@@ -92,7 +95,7 @@ impl NamedNetnsDir {
         }))
     }
 
-    /// Makes a new namespace, without IPv6, and pins it. Replaces a file that pins nothing.
+    /// Creates and pins a namespace with IPv6 disabled. A leftover file of that name is reused.
     pub fn create(&self, name: &str) -> io::Result<()> {
         let path = self.path(name);
         fs::OpenOptions::new()
@@ -104,12 +107,12 @@ impl NamedNetnsDir {
             for interface in ["all", "default"] {
                 namespace::disable_ipv6(interface)?;
             }
-            // thread-self: the process's other threads are in another namespace.
+            // Use thread-self, because the process's other threads are in a different namespace.
             Ok(mount_bind("/proc/thread-self/ns/net", &path)?)
         })
     }
 
-    /// Takes the pin away; nothing to do when there is none.
+    /// Unpins a namespace. A missing one is not an error.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.path(name);
         while is_pin(&path)? {
@@ -133,9 +136,9 @@ impl NamedNetnsDir {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
-            // A name that is none of ours was put there by somebody else and is left alone.
+            // Ignore files that cannot be sandboxes, because another program created them.
             if let Ok(name) = entry.file_name().into_string()
-                && is_name(&name)
+                && is_valid_name(&name)
                 && entry.file_type()?.is_file()
             {
                 names.push(name);
@@ -145,18 +148,19 @@ impl NamedNetnsDir {
     }
 }
 
-/// Whether a name may be a sandbox's: letters, digits, `_`, `.` and `-`, not beginning with `.` or `-`.
-pub fn is_name(name: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+/// Returns whether a sandbox name is valid: letters, digits, `_`, `.` and `-`, not starting with
+/// `.` or `-`.
+pub fn is_valid_name(name: &str) -> bool {
+    let is_word_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     !name.is_empty()
         && name.len() <= NAME_BYTES_MAX
-        && plain(name.as_bytes()[0])
+        && is_word_byte(name.as_bytes()[0])
         && name
             .bytes()
-            .all(|byte| plain(byte) || byte == b'.' || byte == b'-')
+            .all(|byte| is_word_byte(byte) || byte == b'.' || byte == b'-')
 }
 
-/// Whether the file is a mounted namespace. A missing file is none.
+/// Returns whether a namespace is mounted at the path.
 fn is_pin(path: &Path) -> io::Result<bool> {
     let file = match fs::File::open(path) {
         Ok(file) => file,
@@ -166,33 +170,33 @@ fn is_pin(path: &Path) -> io::Result<bool> {
     Ok(rustix::fs::fstatfs(file)?.f_type == libc::NSFS_MAGIC)
 }
 
-/// Whether something is mounted at the path, by the list of this process's mounts.
+/// Returns whether the path is a mount point, according to mountinfo.
 fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let wanted = path.as_os_str().as_bytes();
+    let path_bytes = path.as_os_str().as_bytes();
     let list = fs::read("/proc/thread-self/mountinfo")?;
     Ok(list
         .split(|byte| *byte == b'\n')
         .filter_map(|line| line.split(|byte| *byte == b' ').nth(4))
-        .any(|target| unescape(target) == wanted))
+        .any(|target| unescape(target) == path_bytes))
 }
 
-/// mountinfo writes blanks and backslashes as three octal digits.
+/// Decodes the three-digit octal escapes that mountinfo uses for whitespace and backslashes.
 fn unescape(field: &[u8]) -> Vec<u8> {
-    let mut plain = Vec::with_capacity(field.len());
+    let mut decoded = Vec::with_capacity(field.len());
     let mut rest = field;
     while let Some((&byte, after)) = rest.split_first() {
         match after {
             [a @ b'0'..=b'3', b @ b'0'..=b'7', c @ b'0'..=b'7', tail @ ..] if byte == b'\\' => {
-                plain.push((a - b'0') * 64 + (b - b'0') * 8 + (c - b'0'));
+                decoded.push((a - b'0') * 64 + (b - b'0') * 8 + (c - b'0'));
                 rest = tail;
             }
             _ => {
-                plain.push(byte);
+                decoded.push(byte);
                 rest = after;
             }
         }
     }
-    plain
+    decoded
 }
 
 #[cfg(test)]
@@ -200,8 +204,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_could_leave_the_directory_are_none() {
-        for (name, good) in [
+    fn names_that_could_escape_the_directory_are_invalid() {
+        for (name, is_valid) in [
             ("ov-001000", true),
             ("a.b_c-d", true),
             ("", false),
@@ -212,19 +216,19 @@ mod tests {
             ("a b", false),
             (&"x".repeat(65), false),
         ] {
-            assert_eq!(is_name(name), good, "{name:?}");
+            assert_eq!(is_valid_name(name), is_valid, "{name:?}");
         }
     }
 
     #[test]
-    fn mountinfo_escapes_are_undone() {
-        for (field, plain) in [
+    fn mountinfo_escapes_are_decoded() {
+        for (field, decoded) in [
             ("/a\\040b", "/a b"),
             ("/a\\134b", "/a\\b"),
             ("/a\\0", "/a\\0"),
             ("", ""),
         ] {
-            assert_eq!(unescape(field.as_bytes()), plain.as_bytes(), "{field}");
+            assert_eq!(unescape(field.as_bytes()), decoded.as_bytes(), "{field}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Applies operations in order, going on after a failure, and reads everything back.
 
-use crate::encryption::{Encryption, EncryptionSnapshot, Wanted};
+use crate::encryption::{DesiredEncryption, Encryption, EncryptionSnapshot};
 use crate::error::SandboxError;
 use crate::host_bridge::{self, HostBridgeSnapshot};
 use crate::ipv6;
@@ -162,7 +162,7 @@ impl Networks {
     }
 
     /// The network namespace of a sandbox.
-    pub fn namespace_of(&mut self, name: &str) -> Result<OwnedFd, Failure> {
+    pub fn sandbox_namespace(&mut self, name: &str) -> Result<OwnedFd, Failure> {
         let opened = match self.sandboxes.require(name) {
             Ok(sandbox) => sandbox.namespace.try_clone().map_err(SandboxError::from),
             Err(error) => Err(error),
@@ -178,7 +178,9 @@ impl Networks {
     ) -> Result<(), SandboxError> {
         let host = &mut self.host;
         match operation {
-            Operation::EncryptionPut(put) => self.encryption.put(host, Wanted::read(put)?),
+            Operation::EncryptionPut(put) => {
+                self.encryption.put(host, DesiredEncryption::read(put)?)
+            }
             Operation::EncryptionRemove {} => self.encryption.remove(host),
             Operation::HostBridgeAdd(add) => host_bridge::add(host, add),
             Operation::HostBridgeRemove { device } => host_bridge::remove(host, device),
@@ -199,7 +201,7 @@ impl Networks {
     ) -> Result<(), SandboxError> {
         let (host, sandboxes, ports) = (&mut self.host, &mut self.sandboxes, &mut self.ports);
         let name = operation.sandbox();
-        if !named_netns::is_name(name) {
+        if !named_netns::is_valid_name(name) {
             return Err(SandboxError::Invalid(format!(
                 "{name:?} cannot name a sandbox (1 to {} letters, digits, `_`, `.`, `-`)",
                 named_netns::NAME_BYTES_MAX
@@ -228,7 +230,7 @@ impl Networks {
                 let gateway: Cidr = address.parse()?;
                 let mac = match mac {
                     Some(mac) => mac.parse()?,
-                    None => types::mac_of(gateway.address),
+                    None => types::derive_mac(gateway.address),
                 };
                 sandbox::add_bridge(sandbox, gateway, mac, checked_mtu(*mtu)?)
             }

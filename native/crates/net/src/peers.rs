@@ -62,8 +62,8 @@ pub fn neighbours(
     vxlan: u32,
 ) -> Result<Vec<(IpAddr, Mac)>, NetlinkError> {
     let mut found = socket.dump(&all(nl::AF_INET), |body| neighbour::<Ipv4Addr>(body, vxlan))?;
-    let of_ipv6 = |body: &[u8]| neighbour::<Ipv6Addr>(body, vxlan);
-    found.extend(socket.dump(&all(nl::AF_INET6), of_ipv6)?);
+    let enable_ipv6_on = |body: &[u8]| neighbour::<Ipv6Addr>(body, vxlan);
+    found.extend(socket.dump(&all(nl::AF_INET6), enable_ipv6_on)?);
     found.sort_unstable();
     Ok(found)
 }

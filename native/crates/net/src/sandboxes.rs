@@ -28,7 +28,7 @@ impl Sandboxes {
 
     /// The sandbox, opened again when another namespace is pinned by its name. None when there is no pin.
     pub fn get(&mut self, name: &str) -> io::Result<Option<&mut NamedNetns>> {
-        if !named_netns::is_name(name) {
+        if !named_netns::is_valid_name(name) {
             return Ok(None);
         }
         let inode = self.netns_dir.inode(name)?;

@@ -56,7 +56,7 @@ pub fn structure(transaction: &mut Transaction) {
     });
     transaction.rule("arriving", |rule| {
         by_name(rule, Meta::InputName, GATEWAY)
-            .to_this_machine()
+            .to_local_address()
             .protocol_and_port()
             .follow(PORTS, 0)
     });
@@ -130,7 +130,7 @@ fn answers(transaction: &mut Transaction) {
     transaction.rule(CHAIN, |rule| {
         by_name(rule, Meta::InputName, BRIDGE)
             .direction(Direction::FromClient)
-            .way_back()
+            .reverse_path_device()
             .equals(0, &interface_key(GATEWAY))
             .load(0, FRAME_SOURCE)
             .set_mark(0)

@@ -51,7 +51,7 @@ pub fn of_host(device: &str) -> io::Result<()> {
 }
 
 /// Switches IPv6 on for interfaces whose addresses nobody else gives: they are used at once and no router changes them. A kernel without IPv6 is told.
-pub fn of_ipv6(interfaces: &[&str]) -> io::Result<()> {
+pub fn enable_ipv6_on(interfaces: &[&str]) -> io::Result<()> {
     for interface in interfaces {
         for (setting, value) in [
             ("accept_dad", "0"),

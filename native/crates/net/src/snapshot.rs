@@ -76,12 +76,14 @@ pub fn read(
     };
     let socket = &mut sandbox.socket;
     let of_ipv4 = link::addresses::<Ipv4Addr>(socket, bridge.index)?;
-    let of_ipv6 = link::addresses::<Ipv6Addr>(socket, bridge.index)?;
+    let enable_ipv6_on = link::addresses::<Ipv6Addr>(socket, bridge.index)?;
     let device = snapshot.uplink.as_ref().map(|uplink| &*uplink.device);
-    snapshot.ipv6 = ipv6::read(host, device, &of_ipv6)?.map(|address| address.to_string());
+    snapshot.ipv6 = ipv6::read(host, device, &enable_ipv6_on)?.map(|address| address.to_string());
     let filter = &mut sandbox.filter;
     snapshot.services = services::all(filter, &of_ipv4)?;
-    snapshot.services.extend(services::all(filter, &of_ipv6)?);
+    snapshot
+        .services
+        .extend(services::all(filter, &enable_ipv6_on)?);
     let on_bridge = |link: &Link| link.up && link.master == Some(bridge.index);
     if let Some(address) = of_ipv4.iter().find(|cidr| !cidr.is_single() && bridge.up) {
         snapshot.bridge = Some(BridgeSnapshot {

@@ -213,7 +213,7 @@ pub fn interface_name(text: &str) -> Result<&str, String> {
 }
 
 /// The MAC that stands for an IPv4 address: `02:42` and its four bytes.
-pub fn mac_of(address: Ipv4Addr) -> Mac {
+pub fn derive_mac(address: Ipv4Addr) -> Mac {
     let [a, b, c, d] = address.octets();
     Mac([0x02, 0x42, a, b, c, d])
 }

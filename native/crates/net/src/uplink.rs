@@ -187,7 +187,7 @@ fn join_bridge(
     let flags = host_bridge::port_flags(host, true)?;
     veth::set_flags(&mut host.socket, outer.index, flags)?;
     // A fixed MAC address keeps the host's ARP entry valid when the sandbox is created again.
-    let end = link::change(inner).attribute(nl::IFLA_ADDRESS, &types::mac_of(address).0);
+    let end = link::change(inner).attribute(nl::IFLA_ADDRESS, &types::derive_mac(address).0);
     sandbox.socket.request(&end.u32(nl::IFLA_MTU, bridge.mtu))?;
     link::set_address(
         &mut sandbox.socket,

@@ -35,7 +35,7 @@ const SENT_MAX: u32 = 1 << 31;
 
 /// The desired encryption configuration of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct DesiredEncryption {
     port: u16,
     local: Ipv4Addr,
     remotes: Vec<Ipv4Addr>,
@@ -60,10 +60,10 @@ pub struct EncryptionSnapshot {
 #[derive(Default)]
 pub struct Encryption {
     socket: Option<NetlinkSocket>,
-    applied: Option<Wanted>,
+    applied: Option<DesiredEncryption>,
 }
 
-impl Wanted {
+impl DesiredEncryption {
     /// Parses and validates the fields of an `EncryptionPut` operation.
     pub fn read(put: &EncryptionPut) -> Result<Self, String> {
         let sending = put.sending;
@@ -147,7 +147,7 @@ impl Encryption {
 
     /// Reconciles the kernel's states with the desired ones. Inbound keys are added first and
     /// removed last, so that no packet is lost.
-    pub fn put(&mut self, host: &mut Host, desired: Wanted) -> Result<(), SandboxError> {
+    pub fn put(&mut self, host: &mut Host, desired: DesiredEncryption) -> Result<(), SandboxError> {
         self.applied = None;
         self.guard(host, desired.port)?;
         let socket = self.socket(host)?;
@@ -203,7 +203,9 @@ impl Encryption {
                 && steps(&states, &desired.states(), desired.local)
                     .is_ok_and(|remaining| remaining.is_empty())
         });
-        Ok(Some(intact.map(Wanted::snapshot).unwrap_or_default()))
+        Ok(Some(
+            intact.map(DesiredEncryption::snapshot).unwrap_or_default(),
+        ))
     }
 
     /// Returns the XFRM socket in the host's namespace, opening it on first use.

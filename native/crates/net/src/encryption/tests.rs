@@ -83,8 +83,8 @@ fn foreign_states_and_policies_are_ignored() {
     assert_eq!(read_policy(&bytes), None);
 }
 
-fn wanted(remotes: &[Ipv4Addr], secrets: &[u32], sending: u32) -> Wanted {
-    Wanted {
+fn wanted(remotes: &[Ipv4Addr], secrets: &[u32], sending: u32) -> DesiredEncryption {
+    DesiredEncryption {
         port: 4790,
         local: ONE,
         remotes: remotes.to_vec(),
@@ -130,7 +130,7 @@ fn can_decrypt(from: &[KnownState], to: &[KnownState]) -> bool {
 
 #[test]
 fn no_packet_is_lost_during_a_rolling_secret_rotation() {
-    let mirrored = |secrets: &[u32], sending| Wanted {
+    let mirrored = |secrets: &[u32], sending| DesiredEncryption {
         local: TWO,
         remotes: vec![ONE, THREE],
         ..wanted(&[], secrets, sending)
@@ -213,11 +213,11 @@ fn secrets_are_read_strictly_and_never_printed() {
         secrets: vec![secret.clone()],
         sending,
     };
-    let wanted = Wanted::read(&put(7));
+    let wanted = DesiredEncryption::read(&put(7));
     let text = format!(
         "{secret:?} {wanted:?} {:?}",
         wanted.clone().unwrap().states()
     );
     assert!(!text.contains("0f0f") && !text.contains("15, 15"), "{text}");
-    assert!(Wanted::read(&put(8)).is_err());
+    assert!(DesiredEncryption::read(&put(8)).is_err());
 }

@@ -1,4 +1,5 @@
-//! Numbers of the kernel's nfnetlink interface (linux/netfilter/nfnetlink.h, nf_tables.h, nfnetlink_conntrack.h). Their values are big-endian in messages.
+//! Constants of the kernel's nfnetlink interface (linux/netfilter/nfnetlink.h, nf_tables.h,
+//! nfnetlink_conntrack.h). Attribute values are big-endian.
 
 pub const SUBSYSTEM_CONNTRACK: u16 = 1;
 pub const SUBSYSTEM_NFTABLES: u16 = 10;

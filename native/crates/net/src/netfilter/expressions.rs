@@ -1,4 +1,5 @@
-//! The expressions of a rule. Each reads or writes registers of four bytes, counted from 0.
+//! Builds the expressions of an nftables rule. Expressions read and write four-byte registers,
+//! numbered from 0.
 
 use super::constants::{
     NFTA_DATA_VALUE, NFTA_DATA_VERDICT, NFTA_EXPR_DATA, NFTA_EXPR_NAME, NFTA_LIST_ELEM,
@@ -8,53 +9,54 @@ use crate::netlink::message::Message;
 use crate::operations::Protocol;
 use crate::types::{Address, Cidr, octets};
 
-/// The kernel's number of our register 0.
+/// The kernel's number for register 0 (NFT_REG32_00).
 const REGISTER_BASE: u32 = 8;
-/// The register that holds what becomes of the packet.
+/// The register that holds the verdict.
 const VERDICT: u32 = 0;
 
-/// A field of a packet: from which header, at which byte, how many.
+/// A packet field: its header, byte offset and length.
 #[derive(Debug, Clone, Copy)]
 pub struct Field(u32, u32, u32);
 
-/// The last four bytes of a frame's Ethernet addresses, which are the IPv4 address of whoever has them (`types::mac_of`).
+/// The last four bytes of a frame's MAC addresses. Shoal derives them from the endpoint's IPv4
+/// address (see `types::derive_mac`).
 pub const FRAME_DESTINATION: Field = Field(0, 2, 4);
 pub const FRAME_SOURCE: Field = Field(0, 8, 4);
 pub const IP_SOURCE: Field = Field(1, 12, 4);
 pub const IP_DESTINATION: Field = Field(1, 16, 4);
 pub const IPV6_SOURCE: Field = Field(1, 8, 16);
 pub const IPV6_DESTINATION: Field = Field(1, 24, 16);
-/// Both of TCP, UDP and SCTP alike.
+/// The port fields are the same for TCP, UDP and SCTP.
 pub const SOURCE_PORT: Field = Field(2, 0, 2);
 pub const DESTINATION_PORT: Field = Field(2, 2, 2);
 pub const ICMP_TYPE: Field = Field(2, 0, 1);
 pub const TCP_FLAGS: Field = Field(2, 13, 1);
 
-/// Properties of a packet beside its bytes.
+/// Packet metadata keys.
 #[derive(Debug, Clone, Copy)]
 #[repr(u32)]
 pub enum Meta {
     InputName = 6,
     OutputName = 7,
     Protocol = 16,
-    /// Groups of links, which whoever makes a link chooses.
+    /// The device group of the input interface.
     InputGroup = 21,
     OutputGroup = 22,
-    /// One byte: 1 when it came encrypted.
+    /// One byte that is 1 if the packet arrived through IPsec.
     Decrypted = 25,
 }
 
-/// Properties of a packet's connection.
+/// Connection tracking keys.
 #[derive(Debug, Clone, Copy)]
 #[repr(u32)]
 pub enum Connection {
     State = 0,
     Status = 2,
-    /// A number that stays with the connection.
+    /// The connection mark, which persists for the whole connection.
     Mark = 3,
 }
 
-/// Which way a packet goes on its connection.
+/// The direction of a packet within its connection.
 #[derive(Debug, Clone, Copy)]
 #[repr(u8)]
 pub enum Direction {
@@ -62,11 +64,11 @@ pub enum Direction {
     ToClient = 1,
 }
 
-/// `Connection::State` of packets that belong to what is there: established or related.
-pub const STATE_KNOWN: u32 = 2 | 4;
-/// `Connection::Status` of connections that were sent elsewhere than they were addressed.
+/// The `Connection::State` bits for established and related packets.
+pub const STATE_ESTABLISHED_OR_RELATED: u32 = 2 | 4;
+/// The `Connection::Status` bit for connections with destination NAT.
 pub const STATUS_REDIRECTED: u32 = 1 << 5;
-/// Type of an address that the machine has itself (RTN_LOCAL).
+/// The route type of the host's own addresses (RTN_LOCAL).
 const ADDRESS_LOCAL: u32 = 2;
 
 /// Returns the name of an interface as the packet filter compares it.
@@ -76,7 +78,7 @@ pub fn interface_key(name: &str) -> Vec<u8> {
     key
 }
 
-/// A rule under construction.
+/// A builder for the expressions of one rule.
 pub struct Expressions(Message);
 
 impl Expressions {
@@ -113,7 +115,7 @@ impl Expressions {
         })
     }
 
-    /// Goes on only for packets of this direction.
+    /// Matches packets in this direction.
     pub fn direction(self, direction: Direction) -> Self {
         const DIRECTION: u32 = 1;
         self.add("ct", |data| data.be32(1, REGISTER_BASE).be32(2, DIRECTION))
@@ -128,13 +130,13 @@ impl Expressions {
         })
     }
 
-    /// The address that the connection's first packet was sent to.
+    /// Loads the connection's original destination address.
     pub fn original_destination(self, register: u32) -> Self {
         const DESTINATION: u32 = 20;
         self.original(register, DESTINATION)
     }
 
-    /// The port that the connection's first packet was sent to.
+    /// Loads the connection's original destination port.
     pub fn original_port(self, register: u32) -> Self {
         const DESTINATION_PORT: u32 = 12;
         self.original(register, DESTINATION_PORT)
@@ -148,12 +150,12 @@ impl Expressions {
         })
     }
 
-    /// Goes on only when the register begins with these bytes.
+    /// Matches if the register starts with these bytes.
     pub fn equals(self, register: u32, bytes: &[u8]) -> Self {
         self.compare(register, 0, bytes)
     }
 
-    /// Goes on only when the register begins with other bytes.
+    /// Matches if the register does not start with these bytes.
     pub fn differs(self, register: u32, bytes: &[u8]) -> Self {
         self.compare(register, 1, bytes)
     }
@@ -166,7 +168,7 @@ impl Expressions {
         })
     }
 
-    /// Keeps these bits of a register.
+    /// Applies a bit mask to a register.
     pub fn mask(self, register: u32, mask: &[u8]) -> Self {
         let length = u32::try_from(mask.len()).expect("masks are short");
         self.add("bitwise", |data| {
@@ -180,7 +182,7 @@ impl Expressions {
         })
     }
 
-    /// Continues only if the address in the registers is in the subnet.
+    /// Matches if the address in the registers is in the subnet.
     pub fn in_subnet<A: Address>(self, register: u32, subnet: Cidr<A>) -> Self {
         let bits = u128::MAX.checked_shl(128 - u32::from(subnet.prefix_length));
         let mask = &bits.unwrap_or(0).to_be_bytes()[..usize::from(A::BITS / 8)];
@@ -189,8 +191,8 @@ impl Expressions {
         self.mask(register, mask).equals(register, &network)
     }
 
-    /// Goes on only when the packet is for an address of this machine.
-    pub fn to_this_machine(self) -> Self {
+    /// Matches packets destined for a local address.
+    pub fn to_local_address(self) -> Self {
         const TYPE: u32 = 3;
         const BY_DESTINATION: u32 = 2;
         self.add("fib", |data| {
@@ -201,8 +203,9 @@ impl Expressions {
         .equals(0, &ADDRESS_LOCAL.to_ne_bytes())
     }
 
-    /// The name of the device by which an answer to the packet's source would leave, in four registers; goes on only when there is one.
-    pub fn way_back(self) -> Self {
+    /// Loads the name of the device on the route back to the packet's source into the first four
+    /// registers. The rule continues only if there is such a route.
+    pub fn reverse_path_device(self) -> Self {
         const DEVICE_NAME: u32 = 2;
         const BY_SOURCE: u32 = 1;
         self.add("fib", |data| {
@@ -212,43 +215,44 @@ impl Expressions {
         })
     }
 
-    /// Protocol and destination port in the first two registers.
+    /// Loads the protocol and the destination port into the first two registers.
     pub fn protocol_and_port(self) -> Self {
         self.meta(0, Meta::Protocol).load(1, DESTINATION_PORT)
     }
 
-    /// Counts new connections round from 0 to `modulus - 1`.
+    /// Loads a round-robin counter that cycles from 0 to `modulus - 1`.
     pub fn count(self, register: u32, modulus: u32) -> Self {
-        const IN_TURN: u32 = 0;
+        const INCREMENTAL: u32 = 0;
         self.add("numgen", |data| {
             data.be32(1, REGISTER_BASE + register)
                 .be32(2, modulus)
-                .be32(3, IN_TURN)
+                .be32(3, INCREMENTAL)
         })
     }
 
-    /// Goes on only when the set has the registers' value.
+    /// Matches if the set contains the value in the registers.
     pub fn is_in(self, set: &str, register: u32) -> Self {
         self.add("lookup", |data| {
             data.string(1, set).be32(2, REGISTER_BASE + register)
         })
     }
 
-    /// Replaces the registers' value by what the map has for it; goes on only when it has something.
-    pub fn map(self, set: &str, identity: Option<u32>, register: u32) -> Self {
+    /// Replaces the key in the registers with its value in the map. The rule continues only if the
+    /// key is found.
+    pub fn map(self, set: &str, set_id: Option<u32>, register: u32) -> Self {
         self.add("lookup", |data| {
             let data = data
                 .string(1, set)
                 .be32(2, REGISTER_BASE + register)
                 .be32(3, REGISTER_BASE + register);
-            match identity {
-                Some(identity) => data.be32(4, identity),
+            match set_id {
+                Some(set_id) => data.be32(4, set_id),
                 None => data,
             }
         })
     }
 
-    /// Goes on in the chain that the map has for the registers' value.
+    /// Jumps to the chain that the map associates with the value in the registers.
     pub fn follow(self, set: &str, register: u32) -> Self {
         self.add("lookup", |data| {
             data.string(1, set)
@@ -257,7 +261,7 @@ impl Expressions {
         })
     }
 
-    /// Writes bytes into a register and those behind it.
+    /// Loads constant bytes, starting at `register`.
     pub fn put(self, register: u32, bytes: &[u8]) -> Self {
         self.add("immediate", |data| {
             data.be32(1, REGISTER_BASE + register)
@@ -265,7 +269,8 @@ impl Expressions {
         })
     }
 
-    /// Sends the connection to the address in the first registers and, `with_port`, to the port in the one behind them.
+    /// Applies destination NAT to the address in the first registers. With `with_port`, the port is
+    /// taken from the next register.
     pub fn redirect<A: Address>(self, with_port: bool) -> Self {
         const DESTINATION: u32 = 1;
         self.add("nat", |data| {
@@ -278,12 +283,12 @@ impl Expressions {
         })
     }
 
-    /// Goes on only for packets of this protocol.
+    /// Matches packets of this protocol.
     pub fn protocol(self, protocol: Protocol) -> Self {
         self.meta(0, Meta::Protocol).equals(0, &[protocol.number()])
     }
 
-    /// Writes a register into a frame's header, which has no checksum.
+    /// Writes a register to the Ethernet header, which has no checksum to update.
     pub fn set_frame(self, field: Field, register: u32) -> Self {
         self.add("payload", |data| {
             data.be32(2, field.0)
@@ -293,55 +298,53 @@ impl Expressions {
         })
     }
 
-    /// Writes another port into the packet, without remembering its connection.
+    /// Rewrites a port statelessly, without connection tracking.
     pub fn set_port(self, field: Field, protocol: Protocol, port: u16) -> Self {
-        const CHECKSUM_OF_INTERNET: u32 = 1;
-        let checksum_at = match protocol {
+        const INTERNET_CHECKSUM: u32 = 1;
+        let checksum_offset = match protocol {
             Protocol::Tcp => 16,
             Protocol::Udp => 6,
-            Protocol::Sctp => unreachable!("its checksum is of another kind"),
+            Protocol::Sctp => unreachable!("SCTP does not use the Internet checksum"),
         };
         self.put(0, &port.to_be_bytes()).add("payload", |data| {
             data.be32(2, field.0)
                 .be32(3, field.1)
                 .be32(4, field.2)
                 .be32(5, REGISTER_BASE)
-                .be32(6, CHECKSUM_OF_INTERNET)
-                .be32(7, checksum_at)
+                .be32(6, INTERNET_CHECKSUM)
+                .be32(7, checksum_offset)
         })
     }
 
-    /// Gives the connection the address of the interface it leaves by as its source.
+    /// Sets the connection's source address to that of the outgoing interface.
     pub fn masquerade(self) -> Self {
         self.add("masq", |data| data)
     }
 
-    /// Lowers the segment size that a TCP connection begins with to what its path takes.
-    pub fn clamp_segments(self) -> Self {
-        const PATH_SEGMENT: u32 = 3;
+    /// Clamps the TCP maximum segment size to the path MTU.
+    pub fn clamp_mss(self) -> Self {
+        const PATH_MSS: u32 = 3;
         const TO_NETWORK_ORDER: u32 = 1;
         const TCP_OPTION: u32 = 1;
         const MAXIMUM_SEGMENT_SIZE: u8 = 2;
-        self.add("rt", |data| {
-            data.be32(1, REGISTER_BASE).be32(2, PATH_SEGMENT)
-        })
-        .add("byteorder", |data| {
-            data.be32(1, REGISTER_BASE)
-                .be32(2, REGISTER_BASE)
-                .be32(3, TO_NETWORK_ORDER)
-                .be32(4, 2)
-                .be32(5, 2)
-        })
-        .add("exthdr", |data| {
-            data.u8(2, MAXIMUM_SEGMENT_SIZE)
-                .be32(3, 2)
-                .be32(4, 2)
-                .be32(6, TCP_OPTION)
-                .be32(7, REGISTER_BASE)
-        })
+        self.add("rt", |data| data.be32(1, REGISTER_BASE).be32(2, PATH_MSS))
+            .add("byteorder", |data| {
+                data.be32(1, REGISTER_BASE)
+                    .be32(2, REGISTER_BASE)
+                    .be32(3, TO_NETWORK_ORDER)
+                    .be32(4, 2)
+                    .be32(5, 2)
+            })
+            .add("exthdr", |data| {
+                data.u8(2, MAXIMUM_SEGMENT_SIZE)
+                    .be32(3, 2)
+                    .be32(4, 2)
+                    .be32(6, TCP_OPTION)
+                    .be32(7, REGISTER_BASE)
+            })
     }
 
-    /// One byte: 1 when the packet is on its way to be encrypted.
+    /// Loads one byte that is 1 if IPsec will encrypt the packet.
     pub fn to_be_encrypted(self, register: u32) -> Self {
         const ENCRYPTED: u32 = 4;
         self.add("rt", |data| {
@@ -349,7 +352,7 @@ impl Expressions {
         })
     }
 
-    /// Ends the packet's way through the chain: NF_ACCEPT or NF_DROP.
+    /// Ends the chain with a verdict: NF_ACCEPT or NF_DROP.
     pub fn verdict(self, code: i32) -> Self {
         self.add("immediate", |data| {
             data.be32(1, VERDICT).nest(2, |value| {

@@ -1,4 +1,5 @@
-//! Connections and UDP flows that the kernel remembers, with the changes of address that were decided at their first packet.
+//! Lists and deletes conntrack entries. Each entry keeps the NAT decision that was made for the
+//! first packet of its flow.
 
 use super::constants as nf;
 use crate::netlink::attributes::Attributes;
@@ -7,20 +8,20 @@ use crate::netlink::message::Message;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-/// One flow. Protocols without ports have port 0.
+/// A conntrack entry. The port is 0 for protocols without ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Flow {
     pub protocol: u8,
-    /// Where the client sent its first packet.
+    /// The original destination.
     pub to: SocketAddrV4,
-    /// The side that answers.
+    /// The address that replies, which is the destination after NAT.
     pub by: SocketAddrV4,
-    /// The answer's direction in the kernel's words, by which the flow is found: a client soon takes the same port for the same service again, and
-    /// that connection must stay.
+    /// The raw reply tuple, which identifies the entry for deletion. The original tuple is not
+    /// used, because a client may soon reuse its port for a new connection that must be kept.
     reply: Vec<u8>,
 }
 
-/// All flows of the socket's namespace.
+/// Lists all flows in the socket's namespace.
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
     socket.dump(&message(nf::IPCTNL_MSG_CT_GET), |body| {
         let attributes = Attributes::new(body.get(4..)?);
@@ -36,7 +37,7 @@ pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
     })
 }
 
-/// Forgets flows, so that their next packet is as a first one.
+/// Deletes flows, so that their next packet is treated as a new connection.
 pub fn forget(socket: &mut NetlinkSocket, flows: &[Flow]) -> Result<(), NetlinkError> {
     let messages: Vec<Message> = flows
         .iter()
@@ -48,18 +49,18 @@ pub fn forget(socket: &mut NetlinkSocket, flows: &[Flow]) -> Result<(), NetlinkE
     socket.request_all(&messages, libc::ENOENT)
 }
 
-/// Protocol, source and destination.
+/// Parses a tuple into protocol, source and destination.
 fn tuple(attributes: Attributes<'_>) -> Option<(u8, SocketAddrV4, SocketAddrV4)> {
     let ip = attributes.nest(nf::CTA_TUPLE_IP)?;
     let protocol = attributes.nest(nf::CTA_TUPLE_PROTO)?;
-    let end = |address, port| -> Option<SocketAddrV4> {
+    let endpoint = |address, port| -> Option<SocketAddrV4> {
         let address: Ipv4Addr = ip.ipv4(address)?;
         Some(SocketAddrV4::new(address, protocol.be16(port).unwrap_or(0)))
     };
     Some((
         protocol.u8(nf::CTA_PROTO_NUM)?,
-        end(nf::CTA_IP_V4_SRC, nf::CTA_PROTO_SRC_PORT)?,
-        end(nf::CTA_IP_V4_DST, nf::CTA_PROTO_DST_PORT)?,
+        endpoint(nf::CTA_IP_V4_SRC, nf::CTA_PROTO_SRC_PORT)?,
+        endpoint(nf::CTA_IP_V4_DST, nf::CTA_PROTO_DST_PORT)?,
     ))
 }
 

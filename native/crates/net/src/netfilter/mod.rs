@@ -1,4 +1,5 @@
-//! nf_tables and conntrack in small: our own table in each namespace, changed by transactions of netlink messages, without the `nft` program.
+//! A minimal nf_tables and conntrack client. It manages Shoal's table in each namespace with
+//! netlink transactions, without the `nft` program.
 
 pub mod constants;
 pub mod expressions;
@@ -14,12 +15,13 @@ use transaction::Transaction;
 /// The packet filter of one namespace.
 pub struct Filter {
     socket: io::Result<NetlinkSocket>,
-    /// Whether our table has been made or found with its rules by this process.
+    /// Whether this process has already set up the table and its fixed rules.
     prepared: bool,
 }
 
 impl Filter {
-    /// Opens the filter of the calling thread's namespace. A kernel without one is told when it is needed.
+    /// Opens the packet filter of the calling thread's namespace. If the kernel lacks nf_tables,
+    /// the error is reported on first use.
     pub fn open() -> Self {
         Self {
             socket: NetlinkSocket::open_netfilter(),
@@ -38,7 +40,7 @@ impl Filter {
         self.prepared
     }
 
-    /// Makes changes to our table of an address family, all or none.
+    /// Atomically applies changes to Shoal's table for an address family.
     pub fn commit(
         &mut self,
         family: u8,
@@ -49,23 +51,24 @@ impl Filter {
         transaction.commit(self.socket()?)
     }
 
-    /// Makes our table for IPv4 as `structure` says, in one step; what it holds beside its fixed rules stays.
+    /// Atomically creates or updates the IPv4 table as `structure` defines it. Contents other than
+    /// the fixed rules are kept.
     pub fn prepare(&mut self, structure: fn(&mut Transaction)) -> Result<(), NetlinkError> {
         self.commit(AF_INET, structure)?;
         self.prepared = true;
         Ok(())
     }
 
-    /// Makes a change. When somebody flushed our table, it is made again first.
+    /// Applies a change. If another program has flushed the table, recreates it first.
     pub fn change(
         &mut self,
         structure: fn(&mut Transaction),
         change: impl Fn(&mut Transaction),
     ) -> Result<(), NetlinkError> {
         match self.commit(AF_INET, &change) {
-            Err(error) if error.is(libc::ENOENT) => self.commit(AF_INET, |whole| {
-                structure(whole);
-                change(whole);
+            Err(error) if error.is(libc::ENOENT) => self.commit(AF_INET, |transaction| {
+                structure(transaction);
+                change(transaction);
             }),
             other => other,
         }

@@ -1,4 +1,4 @@
-//! Reads our table back from the kernel.
+//! Reads Shoal's nftables table from the kernel.
 
 use super::Filter;
 use super::constants as nf;
@@ -9,22 +9,22 @@ use crate::netlink::message::Message;
 use crate::netlink::socket::{NetlinkError, ignore};
 use std::collections::HashMap;
 
-/// nfgenmsg stands before the attributes.
+/// The size of the nfgenmsg header that precedes the attributes.
 const FIXED_BYTES: usize = 4;
 
 impl Filter {
-    /// Whether our table for IPv4 is there.
+    /// Returns whether the IPv4 table exists.
     pub fn has_table(&mut self) -> Result<bool, NetlinkError> {
         let request = get(AF_INET, nf::NFT_MSG_GETTABLE).string(nf::NFTA_TABLE_NAME, TABLE);
         ignore(libc::ENOENT, self.socket()?.get(&request).map(|_| true))
     }
 
-    /// Whether a chain of that table has rules.
+    /// Returns whether a chain in the IPv4 table has rules.
     pub fn has_rules(&mut self, chain: &str) -> Result<bool, NetlinkError> {
         self.has_rules_in(AF_INET, chain)
     }
 
-    /// Whether a chain of the table of this address family has rules.
+    /// Returns whether a chain in the table for this address family has rules.
     pub fn has_rules_in(&mut self, family: u8, chain: &str) -> Result<bool, NetlinkError> {
         let request = get(family, nf::NFT_MSG_GETRULE)
             .string(nf::NFTA_RULE_TABLE, TABLE)
@@ -33,7 +33,7 @@ impl Filter {
         Ok(!ignore(libc::ENOENT, rules)?.is_empty())
     }
 
-    /// The elements of a set; none when there is no such set.
+    /// Returns the elements of a set, or an empty list if the set does not exist.
     pub fn elements(&mut self, family: u8, set: &str) -> Result<Vec<Element>, NetlinkError> {
         let request = get(family, nf::NFT_MSG_GETSETELEM)
             .string(nf::NFTA_SET_ELEM_LIST_TABLE, TABLE)
@@ -46,7 +46,7 @@ impl Filter {
         Ok(ignore(libc::ENOENT, lists)?.into_iter().flatten().collect())
     }
 
-    /// The element of a set that has this key, as a list of one or none.
+    /// Returns the set's element with this key, as a list of zero or one elements.
     pub fn find(
         &mut self,
         family: u8,
@@ -58,14 +58,14 @@ impl Filter {
         Ok(found)
     }
 
-    /// The last set that each chain's rules look into, by the chain's name.
+    /// Returns, for each chain, the last set that its rules look up.
     pub fn lookups(&mut self, family: u8) -> Result<HashMap<String, String>, NetlinkError> {
         self.by_chain(family, "lookup", |lookups| {
             Some(lookups.last()?.string(1)?.to_owned())
         })
     }
 
-    /// The constants that the last rule with any loads into registers, joined, by the chain's name.
+    /// Returns, for each chain, the concatenated constants of its last rule that loads any.
     pub fn constants(&mut self, family: u8) -> Result<HashMap<String, Vec<u8>>, NetlinkError> {
         self.by_chain(family, "immediate", |loads| {
             let values = loads

@@ -230,7 +230,7 @@ impl Record {
 }
 
 /// Whether a name has a wire form: labels of 1 to 63 bytes, 253 bytes in all.
-pub fn is_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX - 2 && name.split('.').all(|label| (1..=63).contains(&label.len()))
 }
 

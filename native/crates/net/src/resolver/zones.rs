@@ -1,7 +1,7 @@
 //! Zones and clients: who may ask, and what the names mean, and the answer to one question. No I/O.
 
 use super::packet::{
-    CLASS_ANY, CLASS_IN, Code, Query, Record, TYPE_A, TYPE_AAAA, TYPE_ANY, TYPE_PTR, is_name,
+    CLASS_ANY, CLASS_IN, Code, Query, Record, TYPE_A, TYPE_AAAA, TYPE_ANY, TYPE_PTR, is_valid_name,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -218,7 +218,7 @@ impl Zone {
         let name_of = |of: &RecordMessage| of.name.trim_end_matches('.').to_ascii_lowercase();
         for (index, record) in message.records.iter().enumerate() {
             let name = name_of(record);
-            if !is_name(&name) {
+            if !is_valid_name(&name) {
                 left_out.push(format!("{:?} is not a DNS name", record.name));
                 continue;
             }
@@ -276,7 +276,11 @@ impl Zone {
     fn name_of(&self, address: IpAddr) -> Option<String> {
         let name = self.reverse.get(&address)?;
         let full = format!("{name}.{}", self.network_name);
-        Some(if is_name(&full) { full } else { name.clone() })
+        Some(if is_valid_name(&full) {
+            full
+        } else {
+            name.clone()
+        })
     }
 }
 
