@@ -46,7 +46,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "    program.extend(verdict(true));\n",
       },
     ],
-    test: runtime("cgroup::ebpf::tests::assemble_means_what_the_rules_mean"),
+    test: runtime("cgroup::ebpf::tests::assembled_program_matches_the_reference_implementation"),
   },
   {
     name: "device-rights-joined",

@@ -110,7 +110,7 @@ impl Container {
         }
         let driver = self
             .driver
-            .get_or_init(|| cgroup::driver_for_callers(&self.record.groups, Existing::Keep));
+            .get_or_init(|| cgroup::runc_compatible_driver(&self.record.groups, Existing::Keep));
         Some((driver.as_ref(), self.record.cgroup.as_str()))
     }
 

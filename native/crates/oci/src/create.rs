@@ -90,8 +90,8 @@ pub fn create_container(
     let scope = context.scope(&group);
     let driver: Box<dyn Driver> = match scope {
         _ if context.cgroups_disabled => Box::new(cgroup::Disabled),
-        Some(_) => cgroup::driver_for_callers(&layout, Existing::Join),
-        None => cgroup::driver_for_callers(&layout, Existing::Keep),
+        Some(_) => cgroup::runc_compatible_driver(&layout, Existing::Join),
+        None => cgroup::runc_compatible_driver(&layout, Existing::Keep),
     };
     let mut plan = Plan::new(Input {
         container_id: request.id.clone(),

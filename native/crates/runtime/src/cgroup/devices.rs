@@ -1,26 +1,27 @@
-//! Which devices a container may use: the configuration's rules read as a list in which, for each right, the last match wins.
+//! Device access rules. The rules form an ordered list in which the last match wins, separately for
+//! each access right.
 
 use shoal_protocol::{Failure, oci::DeviceRule};
 
-/// Rights on a device.
+/// The access rights for a device, as bit flags.
 pub const READ: u8 = 1;
 pub const WRITE: u8 = 2;
-pub const MAKE: u8 = 4;
-pub const EVERY_RIGHT: u8 = READ | WRITE | MAKE;
+pub const MKNOD: u8 = 4;
+pub const ALL_RIGHTS: u8 = READ | WRITE | MKNOD;
 
-/// Most rules of one container; each is an instruction or a write.
+/// The maximum number of rules per container. Each rule costs BPF instructions or a cgroup write.
 const RULES_MAX: usize = 4096;
-/// Largest device number; the kernel's own are smaller (12 and 20 bits).
+/// The largest accepted major or minor number. The kernel itself uses only 12 and 20 bits.
 const NUMBER_MAX: i64 = i32::MAX as i64;
 
-/// The kinds of device.
+/// The type of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Char,
     Block,
 }
 
-/// Devices of one kind, or of one number of it.
+/// A set of devices of one type. A major or minor number of `None` is a wildcard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Devices {
     pub kind: Kind,
@@ -29,25 +30,27 @@ pub struct Devices {
 }
 
 impl Devices {
-    /// Whether every device of `other` is one of these.
-    fn holds(&self, other: &Self) -> bool {
-        let number = |mine: Option<u32>, theirs| mine.is_none() || mine == theirs;
+    /// Returns whether every device in `other` is also in this set.
+    fn covers(&self, other: &Self) -> bool {
+        let number = |outer: Option<u32>, inner| outer.is_none() || outer == inner;
         self.kind == other.kind
             && number(self.major, other.major)
             && number(self.minor, other.minor)
     }
 
-    /// Whether some device is of both.
-    fn meets(&self, other: &Self) -> bool {
-        let number =
-            |one: Option<u32>, two: Option<u32>| one.is_none() || two.is_none() || one == two;
+    /// Returns whether the two sets have a device in common.
+    fn overlaps(&self, other: &Self) -> bool {
+        let number = |left: Option<u32>, right: Option<u32>| {
+            left.is_none() || right.is_none() || left == right
+        };
         self.kind == other.kind
             && number(self.major, other.major)
             && number(self.minor, other.minor)
     }
 }
 
-/// One rule: rights on devices (None is every device with every right) given or taken.
+/// A rule that allows or denies rights on a set of devices. If `devices` is `None`, it covers all
+/// devices and all rights.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rule {
     pub allow: bool,
@@ -63,77 +66,79 @@ const fn allow(kind: Kind, major: Option<u32>, minor: Option<u32>, rights: u8) -
     }
 }
 
-/// Rights of every container, whatever the configuration says before (as runc's and crun's default): make any node, and use
-/// null, zero, full, random, urandom, tty, console, ptmx and its terminals.
+/// The rules that are appended for every container, as in runc and crun. They allow creating any
+/// device node, and using null, zero, full, random, urandom, tty, console, ptmx and
+/// pseudo-terminals.
 const DEFAULTS: [Rule; 11] = [
-    allow(Kind::Char, None, None, MAKE),
-    allow(Kind::Block, None, None, MAKE),
-    allow(Kind::Char, Some(1), Some(3), EVERY_RIGHT),
-    allow(Kind::Char, Some(1), Some(5), EVERY_RIGHT),
-    allow(Kind::Char, Some(1), Some(7), EVERY_RIGHT),
-    allow(Kind::Char, Some(1), Some(8), EVERY_RIGHT),
-    allow(Kind::Char, Some(1), Some(9), EVERY_RIGHT),
-    allow(Kind::Char, Some(5), Some(0), EVERY_RIGHT),
-    allow(Kind::Char, Some(5), Some(1), EVERY_RIGHT),
-    allow(Kind::Char, Some(5), Some(2), EVERY_RIGHT),
-    allow(Kind::Char, Some(136), None, EVERY_RIGHT),
+    allow(Kind::Char, None, None, MKNOD),
+    allow(Kind::Block, None, None, MKNOD),
+    allow(Kind::Char, Some(1), Some(3), ALL_RIGHTS),
+    allow(Kind::Char, Some(1), Some(5), ALL_RIGHTS),
+    allow(Kind::Char, Some(1), Some(7), ALL_RIGHTS),
+    allow(Kind::Char, Some(1), Some(8), ALL_RIGHTS),
+    allow(Kind::Char, Some(1), Some(9), ALL_RIGHTS),
+    allow(Kind::Char, Some(5), Some(0), ALL_RIGHTS),
+    allow(Kind::Char, Some(5), Some(1), ALL_RIGHTS),
+    allow(Kind::Char, Some(5), Some(2), ALL_RIGHTS),
+    allow(Kind::Char, Some(136), None, ALL_RIGHTS),
 ];
 
-/// The rules of a container, from the first to the last: nothing is allowed, then the configuration's, then the default ones.
-/// Letters that are no right are passed over, as runc does.
+/// Returns a container's rules in order: the configured rules, then the defaults. Access that no
+/// rule allows is denied. As in runc, unknown access letters are ignored.
 pub fn rules(configured: &[DeviceRule]) -> Result<Vec<Rule>, Failure> {
     if configured.len() > RULES_MAX {
         return Err(Failure::invalid(
             "reading linux.resources.devices",
-            format!(
-                "it has {} rules, over the limit of {RULES_MAX}",
-                configured.len()
-            ),
+            format!("{} rules exceed the limit of {RULES_MAX}", configured.len()),
         ));
     }
     let mut rules = Vec::with_capacity(configured.len() + DEFAULTS.len());
     for (index, rule) in configured.iter().enumerate() {
-        read(index, rule, &mut rules)?;
+        parse_rule(index, rule, &mut rules)?;
     }
     rules.extend(DEFAULTS);
     Ok(rules)
 }
 
-fn read(index: usize, rule: &DeviceRule, rules: &mut Vec<Rule>) -> Result<(), Failure> {
-    let refuse = |field: &str, why: String| {
+fn parse_rule(index: usize, rule: &DeviceRule, rules: &mut Vec<Rule>) -> Result<(), Failure> {
+    let refuse = |field: &str, reason: String| {
         Err(Failure::invalid(
             format!("reading linux.resources.devices[{index}].{field}"),
-            why,
+            reason,
         ))
     };
     let kinds: &[Kind] = match rule.kind.as_str() {
         "" | "a" => &[Kind::Char, Kind::Block],
         "c" | "u" => &[Kind::Char],
         "b" => &[Kind::Block],
-        other => return refuse("type", format!("{other:?} is none of a, c, u and b")),
+        other => return refuse("type", format!("{other:?} is not one of a, c, u and b")),
     };
     let number = |value: Option<i64>| u32::try_from(value?).ok();
     for (field, value) in [("major", rule.major), ("minor", rule.minor)] {
         if value.is_some_and(|value| !(-1..=NUMBER_MAX).contains(&value)) {
             return refuse(
                 field,
-                format!("{} is no device number (-1 is every)", value.unwrap_or(-1)),
+                format!(
+                    "{} is not a valid device number (use -1 to match all)",
+                    value.unwrap_or(-1)
+                ),
             );
         }
     }
-    let rights = rights_of(&rule.access);
-    let every = kinds.len() == 2 && number(rule.major).is_none() && number(rule.minor).is_none();
-    if rights == 0 && !(every && rule.access.is_empty()) {
+    let rights = parse_rights(&rule.access);
+    let matches_all =
+        kinds.len() == 2 && number(rule.major).is_none() && number(rule.minor).is_none();
+    if rights == 0 && !(matches_all && rule.access.is_empty()) {
         return refuse(
             "access",
-            format!("{:?} holds none of r, w and m", rule.access),
+            format!("{:?} must contain r, w or m", rule.access),
         );
     }
-    if every && (rights == EVERY_RIGHT || rights == 0) {
+    if matches_all && (rights == ALL_RIGHTS || rights == 0) {
         rules.push(Rule {
             allow: rule.allow,
             devices: None,
-            rights: EVERY_RIGHT,
+            rights: ALL_RIGHTS,
         });
         return Ok(());
     }
@@ -149,16 +154,17 @@ fn read(index: usize, rule: &DeviceRule, rules: &mut Vec<Rule>) -> Result<(), Fa
     Ok(())
 }
 
-/// Whether a line of `devices.allow` is one of the defaults (or all of everything, which says no more than the group above).
+/// Returns whether a `devices.allow` entry is a default rule, or the wildcard `a`, which grants no
+/// more than the parent cgroup allows.
 pub fn is_default(written: &str) -> bool {
-    let is_it = |rule: &Rule| {
+    let matches_entry = |rule: &Rule| {
         rule.devices
             .is_some_and(|devices| line(&devices, rule.rights) == written)
     };
-    written == "a" || DEFAULTS.iter().any(is_it)
+    written == "a" || DEFAULTS.iter().any(matches_entry)
 }
 
-/// State of the v1 controller: a default, and exceptions from it.
+/// The state of the v1 devices controller: a default policy and exceptions to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct List {
     pub allow: bool,
@@ -166,8 +172,9 @@ pub struct List {
 }
 
 impl List {
-    /// The list that means what the rules mean. v1 has no exceptions from exceptions: a rule that would take back a part
-    /// of what an earlier one says is refused rather than ignored, as the kernel would.
+    /// Converts rules to the equivalent v1 list. cgroup v1 cannot express an exception to an
+    /// exception. A rule that partially revokes an earlier rule is therefore rejected, because the
+    /// kernel would silently ignore it.
     pub fn new(rules: &[Rule]) -> Result<Self, Failure> {
         let mut list = Self::default();
         for rule in rules {
@@ -177,7 +184,7 @@ impl List {
                 continue;
             };
             if rule.allow == list.allow {
-                list.take_back(&devices, rule.rights)?;
+                list.revoke(&devices, rule.rights)?;
             } else {
                 list.add(devices, rule.rights);
             }
@@ -189,33 +196,33 @@ impl List {
         match self
             .exceptions
             .iter_mut()
-            .find(|(known, _)| *known == devices)
+            .find(|(existing, _)| *existing == devices)
         {
-            Some((_, known)) => *known |= rights,
+            Some((_, existing)) => *existing |= rights,
             None => self.exceptions.push((devices, rights)),
         }
     }
 
-    fn take_back(&mut self, devices: &Devices, rights: u8) -> Result<(), Failure> {
-        for (known, held) in &mut self.exceptions {
-            if devices.holds(known) {
-                *held &= !rights;
-            } else if devices.meets(known) && *held & rights != 0 {
+    fn revoke(&mut self, devices: &Devices, rights: u8) -> Result<(), Failure> {
+        for (existing, current) in &mut self.exceptions {
+            if devices.covers(existing) {
+                *current &= !rights;
+            } else if devices.overlaps(existing) && *current & rights != 0 {
                 return Err(Failure::invalid(
                     "reading linux.resources.devices",
                     format!(
-                        "control groups v1 cannot take {:?} out of the earlier rule {:?}",
+                        "cgroup v1 cannot exclude {:?} from the earlier rule {:?}",
                         line(devices, rights),
-                        line(known, *held)
+                        line(existing, *current)
                     ),
                 ));
             }
         }
-        self.exceptions.retain(|(_, held)| *held != 0);
+        self.exceptions.retain(|(_, current)| *current != 0);
         Ok(())
     }
 
-    /// The list that `devices.list` shows. Exceptions from a default of everything are not shown by the kernel.
+    /// Parses `devices.list`. If the default is to allow, the kernel does not show the exceptions.
     pub fn parse(text: &str) -> Option<Self> {
         let mut list = Self::default();
         for entry in text.lines() {
@@ -236,14 +243,14 @@ impl List {
                 digits => digits.parse().ok().map(Some),
             };
             let (major, minor) = (number()?, number()?);
-            let rights = rights_of(fields.next()?);
+            let rights = parse_rights(fields.next()?);
             list.add(Devices { kind, major, minor }, rights);
         }
         Some(list)
     }
 }
 
-/// Lines for `devices.deny` and `devices.allow`; the first also says which of them comes first.
+/// The entries to write to `devices.deny` and `devices.allow`. `deny_first` specifies the order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ListChange {
     pub deny_first: bool,
@@ -251,37 +258,39 @@ pub struct ListChange {
     pub allow: Vec<String>,
 }
 
-/// The writes that make `wanted` of `held`, without a moment in which something is denied that both allow, where that can be.
-pub fn change(held: Option<&List>, wanted: &List) -> ListChange {
+/// Computes the writes that turn `current` into `desired`. Where possible, access that both lists
+/// allow is never denied in between.
+pub fn change(current: Option<&List>, desired: &List) -> ListChange {
     let everything = || vec!["a".to_owned()];
-    match (held, wanted.allow) {
-        (Some(held), false) if !held.allow => ListChange {
+    match (current, desired.allow) {
+        (Some(current), false) if !current.allow => ListChange {
             deny_first: false,
-            allow: less(&wanted.exceptions, &held.exceptions),
-            deny: less(&held.exceptions, &wanted.exceptions),
+            allow: subtract(&desired.exceptions, &current.exceptions),
+            deny: subtract(&current.exceptions, &desired.exceptions),
         },
         (_, false) => ListChange {
             deny_first: true,
             deny: everything(),
-            allow: less(&wanted.exceptions, &[]),
+            allow: subtract(&desired.exceptions, &[]),
         },
         (_, true) => ListChange {
             deny_first: false,
             allow: everything(),
-            deny: less(&wanted.exceptions, &[]),
+            deny: subtract(&desired.exceptions, &[]),
         },
     }
 }
 
-/// The rights of `more` that `less` has not.
-fn less(more: &[(Devices, u8)], less: &[(Devices, u8)]) -> Vec<String> {
-    more.iter()
+/// Returns entries for the rights that are in `entries` but not in `excluded`.
+fn subtract(entries: &[(Devices, u8)], excluded: &[(Devices, u8)]) -> Vec<String> {
+    entries
+        .iter()
         .filter_map(|(devices, rights)| {
-            let held = less
+            let current = excluded
                 .iter()
-                .find(|(known, _)| known == devices)
+                .find(|(existing, _)| existing == devices)
                 .map_or(0, |(_, rights)| *rights);
-            Some(rights & !held)
+            Some(rights & !current)
                 .filter(|missing| *missing != 0)
                 .map(|missing| line(devices, missing))
         })
@@ -302,15 +311,15 @@ fn line(devices: &Devices, rights: u8) -> String {
     )
 }
 
-const LETTERS: [(u8, char); 3] = [(READ, 'r'), (WRITE, 'w'), (MAKE, 'm')];
+const LETTERS: [(u8, char); 3] = [(READ, 'r'), (WRITE, 'w'), (MKNOD, 'm')];
 
-/// The rights of these letters; others are none.
-fn rights_of(letters: &str) -> u8 {
+/// Parses access letters into rights. Unknown letters are ignored.
+fn parse_rights(letters: &str) -> u8 {
     let named = LETTERS.iter().filter(|(_, one)| letters.contains(*one));
     named.fold(0, |rights, (right, _)| rights | right)
 }
 
-/// Rights as the kernel and systemd write them.
+/// Formats rights as the letters that the kernel and systemd use.
 pub fn letters(rights: u8) -> String {
     LETTERS
         .into_iter()

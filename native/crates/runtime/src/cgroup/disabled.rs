@@ -1,10 +1,10 @@
-//! The driver of containers that go without control groups: nothing is made, limited or found.
+//! The driver for containers that run without cgroups.
 
 use super::{Access, Driver, Stats, SubCgroup};
 use shoal_protocol::{Failure, oci::Resources};
 use std::path::PathBuf;
 
-/// No groups at all.
+/// A driver whose operations do nothing.
 pub struct Disabled;
 
 impl Driver for Disabled {
@@ -52,7 +52,7 @@ impl Driver for Disabled {
         0
     }
 
-    /// The host's own rules hold, as with crun.
+    /// The host's own device rules apply, as with crun.
     fn limits_devices(&self) -> bool {
         true
     }

@@ -1,18 +1,20 @@
-//! Device rules as a BPF program, for control groups v2: assembled by hand, run by the kernel at every open and mknod.
+//! Compiles device rules to a BPF program for cgroup v2. The kernel runs the program on every
+//! device open and mknod.
 
-use super::devices::{EVERY_RIGHT, Kind, MAKE, READ, Rule, WRITE};
+use super::devices::{ALL_RIGHTS, Kind, MKNOD, READ, Rule, WRITE};
 use crate::sys::bpf::{self, Instruction};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// The kernel's numbers of kinds and rights (<linux/bpf.h>, BPF_DEVCG_*).
+/// The kernel's values for device types and access rights (BPF_DEVCG_* in <linux/bpf.h>).
 const BLOCK: i32 = 1;
 const CHAR: i32 = 2;
-const KERNEL_MAKE: i32 = 1;
+const KERNEL_MKNOD: i32 = 1;
 const KERNEL_READ: i32 = 2;
 const KERNEL_WRITE: i32 = 4;
 
-/// Operations: class, source and action (<linux/bpf_common.h>, <linux/bpf.h>).
+/// Opcodes, each combining a class, a source and an operation (<linux/bpf_common.h>,
+/// <linux/bpf.h>).
 const LOAD_WORD: u8 = 0x61;
 const MOVE: u8 = 0xb7;
 const MOVE_REGISTER: u8 = 0xbf;
@@ -22,12 +24,13 @@ const JUMP_UNEQUAL: u8 = 0x55;
 const JUMP_EQUAL: u8 = 0x15;
 const EXIT: u8 = 0x95;
 
-/// Registers: the verdict, the context (then scratch), and what the program keeps.
+/// Register assignments: the return value, the context (reused as scratch), and the fields of the
+/// request.
 const VERDICT: u8 = 0;
 const CONTEXT: u8 = 1;
 const SCRATCH: u8 = 1;
 const KIND: u8 = 2;
-/// The rights that are asked for and not yet given.
+/// The requested rights that have not been granted yet.
 const RIGHTS: u8 = 3;
 const MAJOR: u8 = 4;
 const MINOR: u8 = 5;
@@ -48,8 +51,8 @@ fn verdict(allow: bool) -> [Instruction; 2] {
     ]
 }
 
-/// The program that allows a request when, for each right in it, the last rule that speaks of it allows. Rules are looked
-/// at from the last to the first; what none speaks of is denied.
+/// Assembles a program that allows a request if, for each requested right, the last matching rule
+/// allows it. Rules are evaluated from last to first. A right that no rule matches is denied.
 pub fn assemble(rules: &[Rule]) -> Vec<Instruction> {
     // struct bpf_cgroup_dev_ctx: access_type (rights << 16 | kind), major, minor.
     let mut program = vec![
@@ -62,7 +65,8 @@ pub fn assemble(rules: &[Rule]) -> Vec<Instruction> {
     ];
     for rule in rules.iter().rev() {
         let Some(devices) = rule.devices else {
-            // Nothing before this one matters, and the kernel refuses what can never run.
+            // This rule overrides all earlier ones. Stop here, because the verifier rejects
+            // unreachable code.
             program.extend(verdict(rule.allow));
             return program;
         };
@@ -103,44 +107,47 @@ fn rights(rights: u8) -> i32 {
     [
         (READ, KERNEL_READ),
         (WRITE, KERNEL_WRITE),
-        (MAKE, KERNEL_MAKE),
+        (MKNOD, KERNEL_MKNOD),
     ]
     .into_iter()
     .filter(|(right, _)| rights & right != 0)
     .fold(0, |bits, (_, bit)| bits | bit)
 }
 
-/// Whether the rules forbid nothing, so that no program is needed.
+/// Returns whether the rules allow all access, in which case no program is needed.
 pub fn allows_everything(rules: &[Rule]) -> bool {
-    let last = rules.iter().rposition(|rule| !rule.allow);
-    let open = rules
+    let last_deny = rules.iter().rposition(|rule| !rule.allow);
+    let last_allow_all = rules
         .iter()
-        .rposition(|rule| rule.allow && rule.devices.is_none() && rule.rights == EVERY_RIGHT);
-    open > last
+        .rposition(|rule| rule.allow && rule.devices.is_none() && rule.rights == ALL_RIGHTS);
+    last_allow_all > last_deny
 }
 
-/// Puts the program in the place of the one the group has, or on a group that has none. Others that were attached by
-/// hand stay only until the next change: after it the group has this one alone.
+/// Attaches the device program to a cgroup and detaches all other device programs, including any
+/// that were attached manually.
 pub fn install(group: BorrowedFd<'_>, rules: &[Rule]) -> io::Result<()> {
     let program = bpf::load_device_program(&assemble(rules))?;
-    // Asking needs a right (CAP_BPF) that attaching in a group of one's own may not: then nothing of ours is known there.
-    let held = bpf::device_programs(group).unwrap_or_default();
-    if let [one] = &held[..] {
-        match bpf::attach_device_program(group, program.as_fd(), Some(one.as_fd())) {
-            // Kernels before 5.6 cannot replace; the order below is closed on its own.
+    // Querying requires CAP_BPF, which attaching to one's own cgroup may not. If the query fails,
+    // assume that no program is attached.
+    let attached = bpf::device_programs(group).unwrap_or_default();
+    if let [existing] = &attached[..] {
+        match bpf::attach_device_program(group, program.as_fd(), Some(existing.as_fd())) {
+            // Kernels before 5.6 cannot replace a program atomically. The fallback below is also
+            // safe.
             Err(error) if crate::sys::is(&error, libc::EINVAL) => {}
             other => return other,
         }
     }
-    // Every attached program must allow: with the new one before the old ones go, nothing is ever open that must not be.
+    // All attached programs must allow an access. Attaching the new program before detaching the
+    // old ones therefore never permits too much.
     bpf::attach_device_program(group, program.as_fd(), None)?;
-    for old in held {
+    for old in attached {
         bpf::detach_device_program(group, old.as_fd())?;
     }
     Ok(())
 }
 
-/// Whether this process may load device programs.
+/// Returns whether this process can load device programs.
 pub fn available() -> bool {
     bpf::load_device_program(&verdict(true)).is_ok()
 }

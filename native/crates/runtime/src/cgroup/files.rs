@@ -1,30 +1,30 @@
-//! The few file operations that control groups are driven by, so that a test can record them.
+//! An abstraction over cgroup file operations, so that tests can record them.
 
 use std::fs;
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-/// Operations on cgroupfs, as the kernel has them.
+/// File operations on cgroupfs. The default methods use the real filesystem.
 pub trait Files: Send + Sync {
-    /// Makes one directory; AlreadyExists is an error.
+    /// Creates a directory. Fails if it already exists.
     fn make_dir(&self, path: &Path) -> io::Result<()> {
         fs::create_dir(path)
     }
-    /// Removes one empty group.
+    /// Removes an empty cgroup.
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
         fs::remove_dir(path)
     }
-    /// Writes a control file in one call; it must be there.
+    /// Writes a value to an existing control file with a single system call.
     fn write(&self, path: &Path, value: &str) -> io::Result<()> {
-        whole(&mut open(path)?, value)
+        write_once(&mut open(path)?, value)
     }
-    /// Writes several values to one control file, each in a call of its own, through one descriptor; the index of the one
-    /// that failed comes with the error.
+    /// Opens a control file once and writes each value with a separate system call. The error
+    /// includes the index of the value that failed.
     fn write_each(&self, path: &Path, values: &[String]) -> Result<(), (usize, io::Error)> {
         let mut file = open(path).map_err(|error| (0, error))?;
         for (index, value) in values.iter().enumerate() {
-            whole(&mut file, value).map_err(|error| (index, error))?;
+            write_once(&mut file, value).map_err(|error| (index, error))?;
         }
         Ok(())
     }
@@ -32,7 +32,7 @@ pub trait Files: Send + Sync {
     fn open(&self, path: &Path) -> io::Result<OwnedFd> {
         open(path).map(OwnedFd::from)
     }
-    /// Whether a file is there.
+    /// Returns whether a file exists.
     fn exists(&self, path: &Path) -> bool {
         path.exists()
     }
@@ -40,13 +40,13 @@ pub trait Files: Send + Sync {
     fn read(&self, path: &Path) -> io::Result<String> {
         fs::read_to_string(path)
     }
-    /// The text of a group's control file; empty when it cannot be read.
+    /// Returns the contents of a cgroup's control file, or an empty string if it cannot be read.
     fn text(&self, dir: &Path, name: &str) -> String {
         self.read(&dir.join(name)).unwrap_or_default()
     }
 }
 
-/// The real thing.
+/// The implementation that uses the real cgroup filesystem.
 pub struct CgroupFs;
 
 impl Files for CgroupFs {}
@@ -55,8 +55,9 @@ fn open(path: &Path) -> io::Result<fs::File> {
     fs::OpenOptions::new().write(true).open(path)
 }
 
-/// A control file takes a value in one call or not at all: a second one would be another value.
-fn whole(file: &mut impl Write, value: &str) -> io::Result<()> {
+/// Writes a value with a single system call. A short write is an error, because the kernel would
+/// treat the remainder as a separate value.
+fn write_once(file: &mut impl Write, value: &str) -> io::Result<()> {
     loop {
         match file.write(value.as_bytes()) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -1,4 +1,4 @@
-//! Stopping and continuing every process of a group at once.
+//! Freezes and thaws all processes in a cgroup.
 
 use super::files::Files;
 use crate::sys::process;
@@ -7,106 +7,109 @@ use std::io::{Read, Seek};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long the processes of a group may take to stop; one in an uninterruptible wait cannot.
+/// How long to wait for a cgroup to freeze. A process in uninterruptible sleep cannot be frozen.
 const FREEZE_TIMEOUT_MS: u64 = 10_000;
-/// v1 has no event: the first pause between two looks, doubled up to `LOOK_MAX_US`.
-const LOOK_MIN_US: u64 = 10;
-const LOOK_MAX_US: u64 = 5_000;
-/// v1 can hang in FREEZING while new processes are forked; every so many looks it is thawed for a moment, which helps.
-const LOOKS_BEFORE_THAW: u32 = 50;
+/// The initial polling interval on cgroup v1, which has no freeze event. It doubles up to
+/// `POLL_MAX_US`.
+const POLL_MIN_US: u64 = 10;
+const POLL_MAX_US: u64 = 5_000;
+/// cgroup v1 can get stuck in FREEZING while processes fork. Thawing briefly after this many polls
+/// helps it finish.
+const POLLS_BEFORE_THAW: u32 = 50;
 const THAW_MS: u64 = 10;
 
-/// Freezes by the v1 freezer; `FREEZING` is asked for again until it is `FROZEN`, or everything runs again and it is an error.
+/// Freezes a v1 cgroup, retrying while its state is `FREEZING`. On timeout, thaws the cgroup and
+/// returns an error.
 pub fn freeze_v1(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     let state = dir.join("freezer.state");
-    let freezing = format!("freezing cgroup {}", dir.display());
+    let operation = format!("freezing cgroup {}", dir.display());
     let deadline = Instant::now() + Duration::from_millis(FREEZE_TIMEOUT_MS);
-    let mut pause_us = LOOK_MIN_US;
-    let mut looks = 0;
+    let mut pause_us = POLL_MIN_US;
+    let mut polls = 0;
     while Instant::now() < deadline {
-        looks += 1;
-        if looks % LOOKS_BEFORE_THAW == 0 {
-            files.write(&state, "THAWED").doing(&freezing)?;
+        polls += 1;
+        if polls % POLLS_BEFORE_THAW == 0 {
+            files.write(&state, "THAWED").doing(&operation)?;
             std::thread::sleep(Duration::from_millis(THAW_MS));
         }
-        files.write(&state, "FROZEN").doing(&freezing)?;
-        let read = files.read(&state).doing(&freezing)?;
+        files.write(&state, "FROZEN").doing(&operation)?;
+        let read = files.read(&state).doing(&operation)?;
         match read.trim() {
             "FROZEN" => return Ok(()),
             "FREEZING" => {}
             other => {
                 return Err(Failure::system(
-                    freezing,
+                    operation,
                     format!("unexpected state {other:?}"),
                 ));
             }
         }
         std::thread::sleep(Duration::from_micros(pause_us));
-        pause_us = (pause_us * 2).min(LOOK_MAX_US);
+        pause_us = (pause_us * 2).min(POLL_MAX_US);
     }
-    files.write(&state, "THAWED").doing(&freezing)?;
-    Err(unstoppable(freezing))
+    files.write(&state, "THAWED").doing(&operation)?;
+    Err(freeze_timeout(operation))
 }
 
-/// Continues what `freeze_v1` stopped.
+/// Thaws a v1 cgroup.
 pub fn thaw_v1(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     files
         .write(&dir.join("freezer.state"), "THAWED")
         .doing(format_args!("thawing cgroup {}", dir.display()))
 }
 
-/// Whether the group itself is frozen or on its way (not only an ancestor).
+/// Returns whether the cgroup itself, and not just an ancestor, is frozen or freezing.
 pub fn is_frozen_v1(files: &dyn Files, dir: &Path) -> bool {
     match files.read(&dir.join("freezer.self_freezing")) {
         Ok(text) => text.trim() == "1",
-        // Kernels before 3.8 do not tell them apart.
+        // Kernels before 3.8 do not distinguish a frozen cgroup from a frozen ancestor.
         Err(_) => files
             .read(&dir.join("freezer.state"))
             .is_ok_and(|text| text.trim() != "THAWED"),
     }
 }
 
-/// Freezes by `cgroup.freeze` and waits for the event that says so.
+/// Freezes a v2 cgroup through `cgroup.freeze` and waits until `cgroup.events` confirms it.
 pub fn freeze_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
-    let freezing = format!("freezing cgroup {}", dir.display());
-    let mut events = std::fs::File::open(dir.join("cgroup.events")).doing(&freezing)?;
+    let operation = format!("freezing cgroup {}", dir.display());
+    let mut events = std::fs::File::open(dir.join("cgroup.events")).doing(&operation)?;
     files
         .write(&dir.join("cgroup.freeze"), "1")
-        .doing(&freezing)?;
+        .doing(&operation)?;
     let deadline = Instant::now() + Duration::from_millis(FREEZE_TIMEOUT_MS);
     loop {
         let mut text = String::new();
-        events.rewind().doing(&freezing)?;
-        events.read_to_string(&mut text).doing(&freezing)?;
-        if super::keyed(&text, "frozen") == 1 {
+        events.rewind().doing(&operation)?;
+        events.read_to_string(&mut text).doing(&operation)?;
+        if super::flat_keyed_value(&text, "frozen") == 1 {
             return Ok(());
         }
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
             thaw_v2(files, dir)?;
-            return Err(unstoppable(freezing));
+            return Err(freeze_timeout(operation));
         }
         let mut fds = [process::watch(&events, libc::POLLPRI)];
-        process::poll_for(&mut fds, left).doing(&freezing)?;
+        process::poll_for(&mut fds, remaining).doing(&operation)?;
     }
 }
 
-/// Continues what `freeze_v2` stopped.
+/// Thaws a v2 cgroup.
 pub fn thaw_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     files
         .write(&dir.join("cgroup.freeze"), "0")
         .doing(format_args!("thawing cgroup {}", dir.display()))
 }
 
-/// Whether the group itself is frozen or on its way.
+/// Returns whether the cgroup itself is frozen or freezing.
 pub fn is_frozen_v2(files: &dyn Files, dir: &Path) -> bool {
     files.text(dir, "cgroup.freeze").trim() == "1"
 }
 
-fn unstoppable(doing: String) -> Failure {
+fn freeze_timeout(doing: String) -> Failure {
     Failure::system(
         doing,
-        format!("a process did not stop within {FREEZE_TIMEOUT_MS} ms; all run again"),
+        format!("a process did not stop within {FREEZE_TIMEOUT_MS} ms; the cgroup has been thawed"),
     )
 }
 

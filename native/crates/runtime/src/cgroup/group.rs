@@ -1,4 +1,4 @@
-//! Directories of groups: making one fresh, what is in it, and removing it with everything made inside.
+//! Creates cgroup directories, lists their processes, and removes them recursively.
 
 use super::files::Files;
 use crate::sys::is;
@@ -6,22 +6,25 @@ use shoal_protocol::{Failure, ignore_missing};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// How often the way to a group is made again when somebody removes it meanwhile.
-const MAKE_ATTEMPTS: u32 = 8;
+/// The number of attempts to create a cgroup, since another process may remove its parents
+/// concurrently.
+const CREATE_ATTEMPTS: u32 = 8;
 
-/// Treatment of a control group that exists before its container is created.
+/// How to handle a cgroup that already exists when its container is created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Existing {
-    /// A leftover is replaced, so that no limit of a former container stays.
+    /// Replace the stale cgroup, so that no limit of a previous container remains.
     #[default]
     Replace,
-    /// Callers of the command line may have set up a group that they name: it keeps its settings, as with runc.
+    /// Keep the cgroup and its settings, as runc does. Callers of the OCI command line may have
+    /// configured it in advance.
     Keep,
-    /// systemd has made the group, and the container's init is in it.
+    /// Use the cgroup as it is. systemd created it, and it already contains the container's init.
     Join,
 }
 
-/// The directories that were made for a container, to be taken back when the rest cannot be done.
+/// The directories created for a container, tracked so that they can be removed if a later step
+/// fails.
 #[derive(Default)]
 pub struct CreatedDirs {
     dirs: Vec<PathBuf>,
@@ -29,139 +32,141 @@ pub struct CreatedDirs {
 }
 
 impl CreatedDirs {
-    /// Nothing yet.
-    pub fn nothing(existing: Existing) -> Self {
+    /// Creates an empty list.
+    pub fn new(existing: Existing) -> Self {
         Self {
             dirs: Vec::new(),
             existing,
         }
     }
 
-    /// Removes them again; one that is used by now stays.
+    /// Removes the created directories, except for those that are now in use.
     pub fn undo(self, files: &dyn Files) {
         for dir in self.dirs.iter().rev() {
-            // Another container may have come into a parent by now: its directory is then not ours any more.
+            // Ignore errors, because another container may be using a parent directory by now.
             drop(files.remove_dir(dir));
         }
     }
 }
 
-/// The directory of the group `path` below a mount.
+/// Returns the directory of the cgroup `path` under a mount point.
 pub fn join(mount: &Path, path: &str) -> PathBuf {
     mount.join(path.trim_start_matches('/'))
 }
 
-/// Makes the group, with its parents. One that is there is used as `Existing` says; unless it is joined,
-/// one with processes, or frozen, belongs to somebody and is an error that says so (in runc's words).
-pub fn make(
+/// Creates a cgroup and its parents. `Existing` determines how an existing cgroup is handled.
+/// Except with `Existing::Join`, a cgroup that is frozen or has processes is rejected with the same
+/// error as in runc.
+pub fn create(
     files: &dyn Files,
     mount: &Path,
     path: &str,
-    made: &mut CreatedDirs,
+    created: &mut CreatedDirs,
 ) -> Result<PathBuf, Failure> {
     let dir = join(mount, path);
     let mut attempt = 1;
     loop {
         match files.make_dir(&dir) {
             Ok(()) => {
-                made.dirs.push(dir.clone());
+                created.dirs.push(dir.clone());
                 return Ok(dir);
             }
-            Err(error) if attempt == MAKE_ATTEMPTS => return Err(unmade(&dir, &error)),
+            Err(error) if attempt == CREATE_ATTEMPTS => return Err(create_failure(&dir, &error)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                if made.existing == Existing::Join {
+                if created.existing == Existing::Join {
                     return Ok(dir);
                 }
-                expect_free(files, &dir)?;
-                if made.existing == Existing::Keep {
+                check_unused(files, &dir)?;
+                if created.existing == Existing::Keep {
                     return Ok(dir);
                 }
-                vacate(files, &dir)?;
+                remove_stale(files, &dir)?;
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                make_parents(files, mount, path, made)?;
+                create_parents(files, mount, path, created)?;
             }
-            Err(error) => return Err(unmade(&dir, &error)),
+            Err(error) => return Err(create_failure(&dir, &error)),
         }
         attempt += 1;
     }
 }
 
-fn make_parents(
+fn create_parents(
     files: &dyn Files,
     mount: &Path,
     path: &str,
-    made: &mut CreatedDirs,
+    created: &mut CreatedDirs,
 ) -> Result<(), Failure> {
     for dir in parents(mount, path) {
         match files.make_dir(&dir) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(unmade(&dir, &error)),
-            Ok(()) => made.dirs.push(dir),
+            Err(error) => return Err(create_failure(&dir, &error)),
+            Ok(()) => created.dirs.push(dir),
         }
     }
     Ok(())
 }
 
-/// The groups between a mount and a group, from the top, without either.
+/// Returns the directories between a mount point and a cgroup, from the top down, excluding both.
 pub fn parents(mount: &Path, path: &str) -> Vec<PathBuf> {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
-    let above = |depth| mount.join(parts[..depth].join("/"));
-    (1..parts.len()).map(above).collect()
+    let ancestor = |depth| mount.join(parts[..depth].join("/"));
+    (1..parts.len()).map(ancestor).collect()
 }
 
-fn making(dir: &Path) -> String {
+fn create_operation(dir: &Path) -> String {
     format!(
-        "unable to apply cgroup configuration: making cgroup {}",
+        "unable to apply cgroup configuration: creating cgroup {}",
         dir.display()
     )
 }
 
-fn occupied(dir: &Path, count: usize) -> Failure {
+fn not_empty_failure(dir: &Path, count: usize) -> Failure {
     Failure::conflict(
-        making(dir),
+        create_operation(dir),
         format!("container's cgroup is not empty: {count} process(es) found"),
     )
 }
 
-/// Refuses a group that somebody uses.
-fn expect_free(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
-    let held = |name: &str| files.text(dir, name);
-    if matches!(held("freezer.state").trim(), "FROZEN" | "FREEZING")
-        || held("cgroup.freeze").trim() == "1"
+/// Fails if the cgroup is frozen or has processes.
+fn check_unused(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
+    let read_file = |name: &str| files.text(dir, name);
+    if matches!(read_file("freezer.state").trim(), "FROZEN" | "FREEZING")
+        || read_file("cgroup.freeze").trim() == "1"
     {
         return Err(Failure::conflict(
-            making(dir),
+            create_operation(dir),
             "container's cgroup unexpectedly frozen",
         ));
     }
-    match held("cgroup.procs").lines().count() {
+    match read_file("cgroup.procs").lines().count() {
         0 => Ok(()),
-        count => Err(occupied(dir, count)),
+        count => Err(not_empty_failure(dir, count)),
     }
 }
 
-/// Removes a leftover.
-fn vacate(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
+/// Removes a stale cgroup.
+fn remove_stale(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     match remove_tree(files, dir) {
         Err(error) if is(&error, libc::EBUSY) => {
-            Err(occupied(dir, pids(&[dir.to_path_buf()]).len()))
+            Err(not_empty_failure(dir, pids(&[dir.to_path_buf()]).len()))
         }
-        Err(error) => Err(Failure::io(making(dir), &error)),
+        Err(error) => Err(Failure::io(create_operation(dir), &error)),
         Ok(()) => Ok(()),
     }
 }
 
-/// A group that cannot be made, in words that runc's callers look for.
-fn unmade(dir: &Path, error: &io::Error) -> Failure {
-    let mut failure = Failure::io(making(dir), error);
+/// Builds the error for a cgroup that cannot be created, in the wording that callers of runc match.
+fn create_failure(dir: &Path, error: &io::Error) -> Failure {
+    let mut failure = Failure::io(create_operation(dir), error);
     if is(error, libc::EACCES) {
         failure.message = "permission denied".into();
     }
     failure
 }
 
-/// Every process of the directories' groups and of those below, in the caller's pid namespace.
+/// Returns the PIDs in these cgroups and their descendants, as seen from the caller's PID
+/// namespace.
 pub fn pids(dirs: &[PathBuf]) -> Vec<i32> {
     let mut found = Vec::new();
     for dir in dirs {
@@ -174,7 +179,8 @@ pub fn pids(dirs: &[PathBuf]) -> Vec<i32> {
 
 fn collect(dir: &Path, found: &mut Vec<i32>) {
     let text = match std::fs::read_to_string(dir.join("cgroup.procs")) {
-        // A threaded v2 group lists its processes in the threaded domain above, but its threads here.
+        // A threaded v2 cgroup lists only threads. Its processes are listed in the threaded domain
+        // above it.
         Err(error) if is(&error, libc::EOPNOTSUPP) => {
             std::fs::read_to_string(dir.join("cgroup.threads"))
         }
@@ -188,8 +194,8 @@ fn collect(dir: &Path, found: &mut Vec<i32>) {
             .filter_map(|line| line.parse::<i32>().ok())
             .filter(|pid| *pid > 0),
     );
-    for below in subgroups(dir) {
-        collect(&below, found);
+    for child in subgroups(dir) {
+        collect(&child, found);
     }
 }
 
@@ -204,12 +210,13 @@ fn subgroups(dir: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Removes a group and those made inside it; one that is gone already is fine, one with processes is EBUSY.
+/// Removes a cgroup and its descendants. Succeeds if it does not exist, and fails with EBUSY if it
+/// has processes.
 pub fn remove_tree(files: &dyn Files, dir: &Path) -> io::Result<()> {
     ignore_missing(match files.remove_dir(dir) {
         Err(error) if is(&error, libc::EBUSY) => {
-            for below in subgroups(dir) {
-                remove_tree(files, &below)?;
+            for child in subgroups(dir) {
+                remove_tree(files, &child)?;
             }
             files.remove_dir(dir)
         }

@@ -1,4 +1,4 @@
-//! Signals for everything in a group, and the end of the group.
+//! Signals all processes in a cgroup, and destroys cgroups.
 
 use super::files::CgroupFs;
 use super::group::{pids, remove_tree};
@@ -8,82 +8,85 @@ use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long the processes of a container may take to be gone after SIGKILL.
+/// How long to wait for a container's processes to exit after SIGKILL.
 pub const REMOVE_TIMEOUT_MS: u64 = 10_000;
-/// How often processes are looked for again while they fork faster than they are signalled.
+/// The maximum number of kill rounds, for processes that fork faster than they are signalled.
 const ROUNDS_MAX: u32 = 64;
-/// First and longest pause between two attempts to remove a group that the kernel still calls busy.
+/// The initial and maximum delay between attempts to remove a cgroup that is still busy.
 const RETRY_MIN_US: u64 = 50;
 const RETRY_MAX_US: u64 = 20_000;
-/// Longest wait for the processes that were killed before they are looked for again.
-const GONE_LOOK_MS: u128 = 200;
+/// How long to wait for a killed process to exit before moving on.
+const EXIT_WAIT_MS: u128 = 200;
 
-/// Sends a signal to every process of the groups; each is told apart from a reused pid by looking again once it is pinned.
-/// With `still` the groups are frozen: no pid can be reused, and none is looked for again.
-pub fn signal_all(dirs: &[PathBuf], signal: i32, still: bool) {
+/// Sends a signal to every process in the cgroups. To guard against PID reuse, it checks each PID's
+/// membership again after opening a pidfd. The check is skipped if `is_frozen` is set, because PIDs
+/// in a frozen cgroup cannot be reused.
+pub fn signal_all(dirs: &[PathBuf], signal: i32, is_frozen: bool) {
     for pid in pids(dirs) {
-        let Ok(pinned) = process::pidfd(pid) else {
+        let Ok(handle) = process::pidfd(pid) else {
             continue;
         };
-        if still || pids(dirs).binary_search(&pid).is_ok() {
-            // A process that ended meanwhile is what was wanted, or nothing to signal.
-            drop(process::signal_pidfd(pinned.as_fd(), signal));
+        if is_frozen || pids(dirs).binary_search(&pid).is_ok() {
+            // Ignore errors, because the process may have exited in the meantime.
+            drop(process::signal_pidfd(handle.as_fd(), signal));
         }
     }
 }
 
-/// Kills everything in the groups, again as long as something new is found there.
+/// Kills all processes in the cgroups, repeating until none are left or `ROUNDS_MAX` is reached.
 pub fn kill_rounds(dirs: &[PathBuf]) {
     for _ in 0..ROUNDS_MAX {
-        let left = pids(dirs);
-        if left.is_empty() {
+        let remaining = pids(dirs);
+        if remaining.is_empty() {
             return;
         }
         signal_all(dirs, libc::SIGKILL, false);
-        wait_gone(
-            &left,
+        wait_for_exit(
+            &remaining,
             Instant::now() + Duration::from_millis(REMOVE_TIMEOUT_MS),
         );
     }
 }
 
-/// Kills what is left in the groups and removes them. Succeeds when there are none.
+/// Kills the remaining processes and removes the cgroups. Succeeds if the cgroups do not exist.
 pub fn destroy(dirs: &[PathBuf], kill: &dyn Fn()) -> Result<(), Failure> {
     let deadline = Instant::now() + Duration::from_millis(REMOVE_TIMEOUT_MS);
     let mut pause_us = RETRY_MIN_US;
     loop {
-        let mut last = None;
+        let mut last_failure = None;
         for dir in dirs {
             if let Err(error) = remove_tree(&CgroupFs, dir) {
-                last = Some((dir, error));
+                last_failure = Some((dir, error));
             }
         }
-        let Some((dir, error)) = last else {
+        let Some((dir, error)) = last_failure else {
             return Ok(());
         };
         if !is(&error, libc::EBUSY) || Instant::now() > deadline {
             return Err(error).doing(format_args!("removing cgroup {}", dir.display()));
         }
-        let left = pids(dirs);
-        if !left.is_empty() {
+        let remaining = pids(dirs);
+        if !remaining.is_empty() {
             kill();
-            wait_gone(&left, deadline);
+            wait_for_exit(&remaining, deadline);
         }
-        // A dying process leaves its group a moment after it can be waited for; v1 has no event for that.
+        // An exiting process leaves its cgroup shortly after it becomes waitable, and cgroup v1 has
+        // no event for that.
         std::thread::sleep(Duration::from_micros(pause_us));
         pause_us = (pause_us * 2).min(RETRY_MAX_US);
     }
 }
 
-/// Waits until the processes are gone, at most a moment each: one stuck in the kernel shows as EBUSY afterwards.
-fn wait_gone(pids: &[i32], deadline: Instant) {
+/// Waits briefly for each process to exit. A process that is stuck in the kernel causes EBUSY
+/// later.
+fn wait_for_exit(pids: &[i32], deadline: Instant) {
     for pid in pids {
-        let Ok(pinned) = process::pidfd(*pid) else {
+        let Ok(handle) = process::pidfd(*pid) else {
             continue;
         };
-        let left = deadline.saturating_duration_since(Instant::now());
-        let wait_ms = i32::try_from(left.as_millis().min(GONE_LOOK_MS)).unwrap_or(0);
-        if process::readable(&pinned, wait_ms).is_err() {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let wait_ms = i32::try_from(remaining.as_millis().min(EXIT_WAIT_MS)).unwrap_or(0);
+        if process::readable(&handle, wait_ms).is_err() {
             return;
         }
     }

@@ -1,15 +1,16 @@
-//! Files and values of control group v1 controllers for the limits of a configuration.
+//! Translates resource limits into writes to cgroup v1 control files.
 
 use super::convert::format_limit;
-use super::settings::{Write, asked};
+use super::settings::{Write, non_zero};
 use shoal_protocol::oci::{BlockIo, Cpu, Memory, Resources};
 
-/// Every controller that a limit can need; devices are driven apart.
+/// The controllers that limits can require. The devices controller is handled separately.
 pub const CONTROLLERS: [&str; 9] = [
     "memory", "cpu", "cpuset", "pids", "blkio", "hugetlb", "net_cls", "net_prio", "rdma",
 ];
 
-/// The writes for one controller, in their order; none when nothing is asked of it.
+/// Returns the ordered writes for one controller. The list is empty if no limit uses the
+/// controller.
 pub fn writes(controller: &str, resources: &Resources) -> Vec<Write> {
     match controller {
         "memory" => resources.memory.as_ref().map_or_else(Vec::new, memory),
@@ -41,33 +42,36 @@ pub fn writes(controller: &str, resources: &Resources) -> Vec<Write> {
 }
 
 fn memory(memory: &Memory) -> Vec<Write> {
-    let limit = asked(memory.limit);
-    // Without a limit of memory there is none of memory and swap together, as runc and Docker have it.
-    let swap = asked(memory.swap).or(limit.filter(|limit| *limit == -1));
-    let on = |switch: Option<bool>| switch.filter(|on| *on).map(|_| 1);
+    let limit = non_zero(memory.limit);
+    // As in runc and Docker, unlimited memory implies unlimited memory plus swap.
+    let swap = non_zero(memory.swap).or(limit.filter(|limit| *limit == -1));
+    let enabled = |switch: Option<bool>| switch.filter(|enabled| *enabled).map(|_| 1);
     [
         limit.map(|bytes| {
-            Write::new("memory.limit", "memory.limit_in_bytes", bytes).skip_if(bytes < 0)
+            Write::new("memory.limit", "memory.limit_in_bytes", bytes).optional_if(bytes < 0)
         }),
-        // Without swap accounting the kernel has nothing to limit by, and Docker always asks: runc and crun go on too.
+        // The file is missing if swap accounting is disabled. Docker always sets this limit, so
+        // skip it, as runc and crun do.
         swap.map(|bytes| {
-            Write::new("memory.swap", "memory.memsw.limit_in_bytes", bytes).skip_if(true)
+            Write::new("memory.swap", "memory.memsw.limit_in_bytes", bytes).optional_if(true)
         }),
-        asked(memory.reservation).map(|bytes| {
+        non_zero(memory.reservation).map(|bytes| {
             let file = "memory.soft_limit_in_bytes";
-            Write::new("memory.reservation", file, bytes).skip_if(bytes < 0)
+            Write::new("memory.reservation", file, bytes).optional_if(bytes < 0)
         }),
-        // Kernels are about to lose it; what they cannot count they cannot limit.
-        asked(memory.kernel_tcp).map(|bytes| {
+        // This file is deprecated. Kernels without it do not account TCP memory separately and
+        // cannot limit it.
+        non_zero(memory.kernel_tcp).map(|bytes| {
             let file = "memory.kmem.tcp.limit_in_bytes";
-            Write::new("memory.kernelTCP", file, bytes).skip_if(true)
+            Write::new("memory.kernelTCP", file, bytes).optional_if(true)
         }),
         (memory.swappiness)
             .map(|value| Write::new("memory.swappiness", "memory.swappiness", value)),
-        on(memory.disable_oom_killer)
-            .map(|on| Write::new("memory.disableOOMKiller", "memory.oom_control", on)),
-        on(memory.use_hierarchy)
-            .map(|on| Write::new("memory.useHierarchy", "memory.use_hierarchy", on).skip_if(true)),
+        enabled(memory.disable_oom_killer)
+            .map(|enabled| Write::new("memory.disableOOMKiller", "memory.oom_control", enabled)),
+        enabled(memory.use_hierarchy).map(|enabled| {
+            Write::new("memory.useHierarchy", "memory.use_hierarchy", enabled).optional_if(true)
+        }),
     ]
     .into_iter()
     .flatten()
@@ -76,15 +80,16 @@ fn memory(memory: &Memory) -> Vec<Write> {
 
 fn cpu(cpu: &Cpu) -> Vec<Write> {
     [
-        asked(cpu.shares).map(|shares| Write::new("cpu.shares", "cpu.shares", shares)),
-        asked(cpu.period).map(|us| Write::new("cpu.period", "cpu.cfs_period_us", us)),
-        asked(cpu.quota).map(|us| Write::new("cpu.quota", "cpu.cfs_quota_us", us).skip_if(us < 0)),
-        (cpu.burst).map(|us| Write::new("cpu.burst", "cpu.cfs_burst_us", us).skip_if(us == 0)),
-        asked(cpu.realtime_period)
+        non_zero(cpu.shares).map(|shares| Write::new("cpu.shares", "cpu.shares", shares)),
+        non_zero(cpu.period).map(|us| Write::new("cpu.period", "cpu.cfs_period_us", us)),
+        non_zero(cpu.quota)
+            .map(|us| Write::new("cpu.quota", "cpu.cfs_quota_us", us).optional_if(us < 0)),
+        (cpu.burst).map(|us| Write::new("cpu.burst", "cpu.cfs_burst_us", us).optional_if(us == 0)),
+        non_zero(cpu.realtime_period)
             .map(|us| Write::new("cpu.realtimePeriod", "cpu.rt_period_us", us)),
-        asked(cpu.realtime_runtime)
+        non_zero(cpu.realtime_runtime)
             .map(|us| Write::new("cpu.realtimeRuntime", "cpu.rt_runtime_us", us)),
-        (cpu.idle).map(|idle| Write::new("cpu.idle", "cpu.idle", idle).skip_if(idle == 0)),
+        (cpu.idle).map(|idle| Write::new("cpu.idle", "cpu.idle", idle).optional_if(idle == 0)),
     ]
     .into_iter()
     .flatten()
@@ -106,30 +111,32 @@ fn cpuset(cpu: &Cpu) -> Vec<Write> {
     .collect()
 }
 
-/// Most tasks, alike on both layouts. Less than 0 is no limit; 0 is one task, as with runc since 1.4: the kernel would let none start.
+/// Returns the write for the task limit, which is the same on v1 and v2. A negative value means
+/// unlimited. As in runc 1.4 and later, 0 is treated as 1, because no process could start
+/// otherwise.
 pub fn pids(resources: &Resources) -> Vec<Write> {
     let limit = resources.pids.as_ref().and_then(|pids| pids.limit);
     Vec::from_iter(limit.map(|limit| {
         let value = format_limit(if limit == 0 { 1 } else { limit });
-        Write::new("pids.limit", "pids.max", value).skip_if(limit < 0)
+        Write::new("pids.limit", "pids.max", value).optional_if(limit < 0)
     }))
 }
 
 fn blkio(io: &BlockIo) -> Vec<Write> {
-    let weight = asked(io.weight).map(|weight| {
+    let weight = non_zero(io.weight).map(|weight| {
         Write::new("blockIO.weight", "blkio.weight", weight).or("blkio.bfq.weight", weight)
     });
-    let leaf_weight = asked(io.leaf_weight)
+    let leaf_weight = non_zero(io.leaf_weight)
         .map(|weight| Write::new("blockIO.leafWeight", "blkio.leaf_weight", weight));
     let mut writes: Vec<Write> = weight.into_iter().chain(leaf_weight).collect();
     for device in &io.weight_device {
         let field = "blockIO.weightDevice";
         let line = |weight| format!("{}:{} {weight}", device.major, device.minor);
-        writes.extend(asked(device.weight).map(line).map(|line| {
+        writes.extend(non_zero(device.weight).map(line).map(|line| {
             Write::new(field, "blkio.weight_device", &line).or("blkio.bfq.weight_device", line)
         }));
         writes.extend(
-            asked(device.leaf_weight)
+            non_zero(device.leaf_weight)
                 .map(|weight| Write::new(field, "blkio.leaf_weight_device", line(weight))),
         );
     }
@@ -152,24 +159,25 @@ fn blkio(io: &BlockIo) -> Vec<Write> {
     writes
 }
 
-/// Bytes of huge pages, on both layouts; `limit` is how the file's name ends.
+/// Returns the writes for huge page limits on v1 or v2. `limit` is the suffix of the file name.
 pub fn hugetlb(resources: &Resources, limit: &str) -> Vec<Write> {
     let mut writes = Vec::new();
     for page in &resources.hugepage_limits {
         let file = |kind: &str| format!("hugetlb.{}{kind}.{limit}", page.page_size);
-        // More than the kernel can count is no limit.
+        // Clamp to the largest value that the kernel accepts, which means unlimited.
         let bytes = page.limit.min(i64::MAX.cast_unsigned());
         writes.push(Write::new("hugepageLimits", file(""), bytes));
-        // Reservations are limited too where the kernel (5.7) counts them.
-        writes.push(Write::new("hugepageLimits", file(".rsvd"), bytes).skip_if(true));
+        // Also limit reservations if the kernel accounts for them (5.7 and later).
+        writes.push(Write::new("hugepageLimits", file(".rsvd"), bytes).optional_if(true));
     }
     writes
 }
 
-/// Handles and objects of RDMA devices, alike on both layouts.
+/// Returns the writes for RDMA handle and object limits, which are the same on v1 and v2.
 pub fn rdma(resources: &Resources) -> Vec<Write> {
-    let part =
-        |name, value: Option<u32>| value.map_or_else(String::new, |to| format!(" {name}={to}"));
+    let part = |name, value: Option<u32>| {
+        value.map_or_else(String::new, |count| format!(" {name}={count}"))
+    };
     let mut writes = Vec::new();
     for (device, limit) in &resources.rdma {
         let parts = part("hca_handle", limit.hca_handles) + &part("hca_object", limit.hca_objects);

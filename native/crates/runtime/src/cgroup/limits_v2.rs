@@ -1,23 +1,23 @@
-//! Files and values of a control group v2 for the limits of a configuration.
+//! Translates resource limits into writes to cgroup v2 control files.
 
 use super::convert::{format_limit, io_weight, shares_to_weight, swap_only_limit};
 use super::limits_v1;
-use super::settings::{Write, asked};
+use super::settings::{Write, non_zero};
 use shoal_protocol::{
     Failure,
     oci::{BlockIo, Cpu, Memory, Resources},
 };
 use std::collections::BTreeMap;
 
-/// Every controller that a limit can need, in v2's names.
+/// The v2 controllers that limits can require.
 pub const CONTROLLERS: [&str; 7] = ["memory", "cpu", "cpuset", "pids", "io", "hugetlb", "rdma"];
 
-/// Present values of the group: some files are written whole, with a part that stays.
+/// The cgroup's current values, which are needed when an update changes only part of a setting.
 #[derive(Debug, Default)]
 pub struct CurrentLimits {
-    /// `cpu.max`: quota and period.
+    /// The contents of `cpu.max`: the quota and the period.
     pub cpu_max: String,
-    /// `memory.max`.
+    /// The contents of `memory.max`.
     pub memory_max: String,
 }
 
@@ -30,21 +30,22 @@ impl CurrentLimits {
     }
 }
 
-/// The writes for one controller, in their order; none when nothing is asked of it.
+/// Returns the ordered writes for one controller. The list is empty if no limit uses the
+/// controller.
 pub fn writes(
     controller: &str,
     resources: &Resources,
-    held: &CurrentLimits,
+    current: &CurrentLimits,
 ) -> Result<Vec<Write>, Failure> {
     match controller {
         "memory" => resources
             .memory
             .as_ref()
-            .map_or(Ok(Vec::new()), |asked| memory(asked, held)),
+            .map_or(Ok(Vec::new()), |config| memory(config, current)),
         "cpu" => Ok(resources
             .cpu
             .as_ref()
-            .map_or_else(Vec::new, |asked| cpu(asked, held))),
+            .map_or_else(Vec::new, |config| cpu(config, current))),
         "cpuset" => Ok(limits_v1::writes("cpuset", resources)),
         "pids" => Ok(limits_v1::pids(resources)),
         "io" => Ok(resources.block_io.as_ref().map_or_else(Vec::new, io)),
@@ -54,96 +55,106 @@ pub fn writes(
     }
 }
 
-/// The first thing that is asked for and that v2 has no controller for.
-pub fn unknown(resources: &Resources) -> Option<&'static str> {
+/// Returns the first configured field that cgroup v2 does not support.
+pub fn unsupported_field(resources: &Resources) -> Option<&'static str> {
     let cpu = resources.cpu.clone().unwrap_or_default();
     let network = resources.network.clone().unwrap_or_default();
     let memory = resources.memory.clone().unwrap_or_default();
-    let unkillable = memory.disable_oom_killer == Some(true);
+    let oom_killer_disabled = memory.disable_oom_killer == Some(true);
     [
-        ("cpu.realtimeRuntime", asked(cpu.realtime_runtime).is_some()),
-        ("cpu.realtimePeriod", asked(cpu.realtime_period).is_some()),
-        ("network.classID", asked(network.class_id).is_some()),
+        (
+            "cpu.realtimeRuntime",
+            non_zero(cpu.realtime_runtime).is_some(),
+        ),
+        (
+            "cpu.realtimePeriod",
+            non_zero(cpu.realtime_period).is_some(),
+        ),
+        ("network.classID", non_zero(network.class_id).is_some()),
         ("network.priorities", !network.priorities.is_empty()),
-        ("memory.disableOOMKiller", unkillable),
+        ("memory.disableOOMKiller", oom_killer_disabled),
     ]
     .into_iter()
-    .find_map(|(field, is_asked)| is_asked.then_some(field))
+    .find_map(|(field, is_set)| is_set.then_some(field))
 }
 
-fn memory(memory: &Memory, held: &CurrentLimits) -> Result<Vec<Write>, Failure> {
-    let limit = asked(memory.limit);
-    let (wanted, against) = match asked(memory.swap) {
+fn memory(memory: &Memory, current: &CurrentLimits) -> Result<Vec<Write>, Failure> {
+    let limit = non_zero(memory.limit);
+    let (swap_limit, memory_bytes) = match non_zero(memory.swap) {
         None => (None, limit),
-        swap => (swap, limit.or(held.memory_limit())),
+        swap => (swap, limit.or(current.memory_limit())),
     };
-    let swap = swap_only_limit(wanted, against)
-        .map_err(|why| Failure::invalid("reading linux.resources.memory.swap", why))?;
+    let swap = swap_only_limit(swap_limit, memory_bytes)
+        .map_err(|reason| Failure::invalid("reading linux.resources.memory.swap", reason))?;
     let writes = [
-        // Without swap there is nothing to limit when none or all of it is asked for.
+        // The file is missing if the kernel has no swap support. That is harmless if the limit is
+        // zero or unlimited.
         swap.map(|swap| {
-            Write::new("memory.swap", "memory.swap.max", format_limit(swap)).skip_if(swap <= 0)
+            Write::new("memory.swap", "memory.swap.max", format_limit(swap)).optional_if(swap <= 0)
         }),
         limit.map(|limit| {
-            Write::new("memory.limit", "memory.max", format_limit(limit)).skip_if(limit < 0)
+            Write::new("memory.limit", "memory.max", format_limit(limit)).optional_if(limit < 0)
         }),
-        asked(memory.reservation).map(|low| {
-            Write::new("memory.reservation", "memory.low", format_limit(low)).skip_if(low < 0)
+        non_zero(memory.reservation).map(|low| {
+            Write::new("memory.reservation", "memory.low", format_limit(low)).optional_if(low < 0)
         }),
     ];
     Ok(writes.into_iter().flatten().collect())
 }
 
-fn cpu(cpu: &Cpu, held: &CurrentLimits) -> Vec<Write> {
-    // The kernel refuses a weight for an idle group.
-    let shares = asked(cpu.shares).filter(|_| cpu.idle != Some(1));
+fn cpu(cpu: &Cpu, current: &CurrentLimits) -> Vec<Write> {
+    // The kernel rejects a weight for an idle cgroup.
+    let shares = non_zero(cpu.shares).filter(|_| cpu.idle != Some(1));
     [
-        (cpu.idle).map(|idle| Write::new("cpu.idle", "cpu.idle", idle).skip_if(idle == 0)),
+        (cpu.idle).map(|idle| Write::new("cpu.idle", "cpu.idle", idle).optional_if(idle == 0)),
         shares.map(|shares| Write::new("cpu.shares", "cpu.weight", shares_to_weight(shares))),
-        quota(cpu, held),
-        (cpu.burst).map(|us| Write::new("cpu.burst", "cpu.max.burst", us).skip_if(us == 0)),
+        quota(cpu, current),
+        (cpu.burst).map(|us| Write::new("cpu.burst", "cpu.max.burst", us).optional_if(us == 0)),
     ]
     .into_iter()
     .flatten()
     .collect()
 }
 
-/// Quota and period are one file: what is not asked for stays as it is held.
-fn quota(cpu: &Cpu, held: &CurrentLimits) -> Option<Write> {
-    let (quota, period) = (asked(cpu.quota), asked(cpu.period));
+/// Returns the write for `cpu.max`, which holds both quota and period. An unspecified part keeps
+/// its current value.
+fn quota(cpu: &Cpu, current: &CurrentLimits) -> Option<Write> {
+    let (quota, period) = (non_zero(cpu.quota), non_zero(cpu.period));
     if quota.is_none() && period.is_none() {
         return None;
     }
-    let mut before = held.cpu_max.split_whitespace();
+    let mut before = current.cpu_max.split_whitespace();
     let (quota_before, period_before) = (before.next(), before.next());
     let limited = quota.is_some_and(|quota| quota > 0);
     let quota = quota.map_or(quota_before.unwrap_or("max").to_owned(), format_limit);
     let period = period.map_or(period_before.unwrap_or("100000").to_owned(), |us| {
         us.to_string()
     });
-    Some(Write::new("cpu.quota", "cpu.max", format!("{quota} {period}")).skip_if(!limited))
+    Some(Write::new("cpu.quota", "cpu.max", format!("{quota} {period}")).optional_if(!limited))
 }
 
 fn io(io: &BlockIo) -> Vec<Write> {
-    // BFQ takes v1's range as it is; the cost model of io.weight has its own.
-    let weight = asked(io.weight).map(|weight| {
+    // BFQ uses the v1 weight range unchanged. The cost model behind io.weight has a different
+    // range.
+    let weight = non_zero(io.weight).map(|weight| {
         Write::new("blockIO.weight", "io.bfq.weight", weight)
             .or("io.weight", format!("default {}", io_weight(weight)))
     });
     let mut writes = Vec::from_iter(weight);
     for device in &io.weight_device {
         let line = |weight: u64| format!("{}:{} {weight}", device.major, device.minor);
-        writes.extend(asked(device.weight).map(|weight| {
+        writes.extend(non_zero(device.weight).map(|weight| {
             Write::new("blockIO.weightDevice", "io.bfq.weight", line(weight.into()))
                 .or("io.weight", line(io_weight(weight)))
         }));
     }
-    // All rates of one device go in one line.
+    // All rates for a device are written on one line.
     let mut lines: BTreeMap<(i64, i64), String> = BTreeMap::new();
     let keys = ["rbps", "wbps", "riops", "wiops"];
     for (key, devices) in keys.into_iter().zip(io.throttles()) {
         for device in devices {
-            let rate = asked(Some(device.rate)).map_or("max".to_owned(), |rate| rate.to_string());
+            let rate =
+                non_zero(Some(device.rate)).map_or("max".to_owned(), |rate| rate.to_string());
             let line = lines.entry((device.major, device.minor)).or_default();
             line.push_str(&format!(" {key}={rate}"));
         }

@@ -1,4 +1,4 @@
-//! Control groups of a container: which layout the machine has, and one driver for each.
+//! Manages container cgroups. Detects the host's layout and provides a driver for each layout.
 
 pub mod check;
 pub mod convert;
@@ -34,16 +34,18 @@ use shoal_protocol::{Doing, Failure, oci::Resources};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
-/// Whether a container may go without groups where the caller has no right to make them.
+/// Whether a container may run without a cgroup if the caller lacks permission to create one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// The configuration names a group, so that it must be made.
+    /// The cgroup must be created, for example because the configuration names it.
     Required,
-    /// It names none (rootless): without a right to make one, only limits that are asked for are an error.
+    /// For a rootless container that names no cgroup. A permission error is fatal only if a limit
+    /// is configured.
     Optional,
 }
 
-/// Controllers of v1 (none is every one) and the path below the container's own group (`exec --cgroup`).
+/// A sub-cgroup for `exec --cgroup`: a path under the container's cgroup, and the v1 controllers
+/// that it applies to (all if empty).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SubCgroup {
     pub controllers: Vec<String>,
@@ -51,7 +53,7 @@ pub struct SubCgroup {
 }
 
 impl SubCgroup {
-    /// Reads `path` or `controller,controller:path`.
+    /// Parses `path` or `controller,controller:path`.
     pub fn parse(text: &str) -> Result<Self, Failure> {
         let (controllers, path) = match text.split_once(':') {
             Some((controllers, path)) => (
@@ -63,111 +65,125 @@ impl SubCgroup {
         if path.split('/').any(|part| part == "..") || path.contains('\0') {
             return Err(Failure::invalid(
                 "reading --cgroup",
-                format!("bad sub cgroup path {path:?}: it leads out of the container's cgroup"),
+                format!("bad sub cgroup path {path:?}: it escapes the container's cgroup"),
             ));
         }
         Ok(Self { controllers, path })
     }
 }
 
-/// Operations on a container's control groups; `path` is absolute from each hierarchy's mount (see `paths::resolve`). A driver leaves out what
-/// its layout does not have.
+/// Operations on a container's cgroups. `path` is absolute within each hierarchy (see
+/// `paths::resolve`). A driver skips features that its layout does not have.
 pub trait Driver: Send + Sync {
-    /// Makes the group with its limits and device rules. Fails when the group is there with processes in it, or frozen: it is
-    /// somebody's then. A failure leaves nothing behind that this call made, so that the caller must not `remove` the path.
+    /// Creates the cgroup with its limits and device rules. Fails if the cgroup exists and is
+    /// frozen or has processes. A failed call removes everything that it created. The caller must
+    /// not call `remove` afterwards, because the cgroup may belong to another container.
     fn create(&self, path: &str, resources: &Resources) -> Result<(), Failure> {
         self.create_with(path, resources, Access::Required)
     }
-    /// As `create`, for callers that may have no right to control groups at all.
+    /// Like `create`, for callers that may lack permission to use cgroups.
     fn create_with(&self, path: &str, resources: &Resources, access: Access)
     -> Result<(), Failure>;
-    /// Whether a container with these limits is cloned into its group, which then has to be made first.
+    /// Returns whether a container with these limits is cloned directly into its cgroup, which must
+    /// then be created first.
     fn clones_into(&self, _resources: &Resources) -> bool {
         false
     }
-    /// A descriptor to clone straight into, where the layout can (v2).
+    /// Returns a descriptor for cloning a process directly into the cgroup, if the layout supports
+    /// that (v2).
     fn clone_target(&self, _path: &str) -> Result<Option<OwnedFd>, Failure> {
         Ok(None)
     }
-    /// A descriptor to clone into where a container is to have a group that keeps nothing of it but its name: the v2 mount beside v1,
-    /// for callers that look there. Made by this call; `remove_empty` takes it back, as long as nothing else of the group has been made.
+    /// Creates a cgroup without limits in the v2 hierarchy of a hybrid host, for callers that
+    /// expect one there, and returns a descriptor to clone into. `remove_empty` undoes this,
+    /// provided that the container's other cgroups have not been created yet.
     fn create_empty(&self, _path: &str) -> Result<Option<OwnedFd>, Failure> {
         Ok(None)
     }
-    /// Removes what `create_empty` has made.
+    /// Removes the cgroup that `create_empty` created.
     fn remove_empty(&self, _path: &str) {}
-    /// As `clone_target`, for an exec process of the container whose init is `init`: where groups have been made inside, so
-    /// that the container's own takes no process any more (v2), it is the one that init is in.
+    /// Like `clone_target`, but for an exec process. A v2 cgroup with children may no longer accept
+    /// processes. In that case, returns the cgroup of the container's `init` process.
     fn join_target(&self, path: &str, _init: i32) -> Result<Option<OwnedFd>, Failure> {
         self.clone_target(path)
     }
-    /// Puts a process in; nothing to do for one that was cloned into `clone_target`.
+    /// Moves a process into the cgroup. This is not needed for a process that was cloned into
+    /// `clone_target`.
     fn attach(&self, path: &str, pid: i32) -> Result<(), Failure>;
-    /// As `attach`, for a process with one thread that waits for its parent's word: gives what it is to put itself in by, with
-    /// `self_attach::enter`, as that is quicker (v1). None when it is in.
+    /// Like `attach`, for a single-threaded process that is waiting for its parent. On v1, returns
+    /// descriptors that the process passes to `self_attach::enter`, which is faster. An empty list
+    /// means that the process is already attached.
     fn attach_fds(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
         self.attach(path, pid).map(|()| Vec::new())
     }
-    /// Puts a process in groups below the container's own, and in its own where `below` says nothing.
+    /// Moves a process into the sub-cgroups in `below`. Controllers that `below` does not mention
+    /// use the container's cgroup.
     fn attach_below(&self, path: &str, below: &[SubCgroup], pid: i32) -> Result<(), Failure>;
-    /// Changes limits of a group with processes in it; absent is unchanged. Where the container has no group for what is
-    /// asked (v1), it gets one. Device rules are only changed when there are some, and then replace the former.
+    /// Updates the limits of a running container. Unset fields are left unchanged. On v1, creates
+    /// the cgroup for a controller that the container does not use yet. Device rules, if any are
+    /// specified, replace the previous rules.
     fn update(&self, path: &str, resources: &Resources) -> Result<(), Failure>;
-    /// Stops every process of the group. All run again when one could not be stopped.
+    /// Freezes all processes in the cgroup. If that fails, the cgroup is thawed again.
     fn freeze(&self, path: &str) -> Result<(), Failure>;
-    /// Lets them go on.
+    /// Thaws the cgroup.
     fn thaw(&self, path: &str) -> Result<(), Failure>;
-    /// Whether the group was stopped by `freeze`.
+    /// Returns whether the cgroup was frozen by `freeze`.
     fn is_frozen(&self, path: &str) -> bool;
-    /// Resource usage of the group; zero where there is no group.
+    /// Returns the cgroup's resource usage. Values are zero if the cgroup does not exist.
     fn stats(&self, path: &str) -> Stats;
-    /// Sends a signal to every process of the group and those below. After SIGKILL a frozen group runs again, so that it dies.
+    /// Sends a signal to every process in the cgroup and its descendants. After SIGKILL, a frozen
+    /// cgroup is thawed so that its processes can exit.
     fn kill_all(&self, path: &str, signal: i32) -> Result<(), Failure> {
-        let kills = signal == libc::SIGKILL;
-        if kills && self.kill_at_once(path)? {
+        let is_sigkill = signal == libc::SIGKILL;
+        if is_sigkill && self.kill_atomically(path)? {
             return Ok(());
         }
         let dirs = self.directories(path);
         let was_frozen = self.is_frozen(path);
-        // Frozen, nothing forks away from under the signals and no pid is reused; a group that cannot be frozen is signalled all the same.
-        let still = was_frozen || self.freeze(path).is_ok();
-        kill::signal_all(&dirs, signal, still);
-        if still && (!was_frozen || kills) {
+        // Freeze first, so that no process forks and no PID is reused while signals are sent. If
+        // freezing fails, send the signals anyway.
+        let frozen = was_frozen || self.freeze(path).is_ok();
+        kill::signal_all(&dirs, signal, frozen);
+        if frozen && (!was_frozen || is_sigkill) {
             self.thaw(path)?;
         }
-        if kills {
+        if is_sigkill {
             kill::kill_rounds(&dirs);
         }
         Ok(())
     }
-    /// Has the kernel kill every process of the group, where it can (v2 since Linux 5.14); whether it has.
-    fn kill_at_once(&self, _path: &str) -> Result<bool, Failure> {
+    /// Kills all processes through `cgroup.kill` (v2, Linux 5.14 and later). Returns false if that
+    /// is not supported.
+    fn kill_atomically(&self, _path: &str) -> Result<bool, Failure> {
         Ok(false)
     }
-    /// The directories of the group, one a hierarchy; some may not be there.
+    /// Returns the cgroup's directory in each hierarchy. Some of them may not exist.
     fn directories(&self, path: &str) -> Vec<PathBuf>;
-    /// How often the kernel has killed a process of the group for memory.
+    /// Returns the number of processes in the cgroup that the OOM killer has killed.
     fn oom_kills(&self, path: &str) -> u64;
-    /// A watch that fires when memory runs out; None where the kernel cannot tell.
+    /// Returns a watch for out-of-memory events, or `None` if the kernel cannot report them.
     fn oom_watch(&self, _path: &str) -> Option<OomWatch> {
         None
     }
-    /// Mounts in a container at /sys/fs/cgroup: (directory name, mount options), or None for a single v2 mount.
+    /// Returns the directory name and mount options of each mount under the container's
+    /// /sys/fs/cgroup, or `None` for a single v2 mount.
     fn cgroup_mounts(&self, _resources: &Resources) -> Option<Vec<(String, String)>> {
         None
     }
-    /// Whether device access is limited by this driver.
+    /// Returns whether this driver restricts device access.
     fn limits_devices(&self) -> bool;
 
-    /// Every process of the group and those below, in the caller's pid namespace, sorted.
+    /// Returns the sorted PIDs in the cgroup and its descendants, as seen from the caller's PID
+    /// namespace.
     fn pids(&self, path: &str) -> Vec<i32> {
         group::pids(&self.directories(path))
     }
-    /// Kills what is left in the group and removes it, with the groups made inside; succeeds when there is no such group.
-    /// Takes at most `REMOVE_TIMEOUT_MS`.
+    /// Kills the remaining processes and removes the cgroup and its descendants. Succeeds if the
+    /// cgroup does not exist. Takes at most `REMOVE_TIMEOUT_MS`.
     fn remove(&self, path: &str) -> Result<(), Failure> {
         kill::destroy(&self.directories(path), &|| {
-            // A process that cannot be killed shows as a group that stays busy, which is the error.
+            // Ignore errors. If a process cannot be killed, removal fails with EBUSY, and that
+            // error is reported.
             drop(self.kill_all(path, libc::SIGKILL));
         })
     }
@@ -201,54 +217,65 @@ impl OomWatch {
     }
 }
 
-/// The driver for this machine.
+/// Returns the driver for the host's layout.
 pub fn driver(layout: &Layout) -> Box<dyn Driver> {
-    of(layout, false, Existing::Replace)
+    new_driver(layout, false, Existing::Replace)
 }
 
-/// As `driver`, for containers whose callers look for their group in the v2 mount of a hybrid machine too (runc makes one there).
-pub fn driver_for_callers(layout: &Layout, existing: Existing) -> Box<dyn Driver> {
-    of(layout, true, existing)
+/// Like `driver`, but on a hybrid host it also creates the cgroup in the v2 hierarchy. runc does
+/// that, and its callers expect it.
+pub fn runc_compatible_driver(layout: &Layout, existing: Existing) -> Box<dyn Driver> {
+    new_driver(layout, true, existing)
 }
 
-fn of(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Driver> {
+fn new_driver(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Driver> {
     let v2 = |mount: &PathBuf, role, existing| v2::V2 {
         mount: mount.clone(),
         files: &CgroupFs,
         role,
         existing,
     };
-    let by_ebpf = || !layout.hierarchies.iter().any(|one| one.has("devices")) && ebpf::available();
+    let uses_ebpf = || {
+        !layout
+            .hierarchies
+            .iter()
+            .any(|hierarchy| hierarchy.has("devices"))
+            && ebpf::available()
+    };
     if let (Mode::V2, Some(mount)) = (layout.mode, &layout.unified) {
-        let role = v2::V2Role::Everything { devices: by_ebpf() };
+        let role = v2::V2Role::Everything {
+            devices: uses_ebpf(),
+        };
         return Box::new(v2(mount, role, existing));
     }
-    let of_beside = match existing {
+    let unified_existing = match existing {
         Existing::Join => Existing::Join,
         _ => Existing::Replace,
     };
-    let role = || v2::V2Role::BesideV1 { devices: by_ebpf() };
-    let beside = |mount| v2(mount, role(), of_beside);
+    let role = || v2::V2Role::BesideV1 {
+        devices: uses_ebpf(),
+    };
+    let unified_driver = |mount| v2(mount, role(), unified_existing);
     Box::new(v1::V1 {
         hierarchies: layout.hierarchies.clone(),
         files: &CgroupFs,
-        unified: layout.unified.as_ref().map(beside),
+        unified: layout.unified.as_ref().map(unified_driver),
         named,
         existing,
     })
 }
 
-/// Refuses a path that could leave the hierarchy, naming it.
+/// Rejects a path that could escape the hierarchy. The error includes the path.
 pub fn check_path(path: &str) -> Result<(), Failure> {
     paths::check(path).map(drop)
 }
 
-/// Sends a signal to every process of the group once, without stopping the group for it.
+/// Sends a signal once to every process in the cgroup, without freezing it.
 pub fn signal_all(driver: &dyn Driver, path: &str, signal: i32) {
     kill::signal_all(&driver.directories(path), signal, false);
 }
 
-/// Whether a failure is that the caller has no right to make groups there.
+/// Returns whether a failure means that the caller lacks permission to create the cgroup.
 fn is_denied(failure: &Failure) -> bool {
     matches!(
         failure.errno,
@@ -256,12 +283,17 @@ fn is_denied(failure: &Failure) -> bool {
     )
 }
 
-/// The end of a `create_with` that was denied.
-fn denied(access: Access, asked: Option<&str>, failure: Failure) -> Result<(), Failure> {
+/// Handles a failure in `create_with`. A permission error is ignored if access is optional and no
+/// limit is configured.
+fn denied(
+    access: Access,
+    limited_controller: Option<&str>,
+    failure: Failure,
+) -> Result<(), Failure> {
     if access == Access::Required || !is_denied(&failure) {
         return Err(failure);
     }
-    match asked {
+    match limited_controller {
         None => Ok(()),
         Some(controller) => Err(Failure {
             message: format!(
@@ -274,15 +306,15 @@ fn denied(access: Access, asked: Option<&str>, failure: Failure) -> Result<(), F
     }
 }
 
-/// Whether this process is root on the machine, not only in a user namespace.
+/// Returns whether this process is root on the host, and not just in a user namespace.
 fn is_privileged() -> bool {
     rustix::process::geteuid().is_root()
         && std::fs::read_to_string("/proc/self/uid_map")
             .is_ok_and(|map| map.split_whitespace().eq(["0", "0", "4294967295"]))
 }
 
-/// `key N` in a flat-keyed file; 0 when absent.
-fn keyed(text: &str, key: &str) -> u64 {
+/// Returns the value for `key` in a flat-keyed file (`key N` lines), or 0 if the key is missing.
+fn flat_keyed_value(text: &str, key: &str) -> u64 {
     text.lines()
         .filter_map(|line| line.split_once(' '))
         .find(|(name, _)| *name == key)
@@ -290,23 +322,24 @@ fn keyed(text: &str, key: &str) -> u64 {
         .unwrap_or(0)
 }
 
-/// Puts a process in one group.
+/// Moves a process into a single cgroup.
 fn enter(files: &dyn Files, dir: &std::path::Path, pid: i32) -> Result<(), Failure> {
     files
         .write(&dir.join("cgroup.procs"), &pid.to_string())
         .map_err(|error| {
-            not_entered(
+            attach_failure(
                 &format!("adding pid {pid} to cgroup {}", dir.display()),
                 &error,
             )
         })
 }
 
-/// A group that does not take a process.
-fn not_entered(doing: &str, error: &std::io::Error) -> Failure {
+/// Builds the error for a cgroup that rejects a process.
+fn attach_failure(doing: &str, error: &std::io::Error) -> Failure {
     let mut failure = Failure::io(doing, error);
     if is(error, libc::EINVAL) {
-        failure.message += " (a realtime process in a group without realtime runtime?)";
+        failure.message +=
+            " (possibly a real-time process in a cgroup that has no real-time runtime)";
     }
     failure
 }

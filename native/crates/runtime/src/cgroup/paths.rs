@@ -1,88 +1,101 @@
-//! Which group `linux.cgroupsPath` means, as an absolute path below every hierarchy's mount.
+//! Resolves `linux.cgroupsPath` to an absolute path within each cgroup hierarchy.
 
 use super::detect;
 use crate::proc;
 use shoal_protocol::{Doing, Failure};
 
 const FIELD: &str = "reading linux.cgroupsPath";
-/// Longest name of one group: a directory's (NAME_MAX).
+/// The maximum length of a cgroup name (NAME_MAX).
 const NAME_BYTES_MAX: usize = 255;
-/// Longest path of a group, short enough for every file below it to be named (PATH_MAX is 4096).
+/// The maximum length of a cgroup path. It leaves room for the control file names within PATH_MAX
+/// (4096).
 const PATH_BYTES_MAX: usize = 3072;
 
-/// The group of a container:
-/// - `/a/b` is below the mount of every hierarchy;
-/// - `a/b`, and the id when nothing is said, are below the root of the hierarchies on v1 and hybrid (as crun has it: only so
-///   is the path one and the same in all of them, whoever asks later), and beside the caller's own group on v2 (as runc has
-///   it: the caller's own holds the caller and can therefore not be given controllers);
-/// - with `systemd`, `slice:prefix:name` is the directory that systemd would make for that unit; nothing said is
-///   `system.slice:shoal:ID` for root and `user.slice:shoal:ID` for others.
+/// Resolves the cgroup path of a container:
+/// - An absolute path (`/a/b`) is relative to the mount point of each hierarchy.
+/// - A relative path (`a/b`) defaults to the container ID. On v1 and hybrid hosts, it is relative
+///   to the hierarchy root, as in crun, so that it is the same in every hierarchy and for every
+///   caller. On v2, it is relative to the parent of the caller's cgroup, as in runc, because a
+///   cgroup that contains the caller cannot delegate controllers.
+/// - With `systemd`, `slice:prefix:name` resolves to the directory that systemd would create for
+///   the unit. The default is `system.slice:shoal:ID` for root and `user.slice:shoal:ID` for other
+///   users.
 ///
-/// Refused, with the field named: `..`, the root itself, names that a directory cannot have, and a broken slice.
+/// Rejects `..`, the hierarchy root, invalid directory names and malformed slice names. Errors name
+/// the field.
 pub fn resolve(cgroups_path: &str, systemd: bool, id: &str) -> Result<String, Failure> {
-    let root = rustix::process::geteuid().is_root();
-    let own = proc::read("/proc/self/cgroup").doing("reading /proc/self/cgroup")?;
-    resolve_as(cgroups_path, systemd, id, root, &own)
+    let is_root = rustix::process::geteuid().is_root();
+    let self_cgroup = proc::read("/proc/self/cgroup").doing("reading /proc/self/cgroup")?;
+    resolve_as(cgroups_path, systemd, id, is_root, &self_cgroup)
 }
 
 fn resolve_as(
     cgroups_path: &str,
     systemd: bool,
     id: &str,
-    root: bool,
-    own: &str,
+    is_root: bool,
+    self_cgroup: &str,
 ) -> Result<String, Failure> {
     let path = if systemd {
-        unit(cgroups_path, id, root)?
+        unit_path(cgroups_path, id, is_root)?
     } else if cgroups_path.starts_with('/') {
         cgroups_path.to_owned()
     } else {
-        let below = if cgroups_path.is_empty() {
+        let relative = if cgroups_path.is_empty() {
             id
         } else {
             cgroups_path
         };
-        format!("{}/{below}", beside(own))
+        format!("{}/{relative}", relative_base(self_cgroup))
     };
     Ok(format!("/{}", check(&path)?.join("/")))
 }
 
-/// Refuses a path that is not absolute, could leave the hierarchy, or cannot be made.
+/// Splits a path into components. Rejects a path that is relative, could escape the hierarchy, or
+/// cannot be created.
 pub fn check(path: &str) -> Result<Vec<String>, Failure> {
-    let refuse = |why: &str| Err(Failure::invalid(FIELD, format!("path {path:?} {why}")));
+    let refuse = |reason: &str| Err(Failure::invalid(FIELD, format!("path {path:?} {reason}")));
     let parts = crate::rootfs_path::components(FIELD, path)?;
     if parts.is_empty() {
-        return refuse("is the root of the hierarchy; name a group of the container's own");
+        return refuse(
+            "is the root of the hierarchy; specify a dedicated cgroup for the container",
+        );
     }
     if path.len() > PATH_BYTES_MAX {
         return Err(Failure::invalid(
             FIELD,
             format!(
-                "it has {} bytes, over the limit of {PATH_BYTES_MAX}",
+                "the path is {} bytes long, which exceeds the limit of {PATH_BYTES_MAX}",
                 path.len()
             ),
         ));
     }
     if parts.iter().any(|part| part.len() > NAME_BYTES_MAX) {
-        return refuse("has a name of more than 255 bytes");
+        return refuse("has a component longer than 255 bytes");
     }
     if path.contains('\n') {
-        return refuse("holds a line end, which the kernel refuses");
+        return refuse("contains a newline, which the kernel rejects");
     }
     Ok(parts)
 }
 
-/// The group in which the caller's own lies, on pure v2; else the root.
-fn beside(own: &str) -> &str {
-    match detect::parse_unified_path(own) {
-        Some(path) if own.lines().count() == 1 => path.rsplit_once('/').map_or("", |(dir, _)| dir),
+/// Returns the parent of the caller's cgroup on a v2-only host, and the root otherwise.
+fn relative_base(self_cgroup: &str) -> &str {
+    match detect::parse_unified_path(self_cgroup) {
+        Some(path) if self_cgroup.lines().count() == 1 => {
+            path.rsplit_once('/').map_or("", |(dir, _)| dir)
+        }
         _ => "",
     }
 }
 
-/// The directory of a systemd unit.
-fn unit(cgroups_path: &str, id: &str, root: bool) -> Result<String, Failure> {
-    let default = if root { "system.slice" } else { "user.slice" };
+/// Returns the cgroup path of a systemd unit.
+fn unit_path(cgroups_path: &str, id: &str, is_root: bool) -> Result<String, Failure> {
+    let default = if is_root {
+        "system.slice"
+    } else {
+        "user.slice"
+    };
     let parts: Vec<&str> = cgroups_path.split(':').collect();
     let (slice, prefix, name) = match parts[..] {
         [""] => (default, "shoal", id),
@@ -101,10 +114,10 @@ fn unit(cgroups_path: &str, id: &str, root: bool) -> Result<String, Failure> {
         ("", _) => {
             return Err(Failure::invalid(
                 FIELD,
-                format!("{cgroups_path:?} names no unit after its last `:`"),
+                format!("{cgroups_path:?} has no unit name after the last `:`"),
             ));
         }
-        (name, _) if name.ends_with(".slice") => expand(name)?
+        (name, _) if name.ends_with(".slice") => expand_slice(name)?
             .rsplit_once('/')
             .map_or_else(String::new, |(_, last)| last.to_owned()),
         (name, "") => format!("{name}.scope"),
@@ -113,18 +126,19 @@ fn unit(cgroups_path: &str, id: &str, root: bool) -> Result<String, Failure> {
     if scope.contains('/') {
         return Err(Failure::invalid(
             FIELD,
-            format!("unit {scope:?} holds a `/`"),
+            format!("unit {scope:?} contains a `/`"),
         ));
     }
-    Ok(format!("{}/{scope}", expand(slice)?))
+    Ok(format!("{}/{scope}", expand_slice(slice)?))
 }
 
-/// `a-b.slice` lies in `a.slice` (systemd.slice(5)); `-.slice` is the root.
-fn expand(slice: &str) -> Result<String, Failure> {
+/// Expands a slice name to its path. `a-b.slice` is nested in `a.slice`, and `-.slice` is the root
+/// (systemd.slice(5)).
+fn expand_slice(slice: &str) -> Result<String, Failure> {
     let invalid = || {
         Failure::invalid(
             FIELD,
-            format!("invalid slice name {slice:?}: it must be like a-b.slice"),
+            format!("invalid slice name {slice:?}: expected a name such as a-b.slice"),
         )
     };
     let stem = slice

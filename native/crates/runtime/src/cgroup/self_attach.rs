@@ -1,8 +1,11 @@
-//! A process that puts itself into its v1 groups, which costs none of the wait that being put there by another process does.
+//! Lets a process move itself into its v1 cgroups, which is much faster than being moved by another
+//! process.
 //!
-//! A process id written to `cgroup.procs`, or that of another to `tasks`, takes the write side of the kernel's lock on thread groups: after
-//! a pause one RCU grace period, 5 to 20 ms. A task that moves itself alone needs no such lock (kernel/cgroup/cgroup.c,
-//! cgroup_procs_write_start); kernels that do not know this yet wait as before. docs/decisions/0008 has the figures.
+//! Writing a PID to `cgroup.procs`, or another task's ID to `tasks`, write-locks the kernel's
+//! thread group lock. If the lock has not been used recently, that costs one RCU grace period (5 to
+//! 20 ms). A task that moves only itself does not need the lock (cgroup_procs_write_start in
+//! kernel/cgroup/cgroup.c). Older kernels without this optimization still wait. See
+//! docs/decisions/0008 for measurements.
 
 use super::files::Files;
 use crate::sys::file;
@@ -12,34 +15,37 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// Where a v1 group lists threads, and takes them one by one. There is no such file in a v2 group.
+/// The v1 file that lists a cgroup's threads and accepts individual threads. It does not exist on
+/// v2.
 const TASKS: &str = "tasks";
-/// Means the writer.
-const MYSELF: &[u8] = b"0";
+/// Writing 0 refers to the writing task.
+const CURRENT_TASK: &[u8] = b"0";
 
-/// Opens the task lists of those groups that are there. The kernel judges the right to write by the process that opened them.
+/// Opens the `tasks` file of each cgroup that exists. The kernel checks write permission against
+/// the process that opened the file.
 pub(super) fn open(
     files: &dyn Files,
     dirs: impl Iterator<Item = PathBuf>,
 ) -> io::Result<Vec<OwnedFd>> {
-    let mut lists = Vec::new();
+    let mut tasks_files = Vec::new();
     for dir in dirs {
         match files.open(&dir.join(TASKS)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            other => lists.push(other?),
+            other => tasks_files.push(other?),
         }
     }
-    Ok(lists)
+    Ok(tasks_files)
 }
 
-/// Puts the calling process into the groups, in this order. It must have one thread: others would stay where they are.
-pub(crate) fn enter(lists: Vec<OwnedFd>) -> Result<(), Failure> {
-    for list in lists {
-        file::write_all(list.as_fd(), MYSELF).map_err(|error| {
-            // The path as the parent had it, as long as its /proc can be seen.
-            let path = fs::read_link(file::proc_path(&list)).unwrap_or_default();
+/// Moves the calling process into the cgroups, in order. The process must be single-threaded,
+/// because other threads would not move.
+pub(crate) fn enter(tasks_files: Vec<OwnedFd>) -> Result<(), Failure> {
+    for tasks_file in tasks_files {
+        file::write_all(tasks_file.as_fd(), CURRENT_TASK).map_err(|error| {
+            // Recover the path for the error message. This works only while /proc is accessible.
+            let path = fs::read_link(file::proc_path(&tasks_file)).unwrap_or_default();
             let group = path.parent().unwrap_or(Path::new("")).display().to_string();
-            super::not_entered(&format!("entering cgroup {group}"), &error)
+            super::attach_failure(&format!("entering cgroup {group}"), &error)
         })?;
     }
     Ok(())

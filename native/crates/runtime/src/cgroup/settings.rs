@@ -1,4 +1,4 @@
-//! One limit as one write to one file, and the order in which the writes of a group are made.
+//! Represents each limit as a write to a control file, and applies the writes in a valid order.
 
 use super::files::Files;
 use crate::sys;
@@ -6,21 +6,22 @@ use shoal_protocol::{Failure, FailureCode};
 use std::io;
 use std::path::Path;
 
-/// One value of the configuration in the kernel's words.
+/// A value from the configuration, expressed as a write to a control file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// Where in the configuration it comes from, below `linux.resources`.
+    /// The configuration field, relative to `linux.resources`.
     pub field: String,
     pub file: String,
-    /// The same thing on other kernels: its file and value, tried when `file` is not there.
+    /// An alternative file and value, which are used if the kernel does not have `file`.
     pub other: Option<(String, String)>,
     pub value: String,
-    /// A kernel without the file is an error. Not so where the value asks for no limit, or for something that such a kernel always does.
+    /// Whether a missing file is an error. It is not if the value means unlimited, or matches what
+    /// such a kernel always does.
     pub required: bool,
 }
 
 impl Write {
-    /// A limit that must be kept.
+    /// Creates a required write.
     pub fn new(field: impl Into<String>, file: impl Into<String>, value: impl ToString) -> Self {
         Self {
             field: field.into(),
@@ -31,56 +32,58 @@ impl Write {
         }
     }
 
-    /// With another file and value for kernels that lack the first.
+    /// Sets the alternative file and value for kernels that lack the first file.
     pub fn or(mut self, file: impl Into<String>, value: impl ToString) -> Self {
         self.other = Some((file.into(), value.to_string()));
         self
     }
 
-    /// Without the file nothing is lost, when `so`.
-    pub fn skip_if(mut self, so: bool) -> Self {
-        self.required &= !so;
+    /// If `is_optional` is true, the write is skipped when the file is missing.
+    pub fn optional_if(mut self, is_optional: bool) -> Self {
+        self.required &= !is_optional;
         self
     }
 }
 
-/// A value of the configuration, if it asks for something: 0 does not, as runc has it.
-pub fn asked<T: PartialEq + Default>(value: Option<T>) -> Option<T> {
+/// Returns the value if it is set and not zero. As in runc, 0 means unset.
+pub fn non_zero<T: PartialEq + Default>(value: Option<T>) -> Option<T> {
     value.filter(|value| *value != T::default())
 }
 
-/// Makes the writes in their order. Some values are only taken in the right order, which depends on what was there before
-/// (memory and memory+swap, quota and period and burst): what the kernel calls invalid is tried once more after the others.
+/// Performs the writes in order. Some pairs of values, such as memory and memory plus swap, or CPU
+/// quota, period and burst, are accepted only in an order that depends on the previous values. A
+/// write that fails with EINVAL is therefore retried once after the others.
 pub fn apply(files: &dyn Files, dir: &Path, writes: &[Write]) -> Result<(), Failure> {
-    let mut later = Vec::new();
+    let mut retries = Vec::new();
     for write in writes {
-        match make(files, dir, write) {
-            Err(error) if sys::is(&error, libc::EINVAL) && writes.len() > 1 => later.push(write),
-            Err(error) => return Err(failed(files, dir, write, &error)),
+        match write_setting(files, dir, write) {
+            Err(error) if sys::is(&error, libc::EINVAL) && writes.len() > 1 => retries.push(write),
+            Err(error) => return Err(write_failure(files, dir, write, &error)),
             Ok(()) => {}
         }
     }
-    for write in later {
-        make(files, dir, write).map_err(|error| failed(files, dir, write, &error))?;
+    for write in retries {
+        write_setting(files, dir, write)
+            .map_err(|error| write_failure(files, dir, write, &error))?;
     }
     Ok(())
 }
 
-fn make(files: &dyn Files, dir: &Path, write: &Write) -> io::Result<()> {
+fn write_setting(files: &dyn Files, dir: &Path, write: &Write) -> io::Result<()> {
     let absent = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
-    let mut made = files.write(&dir.join(&write.file), &write.value);
-    if let (Err(error), Some((file, value))) = (&made, &write.other)
+    let mut result = files.write(&dir.join(&write.file), &write.value);
+    if let (Err(error), Some((file, value))) = (&result, &write.other)
         && absent(error)
     {
-        made = files.write(&dir.join(file), value);
+        result = files.write(&dir.join(file), value);
     }
-    match made {
+    match result {
         Err(error) if absent(&error) && !write.required => Ok(()),
         other => other,
     }
 }
 
-fn failed(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error) -> Failure {
+fn write_failure(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error) -> Failure {
     let doing = format!(
         "setting linux.resources.{}: writing {:?} to {}",
         write.field,
@@ -89,7 +92,7 @@ fn failed(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error) -> Fa
     );
     let mut failure = Failure::io(doing, error);
     if error.kind() == io::ErrorKind::NotFound {
-        failure.message = "this kernel has no such file, so that the limit cannot be kept".into();
+        failure.message = "this kernel has no such file, so the limit cannot be enforced".into();
     }
     if matches!(
         error.raw_os_error(),

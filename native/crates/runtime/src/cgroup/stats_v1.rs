@@ -113,7 +113,8 @@ fn memory(files: &dyn Files, dir: &Path) -> Memory {
         raw,
         ..Memory::default()
     };
-    memory.event_count.oom_kill = super::keyed(&files.text(dir, "memory.oom_control"), "oom_kill");
+    memory.event_count.oom_kill =
+        super::flat_keyed_value(&files.text(dir, "memory.oom_control"), "oom_kill");
     memory
 }
 
@@ -177,9 +178,10 @@ pub fn hugetlb(
                 .read(&dir.join(format!("hugetlb.{size}.{usage}")))
                 .ok()?;
             let failcnt = match usage {
-                "current" => {
-                    super::keyed(&files.text(dir, &format!("hugetlb.{size}.events")), "max")
-                }
+                "current" => super::flat_keyed_value(
+                    &files.text(dir, &format!("hugetlb.{size}.events")),
+                    "max",
+                ),
                 _ => of("failcnt"),
             };
             let read = HugeTlb {

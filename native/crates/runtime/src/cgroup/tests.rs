@@ -11,7 +11,13 @@ fn check_path_refuses_escapes() {
 #[test]
 fn keyed_reads_the_kernels_tables() {
     let text = "oom_kill_disable 0\nunder_oom 0\noom_kill 3\n";
-    assert_eq!((keyed(text, "oom_kill"), keyed(text, "nope")), (3, 0));
+    assert_eq!(
+        (
+            flat_keyed_value(text, "oom_kill"),
+            flat_keyed_value(text, "nope")
+        ),
+        (3, 0)
+    );
 }
 
 #[test]

@@ -8,8 +8,8 @@ use super::files::Files;
 use super::group::{self, CreatedDirs, Existing, join};
 use super::settings::{self};
 use super::{
-    Access, Driver, OomWatch, Stats, SubCgroup, check, denied, enter, freeze, is_privileged, keyed,
-    limits_v1, self_attach, stats_v1, v2,
+    Access, Driver, OomWatch, Stats, SubCgroup, check, denied, enter, flat_keyed_value, freeze,
+    is_privileged, limits_v1, self_attach, stats_v1, v2,
 };
 use crate::sys::file;
 use rustix::event::{EventfdFlags, eventfd};
@@ -171,7 +171,7 @@ impl V1 {
         resources: &Resources,
         made: &mut CreatedDirs,
     ) -> Result<(), Failure> {
-        let dir = group::make(self.files, &hierarchy.mount, path, made)?;
+        let dir = group::create(self.files, &hierarchy.mount, path, made)?;
         if hierarchy.has("cpuset") {
             for dir in group::parents(&hierarchy.mount, path).iter().chain([&dir]) {
                 self.inherit_cpuset(dir)?;
@@ -216,7 +216,7 @@ impl Driver for V1 {
         check::check(resources)?;
         let part = self.divide(resources)?;
         let rules = List::new(&devices::rules(&resources.devices)?)?;
-        let mut made = CreatedDirs::nothing(self.existing);
+        let mut made = CreatedDirs::new(self.existing);
         self.build(path, resources, &part, &rules, &mut made)
             .or_else(|failure| {
                 made.undo(self.files);
@@ -242,7 +242,7 @@ impl Driver for V1 {
             return Ok(None);
         };
         let mut made = CreatedDirs::default();
-        let dir = group::make(self.files, &unified.mount, path, &mut made);
+        let dir = group::create(self.files, &unified.mount, path, &mut made);
         match dir.inspect_err(|_| made.undo(self.files)) {
             // It is only a name.
             Err(failure) if super::is_denied(&failure) => Ok(None),
@@ -418,7 +418,7 @@ impl Driver for V1 {
     fn oom_kills(&self, path: &str) -> u64 {
         self.directory("memory", path)
             .and_then(|dir| self.files.read(&dir.join("memory.oom_control")).ok())
-            .map_or(0, |text| keyed(&text, "oom_kill"))
+            .map_or(0, |text| flat_keyed_value(&text, "oom_kill"))
     }
 
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {

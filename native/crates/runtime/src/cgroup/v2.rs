@@ -6,7 +6,7 @@ use super::limits_v2::{self, CurrentLimits};
 use super::settings::{self, Write};
 use super::{
     Access, Driver, OomWatch, Stats, SubCgroup, check, denied, detect, devices, ebpf, enter,
-    freeze, is_privileged, keyed, open_dir, stats_v2,
+    flat_keyed_value, freeze, is_privileged, open_dir, stats_v2,
 };
 use crate::sys::{file, is};
 use shoal_protocol::{Doing, Failure, describe, oci::Resources};
@@ -81,7 +81,7 @@ impl V2 {
         resources: &Resources,
         made: &mut CreatedDirs,
     ) -> Result<(), Failure> {
-        let dir = group::make(self.files, &self.mount, path, made)?;
+        let dir = group::create(self.files, &self.mount, path, made)?;
         self.enable(path, &dir, &Self::asked(resources))?;
         self.limit(&dir, resources, &CurrentLimits::default())?;
         if self.limits_devices() {
@@ -267,7 +267,7 @@ impl Driver for V2 {
     ) -> Result<(), Failure> {
         check::check(resources)?;
         refuse_unknown(resources)?;
-        let mut made = CreatedDirs::nothing(self.existing);
+        let mut made = CreatedDirs::new(self.existing);
         self.build(path, resources, &mut made).or_else(|failure| {
             made.undo(self.files);
             let asked = Self::asked(resources);
@@ -369,7 +369,7 @@ impl Driver for V2 {
         stats_v2::read(self.files, &self.dir(path))
     }
 
-    fn kill_at_once(&self, path: &str) -> Result<bool, Failure> {
+    fn kill_atomically(&self, path: &str) -> Result<bool, Failure> {
         let dir = self.dir(path);
         // Reaches what is frozen too, and what forks meanwhile.
         match self.files.write(&dir.join("cgroup.kill"), "1") {
@@ -390,7 +390,7 @@ impl Driver for V2 {
 
     fn oom_kills(&self, path: &str) -> u64 {
         let events = self.files.text(&self.dir(path), "memory.events");
-        keyed(&events, "oom_kill")
+        flat_keyed_value(&events, "oom_kill")
     }
 
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {
@@ -407,7 +407,7 @@ impl Driver for V2 {
 }
 
 fn refuse_unknown(resources: &Resources) -> Result<(), Failure> {
-    match limits_v2::unknown(resources) {
+    match limits_v2::unsupported_field(resources) {
         None => Ok(()),
         Some(field) => Err(Failure::invalid(
             format!("setting linux.resources.{field}"),

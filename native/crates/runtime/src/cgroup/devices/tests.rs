@@ -11,13 +11,13 @@ pub fn rule(allow: bool, kind: &str, numbers: (i64, i64), access: &str) -> Devic
 }
 
 fn listed(configured: &[DeviceRule]) -> List {
-    // Without the defaults, to see the configuration's alone.
+    // Leave out the defaults, so that only the configured rules are compared.
     let rules = rules(configured).expect("rules");
     List::new(&rules[..rules.len() - DEFAULTS.len()]).expect("a list")
 }
 
 #[test]
-fn rules_are_a_list_of_exceptions_on_v1() {
+fn rules_become_a_list_of_exceptions_on_v1() {
     let deny_all = rule(false, "a", (-1, -1), "rwm");
     for (configured, want) in [
         (vec![], "deny:"),
@@ -45,10 +45,10 @@ fn rules_are_a_list_of_exceptions_on_v1() {
             ],
             "allow:b 8:* w",
         ),
-        // Every kind with a number is both kinds, not everything.
+        // Type `a` with a device number matches that number for both types, not all devices.
         (vec![rule(true, "a", (7, 0), "r")], "deny:c 7:0 r,b 7:0 r"),
         (vec![rule(true, "a", (-1, -1), "r")], "deny:c *:* r,b *:* r"),
-        // runc's own tests write such access.
+        // runc's tests use this access string.
         (vec![deny_all, rule(false, "c", (1, 11), "rwa")], "deny:"),
     ] {
         let list = listed(&configured);
@@ -67,7 +67,7 @@ fn rules_are_a_list_of_exceptions_on_v1() {
 }
 
 #[test]
-fn rules_that_cannot_be_kept_are_refused_with_their_field() {
+fn unenforceable_rules_are_rejected_with_the_field_name() {
     for (bad, field) in [
         (rule(true, "p", (1, 1), "r"), "devices[0].type"),
         (rule(true, "c", (-2, 1), "r"), "devices[0].major"),
@@ -90,7 +90,7 @@ fn rules_that_cannot_be_kept_are_refused_with_their_field() {
 }
 
 #[test]
-fn change_denies_nothing_in_between_that_both_lists_allow() {
+fn change_never_denies_access_that_both_lists_allow() {
     let held = List::parse("c 1:3 rwm\nc 1:5 rwm\nb *:* m\n").expect("a list");
     let wanted = List::parse("c 1:3 rwm\nc 1:5 r\nc 7:* rw\nb *:* m\n").expect("a list");
     assert_eq!(

@@ -2,7 +2,7 @@ use super::super::devices::{rules, tests::rule};
 use super::*;
 use shoal_protocol::oci::DeviceRule;
 
-/// Runs a program on one request: an interpreter of just the operations above.
+/// Runs a program on one request. This interpreter supports only the opcodes that `assemble` emits.
 fn run(program: &[Instruction], kind: i32, bits: i32, major: u32, minor: u32) -> bool {
     let context = [(bits << 16 | kind).cast_unsigned(), major, minor];
     let mut registers = [0u64; 11];
@@ -36,11 +36,11 @@ fn run(program: &[Instruction], kind: i32, bits: i32, major: u32, minor: u32) ->
     panic!("the program does not end");
 }
 
-/// Meaning of the rules, in the plainest code.
-fn meant(rules: &[Rule], kind: Kind, asked: u8, major: u32, minor: u32) -> bool {
-    [READ, WRITE, MAKE]
+/// A simple reference implementation of the rule semantics.
+fn reference_allows(rules: &[Rule], kind: Kind, requested: u8, major: u32, minor: u32) -> bool {
+    [READ, WRITE, MKNOD]
         .into_iter()
-        .filter(|right| asked & right != 0)
+        .filter(|right| requested & right != 0)
         .all(|right| {
             rules
                 .iter()
@@ -82,20 +82,20 @@ fn sets() -> Vec<Vec<DeviceRule>> {
 }
 
 #[test]
-fn assemble_means_what_the_rules_mean() {
+fn assembled_program_matches_the_reference_implementation() {
     let mut checked = 0;
     for configured in sets() {
         let rules = rules(&configured).expect("rules");
         let program = assemble(&rules);
         for kind in [Kind::Char, Kind::Block] {
             let number = if kind == Kind::Char { CHAR } else { BLOCK };
-            for asked in 1..=EVERY_RIGHT {
+            for requested in 1..=ALL_RIGHTS {
                 for major in [1, 5, 7, 8, 10, 136, 4095] {
                     for minor in [0, 3, 4, 9, 229, 0xf_ffff] {
                         assert_eq!(
-                            run(&program, number, rights(asked), major, minor),
-                            meant(&rules, kind, asked, major, minor),
-                            "{configured:?}: {kind:?} {major}:{minor} {asked:#b}"
+                            run(&program, number, rights(requested), major, minor),
+                            reference_allows(&rules, kind, requested, major, minor),
+                            "{configured:?}: {kind:?} {major}:{minor} {requested:#b}"
                         );
                         checked += 1;
                     }
@@ -107,7 +107,7 @@ fn assemble_means_what_the_rules_mean() {
 }
 
 #[test]
-fn allows_everything_only_when_nothing_is_forbidden_after() {
+fn allows_everything_only_if_no_deny_rule_follows() {
     let all: Vec<bool> = sets()
         .iter()
         .map(|configured| allows_everything(&rules(configured).expect("rules")))

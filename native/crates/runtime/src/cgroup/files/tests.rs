@@ -1,19 +1,19 @@
-//! A record of the operations, for the tests of control groups.
+//! A fake cgroup filesystem that records operations for tests.
 
 use super::*;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-/// Remembers directories and every write, in order; the files named in `missing` are not there.
+/// Records directories and writes in order. Files listed in `missing` do not exist.
 #[derive(Default, Clone)]
 pub struct Recording {
     pub log: Arc<Mutex<Vec<String>>>,
     pub dirs: Arc<Mutex<BTreeSet<PathBuf>>>,
-    /// File or directory names with the errno of their next uses, each used up once.
+    /// Injected errors, as a file or directory name and an errno. Each entry fails one operation.
     pub refusals: Arc<Mutex<Vec<(String, i32)>>>,
     pub missing: Vec<&'static str>,
-    /// Contents of files, by name or, for one group only, by whole path.
+    /// File contents, keyed by file name, or by full path to target a single cgroup.
     pub contents: Vec<(&'static str, &'static str)>,
 }
 
@@ -24,7 +24,7 @@ impl Recording {
     pub fn forget(&self) {
         self.log.lock().expect("log").clear();
     }
-    /// The next use of a file (or mkdir of a directory) of this name fails.
+    /// Makes the next operation on the file (or mkdir of the directory) with this name fail.
     pub fn refuse_once(&self, name: &str, errno: i32) {
         self.refusals
             .lock()
@@ -55,7 +55,7 @@ impl Files for Recording {
     fn make_dir(&self, path: &Path) -> io::Result<()> {
         self.refused(path)?;
         let mut dirs = self.dirs.lock().expect("dirs");
-        // The mounts themselves are two levels deep at most and always there.
+        // Mount points are at most two levels deep and always exist.
         let parent = path.parent().unwrap_or(Path::new("/"));
         if parent.components().count() > 3 && !dirs.contains(parent) {
             return Err(io::Error::from_raw_os_error(libc::ENOENT));

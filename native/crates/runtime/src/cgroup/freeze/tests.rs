@@ -2,7 +2,7 @@ use super::super::files::tests::Recording;
 use super::*;
 
 #[test]
-fn is_frozen_looks_at_the_group_itself() {
+fn is_frozen_ignores_frozen_ancestors() {
     for (held, want) in [
         (vec![("freezer.self_freezing", "1\n")], true),
         (
@@ -29,7 +29,7 @@ fn is_frozen_looks_at_the_group_itself() {
 }
 
 #[test]
-fn freeze_refuses_a_state_that_the_kernel_does_not_know() {
+fn freeze_rejects_an_unexpected_freezer_state() {
     let recording = Recording {
         contents: vec![("freezer.state", "THAWED\n")],
         ..Recording::default()

@@ -2,11 +2,11 @@ use super::super::files::tests::Recording;
 use super::*;
 
 #[test]
-fn make_makes_parents_only_when_they_are_missing() {
+fn create_adds_parents_only_if_they_are_missing() {
     let recording = Recording::default();
     let mut made = CreatedDirs::default();
     for path in ["/p/q/a", "/p/q/b"] {
-        make(&recording, Path::new("/c/m"), path, &mut made).expect(path);
+        create(&recording, Path::new("/c/m"), path, &mut made).expect(path);
     }
     assert_eq!(
         recording.lines(),
@@ -31,11 +31,11 @@ fn make_makes_parents_only_when_they_are_missing() {
 }
 
 #[test]
-fn make_replaces_a_leftover_and_refuses_what_is_somebodys() {
+fn create_replaces_a_stale_cgroup_and_rejects_one_in_use() {
     let mount = Path::new("/c/m");
     let leftover = Recording::default();
     for _ in 0..2 {
-        make(&leftover, mount, "/a", &mut CreatedDirs::default()).expect("made");
+        create(&leftover, mount, "/a", &mut CreatedDirs::default()).expect("made");
     }
     assert_eq!(
         leftover.lines(),
@@ -60,7 +60,7 @@ fn make_replaces_a_leftover_and_refuses_what_is_somebodys() {
             ..Recording::default()
         };
         taken.dirs.lock().expect("dirs").insert("/c/m/a".into());
-        let refused = make(&taken, mount, "/a", &mut CreatedDirs::default()).expect_err(want);
+        let refused = create(&taken, mount, "/a", &mut CreatedDirs::default()).expect_err(want);
         assert!(refused.to_string().contains(want), "{refused}");
         assert!(
             taken.lines().is_empty(),
@@ -70,10 +70,10 @@ fn make_replaces_a_leftover_and_refuses_what_is_somebodys() {
 }
 
 #[test]
-fn make_says_permission_denied_as_runc_does() {
+fn create_reports_permission_denied_like_runc() {
     let recording = Recording::default();
     recording.refuse_once("a", libc::EACCES);
-    let refused = make(
+    let refused = create(
         &recording,
         Path::new("/c/m"),
         "/a",

@@ -13,7 +13,7 @@ fn lines(json: &str) -> Vec<String> {
 }
 
 #[test]
-fn writes_of_every_resource_of_the_specification() {
+fn writes_cover_every_resource_in_the_specification() {
     for (json, want) in [
         ("{}", vec![]),
         (

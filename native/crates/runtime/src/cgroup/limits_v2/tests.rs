@@ -16,7 +16,7 @@ fn lines(json: &str, held: &CurrentLimits) -> Vec<String> {
 }
 
 #[test]
-fn writes_of_every_resource_of_the_specification() {
+fn writes_cover_every_resource_in_the_specification() {
     for (json, want) in [
         ("{}", vec![]),
         (
@@ -65,7 +65,7 @@ fn writes_of_every_resource_of_the_specification() {
 }
 
 #[test]
-fn writes_keep_the_other_half_that_an_update_does_not_speak_of() {
+fn a_partial_update_keeps_the_current_value_of_the_other_part() {
     let held = CurrentLimits {
         cpu_max: "5000 50000\n".into(),
         memory_max: "100\n".into(),
@@ -87,7 +87,7 @@ fn writes_keep_the_other_half_that_an_update_does_not_speak_of() {
 }
 
 #[test]
-fn unknown_names_what_v2_has_no_controller_for() {
+fn unsupported_field_names_what_v2_cannot_enforce() {
     for (json, want) in [
         (
             r#"{"cpu":{"realtimeRuntime":5}}"#,
@@ -104,6 +104,6 @@ fn unknown_names_what_v2_has_no_controller_for() {
         ),
     ] {
         let resources: Resources = serde_json::from_str(json).expect(json);
-        assert_eq!(unknown(&resources), want, "{json}");
+        assert_eq!(unsupported_field(&resources), want, "{json}");
     }
 }

@@ -4,7 +4,7 @@ const V1: &str = "4:memory:/own\n0::/own\n";
 const V2: &str = "0::/user.slice/session\n";
 
 #[test]
-fn resolve_reads_absolute_relative_and_absent_paths() {
+fn resolve_handles_absolute_relative_and_empty_paths() {
     for (path, own, want) in [
         ("/shoal/a", V1, "/shoal/a"),
         ("/shoal/a", V2, "/shoal/a"),
@@ -52,7 +52,7 @@ fn resolve_translates_systemd_units() {
 }
 
 #[test]
-fn resolve_refuses_what_could_leave_the_hierarchy_or_is_no_unit() {
+fn resolve_rejects_escaping_paths_and_invalid_units() {
     let long = format!("/{}", "a".repeat(256));
     let deep = "/a".repeat(2000);
     for bad in [

@@ -2,7 +2,7 @@ use super::super::files::tests::Recording;
 use super::*;
 
 #[test]
-fn apply_tries_what_was_refused_for_its_order_again_after_the_others() {
+fn apply_retries_an_order_dependent_write_after_the_others() {
     let recording = Recording::default();
     recording.refuse_once("cpu.cfs_period_us", libc::EINVAL);
     let writes = [
@@ -17,7 +17,7 @@ fn apply_tries_what_was_refused_for_its_order_again_after_the_others() {
 }
 
 #[test]
-fn apply_names_the_field_of_a_file_that_is_not_there_and_skips_what_needs_none() {
+fn apply_reports_a_missing_required_file_and_skips_optional_ones() {
     let recording = Recording {
         missing: vec!["a", "b"],
         ..Recording::default()
@@ -32,7 +32,7 @@ fn apply_names_the_field_of_a_file_that_is_not_there_and_skips_what_needs_none()
     apply(
         &recording,
         dir,
-        &[Write::new("pids.limit", "a", "max").skip_if(true)],
+        &[Write::new("pids.limit", "a", "max").optional_if(true)],
     )
     .expect("no limit is kept without a file");
     apply(&recording, dir, &[Write::new("x", "a", 1).or("c", 2)]).expect("the other name");
