@@ -5,9 +5,9 @@ import { isFromRegistry } from "../../image/format/origin.ts";
 import { familiarName, familiarReference, type Reference } from "../../image/format/reference.ts";
 import type { RegistryClient } from "../../image/registry-client/client.ts";
 import { inspectDistribution } from "../../image/registry-client/distribution.ts";
+import { UnknownImage } from "../../image/registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
-import { UnknownImage } from "../../image/registry-client/refusal.ts";
-import { type KeptBlobs, Repository } from "../../image/registry-client/repository.ts";
+import { type LocalBlobs, Repository } from "../../image/registry-client/repository.ts";
 import { abortable } from "../../image/store/content/abortable.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
@@ -22,7 +22,7 @@ const pinnedType = "application/vnd.docker.distribution.manifest.v2+json";
 
 export interface ImageResolverOptions {
   readonly client: RegistryClient;
-  readonly images: Pick<ImageStore, "find"> & KeptBlobs;
+  readonly images: Pick<ImageStore, "find"> & LocalBlobs;
   /** Returns the digest that the swarm's services use for a name and tag. */
   readonly pinned: (name: string) => PinnedImage | null;
   /** Returns the image that the managers have under a name. */

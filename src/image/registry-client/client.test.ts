@@ -19,7 +19,12 @@ import { inspectDistribution } from "./distribution.ts";
 import { type RegistrySettings, resolveEndpoints } from "./endpoints.ts";
 import { Repository } from "./repository.ts";
 import { searchRegistry } from "./search.ts";
-import { type Asked, sendJson, serveRegistry, type TestServer } from "./testing/server.ts";
+import {
+  type RecordedRequest,
+  sendJson,
+  serveRegistry,
+  type TestServer,
+} from "./testing/server.ts";
 
 const { signal } = new AbortController();
 const ana: RegistryCredentials = {
@@ -80,14 +85,16 @@ function open(over: Partial<RegistrySettings>): void {
   client = new RegistryClient({ settings, environment: {}, clock, random });
 }
 
-async function serve(answer: (asked: Asked, response: ServerResponse) => void): Promise<string> {
+async function serve(
+  answer: (asked: RecordedRequest, response: ServerResponse) => void,
+): Promise<string> {
   const server = await serveRegistry(answer);
   servers.push(server);
   return server.host;
 }
 
 /** Responds as a registry that has `a/b:1`. */
-function answerAll({ path, headers }: Asked, response: ServerResponse): void {
+function answerAll({ path, headers }: RecordedRequest, response: ServerResponse): void {
   if (path.endsWith("/manifests/none")) {
     const errors = [{ code: "MANIFEST_UNKNOWN", message: "manifest unknown" }];
     sendJson(response, 404, { errors });

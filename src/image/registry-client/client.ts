@@ -8,20 +8,20 @@ import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { type Endpoint, type RegistrySettings, resolveEndpoints } from "./endpoints.ts";
+import { retryAfterMs } from "./errors.ts";
 import { type Access, Authorizations, type OriginChallenge } from "./http/authorization.ts";
 import { type Challenge, parseChallenges } from "./http/challenge.ts";
 import { Downloader } from "./http/download.ts";
-import { type Answer, type Body, type Method, Transport } from "./http/transport.ts";
+import { type Body, type HttpResponse, type Method, Transport } from "./http/transport.ts";
 import {
   attemptsMax,
-  awayMs,
   blobWaitFactorMax,
   blobWaitMs,
   challengesMax,
   mirrorResponseMs,
-  retryChanceMs,
+  retryJitterMs,
+  unreachableMs,
 } from "./limits.ts";
-import { retryAfterMs } from "./refusal.ts";
 
 export interface RegistryClientOptions {
   readonly settings: RegistrySettings;
@@ -48,7 +48,7 @@ export interface RegistryRequest {
 }
 /** A response and the endpoint that sent it. */
 export interface EndpointResponse {
-  readonly response: Answer;
+  readonly response: HttpResponse;
   readonly endpoint: Endpoint;
 }
 
@@ -85,7 +85,7 @@ export class RegistryClient {
   /** Records that a registry did not respond in time. */
   markUnreachable(domain: string): void {
     const { clock } = this.#options;
-    this.#unreachableUntil.set(domain, after(clock.now(), awayMs));
+    this.#unreachableUntil.set(domain, after(clock.now(), unreachableMs));
   }
 
   /**
@@ -181,7 +181,7 @@ export class RegistryClient {
   }
 
   /** Sends the request, and retries after a 429 or 503 response with a Retry-After header. */
-  async #sendWithRetry(request: RegistryRequest, access: Access): Promise<Answer> {
+  async #sendWithRetry(request: RegistryRequest, access: Access): Promise<HttpResponse> {
     const { clock, random } = this.#options;
     for (let attempt = 1; ; attempt++) {
       const response = await this.#sendAuthorized(request, access);
@@ -189,7 +189,7 @@ export class RegistryClient {
       const waitMs = isBusy ? retryAfterMs(response.header("retry-after"), clock.now()) : null;
       if (waitMs === null || attempt === attemptsMax) return response;
       response.drop();
-      await sleep(clock, waitMs + random.below(retryChanceMs), request.signal);
+      await sleep(clock, waitMs + random.below(retryJitterMs), request.signal);
     }
   }
 
@@ -197,7 +197,7 @@ export class RegistryClient {
    * Sends the request, and responds to at most one authentication challenge per origin that it is
    * redirected to.
    */
-  async #sendAuthorized(request: RegistryRequest, access: Access): Promise<Answer> {
+  async #sendAuthorized(request: RegistryRequest, access: Access): Promise<HttpResponse> {
     const { path, headers = {}, ...others } = request;
     const { base, tls } = access.endpoint;
     const authorization = (origin: string) => this.#authorizations.cachedHeader(access, origin);
@@ -217,7 +217,7 @@ export class RegistryClient {
 
   /** Returns the authentication challenge to respond to, or null if the response is final. */
   async #findChallenge(
-    response: Answer,
+    response: HttpResponse,
     access: Access,
     signal: AbortSignal,
   ): Promise<OriginChallenge | null> {
@@ -245,7 +245,7 @@ export class RegistryClient {
   }
 
   /** Requests /v2/ anonymously. Returns null if there is no response. */
-  async #ping({ base, tls }: Endpoint, signal: AbortSignal): Promise<Answer | null> {
+  async #ping({ base, tls }: Endpoint, signal: AbortSignal): Promise<HttpResponse | null> {
     try {
       const request = { method: "GET", url: `${base}/v2/`, headers: {}, signal } as const;
       const response = await this.#transport.send(request, tls);
@@ -258,7 +258,7 @@ export class RegistryClient {
   }
 }
 
-function readChallenges(response: Answer): readonly Challenge[] {
+function readChallenges(response: HttpResponse): readonly Challenge[] {
   return parseChallenges(response.headers("www-authenticate"));
 }
 

@@ -8,7 +8,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import { isWithin } from "./http/proxy.ts";
+import { isInCidr } from "./http/proxy.ts";
 
 export interface RegistrySettings {
   /** The URLs to try before Docker Hub, in order. */
@@ -116,7 +116,7 @@ async function isInsecure(host: string, listed: readonly string[]): Promise<bool
   // Docker Hub is never in such a block, so skip the DNS lookup for this common case.
   if (host === hubHost) return false;
   const addresses = isIP(name) === 0 ? await resolveAddresses(name) : [name];
-  return addresses.some((address) => blocks.some((block) => isWithin(address, block)));
+  return addresses.some((address) => blocks.some((block) => isInCidr(address, block)));
 }
 
 async function resolveAddresses(name: string): Promise<readonly string[]> {

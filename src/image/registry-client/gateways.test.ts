@@ -13,7 +13,12 @@ import type { RegistryCredentials } from "../../model/registry.ts";
 import { parseReference } from "../format/reference.ts";
 import { RegistryClient } from "./client.ts";
 import { Repository } from "./repository.ts";
-import { type Asked, sendJson, serveRegistry, type TestServer } from "./testing/server.ts";
+import {
+  type RecordedRequest,
+  sendJson,
+  serveRegistry,
+  type TestServer,
+} from "./testing/server.ts";
 
 const { signal } = new AbortController();
 const ana: RegistryCredentials = {
@@ -54,7 +59,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-async function serve(answer: (asked: Asked, response: ServerResponse) => void) {
+async function serve(answer: (asked: RecordedRequest, response: ServerResponse) => void) {
   const server = await serveRegistry(answer);
   servers.push(server);
   return server;

@@ -1,46 +1,63 @@
-/** Limits of talking to registries, each with its unit. */
+/** Limits and timeouts of the registry client. */
 
-/** Opening a connection, with its TLS handshake. */
+/** The timeout for opening a connection, including the TLS handshake. */
 export const connectMs = 30_000;
 /** How long a registry may take to resolve a tag for a deployment. */
 export const lookupMs = 20_000;
-/** The same for an image that was built or loaded in the swarm, which must deploy quickly without the registry. */
+/**
+ * The lookup timeout for an image that was built or loaded in the swarm. It is short so that such
+ * images deploy quickly without a registry.
+ */
 export const localLookupMs = 3_000;
-/** How long a registry that did not answer is skipped for images that were built or loaded in the swarm. */
-export const awayMs = 60_000;
+/**
+ * How long an unresponsive registry is skipped for images that were built or loaded in the swarm.
+ */
+export const unreachableMs = 60_000;
 /** How long one address of a host may take to accept a connection before the next address is tried. */
 export const addressAttemptMs = 2_500;
-/** The longest wait for a manifest, a token or any other small response. */
+/** The timeout for a manifest, a token or any other small response. */
 export const responseMs = 120_000;
-/** The same for a mirror, because the registry itself can answer instead. */
+/**
+ * The response timeout for a mirror. It is shorter because the client can fall back to the
+ * registry.
+ */
 export const mirrorResponseMs = 30_000;
-/** The longest wait for the first byte of a blob, or for a registry to store one. Caches and virus scanners take minutes. */
+/**
+ * The timeout for the first byte of a blob, or for a registry to store one. Caches and virus
+ * scanners can take minutes.
+ */
 export const blobWaitMs = 180_000;
-/** Attempt N of a blob waits N times `blobWaitMs`, up to this factor. */
+/** Attempt N for a blob waits N times `blobWaitMs`, up to this factor. */
 export const blobWaitFactorMax = 5;
-/** The longest silence of a web server during `ADD` or `docker import`. */
-export const downloadSilenceMs = 300_000;
-/** Redirects that are followed for such a download. */
+/** The idle timeout for a download by `ADD` or `docker import`. */
+export const downloadIdleTimeoutMs = 300_000;
+/** Maximum number of redirects for a download by `ADD` or `docker import`. */
 export const downloadRedirectsMax = 20;
-/** Largest manifest or index, in bytes. */
+/** Maximum size of a manifest or index, in bytes. */
 export const manifestBytesMax: number = 4 * 1024 * 1024;
-/** Largest answer of a token server, list of tags or error, in bytes. */
-export const answerBytesMax: number = 1024 * 1024;
-/** Redirects that are followed for one request. */
+/** Maximum size of a token response, tag list or error body, in bytes. */
+export const responseBytesMax: number = 1024 * 1024;
+/** Maximum number of redirects for one registry request. */
 export const redirectsMax = 5;
-/** Origins whose challenge is answered for one request. */
+/** Maximum number of origins to authenticate with for one request. */
 export const challengesMax = 3;
-/** Attempts of one request while the registry names a time to come again. */
+/** Maximum number of attempts for a request that keeps getting a Retry-After response. */
 export const attemptsMax = 5;
-/** Chance that is added to a wait, so that the nodes of one service do not come back together. */
-export const retryChanceMs = 1_000;
-/** A registry that asks for a longer wait than this has refused. */
+/**
+ * Maximum random jitter added to a retry delay, so that the nodes of a service do not retry
+ * simultaneously.
+ */
+export const retryJitterMs = 1_000;
+/** The longest Retry-After delay that is honored. A longer one fails the request. */
 export const retryAfterMsMax = 60_000;
-/** Life of a token that says none, or says less (the token specification's own minimum). */
+/**
+ * The lifetime of a token that specifies none or a shorter one. This is the minimum in the token
+ * specification.
+ */
 export const tokenSecondsMin = 60;
-/** Authorizations that are kept. */
+/** Maximum number of cached authorizations. */
 export const authorizationsMax = 1_000;
-/** Tags of one name, for a pull of all of them. */
+/** Maximum number of tags in a repository when pulling all tags. */
 export const tagsMax = 100_000;
-/** Bytes of an unwanted body that are read so that its connection can be used again. */
+/** Maximum number of bytes read from a discarded body so that its connection can be reused. */
 export const droppedBytesMax: number = 64 * 1024;

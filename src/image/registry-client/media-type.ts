@@ -1,4 +1,4 @@
-/** The media type of a manifest's bytes. */
+/** Detects the media type of a manifest. */
 
 import { failure } from "../../lib/errors.ts";
 import { parseJson, requireObject } from "../format/json.ts";
@@ -8,11 +8,14 @@ const dockerList = "application/vnd.docker.distribution.manifest.list.v2+json";
 const ociManifest = "application/vnd.oci.image.manifest.v1+json";
 const ociIndex = "application/vnd.oci.image.index.v1+json";
 
-/** Media types that we can read, for the Accept header. */
+/** The supported manifest media types, for the Accept header. */
 export const manifestTypes: readonly string[] = [dockerManifest, dockerList, ociIndex, ociManifest];
 
-/** The media type of a manifest or index; OCI's may say it only by their shape. Throws for what is no image of today. */
-export function mediaTypeOf(bytes: Uint8Array, name: string): string {
+/**
+ * Returns the media type of a manifest or index. OCI documents may omit it, in which case it is
+ * inferred from their fields. Throws for obsolete or unsupported formats.
+ */
+export function detectMediaType(bytes: Uint8Array, name: string): string {
   const json = requireObject(
     parseJson(bytes, `the manifest of ${name}`),
     `the manifest of ${name}`,
@@ -30,10 +33,10 @@ export function mediaTypeOf(bytes: Uint8Array, name: string): string {
   }
   if (Array.isArray(json["manifests"])) return ociIndex;
   if (Array.isArray(json["layers"])) return ociManifest;
-  throw failure("invalid", `the manifest of ${name} is neither an image's nor an index`);
+  throw failure("invalid", `the manifest of ${name} is neither an image manifest nor an index`);
 }
 
-/** Whether a media type is that of an index, whose entries are one for each platform. */
+/** Returns true for the media type of an index, which lists one manifest per platform. */
 export function isIndexType(mediaType: string): boolean {
   return mediaType === dockerList || mediaType === ociIndex;
 }

@@ -1,4 +1,7 @@
-/** Goal: an upload goes on where it broke, at registries that remember how far it came. How: a small one on loopback that cuts. */
+/**
+ * Verifies that an interrupted upload is resumed if the registry tracks its progress. Uses a small
+ * registry on loopback that drops connections.
+ */
 import { createHash, randomBytes } from "node:crypto";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -18,7 +21,7 @@ let client: RegistryClient;
 let server: Server;
 let host: string;
 let received: Buffer;
-/** Bytes after which an upload is cut, for each of the next ones. */
+/** For each upcoming upload, the number of bytes after which the connection is dropped. */
 let cuts: number[];
 let asked: string[];
 
@@ -60,7 +63,7 @@ afterEach(async () => {
   server.close();
 });
 
-test("a cut upload is continued from the byte that is missing", async () => {
+test("resumes an interrupted upload at the first missing byte", async () => {
   cuts = [100_000];
   const target = new PushTarget(client, parseReference(`${host}/a/b:1`), null);
   const upload = await target.begin(digest, null, signal);
@@ -75,11 +78,13 @@ test("a cut upload is continued from the byte that is missing", async () => {
   expect(asked).toEqual(["POST", "PUT", "GET", "PUT 100000-299999"]);
 });
 
-test("an address of another host in the clear is refused", async () => {
+test("rejects a plain HTTP upload location on another host", async () => {
   server.removeAllListeners("request");
   server.on("request", (_request, response) =>
     response.writeHead(202, { location: "http://registry.example/v2/x" }).end(),
   );
   const target = new PushTarget(client, parseReference(`${host}/a/b:1`), null);
-  await expect(target.begin(digest, null, signal)).rejects.toThrow("in the clear: refused");
+  await expect(target.begin(digest, null, signal)).rejects.toThrow(
+    "refusing to upload over plain HTTP",
+  );
 });

@@ -1,4 +1,4 @@
-/** One repository of a registry as the place that an image is pushed to (distribution-spec, "Push"). */
+/** Pushes images to one repository of a registry (distribution-spec, "Push"). */
 
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
@@ -6,28 +6,28 @@ import type { Reference } from "../format/reference.ts";
 import type { ImageTarget, Upload } from "../format/registry.ts";
 import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
+import { toPushError } from "./errors.ts";
 import { parseChallenges } from "./http/challenge.ts";
 import { readText } from "./http/read.ts";
-import { type Answer, shown } from "./http/transport.ts";
-import { answerBytesMax } from "./limits.ts";
-import { pushRefusalOf } from "./refusal.ts";
+import { describeRequest, type HttpResponse } from "./http/transport.ts";
+import { responseBytesMax } from "./limits.ts";
 
-/** The address of an upload's next request. */
-interface Place {
+/** The URL for the next request of an upload. */
+interface UploadLocation {
   readonly endpoint: Endpoint;
-  /** With the query that the registry gave, which holds the upload's state. */
+  /** The path, including the query in which the registry encodes the upload's state. */
   readonly path: string;
 }
 
 interface UploadState {
-  place: Place;
+  place: UploadLocation;
   /** The number of attempts that have started. */
   attempts: number;
 }
-interface Sending {
+interface SendOptions {
   readonly blob: Descriptor;
   readonly open: (offset: number) => Promise<AsyncIterable<Uint8Array>>;
-  readonly tell: (sent: number) => void;
+  readonly onProgress: (sent: number) => void;
   readonly signal: AbortSignal;
 }
 
@@ -36,10 +36,13 @@ export class PushTarget implements ImageTarget {
   readonly #path: string;
   readonly #domain: string;
   readonly #credentials: RegistryCredentials | null;
-  /** Mirrors take nothing; after the first answer, the one that gave it. */
+  /**
+   * The endpoints to try, excluding mirrors, which do not accept pushes. After the first response,
+   * only the endpoint that sent it is kept.
+   */
   #endpoints: readonly Endpoint[] | null = null;
 
-  /** The tag of `reference` counts for nothing. */
+  /** The tag of `reference` is ignored. */
   constructor(
     client: RegistryClient,
     reference: Reference,
@@ -53,35 +56,37 @@ export class PushTarget implements ImageTarget {
 
   async has(digest: string, signal: AbortSignal): Promise<boolean> {
     const path = `/v2/${this.#path}/blobs/${digest}`;
-    const { response: answer } = await this.#ask({ method: "HEAD", path, signal });
-    answer.drop();
-    if (answer.status === 404) return false;
-    // An answer to a HEAD has no body: what may not be asked is told by the upload's own refusal.
-    return answer.status < 400;
+    const { response: response } = await this.#request({ method: "HEAD", path, signal });
+    response.drop();
+    if (response.status === 404) return false;
+    // A HEAD response has no body, so treat any error as a missing blob and let the upload report
+    // the reason.
+    return response.status < 400;
   }
 
   async begin(digest: string, from: string | null, signal: AbortSignal): Promise<Upload | null> {
     const uploads = `/v2/${this.#path}/blobs/uploads/`;
-    const post = async (path: string) => await this.#ask({ method: "POST", path, signal });
-    let answered: EndpointResponse | null = null;
+    const post = async (path: string) => await this.#request({ method: "POST", path, signal });
+    let result: EndpointResponse | null = null;
     if (from !== null) {
       const query = new URLSearchParams({ mount: digest, from });
-      answered = await post(`${uploads}?${query}`);
-      if (answered.response.status === 201) {
-        answered.response.drop();
+      result = await post(`${uploads}?${query}`);
+      if (result.response.status === 201) {
+        result.response.drop();
         return null;
       }
-      if (answered.response.status >= 400) {
-        // A user who may not read the other repository can still send the blob.
-        answered.response.drop();
-        answered = null;
+      if (result.response.status >= 400) {
+        // A user who cannot read the source repository can still upload the blob.
+        result.response.drop();
+        result = null;
       }
     }
-    const begun = await accepted(answered ?? (await post(uploads)));
-    begun.response.drop();
-    const state = { place: await this.#placeOf(begun), attempts: 0 };
+    const started = await requireSuccess(result ?? (await post(uploads)));
+    started.response.drop();
+    const state = { place: await this.#resolveLocation(started), attempts: 0 };
     return {
-      send: (blob, open, tell, sending) => this.#send(state, { blob, open, tell, signal: sending }),
+      send: (blob, open, onProgress, sendSignal) =>
+        this.#send(state, { blob, open, onProgress, signal: sendSignal }),
     };
   }
 
@@ -90,81 +95,101 @@ export class PushTarget implements ImageTarget {
     { descriptor, bytes }: { readonly descriptor: Descriptor; readonly bytes: Uint8Array },
     signal: AbortSignal,
   ): Promise<void> {
-    const answered = await this.#ask({
+    const result = await this.#request({
       method: "PUT",
       path: `/v2/${this.#path}/manifests/${tag}`,
       headers: { "content-type": descriptor.mediaType },
       body: { length: bytes.byteLength, open: async () => oneChunk(bytes) },
       signal,
     });
-    (await accepted(answered)).response.drop();
+    (await requireSuccess(result)).response.drop();
   }
 
-  async #send(upload: UploadState, { blob, open, tell, signal }: Sending): Promise<void> {
-    const offset = upload.attempts > 0 ? await this.#received(upload, blob, signal) : 0;
+  async #send(
+    upload: UploadState,
+    { blob, open, onProgress: tell, signal }: SendOptions,
+  ): Promise<void> {
+    const offset = upload.attempts > 0 ? await this.#resumeOffset(upload, blob, signal) : 0;
     upload.attempts += 1;
     const { endpoint, path } = upload.place;
     const separator = path.includes("?") ? "&" : "?";
-    const range = offset > 0 && offset < blob.size;
-    const question = {
+    const isResumed = offset > 0 && offset < blob.size;
+    const request = {
       method: "PUT",
       path: `${path}${separator}digest=${encodeURIComponent(blob.digest)}`,
       headers: {
         "content-type": "application/octet-stream",
-        ...(range && { "content-range": `${offset}-${blob.size - 1}` }),
+        ...(isResumed && { "content-range": `${offset}-${blob.size - 1}` }),
       },
       body: {
         length: blob.size - offset,
-        open: async () => counted(await open(offset), offset, tell),
+        open: async () => withProgress(await open(offset), offset, tell),
       },
       waitMs: this.#client.blobWaitMs(upload.attempts),
       signal,
     } as const;
-    (await accepted(await this.#ask(question, endpoint))).response.drop();
+    (await requireSuccess(await this.#request(request, endpoint))).response.drop();
   }
 
-  /** How many bytes of a broken upload the registry has. One that it has forgotten is begun anew. */
-  async #received(upload: UploadState, blob: Descriptor, signal: AbortSignal): Promise<number> {
+  /**
+   * Returns how many bytes of an interrupted upload the registry has. If it cannot be resumed,
+   * starts a new upload and returns 0.
+   */
+  async #resumeOffset(upload: UploadState, blob: Descriptor, signal: AbortSignal): Promise<number> {
     const { endpoint, path } = upload.place;
-    const answered = await this.#ask({ method: "GET", path, signal }, endpoint);
-    const { response: answer } = answered;
-    answer.drop();
-    const last = Number(/^(?:bytes=)?0-(\d+)$/.exec(answer.header("range") ?? "")?.[1] ?? 0);
-    // An empty upload has the range 0-0, as one with a single byte.
-    if (answer.status < 300 && last > 0 && last < blob.size) {
-      if (answer.header("location") !== null) upload.place = await this.#placeOf(answered);
+    const result = await this.#request({ method: "GET", path, signal }, endpoint);
+    const { response: response } = result;
+    response.drop();
+    const last = Number(/^(?:bytes=)?0-(\d+)$/.exec(response.header("range") ?? "")?.[1] ?? 0);
+    // The range 0-0 is ambiguous: it can mean zero bytes or one byte.
+    if (response.status < 300 && last > 0 && last < blob.size) {
+      if (response.header("location") !== null) upload.place = await this.#resolveLocation(result);
       return last + 1;
     }
     const uploads = `/v2/${this.#path}/blobs/uploads/`;
-    const begun = await accepted(await this.#ask({ method: "POST", path: uploads, signal }));
-    begun.response.drop();
-    upload.place = await this.#placeOf(begun);
+    const started = await requireSuccess(
+      await this.#request({ method: "POST", path: uploads, signal }),
+    );
+    started.response.drop();
+    upload.place = await this.#resolveLocation(started);
     return 0;
   }
 
-  async #ask(
-    question: RegistryRequest,
+  async #request(
+    request: RegistryRequest,
     endpoint: Endpoint | null = null,
   ): Promise<EndpointResponse> {
     this.#endpoints ??= (await this.#client.endpoints(this.#domain)).filter(
       ({ isMirror }) => !isMirror,
     );
-    const own = endpoint === null || this.#endpoints.includes(endpoint);
-    const answered = await this.#client.send(
+    const isRegistryEndpoint = endpoint === null || this.#endpoints.includes(endpoint);
+    const result = await this.#client.send(
       endpoint === null ? this.#endpoints : [endpoint],
-      question,
-      // Another host has its own secrets in the address that the registry gave.
-      { credentials: own ? this.#credentials : null, scope: `repository:${this.#path}:pull,push` },
+      request,
+      // Do not send credentials to another host. The upload URL carries its own authorization.
+      {
+        credentials: isRegistryEndpoint ? this.#credentials : null,
+        scope: `repository:${this.#path}:pull,push`,
+      },
     );
-    if (endpoint === null) this.#endpoints = [answered.endpoint];
-    return answered;
+    if (endpoint === null) this.#endpoints = [result.endpoint];
+    return result;
   }
 
-  /** The address that an answer sends the next request to. One of the registry's own host is asked as the registry is, whatever scheme it names. */
-  async #placeOf({ response: answer, endpoint }: EndpointResponse): Promise<Place> {
-    const location = answer.header("location");
+  /**
+   * Resolves the Location header of a response. A URL on the registry's own host uses the current
+   * endpoint, whatever its scheme.
+   */
+  async #resolveLocation({
+    response: response,
+    endpoint,
+  }: EndpointResponse): Promise<UploadLocation> {
+    const location = response.header("location");
     if (location === null || !URL.canParse(location, endpoint.base)) {
-      throw failure("unavailable", `${endpoint.base}: the answer to an upload has no Location`);
+      throw failure(
+        "unavailable",
+        `${endpoint.base}: the upload response has no valid Location header`,
+      );
     }
     const url = new URL(location, endpoint.base);
     const path = `${url.pathname}${url.search}`;
@@ -174,40 +199,40 @@ export class PushTarget implements ImageTarget {
     if (other !== undefined) return { endpoint: other, path };
     throw failure(
       "invalid",
-      `${endpoint.base} wants an upload at ${url.origin}, in the clear: refused`,
+      `${endpoint.base} redirects the upload to ${url.origin}: refusing to upload over plain HTTP`,
     );
   }
 }
 
-/** Rejects with the registry's refusal when the answer is one. */
-async function accepted(answered: EndpointResponse): Promise<EndpointResponse> {
-  const { response: answer, endpoint } = answered;
-  if (answer.status < 400) return answered;
-  const text = await refusalText(answer, endpoint);
-  throw pushRefusalOf(answer.status, text, parseChallenges(answer.headers("www-authenticate")));
+/** Returns a successful response, or rejects with the registry's error. */
+async function requireSuccess(result: EndpointResponse): Promise<EndpointResponse> {
+  const { response: response, endpoint } = result;
+  if (response.status < 400) return result;
+  const text = await readErrorBody(response, endpoint);
+  throw toPushError(response.status, text, parseChallenges(response.headers("www-authenticate")));
 }
 
-async function refusalText(answer: Answer, endpoint: Endpoint): Promise<string> {
+async function readErrorBody(response: HttpResponse, endpoint: Endpoint): Promise<string> {
   try {
-    const what = shown({ method: "PUT", url: endpoint.base });
-    return await readText(answer.body, answerBytesMax, what);
+    const label = describeRequest({ method: "PUT", url: endpoint.base });
+    return await readText(response.body, responseBytesMax, label);
   } catch (error) {
-    // The status alone says enough when the connection ends before the words.
+    // If the connection closes before the body arrives, the status alone is enough.
     if (error instanceof ShoalError && error.code === "invalid") throw error;
     return "";
   }
 }
 
-async function* counted(
+async function* withProgress(
   bytes: AsyncIterable<Uint8Array>,
   offset: number,
-  tell: (sent: number) => void,
+  onProgress: (sent: number) => void,
 ): AsyncGenerator<Uint8Array> {
   let sent = offset;
   for await (const chunk of bytes) {
     yield chunk;
     sent += chunk.byteLength;
-    tell(sent);
+    onProgress(sent);
   }
 }
 

@@ -1,4 +1,4 @@
-/** One repository of a registry as a source of images. */
+/** Pulls manifests and blobs from one repository of a registry. */
 
 import { createHash } from "node:crypto";
 import { failure } from "../../lib/errors.ts";
@@ -10,81 +10,98 @@ import { familiarName, familiarReference, type Reference } from "../format/refer
 import type { BlobSource } from "../format/registry.ts";
 import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
+import { toPullError, UnknownImage } from "./errors.ts";
 import { parseChallenges } from "./http/challenge.ts";
 import { readBytes, readText } from "./http/read.ts";
-import { type Answer, unreachable } from "./http/transport.ts";
-import { answerBytesMax, manifestBytesMax, tagsMax } from "./limits.ts";
-import { manifestTypes, mediaTypeOf } from "./media-type.ts";
-import { refusalOf, UnknownImage } from "./refusal.ts";
+import { connectionError, type HttpResponse } from "./http/transport.ts";
+import { manifestBytesMax, responseBytesMax, tagsMax } from "./limits.ts";
+import { detectMediaType, manifestTypes } from "./media-type.ts";
 
 interface Manifest {
   readonly descriptor: Descriptor;
   readonly bytes: Uint8Array;
 }
 
-/** Blobs that this node has. */
-export type KeptBlobs = Pick<ImageStore, "holds" | "openBlob">;
+/** The blobs stored on this node. */
+export type LocalBlobs = Pick<ImageStore, "holds" | "openBlob">;
 
 export class Repository implements BlobSource {
   readonly limitsFirstByte = true;
-  /** How often each blob was requested. */
+  /** The number of requests made for each blob. */
   readonly #attempts = new Map<string, number>();
   readonly #client: RegistryClient;
   readonly #reference: Reference;
   readonly #credentials: RegistryCredentials | null;
-  readonly #kept: KeptBlobs | null;
-  /** Endpoints that may still be asked, from the one that answered last. */
+  readonly #localBlobs: LocalBlobs | null;
+  /** The remaining endpoints, starting with the one that responded last. */
   #endpoints: readonly Endpoint[] | null = null;
 
-  /** The tag of `reference` counts for nothing. */
+  /** The tag of `reference` is ignored. */
   constructor(
     client: RegistryClient,
     reference: Reference,
     credentials: RegistryCredentials | null,
-    kept: KeptBlobs | null = null,
+    localBlobs: LocalBlobs | null = null,
   ) {
     this.#client = client;
     this.#reference = reference;
     this.#credentials = credentials;
-    this.#kept = kept;
+    this.#localBlobs = localBlobs;
   }
 
   async manifest(reference: string, signal: AbortSignal): Promise<Manifest> {
     const headers = { accept: manifestTypes.join(", ") };
     const path = `manifests/${reference}`;
-    const same = isDigest(reference) ? null : await this.#unchanged(path, headers, signal);
-    if (same !== null) return same;
-    const { response: answer, endpoint } = await this.#ask({
+    const cached = isDigest(reference) ? null : await this.#cachedManifest(path, headers, signal);
+    if (cached !== null) return cached;
+    const { response: response, endpoint } = await this.#requestOrThrow({
       method: "GET",
       path,
       headers,
       signal,
     });
-    const named = nameOf(this.#reference, reference);
-    const bytes = await this.#whole(answer, endpoint, path, manifestBytesMax);
+    const displayName = formatReference(this.#reference, reference);
+    const bytes = await this.#readBody(response, endpoint, path, manifestBytesMax);
     const digest = `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
-    const told = isDigest(reference) ? reference : answer.header("docker-content-digest");
-    if (told !== null && told !== digest && told.startsWith("sha256:")) {
-      throw failure("invalid", `manifest verification failed for digest ${told}: got ${digest}`);
+    const expectedDigest = isDigest(reference)
+      ? reference
+      : response.header("docker-content-digest");
+    if (
+      expectedDigest !== null &&
+      expectedDigest !== digest &&
+      expectedDigest.startsWith("sha256:")
+    ) {
+      throw failure(
+        "invalid",
+        `manifest verification failed for digest ${expectedDigest}: got ${digest}`,
+      );
     }
-    const mediaType = mediaTypeOf(bytes, named);
+    const mediaType = detectMediaType(bytes, displayName);
     return { descriptor: { mediaType, digest, size: bytes.length }, bytes };
   }
 
-  /** The tag's manifest when it is here already: Docker Hub counts those that are sent, not the questions. */
-  async #unchanged(
+  /**
+   * Returns the local copy of a tag's manifest if it is current. This uses HEAD, which does not
+   * count toward Docker Hub's pull limit.
+   */
+  async #cachedManifest(
     path: string,
     headers: Readonly<Record<string, string>>,
     signal: AbortSignal,
   ): Promise<Manifest | null> {
-    if (this.#kept === null) return null;
-    const { response: answer } = await this.#askAny({ method: "HEAD", path, headers, signal });
-    answer.drop();
-    const digest = answer.header("docker-content-digest") ?? "";
-    // Also after a refusal: only the answer to a GET says why.
-    if (answer.status !== 200 || !isDigest(digest) || !this.#kept.holds(digest)) return null;
-    const bytes = await readBytes(await this.#kept.openBlob(digest, 0), manifestBytesMax, digest);
-    const mediaType = mediaTypeOf(bytes, familiarName(this.#reference));
+    if (this.#localBlobs === null) return null;
+    const { response: response } = await this.#request({ method: "HEAD", path, headers, signal });
+    response.drop();
+    const digest = response.header("docker-content-digest") ?? "";
+    // Fall back to GET after an error too, because only a GET response includes the reason.
+    if (response.status !== 200 || !isDigest(digest) || !this.#localBlobs.holds(digest))
+      return null;
+    const bytes = await readBytes(
+      await this.#localBlobs.openBlob(digest, 0),
+      manifestBytesMax,
+      digest,
+    );
+    const mediaType = detectMediaType(bytes, familiarName(this.#reference));
     return { descriptor: { mediaType, digest, size: bytes.length }, bytes };
   }
 
@@ -97,26 +114,30 @@ export class Repository implements BlobSource {
     const attempt = (this.#attempts.get(descriptor.digest) ?? 0) + 1;
     this.#attempts.set(descriptor.digest, attempt);
     const waitMs = this.#client.blobWaitMs(attempt);
-    const whole = { method: "GET", path, waitMs, signal } as const;
-    const part = { ...whole, headers: { range: `bytes=${offset}-` } };
-    let answered = await this.#askAny(offset === 0 ? whole : part);
-    // A server that refuses the range still has the whole.
-    if (answered.response.status === 416) {
-      answered.response.drop();
-      answered = await this.#askAny(whole);
+    const fullRequest = { method: "GET", path, waitMs, signal } as const;
+    const rangeRequest = { ...fullRequest, headers: { range: `bytes=${offset}-` } };
+    let result = await this.#request(offset === 0 ? fullRequest : rangeRequest);
+    // If the server rejects the range, request the whole blob.
+    if (result.response.status === 416) {
+      result.response.drop();
+      result = await this.#request(fullRequest);
     }
-    const { response: answer, endpoint } = await this.#accepted(answered, path);
-    const isPart = answer.status === 206 && startOf(answer) === offset;
-    return readFrom(answer, isPart ? 0 : offset, this.#urlOf(endpoint, path));
+    const { response: response, endpoint } = await this.#requireSuccess(result, path);
+    const isPartial = response.status === 206 && parseRangeStart(response) === offset;
+    return readFrom(response, isPartial ? 0 : offset, this.#buildUrl(endpoint, path));
   }
 
-  /** All tags, in the registry's order. */
+  /** Lists all tags in the registry's order. */
   async tags(signal: AbortSignal): Promise<readonly string[]> {
     const tags: string[] = [];
     let path: string | null = "tags/list?n=1000";
     while (path !== null) {
-      const { response: answer, endpoint } = await this.#ask({ method: "GET", path, signal });
-      const bytes = await this.#whole(answer, endpoint, path, answerBytesMax);
+      const { response: response, endpoint } = await this.#requestOrThrow({
+        method: "GET",
+        path,
+        signal,
+      });
+      const bytes = await this.#readBody(response, endpoint, path, responseBytesMax);
       const page = parseLimitedJson(new TextDecoder().decode(bytes), "the list of tags") as {
         tags?: unknown;
       };
@@ -125,88 +146,94 @@ export class Repository implements BlobSource {
         throw failure("invalid", `${familiarName(this.#reference)} has more than ${tagsMax} tags`);
       }
       const next = /<[^<>]{0,2048}\/tags\/(list\?[^<>]{0,2048})>\s*;\s*rel="?next/.exec(
-        answer.header("link") ?? "",
+        response.header("link") ?? "",
       );
       path = next === null ? null : `tags/${next[1]}`;
     }
     return tags;
   }
 
-  async #ask(question: RegistryRequest): Promise<EndpointResponse> {
-    return await this.#accepted(await this.#askAny(question), question.path);
+  async #requestOrThrow(request: RegistryRequest): Promise<EndpointResponse> {
+    return await this.#requireSuccess(await this.#request(request), request.path);
   }
 
-  async #askAny(question: RegistryRequest): Promise<EndpointResponse> {
+  async #request(request: RegistryRequest): Promise<EndpointResponse> {
     this.#endpoints ??= await this.#client.endpoints(this.#reference.domain);
     const { path } = this.#reference;
     const access = { credentials: this.#credentials, scope: `repository:${path}:pull` };
-    const whole = { ...question, path: `/v2/${path}/${question.path}` };
-    const answered = await this.#client.send(this.#endpoints, whole, access);
-    this.#endpoints = this.#endpoints.slice(this.#endpoints.indexOf(answered.endpoint));
-    return answered;
+    const fullRequest = { ...request, path: `/v2/${path}/${request.path}` };
+    const result = await this.#client.send(this.#endpoints, fullRequest, access);
+    this.#endpoints = this.#endpoints.slice(this.#endpoints.indexOf(result.endpoint));
+    return result;
   }
 
-  /** Rejects with the refusal when the answer is one. */
-  async #accepted(answered: EndpointResponse, path: string): Promise<EndpointResponse> {
-    const { response: answer, endpoint } = answered;
-    if (answer.status < 400) return answered;
-    const text = await readText(answer.body, answerBytesMax, this.#urlOf(endpoint, path));
+  /** Returns a successful response, or rejects with the registry's error. */
+  async #requireSuccess(result: EndpointResponse, path: string): Promise<EndpointResponse> {
+    const { response: response, endpoint } = result;
+    if (response.status < 400) return result;
+    const text = await readText(response.body, responseBytesMax, this.#buildUrl(endpoint, path));
     const tag = /^manifests\/(.*)$/.exec(path)?.[1] ?? null;
-    const refusal = refusalOf(
-      answer.status,
+    const refusal = toPullError(
+      response.status,
       text,
-      parseChallenges(answer.headers("www-authenticate")),
+      parseChallenges(response.headers("www-authenticate")),
       {
         name: familiarName(this.#reference),
-        reference: tag === null ? familiarReference(this.#reference) : nameOf(this.#reference, tag),
+        reference:
+          tag === null ? familiarReference(this.#reference) : formatReference(this.#reference, tag),
       },
     );
-    // Docker Hub answers 401 for a repository that does not exist. None of its official images is private.
+    // Docker Hub returns 401 for a repository that does not exist. Official images are never
+    // private, so for them 401 means not found.
     const isOfficial = !familiarName(this.#reference).includes("/");
-    const isUnknown = answer.status === 404 || (answer.status === 401 && isOfficial);
+    const isUnknown = response.status === 404 || (response.status === 401 && isOfficial);
     throw tag !== null && isUnknown && refusal.code === "not-found"
       ? new UnknownImage(refusal.message)
       : refusal;
   }
 
-  async #whole(
-    answer: Answer,
+  async #readBody(
+    response: HttpResponse,
     endpoint: Endpoint,
     path: string,
     bytesMax: number,
   ): Promise<Uint8Array> {
-    const url = this.#urlOf(endpoint, path);
-    return await readBytes(readFrom(answer, 0, url), bytesMax, url);
+    const url = this.#buildUrl(endpoint, path);
+    return await readBytes(readFrom(response, 0, url), bytesMax, url);
   }
 
-  #urlOf(endpoint: Endpoint, path: string): string {
+  #buildUrl(endpoint: Endpoint, path: string): string {
     return `${endpoint.base}/v2/${this.#reference.path}/${path}`;
   }
 }
 
-/** The body without its first `skip` bytes; a connection that breaks is "unavailable". */
-async function* readFrom(answer: Answer, skip: number, url: string): AsyncIterable<Uint8Array> {
-  let left = skip;
+/** Streams the body, skipping the first `skip` bytes. A dropped connection throws "unavailable". */
+async function* readFrom(
+  response: HttpResponse,
+  skip: number,
+  url: string,
+): AsyncIterable<Uint8Array> {
+  let bytesToSkip = skip;
   try {
-    for await (const chunk of answer.body) {
-      if (left >= chunk.length) left -= chunk.length;
+    for await (const chunk of response.body) {
+      if (bytesToSkip >= chunk.length) bytesToSkip -= chunk.length;
       else {
-        yield left === 0 ? chunk : chunk.subarray(left);
-        left = 0;
+        yield bytesToSkip === 0 ? chunk : chunk.subarray(bytesToSkip);
+        bytesToSkip = 0;
       }
     }
   } catch (error) {
-    throw unreachable({ method: "GET", url }, error);
+    throw connectionError({ method: "GET", url }, error);
   }
 }
 
-/** Where a 206 begins. */
-function startOf(answer: Answer): number | null {
-  const match = /^bytes (\d+)-/.exec(answer.header("content-range") ?? "");
+/** Returns the start offset of a 206 response. */
+function parseRangeStart(response: HttpResponse): number | null {
+  const match = /^bytes (\d+)-/.exec(response.header("content-range") ?? "");
   return match === null ? null : Number(match[1]);
 }
 
-/** `busybox:1.36` or `busybox@sha256:…`. */
-function nameOf(reference: Reference, tagOrDigest: Digest | string): string {
+/** Formats a reference such as `busybox:1.36` or `busybox@sha256:…`. */
+function formatReference(reference: Reference, tagOrDigest: Digest | string): string {
   return `${familiarName(reference)}${isDigest(tagOrDigest) ? "@" : ":"}${tagOrDigest}`;
 }

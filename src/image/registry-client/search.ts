@@ -1,4 +1,6 @@
-/** `docker search`: Docker Hub's first API; of other registries the names in their catalog. */
+/**
+ * Implements `docker search`, using the v1 API for Docker Hub and the catalog for other registries.
+ */
 
 import { failure } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
@@ -7,14 +9,14 @@ import { familiarName, parseReference } from "../format/reference.ts";
 import type { RegistryClient } from "./client.ts";
 import { hubDomain } from "./endpoints.ts";
 import { readText } from "./http/read.ts";
-import { answerBytesMax } from "./limits.ts";
+import { responseBytesMax } from "./limits.ts";
 
-/** Docker Hub answers searches at another host than pulls. */
+/** Docker Hub serves searches from a different host than pulls. */
 const searchHost = "index.docker.io";
-/** Names of a catalog that are looked through. */
+/** Maximum number of catalog entries to search. */
 const catalogNamesMax = 1_000;
 
-/** Results in the registry's order, at most `limit`. */
+/** Returns at most `limit` results, in the registry's order. */
 export async function searchRegistry(
   client: RegistryClient,
   term: string,
@@ -25,30 +27,31 @@ export async function searchRegistry(
   const { domain } = parseReference(term);
   const isHub = domain === hubDomain;
   const endpoints = await client.endpoints(isHub ? searchHost : domain);
-  const words = isHub
+  const query = isHub
     ? term.replace(/^(?:index\.)?docker\.io\//, "")
     : term.slice(domain.length + 1);
   const path = isHub
-    ? `/v1/search?${new URLSearchParams({ q: words, n: String(limit) })}`
+    ? `/v1/search?${new URLSearchParams({ q: query, n: String(limit) })}`
     : `/v2/_catalog?n=${catalogNamesMax}`;
   const scope = isHub ? "" : "registry:catalog:*";
-  const question = { method: "GET", path, signal } as const;
-  const { response: answer, endpoint } = await client.send(endpoints, question, {
+  const request = { method: "GET", path, signal } as const;
+  const { response: response, endpoint } = await client.send(endpoints, request, {
     credentials,
     scope,
   });
-  const text = await readText(answer.body, answerBytesMax, `searching ${endpoint.base}`);
-  if (answer.status !== 200) {
-    throw failure("unavailable", `Unexpected status code ${answer.status} of ${endpoint.base}`);
+  const text = await readText(response.body, responseBytesMax, `searching ${endpoint.base}`);
+  if (response.status !== 200) {
+    throw failure("unavailable", `Unexpected status code ${response.status} of ${endpoint.base}`);
   }
   const json = parseLimitedJson(text, "the registry's search result") as {
     readonly results?: unknown;
     readonly repositories?: unknown;
   };
-  if (isHub) return Array.isArray(json.results) ? json.results.slice(0, limit).map(resultOf) : [];
+  if (isHub)
+    return Array.isArray(json.results) ? json.results.slice(0, limit).map(parseSearchResult) : [];
   const names = Array.isArray(json.repositories) ? json.repositories.map(String) : [];
   return names
-    .filter((name) => name.includes(words))
+    .filter((name) => name.includes(query))
     .slice(0, limit)
     .map((path) => {
       const name = familiarName({ domain, path, tag: null, digest: null });
@@ -56,7 +59,7 @@ export async function searchRegistry(
     });
 }
 
-function resultOf(json: unknown): SearchResult {
+function parseSearchResult(json: unknown): SearchResult {
   const result = json as Readonly<Record<string, unknown>>;
   return {
     name: String(result["name"] ?? ""),

@@ -1,8 +1,11 @@
-/** Goal: what strangers write is read as docker reads it. How: tables for challenges, proxies and refusals. */
+/**
+ * Table tests verifying that challenges, proxy settings and registry errors are parsed as in
+ * Docker.
+ */
 import { describe, expect, test } from "vitest";
+import { retryAfterMs, toPullError } from "./errors.ts";
 import { parseChallenges } from "./http/challenge.ts";
-import { isWithin, proxyFor } from "./http/proxy.ts";
-import { refusalOf, retryAfterMs } from "./refusal.ts";
+import { isInCidr, proxyFor } from "./http/proxy.ts";
 
 describe("challenges", () => {
   const cases: readonly (readonly [string, readonly string[], readonly object[]])[] = [
@@ -72,7 +75,7 @@ describe("proxies", () => {
   ])("%s goes through %s", (url, proxy) => {
     expect(proxyFor(new URL(url), environment)).toBe(proxy);
   });
-  test("none is set, or all are excepted", () => {
+  test("uses no proxy if none is set or all hosts are excluded", () => {
     expect(proxyFor(new URL("https://a.example"), {})).toBeNull();
     expect(proxyFor(new URL("https://a.example"), { ...environment, NO_PROXY: "*" })).toBeNull();
   });
@@ -81,12 +84,12 @@ describe("proxies", () => {
     ["::1", "127.0.0.0/8", false],
     ["127.0.0.1", "127.0.0.0/33", false],
     ["name", "127.0.0.0/8", false],
-  ])("%s lies in %s: %s", (address, block, expected) => {
-    expect(isWithin(address, block)).toBe(expected);
+  ])("%s is in %s: %s", (address, block, expected) => {
+    expect(isInCidr(address, block)).toBe(expected);
   });
 });
 
-describe("refusals", () => {
+describe("registry errors", () => {
   const errors = (code: string, message: string) => JSON.stringify({ errors: [{ code, message }] });
   const asked = { name: "a/b", reference: "a/b:1" };
   test.each([
@@ -124,7 +127,7 @@ describe("refusals", () => {
     [500, "null", "", "unavailable", "received unexpected HTTP status: 500"],
     [400, '{"errors":[null]}', "", "invalid", "received unexpected HTTP status: 400"],
   ])("%i %s %s", (status, body, header, code, message) => {
-    const error = refusalOf(status, body, parseChallenges([header]), asked);
+    const error = toPullError(status, body, parseChallenges([header]), asked);
     expect({ code: error.code, message: error.message }).toEqual({ code, message });
   });
 

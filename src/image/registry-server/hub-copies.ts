@@ -1,4 +1,7 @@
-/** Docker Hub behind this node's registry: what clients ask for comes by the client that pulls images, and is kept for the next ones. */
+/**
+ * A pull-through cache of Docker Hub. Requested content is fetched with the registry client and
+ * stored for later requests.
+ */
 
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { messageOf, ShoalError } from "../../lib/errors.ts";
@@ -14,22 +17,25 @@ import {
   withManifest,
 } from "../format/repository.ts";
 import { digestOf } from "../store/content/content-store.ts";
-import { hubAnswerMs, hubFreshMs, usedStepMs } from "./limits.ts";
-import { type BlobParts, bringBlob } from "./named-blobs.ts";
-import type { Origin } from "./registry.ts";
+import { hubFreshMs, hubTimeoutMs, lastUsedResolutionMs } from "./limits.ts";
+import { type BlobDependencies, fetchReferencedBlob } from "./referenced-blobs.ts";
+import type { Upstream } from "./registry.ts";
 
-export interface HubCopiesOptions extends BlobParts {
-  /** A repository of Docker Hub. */
+export interface HubCopiesOptions extends BlobDependencies {
+  /** Opens a Docker Hub repository. */
   readonly source: (name: string) => BlobSource;
   readonly log: Log;
-  /** Ends what is under way. */
+  /** Aborts the requests in flight. */
   readonly signal: AbortSignal;
 }
 
-export class HubCopies implements Origin {
+export class HubCopies implements Upstream {
   readonly #options: HubCopiesOptions;
-  /** Manifests that were just asked for: a client asks twice, and the nodes of one service together. */
-  readonly #fresh = new Map<
+  /**
+   * Recent manifest lookups. They are cached because a client requests a manifest twice, and the
+   * nodes of a service pull at the same time.
+   */
+  readonly #recentLookups = new Map<
     string,
     { readonly until: InstantMs; readonly found: Promise<StoredManifest | null> }
   >();
@@ -40,44 +46,48 @@ export class HubCopies implements Origin {
 
   manifest(name: string, reference: string): Promise<StoredManifest | null> {
     const now = this.#options.clock.now();
-    for (const [key, { until }] of this.#fresh) if (until <= now) this.#fresh.delete(key);
+    for (const [key, { until }] of this.#recentLookups)
+      if (until <= now) this.#recentLookups.delete(key);
     const key = `${name} ${reference}`;
-    const known = this.#fresh.get(key);
-    if (known !== undefined) return known.found;
-    const found = this.#ask(name, reference);
-    this.#fresh.set(key, { until: after(now, hubFreshMs), found });
+    const cached = this.#recentLookups.get(key);
+    if (cached !== undefined) return cached.found;
+    const found = this.#fetchManifest(name, reference);
+    this.#recentLookups.set(key, { until: after(now, hubFreshMs), found });
     return found;
   }
 
   blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null> {
     const { source, signal } = this.#options;
-    return bringBlob(this.#options, repository, digest, source(repository.name), signal);
+    return fetchReferencedBlob(this.#options, repository, digest, source(repository.name), signal);
   }
 
-  async #ask(name: string, reference: string): Promise<StoredManifest | null> {
+  async #fetchManifest(name: string, reference: string): Promise<StoredManifest | null> {
     const { source, repositories, blobs, clock, log } = this.#options;
     try {
-      const signal = AbortSignal.any([this.#options.signal, AbortSignal.timeout(hubAnswerMs)]);
+      const signal = AbortSignal.any([this.#options.signal, AbortSignal.timeout(hubTimeoutMs)]);
       const { descriptor, bytes } = await source(name).manifest(reference, signal);
-      const { manifests: _, sizes: __, ...facts } = readManifest(bytes, descriptor.mediaType);
+      const { manifests: _, sizes: __, ...info } = readManifest(bytes, descriptor.mediaType);
       const sha256 = digestOf(bytes);
       const size = bytes.byteLength;
-      const kept = { ...facts, digest: sha256, sha256, size, usedMs: clock.now(), swarm: null };
+      const stored = { ...info, digest: sha256, sha256, size, usedMs: clock.now(), swarm: null };
       const tags = isRegistryDigest(reference) ? [] : [reference];
       await repositories.hold(sha256, async () => {
         await blobs.put(bytes);
-        const change = (now: HostedRepository) => {
-          const before = now.manifests.get(sha256);
-          const isSame = tags.every((tag) => now.tags.get(tag) === sha256);
-          const isRecent = (before?.usedMs ?? 0) > kept.usedMs - usedStepMs;
-          return isSame && isRecent ? now : withManifest(now, kept, tags);
+        const change = (current: HostedRepository) => {
+          const before = current.manifests.get(sha256);
+          const isSame = tags.every((tag) => current.tags.get(tag) === sha256);
+          const isRecent = (before?.usedMs ?? 0) > stored.usedMs - lastUsedResolutionMs;
+          return isSame && isRecent ? current : withManifest(current, stored, tags);
         };
         await repositories.change(name, change, true);
       });
-      return kept;
+      return stored;
     } catch (error) {
       if (!(error instanceof ShoalError) && !(error instanceof DOMException)) throw error;
-      log.debug({ name, reference, error: messageOf(error) }, "Docker Hub gave no manifest");
+      log.debug(
+        { name, reference, error: messageOf(error) },
+        "could not fetch the manifest from Docker Hub",
+      );
       return null;
     }
   }

@@ -1,27 +1,30 @@
-/** Limits of this node's registry, each with its unit. */
+/** Limits and timeouts of this node's registry. */
 
-/** Largest manifest or index, in bytes. */
+/** Maximum size of a manifest or index, in bytes. */
 export const manifestBytesMax: number = 4 * 1024 * 1024;
-/** Largest blob, in bytes. */
+/** Maximum size of a blob, in bytes. */
 export const blobBytesMax: number = 64 * 1024 ** 3;
-/** Uploads that are open at the same time. */
+/** Maximum number of concurrent uploads. */
 export const uploadsMax = 1_000;
-/** How long an upload that stopped, and a blob that no manifest needs, wait for the next push. */
-export const keptMs: number = 24 * 3_600_000;
-/** How often what waited too long is looked for, in milliseconds. */
-export const cleanEveryMs = 3_600_000;
-/** How long Docker Hub may take to name a manifest. */
-export const hubAnswerMs = 15_000;
-/** How long such an answer counts. */
+/** How long stalled uploads and unreferenced blobs are retained for a later push. */
+export const retentionMs: number = 24 * 3_600_000;
+/** The interval between cleanups of expired uploads and blobs. */
+export const cleanupIntervalMs = 3_600_000;
+/** The timeout for fetching a manifest from Docker Hub. */
+export const hubTimeoutMs = 15_000;
+/** How long the result of a Docker Hub manifest lookup is cached. */
 export const hubFreshMs = 10_000;
-/** How long a copy of a Docker Hub image stays after it was last asked for, and how exactly that is written down. */
-export const copyKeptMs: number = 7 * 24 * 3_600_000;
-export const usedStepMs: number = 24 * 3_600_000;
-/** Wait before another manager's images are asked for again, in milliseconds. */
-export const copyAgainMs = 30_000;
-/** Names in one answer. */
-export const pageMax = 1_000;
-/** Largest file of passwords, in bytes. */
+/**
+ * A Docker Hub copy is retained for `copyRetentionMs` after its last use. The time of that use is
+ * updated at most once per `lastUsedResolutionMs`.
+ */
+export const copyRetentionMs: number = 7 * 24 * 3_600_000;
+export const lastUsedResolutionMs: number = 24 * 3_600_000;
+/** The delay before retrying to copy another manager's images. */
+export const copyRetryMs = 30_000;
+/** Maximum number of names in one page of results. */
+export const pageSizeMax = 1_000;
+/** Maximum size of the password file, in bytes. */
 export const passwordsBytesMax: number = 1024 * 1024;
-/** Passwords that were found right and need not be worked out again. */
-export const knownPasswordsMax = 1_000;
+/** Maximum number of cached successful password checks. */
+export const verifiedPasswordsMax = 1_000;

@@ -1,4 +1,4 @@
-/** The use cases of this node's registry, behind its HTTP: pushes, pulls and deletions on its repositories. */
+/** The operations behind the HTTP API of this node's registry: pushes, pulls and deletions. */
 
 import type { Clock } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
@@ -18,58 +18,60 @@ import {
   withoutTag,
 } from "../format/repository.ts";
 import { digestOf } from "../store/content/content-store.ts";
-import { keptMs } from "./limits.ts";
-import { Refusal } from "./refusal.ts";
+import { RegistryError } from "./errors.ts";
+import { retentionMs } from "./limits.ts";
 import type { Repositories } from "./repositories.ts";
 import { sha512Of } from "./sha512.ts";
 import type { Uploads } from "./uploads.ts";
 
-/** Images of Docker Hub, for names that nobody pushed here. */
-export interface Origin {
-  /** The manifest as it is there; null: Docker Hub does not have it, or cannot be asked. Keeps what it finds. */
+/** The upstream registry (Docker Hub), used for names that were not pushed to this registry. */
+export interface Upstream {
+  /**
+   * Fetches and stores a manifest. Returns null if Docker Hub does not have it or is unreachable.
+   */
   manifest(name: string, reference: string): Promise<StoredManifest | null>;
-  /** Brings a blob that a manifest of the repository names. */
+  /** Fetches a blob that a manifest in the repository references. */
   blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null>;
 }
-export interface RegistryParts {
+export interface RegistryDependencies {
   readonly repositories: Repositories;
   readonly uploads: Uploads;
   readonly blobs: SharedBlobs;
   readonly clock: Clock;
-  /** Null: only what was pushed here. */
-  readonly origin: Origin | null;
+  /** The upstream registry, or null to serve only pushed images. */
+  readonly origin: Upstream | null;
   readonly swarm: SwarmRegistries;
 }
-/** The registries of the swarm's other managers; without any its calls do nothing. */
+/** The registries of the swarm's other managers. If there are none, the methods do nothing. */
 export interface SwarmRegistries {
   publish(name: string, manifest: StoredManifest, tags: readonly string[]): Promise<void>;
   untag(name: string, tag: string): Promise<void>;
   remove(name: string, digest: Digest): Promise<void>;
-  /** Brings a blob that only another manager has. */
+  /** Fetches a blob that only another manager has. */
   blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null>;
 }
 
 export class HostedRegistry {
-  readonly #parts: RegistryParts;
+  readonly #dependencies: RegistryDependencies;
 
-  constructor(parts: RegistryParts) {
-    this.#parts = parts;
+  constructor(dependencies: RegistryDependencies) {
+    this.#dependencies = dependencies;
   }
 
   names(): readonly string[] {
-    return this.#parts.repositories.names();
+    return this.#dependencies.repositories.names();
   }
 
-  /** The repository that somebody pushed to. */
+  /** Returns a repository. Throws NAME_UNKNOWN unless it has at least one manifest. */
   repository(name: string): HostedRepository {
-    const found = this.#parts.repositories.get(name);
+    const found = this.#dependencies.repositories.get(name);
     if (found !== null && found.manifests.size > 0) return found;
-    throw new Refusal("NAME_UNKNOWN", `there is no repository ${name}`);
+    throw new RegistryError("NAME_UNKNOWN", `there is no repository ${name}`);
   }
 
-  /** `reference`: a tag or a digest. */
+  /** Returns the manifest for a tag or digest. */
   async manifest(name: string, reference: string): Promise<StoredManifest> {
-    const { repositories, origin } = this.#parts;
+    const { repositories, origin } = this.#dependencies;
     const repository = repositories.get(name);
     if (origin !== null && (repository === null || repository.isCopy)) {
       const known = isRegistryDigest(reference) ? repository?.manifests.get(reference) : undefined;
@@ -79,21 +81,24 @@ export class HostedRegistry {
     const digest = repository?.tags.get(reference) ?? reference;
     const manifest = repository?.manifests.get(digest);
     if (manifest !== undefined) return manifest;
-    throw new Refusal("MANIFEST_UNKNOWN", `${name} has no manifest ${reference}`);
+    throw new RegistryError("MANIFEST_UNKNOWN", `${name} has no manifest ${reference}`);
   }
 
   async blob(name: string, digest: Digest): Promise<StoredBlob> {
-    const { repositories, origin, swarm } = this.#parts;
+    const { repositories, origin, swarm } = this.#dependencies;
     const repository = repositories.get(name);
     const blob = repository?.blobs.get(digest);
     if (blob !== undefined) return blob;
-    const elsewhere = repository?.isCopy ? origin : swarm;
-    const found = repository && (await elsewhere?.blob(repository, digest));
+    const remote = repository?.isCopy ? origin : swarm;
+    const found = repository && (await remote?.blob(repository, digest));
     if (found) return found;
-    throw new Refusal("BLOB_UNKNOWN", `${name} has no blob ${digest}`);
+    throw new RegistryError("BLOB_UNKNOWN", `${name} has no blob ${digest}`);
   }
 
-  /** Keeps a manifest as it came. `reference`: a tag or its digest; `tags`: more tags for it. */
+  /**
+   * Stores a manifest unmodified. `reference` is a tag or the manifest's digest, and `tags` lists
+   * additional tags.
+   */
   async putManifest(
     name: string,
     reference: string,
@@ -101,30 +106,36 @@ export class HostedRegistry {
     type: string,
     tags: readonly string[],
   ): Promise<StoredManifest> {
-    const { repositories, blobs, clock, swarm } = this.#parts;
-    this.#requireOwn(name);
-    const facts = factsOf(bytes, type);
+    const { repositories, blobs, clock, swarm } = this.#dependencies;
+    this.#requireWritable(name);
+    const info = parseManifestInfo(bytes, type);
     const sha256 = digestOf(bytes);
     const byDigest = isRegistryDigest(reference);
     const found = reference.startsWith("sha512:") ? sha512Of(bytes) : sha256;
     if (byDigest && found !== reference) {
-      throw new Refusal("DIGEST_INVALID", `the manifest has the digest ${found}, not ${reference}`);
+      throw new RegistryError(
+        "DIGEST_INVALID",
+        `the manifest has the digest ${found}, not ${reference}`,
+      );
     }
     const allTags = byDigest ? tags : [reference, ...tags];
     let digest = found;
-    const { mediaType, subject, artifactType, annotations } = facts;
-    const more = { mediaType, subject, artifactType, annotations, blobs: facts.blobs };
+    const { mediaType, subject, artifactType, annotations } = info;
+    const fields = { mediaType, subject, artifactType, annotations, blobs: info.blobs };
     const size = bytes.byteLength;
     const usedMs = clock.now();
     await repositories.hold(sha256, async () => {
       await blobs.put(bytes);
       await repositories.change(name, (repository) => {
-        requireParts(repository, facts);
-        // A tag for what was pushed by another digest keeps that one.
-        const same = [...repository.manifests.values()].find((one) => one.sha256 === sha256);
-        if (!byDigest) digest = same?.digest ?? found;
-        const kept = { ...more, digest, sha256, size, usedMs, swarm: same?.swarm ?? null };
-        return withManifest(repository, kept, allTags);
+        requireReferences(repository, info);
+        // When tagging a manifest that was pushed with another digest algorithm, keep its existing
+        // digest.
+        const existing = [...repository.manifests.values()].find(
+          (manifest) => manifest.sha256 === sha256,
+        );
+        if (!byDigest) digest = existing?.digest ?? found;
+        const stored = { ...fields, digest, sha256, size, usedMs, swarm: existing?.swarm ?? null };
+        return withManifest(repository, stored, allTags);
       });
     });
     const kept = await this.manifest(name, digest);
@@ -134,44 +145,51 @@ export class HostedRegistry {
 
   /** Removes a tag, or a manifest with all its tags. */
   async deleteManifest(name: string, reference: string): Promise<void> {
-    const { repositories, clock, blobs, swarm } = this.#parts;
+    const { repositories, clock, blobs, swarm } = this.#dependencies;
     const repository = this.repository(name);
     if (repository.tags.has(reference)) {
       await swarm.untag(name, reference);
-      await repositories.change(name, (now) => withoutTag(now, reference));
+      await repositories.change(name, (current) => withoutTag(current, reference));
       return;
     }
     const manifest = repository.manifests.get(reference);
     if (manifest === undefined) {
-      throw new Refusal("MANIFEST_UNKNOWN", `${name} has no manifest ${reference}`);
+      throw new RegistryError("MANIFEST_UNKNOWN", `${name} has no manifest ${reference}`);
     }
     await swarm.remove(name, reference);
-    await repositories.change(name, (now) => withoutManifest(now, reference, clock.now()));
+    await repositories.change(name, (current) => withoutManifest(current, reference, clock.now()));
     await blobs.drop([manifest.sha256]);
   }
 
   async deleteBlob(name: string, digest: Digest): Promise<void> {
-    const { repositories, blobs } = this.#parts;
+    const { repositories, blobs } = this.#dependencies;
     const blob = repositories.get(name)?.blobs.get(digest);
-    if (blob === undefined) throw new Refusal("BLOB_UNKNOWN", `${name} has no blob ${digest}`);
+    if (blob === undefined)
+      throw new RegistryError("BLOB_UNKNOWN", `${name} has no blob ${digest}`);
     await repositories.change(name, (repository) => {
-      const user = findReferencingManifest(repository, digest);
-      if (user === null) return withoutBlobs(repository, [digest]);
-      throw new Refusal("DENIED", `manifest ${user.digest} needs this blob; delete it first`);
+      const referencing = findReferencingManifest(repository, digest);
+      if (referencing === null) return withoutBlobs(repository, [digest]);
+      throw new RegistryError(
+        "DENIED",
+        `manifest ${referencing.digest} needs this blob; delete it first`,
+      );
     });
     await blobs.drop([blob.sha256]);
   }
 
-  /** Manifests that are attached to `subject`. */
+  /** Returns the manifests that refer to `subject`. */
   referrers(name: string, subject: Digest): readonly StoredManifest[] {
-    const manifests = this.#parts.repositories.get(name)?.manifests.values() ?? [];
+    const manifests = this.#dependencies.repositories.get(name)?.manifests.values() ?? [];
     return [...manifests].filter((manifest) => manifest.subject === subject);
   }
 
-  /** True when another repository has the blob, and this one then has it, too. `from`: the only one that counts. */
+  /**
+   * Mounts a blob from the repository `from`, or from any repository if `from` is null. Returns
+   * false if the blob was not found.
+   */
   async mount(name: string, digest: Digest, from: string | null): Promise<boolean> {
-    const { repositories, clock } = this.#parts;
-    this.#requireOwn(name);
+    const { repositories, clock } = this.#dependencies;
+    this.#requireWritable(name);
     const blob =
       from === null ? repositories.blob(digest) : repositories.get(from)?.blobs.get(digest);
     if (!blob) return false;
@@ -180,48 +198,57 @@ export class HostedRegistry {
   }
 
   beginUpload(name: string): Promise<string> {
-    this.#requireOwn(name);
-    return this.#parts.uploads.begin();
+    this.#requireWritable(name);
+    return this.#dependencies.uploads.begin();
   }
 
   async finishUpload(name: string, id: string, digest: Digest): Promise<void> {
-    const { uploads, repositories, blobs, clock } = this.#parts;
+    const { uploads, repositories, blobs, clock } = this.#dependencies;
     const { file, sha256, size } = await uploads.finish(id, digest);
     const blob = { digest, sha256, size, usedMs: clock.now() };
     await repositories.add(name, blob, () => blobs.adopt(file, sha256));
   }
 
-  /** Gives back the space of uploads and blobs that wait for nobody. */
+  /** Deletes expired uploads and unreferenced blobs. */
   async clean(): Promise<void> {
-    const { uploads, repositories, blobs, clock } = this.#parts;
-    const beforeMs = clock.now() - keptMs;
+    const { uploads, repositories, blobs, clock } = this.#dependencies;
+    const beforeMs = clock.now() - retentionMs;
     await uploads.clean(beforeMs);
     await repositories.clean(blobs, beforeMs, clock.now());
   }
 
-  /** Copies of Docker Hub's repositories take no pushes: everybody who pulls through here would get them. */
-  #requireOwn(name: string): void {
-    const { repositories, origin } = this.#parts;
-    const isHubs = origin !== null && name.startsWith("library/");
-    if (!isHubs && repositories.get(name)?.isCopy !== true) return;
-    throw new Refusal("DENIED", `${name} is a copy of Docker Hub's; push to another name`);
+  /**
+   * Rejects pushes to copies of Docker Hub repositories, because every client that pulls through
+   * this registry would get the pushed image.
+   */
+  #requireWritable(name: string): void {
+    const { repositories, origin } = this.#dependencies;
+    const isOfficialImage = origin !== null && name.startsWith("library/");
+    if (!isOfficialImage && repositories.get(name)?.isCopy !== true) return;
+    throw new RegistryError(
+      "DENIED",
+      `${name} is a copy of a Docker Hub repository; push to another name`,
+    );
   }
 }
 
-function factsOf(bytes: Uint8Array, type: string): ManifestInfo {
+function parseManifestInfo(bytes: Uint8Array, type: string): ManifestInfo {
   try {
     return readManifest(bytes, type);
   } catch (error) {
-    if (error instanceof ShoalError) throw new Refusal("MANIFEST_INVALID", error.message);
+    if (error instanceof ShoalError) throw new RegistryError("MANIFEST_INVALID", error.message);
     throw error;
   }
 }
 
-/** Refuses a manifest whose parts did not come before it. */
-function requireParts({ name, blobs, manifests }: HostedRepository, facts: ManifestInfo): void {
+/** Rejects a manifest that references blobs or manifests that have not been uploaded. */
+function requireReferences({ name, blobs, manifests }: HostedRepository, info: ManifestInfo): void {
   const missing =
-    facts.blobs.find((digest) => !blobs.has(digest)) ??
-    facts.manifests.find((digest) => !manifests.has(digest));
+    info.blobs.find((digest) => !blobs.has(digest)) ??
+    info.manifests.find((digest) => !manifests.has(digest));
   if (missing === undefined) return;
-  throw new Refusal("MANIFEST_BLOB_UNKNOWN", `${name} lacks ${missing}, which the manifest names`);
+  throw new RegistryError(
+    "MANIFEST_BLOB_UNKNOWN",
+    `${name} lacks ${missing}, which the manifest references`,
+  );
 }

@@ -1,4 +1,7 @@
-/** The repositories of this node's registry, DATA_ROOT/images/repositories: a file each, whose blobs lie in the store of images. */
+/**
+ * Stores the repositories of this node's registry, one file each in DATA_ROOT/images/repositories.
+ * Their blobs are in the image store.
+ */
 
 import { createHash } from "node:crypto";
 import { mkdir, rm } from "node:fs/promises";
@@ -21,113 +24,119 @@ import {
   withoutBlobs,
   withoutStaleManifests,
 } from "../format/repository.ts";
-import { copyKeptMs } from "./limits.ts";
+import { copyRetentionMs } from "./limits.ts";
 
 type Change = (repository: HostedRepository) => HostedRepository;
 
 export class Repositories {
   readonly #root: string;
-  readonly #known = new Map<string, HostedRepository>();
+  readonly #repositories = new Map<string, HostedRepository>();
   readonly #queues = new Map<string, SerialQueue>();
-  /** How many repositories need each blob, by its sha256. */
-  readonly #needed = new Map<Digest, number>();
+  /** The reference count of each blob, keyed by sha256 digest. */
+  readonly #referenceCounts = new Map<Digest, number>();
 
   constructor(dataRoot: string) {
     this.#root = join(dataRoot, "images", "repositories");
   }
 
-  /** Reads all of them. Throws naming the file that is damaged. */
+  /** Loads all repositories. Throws an error with the file name if one is corrupt. */
   async open(): Promise<void> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     for (const file of await ownEntries(this.#root, "images/repositories")) {
       const path = join(this.#root, file);
-      if (file.endsWith(".json")) this.#set(read(await readChecked(path), path));
+      if (file.endsWith(".json")) this.#set(parseRecord(await readChecked(path), path));
       else await rm(path, { force: true });
     }
   }
 
-  /** True for a blob that a repository needs; the store of images then keeps it. */
+  /** Returns true if a repository needs the blob, in which case the image store keeps it. */
   needs(digest: Digest): boolean {
-    return this.#needed.has(digest);
+    return this.#referenceCounts.has(digest);
   }
 
   get(name: string): HostedRepository | null {
-    return this.#known.get(name) ?? null;
+    return this.#repositories.get(name) ?? null;
   }
 
   all(): readonly HostedRepository[] {
-    return [...this.#known.values()];
+    return [...this.#repositories.values()];
   }
 
-  /** Those that something was pushed to. */
+  /** Returns the names of the repositories that have at least one manifest. */
   names(): readonly string[] {
-    return [...this.#known.values()]
+    return [...this.#repositories.values()]
       .filter(({ manifests }) => manifests.size > 0)
       .map(({ name }) => name);
   }
 
-  /** The blob from the first repository that has it; null: none does. */
+  /** Returns the blob from the first repository that has it, or null if none does. */
   blob(digest: Digest): StoredBlob | null {
-    for (const { blobs } of this.#known.values()) {
+    for (const { blobs } of this.#repositories.values()) {
       const blob = blobs.get(digest);
       if (blob !== undefined) return blob;
     }
     return null;
   }
 
-  /** Changes a repository, on disk first; one that is left with nothing goes. `isCopy` counts for one that is made by this. */
+  /**
+   * Updates a repository on disk and then in memory. An empty repository is deleted. `isCopy`
+   * applies only if the repository is created.
+   */
   async change(name: string, change: Change, isCopy = false): Promise<HostedRepository> {
     const queue = this.#queues.get(name) ?? new SerialQueue();
     this.#queues.set(name, queue);
     return await queue.run(async () => {
-      const before = this.#known.get(name) ?? emptyRepository(name, isCopy);
+      const before = this.#repositories.get(name) ?? emptyRepository(name, isCopy);
       const next = change(before);
       if (next === before) return before;
       if (next.manifests.size + next.blobs.size === 0) await removeDurably(this.#path(name));
-      else await writeChecked(this.#path(name), written(next));
+      else await writeChecked(this.#path(name), toRecord(next));
       this.#set(next);
       return next;
     });
   }
 
-  /** Adds a blob that `bring` puts into the store. */
+  /** Adds a blob to a repository, after `store` has written it to the blob store. */
   async add(
     name: string,
     blob: StoredBlob,
-    bring: () => Promise<unknown>,
+    store: () => Promise<unknown>,
     isCopy = false,
   ): Promise<void> {
     await this.hold(blob.sha256, async () => {
-      await bring();
+      await store();
       await this.change(name, (repository) => withBlob(repository, blob), isCopy);
     });
   }
 
-  /** While `work` goes on nobody removes the blob from the store. */
+  /** Protects the blob from removal while `work` runs. */
   async hold<T>(sha256: Digest, work: () => Promise<T>): Promise<T> {
-    this.#count(sha256, 1);
+    this.#adjustCount(sha256, 1);
     try {
       return await work();
     } finally {
-      this.#count(sha256, -1);
+      this.#adjustCount(sha256, -1);
     }
   }
 
-  /** Forgets copies that nobody asks for and blobs that no manifest has needed since `beforeMs`, and gives back their space. */
+  /**
+   * Removes unused Docker Hub copies and unreferenced blobs last used before `beforeMs`, and frees
+   * their disk space.
+   */
   async clean(blobs: SharedBlobs, beforeMs: number, nowMs: number): Promise<void> {
     const dropped: Digest[] = [];
-    for (const { name, isCopy } of [...this.#known.values()]) {
-      const before = this.#known.get(name);
+    for (const { name, isCopy } of [...this.#repositories.values()]) {
+      const before = this.#repositories.get(name);
       const next = await this.change(name, (repository) => {
-        const left = isCopy
-          ? withoutStaleManifests(repository, nowMs - copyKeptMs, nowMs)
+        const remaining = isCopy
+          ? withoutStaleManifests(repository, nowMs - copyRetentionMs, nowMs)
           : repository;
-        const gone = unneededBlobs(left, beforeMs);
-        return gone.length === 0 ? left : withoutBlobs(left, gone);
+        const expired = unneededBlobs(remaining, beforeMs);
+        return expired.length === 0 ? remaining : withoutBlobs(remaining, expired);
       });
       if (before === undefined || next === before) continue;
-      const kept = new Set(filesOf(next));
-      dropped.push(...[...filesOf(before)].filter((digest) => !kept.has(digest)));
+      const kept = new Set(storedDigests(next));
+      dropped.push(...[...storedDigests(before)].filter((digest) => !kept.has(digest)));
     }
     if (dropped.length > 0) await blobs.drop(dropped);
   }
@@ -137,27 +146,28 @@ export class Repositories {
   }
 
   #set(next: HostedRepository): void {
-    const before = this.#known.get(next.name);
-    for (const digest of filesOf(next)) this.#count(digest, 1);
-    if (before !== undefined) for (const digest of filesOf(before)) this.#count(digest, -1);
-    if (next.manifests.size + next.blobs.size === 0) this.#known.delete(next.name);
-    else this.#known.set(next.name, next);
+    const before = this.#repositories.get(next.name);
+    for (const digest of storedDigests(next)) this.#adjustCount(digest, 1);
+    if (before !== undefined)
+      for (const digest of storedDigests(before)) this.#adjustCount(digest, -1);
+    if (next.manifests.size + next.blobs.size === 0) this.#repositories.delete(next.name);
+    else this.#repositories.set(next.name, next);
   }
 
-  #count(digest: Digest, by: 1 | -1): void {
-    const count = (this.#needed.get(digest) ?? 0) + by;
-    if (count === 0) this.#needed.delete(digest);
-    else this.#needed.set(digest, count);
+  #adjustCount(digest: Digest, delta: 1 | -1): void {
+    const count = (this.#referenceCounts.get(digest) ?? 0) + delta;
+    if (count === 0) this.#referenceCounts.delete(digest);
+    else this.#referenceCounts.set(digest, count);
   }
 }
 
-/** The files in the store of blobs that a repository needs. */
-function* filesOf({ manifests, blobs }: HostedRepository): Generator<Digest> {
+/** Yields the keys of all blob store entries that a repository needs. */
+function* storedDigests({ manifests, blobs }: HostedRepository): Generator<Digest> {
   for (const { sha256 } of manifests.values()) yield sha256;
   for (const { sha256 } of blobs.values()) yield sha256;
 }
 
-interface Written {
+interface RepositoryRecord {
   readonly name: string;
   readonly isCopy: boolean;
   readonly tags: readonly (readonly [string, Digest])[];
@@ -165,21 +175,23 @@ interface Written {
   readonly blobs: readonly StoredBlob[];
 }
 
-function written({ name, isCopy, tags, manifests, blobs }: HostedRepository): Written {
+function toRecord({ name, isCopy, tags, manifests, blobs }: HostedRepository): RepositoryRecord {
   const lists = { tags: [...tags], manifests: [...manifests.values()], blobs: [...blobs.values()] };
   return { name, isCopy, ...lists };
 }
 
-function read(value: unknown, path: string): HostedRepository {
-  const { name, isCopy, tags, manifests, blobs } = (value ?? {}) as Partial<Written>;
+function parseRecord(value: unknown, path: string): HostedRepository {
+  const { name, isCopy, tags, manifests, blobs } = (value ?? {}) as Partial<RepositoryRecord>;
   if (typeof name !== "string" || !tags || !manifests || !blobs) {
-    throw failure("internal", `reading ${path}: it is no repository of images; remove it`);
+    throw failure("internal", `reading ${path}: it is not a valid repository file; remove it`);
   }
   return {
     name,
     isCopy: isCopy ?? false,
     tags: new Map(tags),
-    manifests: new Map(manifests.map((one) => [one.digest, withDefaults({ swarm: null }, one)])),
+    manifests: new Map(
+      manifests.map((manifest) => [manifest.digest, withDefaults({ swarm: null }, manifest)]),
+    ),
     blobs: new Map(blobs.map((blob) => [blob.digest, blob])),
   };
 }

@@ -4,9 +4,9 @@ import { pipeline } from "node:stream/promises";
 import type { SharedBlobs } from "../format/image-store.ts";
 import { isRepositoryPath, isTag } from "../format/reference.ts";
 import { isRegistryDigest, paginate, type StoredManifest } from "../format/repository.ts";
-import { manifestBytesMax, pageMax } from "./limits.ts";
-import { rangeOf } from "./range.ts";
-import { Refusal } from "./refusal.ts";
+import { RegistryError } from "./errors.ts";
+import { manifestBytesMax, pageSizeMax } from "./limits.ts";
+import { parseRange } from "./range.ts";
 import type { HostedRegistry } from "./registry.ts";
 import type { Uploads } from "./uploads.ts";
 
@@ -80,14 +80,14 @@ export class RegistryRoutes {
       const [whole, name = "", item = ""] = path.exec(url.pathname) ?? [];
       if (whole === undefined) continue;
       const answer = methods[method];
-      if (answer === undefined) throw new Refusal("UNSUPPORTED", `${method} ${url.pathname}`);
+      if (answer === undefined) throw new RegistryError("UNSUPPORTED", `${method} ${url.pathname}`);
       if (name !== "" && !isRepositoryPath(name)) {
-        throw new Refusal("NAME_INVALID", `"${name}" is no name of a repository`);
+        throw new RegistryError("NAME_INVALID", `"${name}" is no name of a repository`);
       }
       const query = url.searchParams;
       return await answer({ request, response, query, name, item: unescaped(item) });
     }
-    throw new Refusal("NAME_UNKNOWN", `a registry has nothing at ${url.pathname}`);
+    throw new RegistryError("NAME_UNKNOWN", `a registry has nothing at ${url.pathname}`);
   }
 
   #catalog({ response, query }: Call): void {
@@ -148,7 +148,7 @@ export class RegistryRoutes {
   async #blob({ request, response, name, item }: Call): Promise<void> {
     requireDigest(item);
     const { digest, sha256, size } = await this.#registry.blob(name, item);
-    const range = rangeOf(request.headers.range, size);
+    const range = parseRange(request.headers.range, size);
     const [start, end] = range ?? [0, size];
     response.writeHead(range === null ? 200 : 206, {
       "accept-ranges": "bytes",
@@ -217,16 +217,16 @@ export class RegistryRoutes {
     const length = request.headers["content-length"];
     const [first, last] = [Number(range?.[1]), Number(range?.[2])];
     if (range !== null && length !== undefined && last - first + 1 !== Number(length)) {
-      throw new Refusal("SIZE_INVALID", `${length} bytes are not those of ${range[0]}`);
+      throw new RegistryError("SIZE_INVALID", `${length} bytes are not those of ${range[0]}`);
     }
     const stop = () => void request.destroy();
     const piece = { bytes: request, stop, offset: range === null ? null : first };
     try {
       await this.#uploads.write(item, piece);
     } catch (error) {
-      if (!(error instanceof Refusal && error.code === "RANGE_INVALID")) throw error;
+      if (!(error instanceof RegistryError && error.code === "RANGE_INVALID")) throw error;
       const headers = stateHeaders(name, item, await this.#uploads.size(item));
-      throw new Refusal(error.code, error.message, headers);
+      throw new RegistryError(error.code, error.message, headers);
     }
   }
 }
@@ -273,9 +273,9 @@ function paged(
 ): { readonly names: readonly string[]; readonly link: Readonly<Record<string, string>> } {
   const asked = query.get("n");
   if (asked !== null && !/^\d{1,9}$/.test(asked)) {
-    throw new Refusal("PAGINATION_NUMBER_INVALID", `n=${asked} is no number of names`);
+    throw new RegistryError("PAGINATION_NUMBER_INVALID", `n=${asked} is no number of names`);
   }
-  const count = Math.min(Number(asked ?? pageMax), pageMax);
+  const count = Math.min(Number(asked ?? pageSizeMax), pageSizeMax);
   const { names, more } = paginate(all, query.get("last") ?? "", count);
   if (!more) return { names, link: {} };
   const next = new URLSearchParams({ n: String(count), last: names.at(-1) ?? "" });
@@ -293,12 +293,12 @@ function requireReference(text: string): void {
 }
 
 function requireTag(text: string): void {
-  if (!isTag(text)) throw new Refusal("TAG_INVALID", `"${text}" is no tag`);
+  if (!isTag(text)) throw new RegistryError("TAG_INVALID", `"${text}" is no tag`);
 }
 
 function requireDigest(text: string): void {
   if (isRegistryDigest(text)) return;
-  throw new Refusal("DIGEST_INVALID", `"${text}" is no digest of sha256 or sha512`);
+  throw new RegistryError("DIGEST_INVALID", `"${text}" is no digest of sha256 or sha512`);
 }
 
 function unescaped(text: string): string {
@@ -315,7 +315,7 @@ async function wholeBody(request: IncomingMessage): Promise<Uint8Array> {
   for await (const chunk of request as AsyncIterable<Buffer>) {
     bytes += chunk.byteLength;
     if (bytes > manifestBytesMax) {
-      throw new Refusal("SIZE_INVALID", `a manifest has at most ${manifestBytesMax} bytes`);
+      throw new RegistryError("SIZE_INVALID", `a manifest has at most ${manifestBytesMax} bytes`);
     }
     chunks.push(chunk);
   }

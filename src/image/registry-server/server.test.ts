@@ -17,9 +17,9 @@ import type { EndpointTls } from "../registry-client/endpoints.ts";
 import { Transport } from "../registry-client/http/transport.ts";
 import { openImageStore } from "../store/store.ts";
 import { HubCopies } from "./hub-copies.ts";
-import { keptMs } from "./limits.ts";
+import { retentionMs } from "./limits.ts";
 import { Passwords } from "./passwords.ts";
-import { HostedRegistry, type Origin, type SwarmRegistries } from "./registry.ts";
+import { HostedRegistry, type SwarmRegistries, type Upstream } from "./registry.ts";
 import { Repositories } from "./repositories.ts";
 import { RegistryRoutes } from "./routes.ts";
 import { openRegistryServer, type RegistryServer, type ServerCertificate } from "./server.ts";
@@ -65,7 +65,7 @@ afterEach(async () => {
 
 async function open(
   more: {
-    readonly origin?: (parts: OriginParts) => Origin;
+    readonly origin?: (parts: OriginParts) => Upstream;
     readonly passwords?: Passwords;
     readonly certificate?: () => ServerCertificate | null;
   } = {},
@@ -152,14 +152,14 @@ test("a manifest comes back byte for byte, by tag and by digest, also after a re
 test("blobs stay a day after their manifest was deleted, and then their space is given back", async () => {
   await push("team/app", "1");
   await images.prune({ danglingOnly: false, fits: () => true });
-  nowMs += 2 * keptMs;
+  nowMs += 2 * retentionMs;
   await registry.clean();
   expect(await kept()).toHaveLength(3);
 
   expect((await ask("DELETE", `team/app/manifests/${sum(manifest)}`)).status).toBe(202);
   await registry.clean();
   expect(await kept()).toHaveLength(2);
-  nowMs += keptMs + 1;
+  nowMs += retentionMs + 1;
   await registry.clean();
   expect(await kept()).toEqual([]);
   expect((await ask("GET", "team/app/tags/list")).status).toBe(404);

@@ -8,9 +8,9 @@ import { inFaultScope, reportFault } from "../../io/faults/fault-scope.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import { cleanEveryMs } from "./limits.ts";
+import { RegistryError, toErrorResponse } from "./errors.ts";
+import { cleanupIntervalMs } from "./limits.ts";
 import type { Passwords } from "./passwords.ts";
-import { answerOf, Refusal } from "./refusal.ts";
 import type { HostedRegistry } from "./registry.ts";
 import type { RegistryRoutes } from "./routes.ts";
 
@@ -63,7 +63,7 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
     inFaultScope("registry", log, () => registry.clean()).catch((error: unknown) => {
       log.warn({ error: messageOf(error) }, "cleaning the registry failed");
     });
-    forget = clock.wakeAt(after(clock.now(), cleanEveryMs), clean);
+    forget = clock.wakeAt(after(clock.now(), cleanupIntervalMs), clean);
   };
   clean();
   return {
@@ -84,7 +84,7 @@ async function answer(
   response.setHeader("docker-distribution-api-version", "registry/2.0");
   response.setHeader("x-content-type-options", "nosniff");
   if (passwords !== null && !(await passwords.allows(request.headers.authorization))) {
-    throw new Refusal("UNAUTHORIZED", "a name and password of this registry are needed", {
+    throw new RegistryError("UNAUTHORIZED", "a name and password of this registry are needed", {
       "www-authenticate": 'Basic realm="Shoal registry"',
     });
   }
@@ -95,11 +95,11 @@ function refuse(response: ServerResponse, error: unknown, log: Log): void {
   // A client that disconnects, most often in the middle of a blob, is not a fault.
   const code = (error as NodeJS.ErrnoException | null)?.code ?? "";
   const hasGone = response.destroyed && disconnectCodes.has(code);
-  if (!(hasGone || error instanceof Refusal || error instanceof ShoalError)) {
+  if (!(hasGone || error instanceof RegistryError || error instanceof ShoalError)) {
     reportFault("registry", log, error);
   }
   if (response.destroyed || response.headersSent) return void response.destroy();
-  const { status, headers, body } = answerOf(error);
+  const { status, headers, body } = toErrorResponse(error);
   const length = Buffer.byteLength(body);
   response.writeHead(status, {
     "content-type": "application/json",

@@ -21,8 +21,8 @@ import {
   withManifest,
   withoutManifest,
 } from "../format/repository.ts";
-import { copyAgainMs } from "./limits.ts";
-import { type BlobParts, bringBlob } from "./named-blobs.ts";
+import { copyRetryMs } from "./limits.ts";
+import { type BlobDependencies, fetchReferencedBlob } from "./referenced-blobs.ts";
 
 /** This node's place in a swarm as a manager. */
 export interface ManagerAccess {
@@ -33,7 +33,7 @@ export interface ManagerAccess {
   /** Decides on the current rows and commits. */
   change(decide: (view: View) => ActionGroup): Promise<void>;
 }
-export interface SwarmCopiesOptions extends BlobParts {
+export interface SwarmCopiesOptions extends BlobDependencies {
   /** Null while this node is no manager. */
   readonly manager: () => ManagerAccess | null;
   /** Managers that have what `digest` names. */
@@ -84,7 +84,7 @@ export class SwarmCopies {
     const user = [...manifests.values()].find(({ blobs }) => blobs.includes(digest));
     if (user === undefined || !digest.startsWith("sha256:")) return null;
     return await this.#fromManagers(user.digest, (source) =>
-      bringBlob(this.#options, repository, digest, source, this.#options.signal),
+      fetchReferencedBlob(this.#options, repository, digest, source, this.#options.signal),
     );
   }
 
@@ -108,7 +108,7 @@ export class SwarmCopies {
       } catch (error) {
         if (!(error instanceof ShoalError)) throw error;
         log.warn({ error: messageOf(error) }, "copying images of the swarm's registries failed");
-        clock.wakeAt(after(clock.now(), copyAgainMs), () => void this.follow());
+        clock.wakeAt(after(clock.now(), copyRetryMs), () => void this.follow());
       }
     }
   }

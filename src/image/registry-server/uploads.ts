@@ -5,8 +5,8 @@ import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ownEntries } from "../../io/files/own-files.ts";
 import type { Digest } from "../format/content-store.ts";
+import { RegistryError } from "./errors.ts";
 import { blobBytesMax, uploadsMax } from "./limits.ts";
-import { Refusal } from "./refusal.ts";
 import { sha512OfFile } from "./sha512.ts";
 
 interface Upload {
@@ -38,7 +38,7 @@ export class Uploads {
 
   async begin(): Promise<string> {
     if (this.#open.size >= uploadsMax) {
-      throw new Refusal("TOOMANYREQUESTS", `${uploadsMax} uploads are open already`);
+      throw new RegistryError("TOOMANYREQUESTS", `${uploadsMax} uploads are open already`);
     }
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     const id = randomBytes(16).toString("hex");
@@ -61,7 +61,7 @@ export class Uploads {
       await upload.writer.ended;
     }
     if (piece.offset !== null && piece.offset !== upload.size) {
-      throw new Refusal(
+      throw new RegistryError(
         "RANGE_INVALID",
         `the piece begins at byte ${piece.offset}, and ${upload.size} bytes are here`,
       );
@@ -93,7 +93,7 @@ export class Uploads {
     const found = digest.startsWith("sha512:") ? await sha512OfFile(file) : sha256;
     if (found !== digest) {
       await this.cancel(id);
-      throw new Refusal("DIGEST_INVALID", `the bytes that came have the digest ${found}`);
+      throw new RegistryError("DIGEST_INVALID", `the bytes that came have the digest ${found}`);
     }
     this.#open.delete(id);
     return { file, sha256, size };
@@ -123,7 +123,10 @@ export class Uploads {
   async #find(id: string): Promise<Upload> {
     const known = this.#open.get(id);
     if (known !== undefined) return known;
-    const unknown = new Refusal("BLOB_UPLOAD_UNKNOWN", `there is no upload ${id}; begin anew`);
+    const unknown = new RegistryError(
+      "BLOB_UPLOAD_UNKNOWN",
+      `there is no upload ${id}; begin anew`,
+    );
     if (!/^[0-9a-f]{32}$/.test(id)) throw unknown;
     const upload: Upload = { size: 0, hash: createHash("sha256"), writer: null };
     try {
@@ -144,7 +147,7 @@ export class Uploads {
 
 async function append(file: FileHandle, upload: Upload, chunk: Uint8Array): Promise<void> {
   if (upload.size + chunk.byteLength > blobBytesMax) {
-    throw new Refusal("SIZE_INVALID", `a blob has at most ${blobBytesMax} bytes`);
+    throw new RegistryError("SIZE_INVALID", `a blob has at most ${blobBytesMax} bytes`);
   }
   // A full disk makes a write short before it makes one fail.
   for (let done = 0; done < chunk.byteLength; ) {

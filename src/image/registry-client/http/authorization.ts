@@ -9,11 +9,11 @@ import { failure, ShoalError } from "../../../lib/errors.ts";
 import { parseLimitedJson } from "../../../lib/json-limits.ts";
 import type { RegistryCredentials } from "../../../model/registry.ts";
 import type { Endpoint } from "../endpoints.ts";
-import { answerBytesMax, authorizationsMax, tokenSecondsMin } from "../limits.ts";
-import { loginRefusalOf } from "../refusal.ts";
+import { toLoginError } from "../errors.ts";
+import { authorizationsMax, responseBytesMax, tokenSecondsMin } from "../limits.ts";
 import type { Challenge } from "./challenge.ts";
 import { readText } from "./read.ts";
-import { shown, type Transport } from "./transport.ts";
+import { describeRequest, type Transport } from "./transport.ts";
 
 /**
  * The endpoint, credentials and scope of a request. The scope looks like
@@ -110,11 +110,11 @@ export class Authorizations {
     if (!challenges.some(({ scheme }) => scheme === "basic")) {
       throw failure(
         "unauthorized",
-        `${shown(request)}: the registry requires authorization but offers no supported scheme`,
+        `${describeRequest(request)}: the registry requires authorization but offers no supported scheme`,
       );
     }
     if (credentials === null || credentials.username === "") {
-      throw failure("unauthorized", `${shown(request)}: no basic auth credentials`);
+      throw failure("unauthorized", `${describeRequest(request)}: no basic auth credentials`);
     }
     return { ...neverExpiring, header: basicAuthHeader(credentials) };
   }
@@ -141,8 +141,8 @@ export class Authorizations {
       ? refreshTokenRequest(realm, service, scopes, credentials.identityToken)
       : tokenRequest(realm, service, scopes, credentials, scope === "");
     const response = await this.#transport.send({ ...request, signal }, endpoint.tls);
-    const text = await readText(response.body, answerBytesMax, shown(request));
-    if (response.status >= 400) throw loginRefusalOf(response.status, text, shown(request));
+    const text = await readText(response.body, responseBytesMax, describeRequest(request));
+    if (response.status >= 400) throw toLoginError(response.status, text, describeRequest(request));
     return readToken(text, this.#clock.now());
   }
 }

@@ -1,40 +1,44 @@
-/** WWW-Authenticate: what a registry wants to see before it answers (RFC 9110, 11.6.1). */
+/** Parses the authentication challenges in WWW-Authenticate headers (RFC 9110, 11.6.1). */
 
 export interface Challenge {
-  /** Lower case. */
+  /** The scheme name in lowercase. */
   readonly scheme: string;
-  /** Names in lower case. */
+  /** The parameters, keyed by lowercase name. */
   readonly parameters: ReadonlyMap<string, string>;
 }
 
 const token = /[!#$%&'*+.^_`|~0-9A-Za-z-]+/y;
 const parameter = /\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]*))/y;
 
-/** The challenges of all such headers, in order. What cannot be read ends its header. */
+/**
+ * Returns the challenges of all headers in order. Parsing of a header stops at the first syntax
+ * error.
+ */
 export function parseChallenges(headers: readonly string[]): readonly Challenge[] {
   return headers.flatMap(parseHeader);
 }
 
 function parseHeader(text: string): readonly Challenge[] {
-  const found: { scheme: string; parameters: Map<string, string> }[] = [];
-  let at = 0;
-  const take = (pattern: RegExp): RegExpExecArray | null => {
-    pattern.lastIndex = at;
+  const challenges: { scheme: string; parameters: Map<string, string> }[] = [];
+  let position = 0;
+  const consume = (pattern: RegExp): RegExpExecArray | null => {
+    pattern.lastIndex = position;
     const match = pattern.exec(text);
-    if (match !== null) at = pattern.lastIndex;
+    if (match !== null) position = pattern.lastIndex;
     return match;
   };
-  while (at < text.length) {
-    if (take(/[\s,]+/y) !== null) continue;
-    const word = take(token)?.[0];
+  while (position < text.length) {
+    if (consume(/[\s,]+/y) !== null) continue;
+    const word = consume(token)?.[0];
     if (word === undefined) break;
-    const value = take(parameter);
-    // A word with an equals sign belongs to the challenge before it; one without begins the next.
-    if (value === null) found.push({ scheme: word.toLowerCase(), parameters: new Map() });
+    const value = consume(parameter);
+    // A token followed by `=` is a parameter of the current challenge. Any other token starts a new
+    // challenge.
+    if (value === null) challenges.push({ scheme: word.toLowerCase(), parameters: new Map() });
     else {
-      const plain = value[1]?.replaceAll(/\\(.)/g, "$1") ?? value[2] ?? "";
-      found.at(-1)?.parameters.set(word.toLowerCase(), plain);
+      const unquoted = value[1]?.replaceAll(/\\(.)/g, "$1") ?? value[2] ?? "";
+      challenges.at(-1)?.parameters.set(word.toLowerCase(), unquoted);
     }
   }
-  return found;
+  return challenges;
 }

@@ -1,12 +1,15 @@
-/** Downloads the URLs of `ADD`, build contexts and `docker import` with the daemon's proxies and authorities. */
+/**
+ * Downloads URLs for `ADD`, build contexts and `docker import`, using the daemon's proxies and CA
+ * certificates.
+ */
 import { unescape as percentDecode } from "node:querystring";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { failure, messageOf } from "../../../lib/errors.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
-import { downloadRedirectsMax, downloadSilenceMs } from "../limits.ts";
+import { downloadIdleTimeoutMs, downloadRedirectsMax } from "../limits.ts";
 import type { Environment } from "./proxy.ts";
-import type { Answer, Transport } from "./transport.ts";
+import type { HttpResponse, Transport } from "./transport.ts";
 import { systemTls } from "./trust.ts";
 
 export interface Download {
@@ -23,22 +26,25 @@ export class Downloader {
     this.#environment = environment;
   }
 
-  /** Rejects with the code "invalid". Credentials in the URL are sent with basic authentication and masked in errors. */
+  /**
+   * Starts a download. Rejects with the code "invalid" on failure. Credentials in the URL are sent
+   * with basic authentication and masked in errors.
+   */
   async open(address: string, signal: AbortSignal): Promise<Download> {
-    const failed = (reason: string, cause?: unknown) =>
+    const downloadError = (reason: string, cause?: unknown) =>
       failure("invalid", `fetching ${maskCredentials(address)}: ${reason}`, cause);
     if (!/^https?:\/\//i.test(address) || !URL.canParse(address)) {
-      throw failed("it is not a valid HTTP or HTTPS URL");
+      throw downloadError("it is not a valid HTTP or HTTPS URL");
     }
     const fail = (error: unknown): never => {
       signal.throwIfAborted();
-      throw failed(messageOf(error), error);
+      throw downloadError(messageOf(error), error);
     };
     const { origin, pathname, search, username, password } = new URL(address);
     const login = Buffer.from(`${percentDecode(username)}:${percentDecode(password)}`).toString(
       "base64",
     );
-    const question = {
+    const request = {
       method: "GET",
       url: `${origin}${pathname}${search}`,
       headers: {
@@ -47,45 +53,48 @@ export class Downloader {
         accept: "*/*",
         ...((username !== "" || password !== "") && { authorization: `Basic ${login}` }),
       },
-      waitMs: downloadSilenceMs,
+      waitMs: downloadIdleTimeoutMs,
       redirectsMax: downloadRedirectsMax,
       signal,
     } as const;
-    const answer = await this.#transport.send(question, systemTls).catch(fail);
-    if (answer.status >= 300) {
-      answer.drop();
-      throw failed(`the server answered with status ${answer.status}`);
+    const response = await this.#transport.send(request, systemTls).catch(fail);
+    if (response.status >= 300) {
+      response.drop();
+      throw downloadError(`the server responded with status ${response.status}`);
     }
-    const modified = Date.parse(answer.header("last-modified") ?? "");
+    const modified = Date.parse(response.header("last-modified") ?? "");
     return {
-      body: decoded(answer, fail),
+      body: decodeBody(response, fail),
       modified: Number.isNaN(modified) ? null : new Date(modified),
     };
   }
 
-  /** Returns the variables that make git use the same proxies and authorities. */
+  /** Returns the environment variables that make `git` use the same proxies and CA certificates. */
   gitEnvironment(): Environment {
-    const either = (name: string) =>
+    const getVariable = (name: string) =>
       this.#environment[name] || this.#environment[name.toLowerCase()] || undefined;
-    const direct = either("NO_PROXY") ?? "";
+    const noProxy = getVariable("NO_PROXY") ?? "";
     return {
-      http_proxy: either("HTTP_PROXY"),
-      https_proxy: either("HTTPS_PROXY"),
-      no_proxy: direct === "*" ? direct : `localhost,127.0.0.1,::1,${direct}`,
+      http_proxy: getVariable("HTTP_PROXY"),
+      https_proxy: getVariable("HTTPS_PROXY"),
+      no_proxy: noProxy === "*" ? noProxy : `localhost,127.0.0.1,::1,${noProxy}`,
       GIT_SSL_CAINFO: this.#environment["SSL_CERT_FILE"] || undefined,
     };
   }
 }
 
-/** Object stores send files that were uploaded with a gzip encoding that way, whatever the client accepts. */
-async function* decoded(
-  answer: Answer,
+/**
+ * Decodes a gzip response. Object stores serve a file with the encoding it was uploaded with,
+ * regardless of Accept-Encoding.
+ */
+async function* decodeBody(
+  response: HttpResponse,
   fail: (error: unknown) => never,
 ): AsyncIterable<Uint8Array> {
   try {
-    yield* answer.header("content-encoding")?.toLowerCase() === "gzip"
-      ? pipeline(Readable.from(answer.body), createGunzip(), () => {})
-      : answer.body;
+    yield* response.header("content-encoding")?.toLowerCase() === "gzip"
+      ? pipeline(Readable.from(response.body), createGunzip(), () => {})
+      : response.body;
   } catch (error) {
     fail(error);
   }

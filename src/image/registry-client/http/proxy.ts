@@ -1,36 +1,40 @@
-/** Which proxy a request goes through, by the environment as Go's programs read it (golang.org/x/net/http/httpproxy). */
+/**
+ * Selects the proxy for a request from environment variables, following Go's rules
+ * (golang.org/x/net/http/httpproxy).
+ */
 import { BlockList, isIP } from "node:net";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** The proxy's URL for `url`; null: none. */
+/** Returns the proxy URL to use for `url`, or null for a direct connection. */
 export function proxyFor(url: URL, environment: Environment): string | null {
   const host = url.hostname.replace(/^\[|\]$/g, "").toLowerCase();
   const port = url.port || (url.protocol === "https:" ? "443" : "80");
-  if (host === "localhost" || isWithin(host, "127.0.0.0/8") || host === "::1") return null;
-  const either = (name: string) => environment[name] || environment[name.toLowerCase()] || "";
-  const proxy = either(url.protocol === "https:" ? "HTTPS_PROXY" : "HTTP_PROXY");
+  if (host === "localhost" || isInCidr(host, "127.0.0.0/8") || host === "::1") return null;
+  const getVariable = (name: string) => environment[name] || environment[name.toLowerCase()] || "";
+  const proxy = getVariable(url.protocol === "https:" ? "HTTPS_PROXY" : "HTTP_PROXY");
   if (proxy === "") return null;
-  const exceptions = either("NO_PROXY").split(",");
-  if (exceptions.some((text) => isExcepted(text.trim().toLowerCase(), host, port))) return null;
+  const exceptions = getVariable("NO_PROXY").split(",");
+  if (exceptions.some((text) => matchesNoProxyEntry(text.trim().toLowerCase(), host, port)))
+    return null;
   return proxy.includes("://") ? proxy : `http://${proxy}`;
 }
 
-function isExcepted(exception: string, host: string, port: string): boolean {
+function matchesNoProxyEntry(exception: string, host: string, port: string): boolean {
   if (exception === "") return false;
   if (exception === "*") return true;
-  if (exception.includes("/")) return isWithin(host, exception);
+  if (exception.includes("/")) return isInCidr(host, exception);
   const [, name = exception, onlyPort] = /^(.*?):(\d+)$/.exec(exception) ?? [];
   if (isIP(exception) === 0 && onlyPort !== undefined && onlyPort !== port) return false;
   const wanted = isIP(exception) === 0 ? name : exception;
   if (isIP(host) !== 0) return host === wanted;
   const domain = wanted.replace(/^\*?\./, "");
-  // With a dot in front only the names below it count.
+  // An entry with a leading dot matches only subdomains.
   return host.endsWith(`.${domain}`) || (domain === wanted && host === domain);
 }
 
-/** Whether the address lies in the block; false where one of them is none. */
-export function isWithin(address: string, block: string): boolean {
+/** Returns true if the address is in the CIDR block. Returns false if either is invalid. */
+export function isInCidr(address: string, block: string): boolean {
   const [base = "", prefix = ""] = block.split("/");
   const family = isIP(base);
   if (family === 0 || isIP(address) !== family || !/^\d{1,3}$/.test(prefix)) return false;

@@ -1,18 +1,18 @@
-/** Reading answers whose length is limited. */
+/** Reads response bodies with a size limit. */
 import { failure } from "../../../lib/errors.ts";
 
-/** All bytes of `body`. Throws naming `what` when there are more than `bytesMax`. */
+/** Reads a whole body. If it exceeds `bytesMax`, throws an error that starts with `label`. */
 export async function readBytes(
   body: AsyncIterable<Uint8Array>,
   bytesMax: number,
-  what: string,
+  label: string,
 ): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of body) {
     bytes += chunk.length;
     if (bytes > bytesMax) {
-      throw failure("invalid", `${what}: the answer is longer than ${bytesMax} bytes`);
+      throw failure("invalid", `${label}: the response is longer than ${bytesMax} bytes`);
     }
     chunks.push(chunk);
   }
@@ -23,7 +23,7 @@ export async function readBytes(
 export async function readText(
   body: AsyncIterable<Uint8Array>,
   bytesMax: number,
-  what: string,
+  label: string,
 ): Promise<string> {
-  return new TextDecoder().decode(await readBytes(body, bytesMax, what));
+  return new TextDecoder().decode(await readBytes(body, bytesMax, label));
 }

@@ -1,4 +1,7 @@
-/** One HTTP request to a registry: its certificates, proxies, time-outs, and what went wrong in the words of Go's client. */
+/**
+ * Sends HTTP requests to registries. Handles certificates, proxies and timeouts, and words errors
+ * as Go's HTTP client does.
+ */
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
@@ -13,31 +16,34 @@ import {
   responseMs,
 } from "../limits.ts";
 import { type Environment, proxyFor } from "./proxy.ts";
-import { systemTls, Trust } from "./trust.ts";
+import { systemTls, TrustStore } from "./trust.ts";
 
 export type Method = "GET" | "HEAD" | "POST" | "PUT";
-/** Bytes to send, asked for anew at each try. */
+/** A request body that is reopened for each attempt. */
 export interface Body {
   readonly length: number;
   open(): Promise<AsyncIterable<Uint8Array>>;
 }
-export interface Question {
+export interface HttpRequest {
   readonly method: Method;
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: string | Body;
   /** Returns the Authorization header for an origin. It is called for the URL and for the target of each redirect. */
   readonly authorization?: (origin: string) => string | null;
-  /** The longest wait for the response, and for each part of its body. The default is `responseMs`. */
+  /**
+   * The timeout for the response headers and for each chunk of the body. The default is
+   * `responseMs`.
+   */
   readonly waitMs?: number;
   readonly redirectsMax?: number;
   readonly signal: AbortSignal;
 }
-export interface Answer {
-  /** The origin that answered, after all redirects. */
+export interface HttpResponse {
+  /** The origin that responded, after all redirects. */
   readonly origin: string;
   readonly status: number;
-  /** The value of a header, the first of several; null when it is not there. */
+  /** Returns the first value of a header, or null if it is absent. */
   header(name: string): string | null;
   headers(name: string): readonly string[];
   readonly body: AsyncIterable<Uint8Array>;
@@ -45,31 +51,44 @@ export interface Answer {
   drop(): void;
 }
 
-/** By default, Node abandons each address of a host but the last after 250 ms, which a distant server cannot meet. */
+/**
+ * By default, Node gives up on every address of a host except the last after 250 ms, which is too
+ * short for a distant server.
+ */
 const socketOptions = { timeout: connectMs, autoSelectFamilyAttemptTimeout: addressAttemptMs };
 
 export class Transport {
   readonly #agents = new Map<string, Dispatcher>();
   readonly #environment: Environment;
-  readonly #trust: Trust;
+  readonly #trust: TrustStore;
 
   constructor(environment: Environment) {
     this.#environment = environment;
-    this.#trust = new Trust(environment);
+    this.#trust = new TrustStore(environment);
   }
 
-  /** Follows redirects. An Authorization header never goes to another origin. Rejects "unavailable" without a response. */
-  async send(question: Question, tls: EndpointTls): Promise<Answer> {
-    let { url, headers } = question;
+  /**
+   * Sends a request and follows redirects. An Authorization header is never forwarded to another
+   * origin. Rejects with "unavailable" if there is no response.
+   */
+  async send(httpRequest: HttpRequest, tls: EndpointTls): Promise<HttpResponse> {
+    let { url, headers } = httpRequest;
     for (let redirects = 0; ; redirects++) {
-      const authorization = question.authorization?.(new URL(url).origin) ?? null;
-      const all = authorization === null ? headers : { ...headers, authorization };
-      const answer = await this.#sendOnce({ ...question, url, headers: all }, tls);
-      const location = answer.header("location");
-      if (![301, 302, 303, 307, 308].includes(answer.status) || location === null) return answer;
-      answer.drop();
-      if (redirects === (question.redirectsMax ?? redirectsMax) || !URL.canParse(location, url)) {
-        throw failure("unavailable", `${shown(question)}: stopped after ${redirects} redirects`);
+      const authorization = httpRequest.authorization?.(new URL(url).origin) ?? null;
+      const allHeaders = authorization === null ? headers : { ...headers, authorization };
+      const response = await this.#sendOnce({ ...httpRequest, url, headers: allHeaders }, tls);
+      const location = response.header("location");
+      if (![301, 302, 303, 307, 308].includes(response.status) || location === null)
+        return response;
+      response.drop();
+      if (
+        redirects === (httpRequest.redirectsMax ?? redirectsMax) ||
+        !URL.canParse(location, url)
+      ) {
+        throw failure(
+          "unavailable",
+          `${describeRequest(httpRequest)}: stopped after ${redirects} redirects`,
+        );
       }
       const next = new URL(location, url);
       if (next.origin !== new URL(url).origin) {
@@ -86,37 +105,37 @@ export class Transport {
     await Promise.all(agents.map((agent) => agent.destroy()));
   }
 
-  async #sendOnce(question: Question, tls: EndpointTls): Promise<Answer> {
-    const { method, url, headers, body = null, waitMs = responseMs, signal } = question;
+  async #sendOnce(httpRequest: HttpRequest, tls: EndpointTls): Promise<HttpResponse> {
+    const { method, url, headers, body = null, waitMs = responseMs, signal } = httpRequest;
     signal.throwIfAborted();
-    const all = { "user-agent": "docker/28.2.2 (shoal)", ...headers };
+    const allHeaders = { "user-agent": "docker/28.2.2 (shoal)", ...headers };
     const dispatcher = this.#agentFor(new URL(url), tls);
     const options = { method, signal, dispatcher, headersTimeout: waitMs, bodyTimeout: waitMs };
     const bytes = body === null || typeof body === "string" ? null : await body.open();
     try {
-      const answer =
+      const response =
         body === null || typeof body === "string" || bytes === null
-          ? await request(url, { ...options, headers: all, body: body as string | null })
+          ? await request(url, { ...options, headers: allHeaders, body: body as string | null })
           : await request(url, {
               ...options,
-              headers: { ...all, "content-length": String(body.length) },
+              headers: { ...allHeaders, "content-length": String(body.length) },
               body: Readable.from(bytes, { objectMode: false }),
             });
-      // Readers see the error where they read; without one it would end the process.
-      answer.body.on("error", () => {});
-      const values = (name: string) => [answer.headers[name] ?? []].flat();
+      // Readers get the error when they read. Without a listener, it would crash the process.
+      response.body.on("error", () => {});
+      const values = (name: string) => [response.headers[name] ?? []].flat();
       return {
         origin: new URL(url).origin,
-        status: answer.statusCode,
+        status: response.statusCode,
         header: (name) => values(name)[0] ?? null,
         headers: values,
-        body: answer.body,
-        // A longer answer is cut, and its connection closed.
-        drop: () => void answer.body.dump({ limit: droppedBytesMax }).catch(() => {}),
+        body: response.body,
+        // If the body exceeds the limit, the connection is closed instead.
+        drop: () => void response.body.dump({ limit: droppedBytesMax }).catch(() => {}),
       };
     } catch (error) {
       signal.throwIfAborted();
-      throw unreachable(question, error);
+      throw connectionError(httpRequest, error);
     }
   }
 
@@ -150,60 +169,70 @@ export class Transport {
     }
   }
 
-  /** Reads the authorities only after a TCP connection succeeds, which spares a node without internet access the work. */
+  /**
+   * Loads the CA certificates only after a TCP connection succeeds, so a node without internet
+   * access never has to.
+   */
   #connectorFor(tls: EndpointTls): buildConnector.connector {
-    const plain = buildConnector(socketOptions);
-    let secure: buildConnector.connector | null = null;
+    const connectTcp = buildConnector(socketOptions);
+    let connectTls: buildConnector.connector | null = null;
     return (options, callback) => {
-      if (options.protocol !== "https:") return plain(options, callback);
-      plain({ ...options, protocol: "http:", port: options.port || "443" }, (...outcome) => {
+      if (options.protocol !== "https:") return connectTcp(options, callback);
+      connectTcp({ ...options, protocol: "http:", port: options.port || "443" }, (...outcome) => {
         const [error, httpSocket] = outcome;
         if (error !== null) return callback(error, null);
         try {
-          secure ??= buildConnector({ timeout: connectMs, ...this.#trust.optionsFor(tls) });
+          connectTls ??= buildConnector({ timeout: connectMs, ...this.#trust.optionsFor(tls) });
         } catch (cause) {
           httpSocket.destroy();
           return callback(new Error(`loading the TLS certificates: ${messageOf(cause)}`), null);
         }
-        secure({ ...options, httpSocket }, callback);
+        connectTls({ ...options, httpSocket }, callback);
       });
     };
   }
 }
 
-/** `Get "https://host/v2/"`, as Go names a request that failed; a query may hold secrets and is left out. */
-export function shown({ method, url }: Pick<Question, "method" | "url">): string {
+/**
+ * Formats a request as Go does in errors: `Get "https://host/v2/"`. The query is omitted because it
+ * may contain secrets.
+ */
+export function describeRequest({ method, url }: Pick<HttpRequest, "method" | "url">): string {
   const { origin, pathname } = new URL(url);
   return `${method.charAt(0)}${method.slice(1).toLowerCase()} "${origin}${pathname}"`;
 }
 
-/** The failure of a request that had no answer. */
-export function unreachable(
-  question: Pick<Question, "method" | "url">,
+/** Creates the error for a request that got no response. */
+export function connectionError(
+  httpRequest: Pick<HttpRequest, "method" | "url">,
   error: unknown,
 ): ShoalError {
-  return failure("unavailable", `${shown(question)}: ${reasonOf(question.url, error)}`, error);
+  return failure(
+    "unavailable",
+    `${describeRequest(httpRequest)}: ${describeNetworkError(httpRequest.url, error)}`,
+    error,
+  );
 }
 
-function reasonOf(url: string, error: unknown): string {
+function describeNetworkError(url: string, error: unknown): string {
   const inner = error instanceof AggregateError ? error.errors[0] : error;
   const { code } = inner as NodeJS.ErrnoException;
   const { hostname, port, protocol } = new URL(url);
   const { address, port: usedPort } = inner as { address?: string; port?: number };
-  const at = `${address ?? hostname}:${usedPort ?? (port || (protocol === "https:" ? 443 : 80))}`;
+  const hostAndPort = `${address ?? hostname}:${usedPort ?? (port || (protocol === "https:" ? 443 : 80))}`;
   switch (code) {
     case "ECONNREFUSED":
-      return `dial tcp ${at}: connect: connection refused`;
+      return `dial tcp ${hostAndPort}: connect: connection refused`;
     case "EHOSTUNREACH":
-      return `dial tcp ${at}: connect: no route to host`;
+      return `dial tcp ${hostAndPort}: connect: no route to host`;
     case "ENETUNREACH":
-      return `dial tcp ${at}: connect: network is unreachable`;
+      return `dial tcp ${hostAndPort}: connect: network is unreachable`;
     case "ENOTFOUND":
       return `dial tcp: lookup ${hostname}: no such host`;
     case "EAI_AGAIN":
       return `dial tcp: lookup ${hostname}: Temporary failure in name resolution`;
     case "UND_ERR_CONNECT_TIMEOUT":
-      return `dial tcp ${at}: i/o timeout`;
+      return `dial tcp ${hostAndPort}: i/o timeout`;
     case "UND_ERR_HEADERS_TIMEOUT":
       return "timeout awaiting response headers";
     case "UND_ERR_BODY_TIMEOUT":

@@ -25,7 +25,7 @@ const bundles: readonly string[] = [
 /** Directories whose certificates are trusted in addition to the bundle. */
 const directories: readonly string[] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 
-/** Verifies servers against the system's authorities only. */
+/** TLS settings that verify servers against the system's CAs only. */
 export const systemTls: EndpointTls = {
   authorities: [],
   certificate: null,
@@ -33,9 +33,12 @@ export const systemTls: EndpointTls = {
   verify: true,
 };
 
-export class Trust {
+export class TrustStore {
   readonly #environment: Environment;
-  /** Creating a context parses every authority, so all endpoints without certificates of their own share one. */
+  /**
+   * Creating a context parses every CA certificate, so all endpoints without their own certificates
+   * share one.
+   */
   #systemContext: SecureContext | null = null;
 
   constructor(environment: Environment) {
@@ -50,7 +53,7 @@ export class Trust {
     return {
       secureContext: this.#contextFor(tls),
       rejectUnauthorized: verify,
-      ...(swarmRoot !== undefined && { checkServerIdentity: namesUnder(swarmRoot) }),
+      ...(swarmRoot !== undefined && { checkServerIdentity: identityCheckForRoot(swarmRoot) }),
     };
   }
 
@@ -59,7 +62,7 @@ export class Trust {
     const create = () =>
       createSecureContext({
         ca: [...systemAuthorities(this.#environment), ...extra],
-        // As in Go, an intermediate authority or the server's own certificate may be the trust anchor.
+        // As in Go, an intermediate CA or the server's own certificate may be the trust anchor.
         allowPartialTrustChain: true,
         ...(certificate !== null && key !== null && { cert: certificate, key }),
       });
@@ -69,19 +72,23 @@ export class Trust {
   }
 }
 
-/** Returns the machine's authorities as PEM, each once. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the default paths. */
+/**
+ * Returns the host's CA certificates as PEM, without duplicates. `SSL_CERT_FILE` and `SSL_CERT_DIR`
+ * replace the default paths.
+ */
 function systemAuthorities(environment: Environment): readonly string[] {
   const { SSL_CERT_FILE: file, SSL_CERT_DIR: list, NODE_EXTRA_CA_CERTS: extra } = environment;
   let found: readonly string[] = [];
-  for (const path of file ? [file] : bundles) if (found.length === 0) found = certificatesIn(path);
-  const files = (list ? list.split(":") : directories).flatMap(filesIn);
-  found = [...found, ...files.flatMap(certificatesIn)];
-  // A machine without any authorities uses those that are built into Node.
+  for (const path of file ? [file] : bundles)
+    if (found.length === 0) found = readCertificates(path);
+  const files = (list ? list.split(":") : directories).flatMap(listFiles);
+  found = [...found, ...files.flatMap(readCertificates)];
+  // If the host has no CA certificates, use those built into Node.
   if (found.length === 0 && !file && !list) found = rootCertificates;
-  return [...new Set([...found, ...(extra ? certificatesIn(extra) : [])])];
+  return [...new Set([...found, ...(extra ? readCertificates(extra) : [])])];
 }
 
-function filesIn(directory: string): readonly string[] {
+function listFiles(directory: string): readonly string[] {
   try {
     return readdirSync(directory).map((name) => join(directory, name));
   } catch {
@@ -89,7 +96,7 @@ function filesIn(directory: string): readonly string[] {
   }
 }
 
-function certificatesIn(path: string): readonly string[] {
+function readCertificates(path: string): readonly string[] {
   try {
     const pem = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
     return readFileSync(path, "utf8").match(pem) ?? [];
@@ -99,8 +106,10 @@ function certificatesIn(path: string): readonly string[] {
   }
 }
 
-/** Checks a server's name unless `root` certified it. */
-function namesUnder(root: string): typeof checkServerIdentity {
+/**
+ * Returns an identity check that skips host name verification for certificates issued under `root`.
+ */
+function identityCheckForRoot(root: string): typeof checkServerIdentity {
   const { raw } = new X509Certificate(root);
   return (host, certificate) => {
     let issuer = (certificate as DetailedPeerCertificate).issuerCertificate;

@@ -1,16 +1,19 @@
-/** For tests: Debian's docker-registry on loopback, on a free port, with its files in a folder of the test. */
+/**
+ * Test helper that runs Debian's docker-registry on a free loopback port, with its files in a test
+ * directory.
+ */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 
 export interface DebianRegistry {
-  /** `127.0.0.1:PORT`. */
+  /** The address, as `127.0.0.1:PORT`. */
   readonly host: string;
   stop(): void;
 }
 
-/** False where the package docker-registry is not installed. */
+/** True if the docker-registry package is installed. */
 export const hasDebianRegistry: boolean = (() => {
   try {
     execFileSync("docker-registry", ["--version"], { stdio: "ignore" });
@@ -20,9 +23,12 @@ export const hasDebianRegistry: boolean = (() => {
   }
 })();
 
-/** Resolves once it listens. `settings`: more lines of its configuration. */
+/**
+ * Starts the registry and resolves once it is listening. `settings` is appended to its
+ * configuration file.
+ */
 export async function startDebianRegistry(
-  folder: string,
+  directory: string,
   name: string,
   settings = "",
 ): Promise<DebianRegistry> {
@@ -32,19 +38,19 @@ export async function startDebianRegistry(
       probe.close(() => resolve(address.port));
     });
   });
-  const path = join(folder, `${name}.yml`);
-  const storage = `storage: {filesystem: {rootdirectory: ${folder}/${name}}}`;
+  const path = join(directory, `${name}.yml`);
+  const storage = `storage: {filesystem: {rootdirectory: ${directory}/${name}}}`;
   const http = `http: {addr: "127.0.0.1:${port}"}`;
   writeFileSync(path, `version: 0.1\nlog: {level: info}\n${storage}\n${http}\n${settings}`);
   const stdio = ["ignore", "ignore", "pipe"] as const;
   const server: ChildProcess = spawn("docker-registry", ["serve", path], { stdio: [...stdio] });
-  let said = "";
+  let output = "";
   await new Promise<void>((resolve, reject) => {
     server.stderr?.on("data", (chunk) => {
-      said += String(chunk);
-      if (said.includes("listening on")) resolve();
+      output += String(chunk);
+      if (output.includes("listening on")) resolve();
     });
-    server.once("exit", () => reject(new Error(said)));
+    server.once("exit", () => reject(new Error(output)));
   });
   return { host: `127.0.0.1:${port}`, stop: () => void server.kill("SIGKILL") };
 }

@@ -1,24 +1,24 @@
-/** For tests: a registry on loopback that answers as the test says, and what it was asked. */
+/** Test helper: a mock registry on loopback that records requests and passes them to a handler. */
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 
-export interface Asked {
+export interface RecordedRequest {
   readonly method: string;
   readonly path: string;
   readonly headers: IncomingMessage["headers"];
   readonly body: string;
 }
 export interface TestServer {
-  /** `127.0.0.1:PORT`. */
+  /** The address, as `127.0.0.1:PORT`. */
   readonly host: string;
-  readonly asked: Asked[];
+  readonly asked: RecordedRequest[];
   close(): Promise<void>;
 }
 
 export async function serveRegistry(
-  answer: (asked: Asked, response: ServerResponse) => void,
+  handler: (recorded: RecordedRequest, response: ServerResponse) => void,
 ): Promise<TestServer> {
-  const asked: Asked[] = [];
+  const recorded: RecordedRequest[] = [];
   const server = createServer((request, response) => {
     let body = "";
     request.on("data", (chunk) => {
@@ -26,15 +26,15 @@ export async function serveRegistry(
     });
     request.on("end", () => {
       const { method = "", url: path = "", headers } = request;
-      const one = { method, path, headers, body };
-      asked.push(one);
-      answer(one, response);
+      const entry = { method, path, headers, body };
+      recorded.push(entry);
+      handler(entry, response);
     });
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   return {
     host: `127.0.0.1:${(server.address() as AddressInfo).port}`,
-    asked,
+    asked: recorded,
     async close() {
       server.closeAllConnections();
       await new Promise((resolve) => server.close(resolve));
@@ -42,7 +42,7 @@ export async function serveRegistry(
   };
 }
 
-/** Answers with JSON. */
+/** Sends a JSON response. */
 export function sendJson(
   response: ServerResponse,
   status: number,

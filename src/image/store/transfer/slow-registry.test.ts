@@ -16,7 +16,7 @@ import { RegistryClient } from "../../registry-client/client.ts";
 import { PushTarget } from "../../registry-client/push-target.ts";
 import { Repository } from "../../registry-client/repository.ts";
 import {
-  type Asked,
+  type RecordedRequest,
   serveRegistry,
   type TestServer,
 } from "../../registry-client/testing/server.ts";
@@ -29,7 +29,7 @@ const layer = { mediaType: "application/vnd.oci.image.layer.v1.tar", digest: dig
 
 let directory: string;
 let registry: TestServer;
-let answer: (asked: Asked, response: ServerResponse) => void;
+let answer: (asked: RecordedRequest, response: ServerResponse) => void;
 let client: RegistryClient;
 let store: ImageStore;
 /** The waits that never end, in ms. */

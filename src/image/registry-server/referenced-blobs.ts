@@ -1,4 +1,4 @@
-/** Blobs that a repository's manifests name and that are not here yet. */
+/** Fetches blobs that a repository's manifests reference but that are not stored locally yet. */
 
 import type { Clock } from "../../lib/clock.ts";
 import type { Digest } from "../format/content-store.ts";
@@ -7,29 +7,29 @@ import type { BlobSource } from "../format/registry.ts";
 import { type HostedRepository, readManifest, type StoredBlob } from "../format/repository.ts";
 import type { Repositories } from "./repositories.ts";
 
-export interface BlobParts {
+export interface BlobDependencies {
   readonly repositories: Repositories;
   readonly blobs: SharedBlobs;
   readonly clock: Clock;
 }
 
-/** Brings a blob from `source` into the repository; null: no manifest names it. */
-export async function bringBlob(
-  { repositories, blobs, clock }: BlobParts,
+/** Fetches a blob from `source` into the repository. Returns null if no manifest references it. */
+export async function fetchReferencedBlob(
+  { repositories, blobs, clock }: BlobDependencies,
   repository: HostedRepository,
   digest: Digest,
   source: BlobSource,
   signal: AbortSignal,
 ): Promise<StoredBlob | null> {
-  const size = await sizeOf(blobs, repository, digest);
+  const size = await findBlobSize(blobs, repository, digest);
   if (size === null) return null;
   const blob = { digest, sha256: digest, size, usedMs: clock.now() };
-  const bring = () => blobs.fetch({ mediaType: "", digest, size }, source, signal);
-  await repositories.add(repository.name, blob, bring, repository.isCopy);
+  const download = () => blobs.fetch({ mediaType: "", digest, size }, source, signal);
+  await repositories.add(repository.name, blob, download, repository.isCopy);
   return blob;
 }
 
-async function sizeOf(
+async function findBlobSize(
   blobs: SharedBlobs,
   { manifests }: HostedRepository,
   digest: Digest,

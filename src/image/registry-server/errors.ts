@@ -1,4 +1,4 @@
-/** The registry's refusals: codes of the distribution specification and their HTTP status. */
+/** The registry's errors: the codes of the distribution specification and their HTTP statuses. */
 import { messageOf, ShoalError, statusOf } from "../../lib/errors.ts";
 
 const statuses = {
@@ -20,31 +20,35 @@ const statuses = {
   UNSUPPORTED: 405,
   TOOMANYREQUESTS: 429,
 } as const;
-type RefusalCode = keyof typeof statuses;
+type RegistryErrorCode = keyof typeof statuses;
 
-export class Refusal extends Error {
-  readonly code: RefusalCode;
+export class RegistryError extends Error {
+  readonly code: RegistryErrorCode;
   readonly headers: Readonly<Record<string, string>>;
-  constructor(code: RefusalCode, message: string, headers: Readonly<Record<string, string>> = {}) {
+  constructor(
+    code: RegistryErrorCode,
+    message: string,
+    headers: Readonly<Record<string, string>> = {},
+  ) {
     super(message);
     this.code = code;
     this.headers = headers;
   }
 }
 
-/** Status, headers and body that answer an error. */
-export function answerOf(error: unknown): {
+/** Converts an error to the status, headers and body of a response. */
+export function toErrorResponse(error: unknown): {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: string;
 } {
-  const isRefusal = error instanceof Refusal;
-  const status = isRefusal
+  const isRegistryError = error instanceof RegistryError;
+  const status = isRegistryError
     ? statuses[error.code]
     : error instanceof ShoalError
       ? statusOf(error.code)
       : 500;
-  const code = isRefusal ? error.code : "UNKNOWN";
+  const code = isRegistryError ? error.code : "UNKNOWN";
   const body = JSON.stringify({ errors: [{ code, message: messageOf(error), detail: null }] });
-  return { status, headers: isRefusal ? error.headers : {}, body };
+  return { status, headers: isRegistryError ? error.headers : {}, body };
 }

@@ -1,19 +1,25 @@
-/** Refusals of registries in docker's words (distribution registry/client/errors.go, moby distribution/errors.go). */
+/**
+ * Converts registry error responses to errors with Docker's wording (distribution
+ * registry/client/errors.go, moby distribution/errors.go).
+ */
 
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Challenge } from "./http/challenge.ts";
 import { retryAfterMsMax } from "./limits.ts";
 
-/** The requested image or repository, as users write it. */
-export interface Asked {
-  /** `busybox`, `host:5000/a/b`. */
+/** The requested image or repository, in the form that users type. */
+export interface RequestedImage {
+  /** The repository name, such as `busybox` or `host:5000/a/b`. */
   readonly name: string;
-  /** With tag or digest. */
+  /** The name with its tag or digest. */
   readonly reference: string;
 }
 
-/** The registry states that it has no image of this name, as opposed to refusing or failing the request. */
+/**
+ * The registry reported that the image does not exist, as opposed to denying or failing the
+ * request.
+ */
 export class UnknownImage extends ShoalError {
   constructor(message: string) {
     super("not-found", message);
@@ -29,52 +35,57 @@ const messages: Readonly<Record<string, string>> = {
   TOOMANYREQUESTS: "too many requests",
 };
 
-/** The failure that an answer of 400 and above stands for. */
-export function refusalOf(
+/** Creates the error for a pull response with status 400 or above. */
+export function toPullError(
   status: number,
   body: string,
   challenges: readonly Challenge[],
-  asked: Asked,
+  requested: RequestedImage,
 ): ShoalError {
-  const { code, text } = saidBy(status, body, challenges);
+  const { code, text } = parseErrorResponse(status, body, challenges);
   switch (code) {
     case "DENIED":
       return failure(
         "not-found",
-        `pull access denied for ${asked.name}, repository does not exist or may require 'docker login': ${text}`,
+        `pull access denied for ${requested.name}, repository does not exist or may require 'docker login': ${text}`,
       );
     case "MANIFEST_UNKNOWN":
-      return failure("not-found", `manifest for ${asked.reference} not found: ${text}`);
+      return failure("not-found", `manifest for ${requested.reference} not found: ${text}`);
     case "NAME_UNKNOWN":
-      return failure("not-found", `repository ${asked.name} not found: ${text}`);
+      return failure("not-found", `repository ${requested.name} not found: ${text}`);
     default:
-      return failure(codeOf(status), text);
+      return failure(statusToErrorCode(status), text);
   }
 }
 
-/** The refusal of a push, which docker tells in the registry's own words. */
-export function pushRefusalOf(
+/**
+ * Creates the error for a rejected push. As in Docker, the registry's message is passed through.
+ */
+export function toPushError(
   status: number,
   body: string,
   challenges: readonly Challenge[],
 ): ShoalError {
-  return failure(codeOf(status), saidBy(status, body, challenges).text);
+  return failure(statusToErrorCode(status), parseErrorResponse(status, body, challenges).text);
 }
 
-/** The refusal of whoever gives tokens. */
-export function loginRefusalOf(status: number, body: string, doing: string): ShoalError {
-  return failure(codeOf(status), `${doing}: ${saidBy(status, body, []).text}`);
+/** Creates the error for a rejected token request. */
+export function toLoginError(status: number, body: string, requestDescription: string): ShoalError {
+  return failure(
+    statusToErrorCode(status),
+    `${requestDescription}: ${parseErrorResponse(status, body, []).text}`,
+  );
 }
 
-function saidBy(status: number, body: string, challenges: readonly Challenge[]) {
+function parseErrorResponse(status: number, body: string, challenges: readonly Challenge[]) {
   const { code, message } =
     oauthError(challenges) ?? bodyError(status, body) ?? statusError(status);
   if (code === "") return { code, text: message };
-  const words = code.toLowerCase().replaceAll("_", " ");
-  return { code, text: `${words}: ${message || (messages[code] ?? words)}` };
+  const readableCode = code.toLowerCase().replaceAll("_", " ");
+  return { code, text: `${readableCode}: ${message || (messages[code] ?? readableCode)}` };
 }
 
-function codeOf(status: number): ErrorCode {
+function statusToErrorCode(status: number): ErrorCode {
   if (status === 401) return "unauthorized";
   if (status === 403) return "forbidden";
   if (status === 404) return "not-found";
@@ -86,7 +97,10 @@ interface ErrorParts {
   readonly message: string;
 }
 
-/** RFC 6750, 3.1: a token that does not reach far enough says so beside the challenge. */
+/**
+ * Reads the error that a Bearer challenge reports for an invalid or insufficient token (RFC 6750,
+ * 3.1).
+ */
 function oauthError(challenges: readonly Challenge[]): ErrorParts | null {
   for (const { scheme, parameters } of challenges) {
     const error = scheme === "bearer" ? parameters.get("error") : undefined;
@@ -97,13 +111,15 @@ function oauthError(challenges: readonly Challenge[]): ErrorParts | null {
   return null;
 }
 
-/** The registry's own form, or the `details` and `message` of token servers. */
+/**
+ * Parses the registry's error format, or the `details` and `message` fields used by token servers.
+ */
 function bodyError(status: number, body: string): ErrorParts | null {
   let json: unknown;
   try {
     json = parseLimitedJson(body, "the registry's error");
   } catch {
-    // A proxy's page says nothing that its status does not.
+    // A non-JSON body, such as a proxy's error page, adds nothing to the status.
     return null;
   }
   const { errors, details, message } = (json ?? {}) as Readonly<Record<string, unknown>>;
@@ -111,10 +127,10 @@ function bodyError(status: number, body: string): ErrorParts | null {
     Record<string, unknown>
   > | null;
   if (typeof first?.["code"] === "string") {
-    return { code: first["code"], message: textOf(first["message"]) };
+    return { code: first["code"], message: truncatedString(first["message"]) };
   }
-  const plain = textOf(details) || textOf(message);
-  return plain === "" ? null : { code: statusError(status).code, message: plain };
+  const plainMessage = truncatedString(details) || truncatedString(message);
+  return plainMessage === "" ? null : { code: statusError(status).code, message: plainMessage };
 }
 
 function statusError(status: number): ErrorParts {
@@ -124,11 +140,14 @@ function statusError(status: number): ErrorParts {
   return { code: "", message: `received unexpected HTTP status: ${status}` };
 }
 
-function textOf(value: unknown): string {
+function truncatedString(value: unknown): string {
   return typeof value === "string" ? value.slice(0, 500) : "";
 }
 
-/** How long the registry asks to be left alone, in ms; null: it did not say, or longer than anybody waits. */
+/**
+ * Parses a Retry-After header into milliseconds. Returns null if it is missing, invalid or above
+ * `retryAfterMsMax`.
+ */
 export function retryAfterMs(header: string | null, now: number): number | null {
   if (header === null) return null;
   const ms = /^\d+$/.test(header) ? Number(header) * 1000 : Date.parse(header) - now;
