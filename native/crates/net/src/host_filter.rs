@@ -7,8 +7,8 @@ use crate::netfilter::expressions::{
     STATE_ESTABLISHED_OR_RELATED, STATUS_REDIRECTED, TCP_FLAGS, interface_key,
 };
 use crate::netfilter::transaction::{
-    AFTER_ROUTING, ARRIVED, BEFORE_ROUTING, CHAIN, Data, Element, FORWARDED, FROM_THIS_MACHINE,
-    INTERFACE, Kind, PORT, PROTOCOL_PORT, Transaction,
+    AFTER_ROUTING, BEFORE_ROUTING, CHAIN, Data, Element, FORWARDED, INBOUND_BEFORE_CONNTRACK,
+    INTERFACE, Kind, LOCAL_OUTPUT, PORT, PROTOCOL_PORT, Transaction,
 };
 use crate::netlink::socket::NetlinkError;
 use crate::operations::{BridgeMode, Protocol};
@@ -56,7 +56,7 @@ impl<A: Address> BridgeRules<A> {
         let mut words = comment.split(' ');
         Some(Self {
             gateway: words.next()?.parse().ok()?,
-            mode: BridgeMode::of_name(words.next()?)?,
+            mode: BridgeMode::from_name(words.next()?)?,
             isolated: words.next().is_some(),
         })
     }
@@ -66,7 +66,7 @@ impl<A: Address> BridgeRules<A> {
 pub fn structure(transaction: &mut Transaction) {
     transaction.table();
     // Bridges route loopback addresses so that replies reach local clients. Packets that arrive with such an address are forged.
-    transaction.hooked_chain("arrived", ARRIVED);
+    transaction.base_chain("arrived", INBOUND_BEFORE_CONNTRACK);
     transaction.rule("arrived", |rule| {
         rule.meta(0, Meta::InputName)
             .differs(0, &interface_key("lo"))
@@ -82,7 +82,7 @@ pub fn structure(transaction: &mut Transaction) {
     });
     add_published_rules::<Ipv4Addr>(transaction, IP_DESTINATION);
     add_forward_rules(transaction);
-    transaction.hooked_chain(NAT_CHAIN, AFTER_ROUTING);
+    transaction.base_chain(NAT_CHAIN, AFTER_ROUTING);
     // Packets from a sandbox have the link-local address of its uplink.
     for device in [Meta::InputName, Meta::InputGroup] {
         transaction.rule(NAT_CHAIN, |rule| {
@@ -108,7 +108,7 @@ pub fn structure_ipv6(transaction: &mut Transaction) {
     transaction.table();
     add_published_rules::<Ipv6Addr>(transaction, IPV6_DESTINATION);
     add_forward_rules(transaction);
-    transaction.hooked_chain(NAT_CHAIN, AFTER_ROUTING);
+    transaction.base_chain(NAT_CHAIN, AFTER_ROUTING);
     transaction.rule(NAT_CHAIN, |rule| {
         rule.load(0, IPV6_SOURCE)
             .equals(0, &UPLINK_PREFIX)
@@ -125,11 +125,11 @@ pub fn adopt<A: Address>(filter: &mut Filter) -> Result<(), NetlinkError> {
     }
     let mut old = filter.elements(A::FAMILY, PUBLISHED)?;
     old.retain(|element| {
-        Port::<A>::of_key(&element.key).is_some_and(|port| port.address.is_none())
+        Port::<A>::from_key(&element.key).is_some_and(|port| port.address.is_none())
     });
     let moved = |element: &Element| {
         Some(Element::new(
-            Port::<A>::of_key(&element.key)?.key(),
+            Port::<A>::from_key(&element.key)?.key(),
             element.data.clone(),
         ))
     };
@@ -263,8 +263,8 @@ fn add_published_rules<A: Address>(transaction: &mut Transaction, destination: F
     transaction.set(PUBLISHED_ON_ALL, PROTOCOL_PORT, Some(target));
     let port = |rule: Expressions| rule.to_local_address().protocol_and_port();
     let publish = |rule: Expressions, map| rule.map(map, None, 0).redirect::<A>(true);
-    for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", FROM_THIS_MACHINE)] {
-        transaction.hooked_chain(chain, hook);
+    for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", LOCAL_OUTPUT)] {
+        transaction.base_chain(chain, hook);
         transaction.rule(chain, |rule| {
             publish(port(rule).load(2, destination), PUBLISHED)
         });
@@ -276,7 +276,7 @@ fn add_published_rules<A: Address>(transaction: &mut Transaction, destination: F
 fn add_forward_rules(transaction: &mut Transaction) {
     transaction.set(CONNECTED, INTERFACE.and(INTERFACE), None);
     transaction.set(INTERNAL, INTERFACE, None);
-    transaction.hooked_chain(FORWARD_CHAIN, FORWARDED);
+    transaction.base_chain(FORWARD_CHAIN, FORWARDED);
     // With br_netfilter, frames between two ports of a bridge pass this hook too.
     transaction.rule(FORWARD_CHAIN, |rule| {
         rule.meta(0, Meta::InputName)

@@ -1,4 +1,5 @@
-//! Applies operations in order, going on after a failure, and reads everything back.
+//! Applies network operations in order, continuing after failures, and reads the resulting state
+//! from the kernel.
 
 use crate::encryption::{DesiredEncryption, Encryption, EncryptionSnapshot};
 use crate::error::SandboxError;
@@ -13,7 +14,7 @@ use crate::operations::{EndpointAdd, EndpointIpv6, Operation, VxlanAdd};
 use crate::peer_run;
 use crate::port_run::{self, PortRun};
 use crate::ports::{PortSnapshot, Ports};
-use crate::ports_ipv6::PortsOfIpv6;
+use crate::ports_ipv6::Ipv6Ports;
 use crate::sandbox;
 use crate::sandboxes::Sandboxes;
 use crate::services;
@@ -31,7 +32,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-/// Most operations in one call.
+/// The maximum number of operations in one call.
 pub const OPERATIONS_MAX: usize = 100_000;
 const VNI_MAX: u32 = (1 << 24) - 1;
 
@@ -40,12 +41,13 @@ pub struct Networks {
     sandboxes: Sandboxes,
     host: Host,
     ports: Ports,
-    ports_of_ipv6: PortsOfIpv6,
+    ipv6_ports: Ipv6Ports,
     encryption: Encryption,
 }
 
 impl Networks {
-    /// Adopts the sandboxes that are pinned in the directory, and the published ports. The calling thread's namespace is where tunnels end.
+    /// Adopts the sandboxes pinned in `directory` and the published ports. Tunnels terminate in the
+    /// calling thread's namespace.
     pub fn new(directory: &Path) -> Result<Self, Failure> {
         let doing = || format!("preparing the sandbox directory {}", directory.display());
         let mut sandboxes =
@@ -53,7 +55,7 @@ impl Networks {
         let mut host = Host::open(directory)
             .map_err(|error| Failure::io("opening the host's network namespace", &error))?;
         let ports = Ports::adopt(&mut host);
-        let ports_of_ipv6 = PortsOfIpv6::adopt(&mut host);
+        let ipv6_ports = Ipv6Ports::adopt(&mut host);
         if let Err(error) = remove_overlay_routes(&mut host, &mut sandboxes) {
             let failure = error.failure("removing the host's routes to overlay networks");
             eprintln!("shoal-core: {}: {}", failure.doing, failure.message);
@@ -62,12 +64,12 @@ impl Networks {
             sandboxes,
             host,
             ports,
-            ports_of_ipv6,
+            ipv6_ports,
             encryption: Encryption::default(),
         })
     }
 
-    /// Applies operations and tells what became of each: None is success.
+    /// Applies operations and returns one result for each, where `None` means success.
     pub fn apply(
         &mut self,
         values: &[Value],
@@ -78,21 +80,21 @@ impl Networks {
         let mut stale = Stale::default();
         while failures.len() < operations.len() {
             let rest = &operations[failures.len()..];
-            let run: Vec<&Operation> = peer_run::front(rest);
-            let ports = port_run::front(rest);
+            let run: Vec<&Operation> = peer_run::leading_batch(rest);
+            let ports = port_run::leading_batch(rest);
             if !ports.is_empty() {
                 let mut batch = PortRun {
                     host: &mut self.host,
                     sandboxes: &mut self.sandboxes,
                     ipv4: &mut self.ports,
-                    ipv6: &mut self.ports_of_ipv6,
+                    ipv6: &mut self.ipv6_ports,
                     stale: &mut stale,
                 };
                 failures.append(&mut batch.apply(&ports));
             } else if run.is_empty() {
                 let outcome = match &rest[0] {
                     Ok(operation) => self
-                        .one(operation, container, &mut stale)
+                        .apply_one(operation, container, &mut stale)
                         .map_err(|error| error.failure(operation.doing())),
                     Err(failure) => Err(failure.clone()),
                 };
@@ -101,7 +103,7 @@ impl Networks {
                 failures.append(&mut peer_run::apply(&mut self.sandboxes, &run, &mut stale));
             }
         }
-        // New targets count for new connections only, until the old ones are forgotten.
+        // Existing connections keep their old targets until their conntrack entries are deleted.
         if let (Err(failure), Some(last)) = (
             stale.forget(&mut self.host, &mut self.sandboxes),
             failures.last_mut(),
@@ -116,17 +118,17 @@ impl Networks {
         &mut self,
         container: ContainerNamespace<'_>,
     ) -> Result<(Vec<Snapshot>, Vec<PortSnapshot>), Failure> {
-        let listing = |error: SandboxError| error.failure("listing the sandboxes");
-        let ways = uplink::all(&mut self.host).map_err(|error| listing(error.into()))?;
+        let list_error = |error: SandboxError| error.failure("listing the sandboxes");
+        let uplinks = uplink::all(&mut self.host).map_err(|error| list_error(error.into()))?;
         let names = self
             .sandboxes
             .names()
-            .map_err(|error| listing(error.into()))?;
+            .map_err(|error| list_error(error.into()))?;
         let mut snapshots = Vec::with_capacity(names.len());
         for name in names {
             let read = match self.sandboxes.get(&name) {
                 Ok(Some(sandbox)) => {
-                    snapshot::read(&name, &mut self.host, &ways, sandbox, container)
+                    snapshot::read(&name, &mut self.host, &uplinks, sandbox, container)
                 }
                 Ok(None) => continue,
                 Err(error) => Err(error.into()),
@@ -134,12 +136,12 @@ impl Networks {
             snapshots
                 .push(read.map_err(|error| error.failure(format!("reading sandbox {name:?}")))?);
         }
-        let reading = |error: SandboxError| error.failure("reading the published ports");
+        let read_error = |error: SandboxError| error.failure("reading the published ports");
         let mut ports = self
             .ports
-            .all(&mut self.host, &mut self.sandboxes, &ways)
-            .map_err(reading)?;
-        ports.extend(self.ports_of_ipv6.all(&mut self.host).map_err(reading)?);
+            .all(&mut self.host, &mut self.sandboxes, &uplinks)
+            .map_err(read_error)?;
+        ports.extend(self.ipv6_ports.all(&mut self.host).map_err(read_error)?);
         Ok((snapshots, ports))
     }
 
@@ -161,7 +163,7 @@ impl Networks {
         self.host.filter.socket().ok()?.port().ok()
     }
 
-    /// The network namespace of a sandbox.
+    /// Returns a descriptor for the network namespace of a sandbox.
     pub fn sandbox_namespace(&mut self, name: &str) -> Result<OwnedFd, Failure> {
         let opened = match self.sandboxes.require(name) {
             Ok(sandbox) => sandbox.namespace.try_clone().map_err(SandboxError::from),
@@ -170,7 +172,7 @@ impl Networks {
         opened.map_err(|error| error.failure(format!("opening sandbox {name:?}")))
     }
 
-    fn one(
+    fn apply_one(
         &mut self,
         operation: &Operation,
         container: ContainerNamespace<'_>,
@@ -189,11 +191,11 @@ impl Networks {
                 host_bridge::add_endpoint(host, &add.sandbox, &namespace, &endpoint)
             }
             Operation::HostEndpointRemove { port, .. } => host_bridge::remove_endpoint(host, port),
-            _ => self.in_sandbox(operation, container, stale),
+            _ => self.apply_in_sandbox(operation, container, stale),
         }
     }
 
-    fn in_sandbox(
+    fn apply_in_sandbox(
         &mut self,
         operation: &Operation,
         container: ContainerNamespace<'_>,
@@ -203,7 +205,7 @@ impl Networks {
         let name = operation.sandbox();
         if !named_netns::is_valid_name(name) {
             return Err(SandboxError::Invalid(format!(
-                "{name:?} cannot name a sandbox (1 to {} letters, digits, `_`, `.`, `-`)",
+                "{name:?} is not a valid sandbox name (1 to {} letters, digits, `_`, `.`, `-`)",
                 named_netns::NAME_BYTES_MAX
             )));
         }
@@ -213,13 +215,13 @@ impl Networks {
         let Some(sandbox) = sandboxes.get(name)? else {
             return match operation {
                 Operation::SandboxRemove { .. } => Ok(sandboxes.remove(name)?),
-                _ if operation.removes() => Ok(()),
+                _ if operation.is_removal() => Ok(()),
                 _ => sandboxes.require(name).map(|_| ()),
             };
         };
         match operation {
             Operation::SandboxRemove { .. } => {
-                ports.lose_sandbox(host, name)?;
+                ports.detach_sandbox(host, name)?;
                 macvlan::clear(host, (name, sandbox), container)?;
                 sandbox::clear(sandbox)?;
                 Ok(sandboxes.remove(name)?)
@@ -239,15 +241,16 @@ impl Networks {
                 mtu::set(sandbox, checked_mtu(*mtu)?, ports, container)
             }
             Operation::VxlanAdd(add) => {
-                // First, so that no packet is ever sent as it is.
+                // Require encryption before creating the device, so that no packet is ever sent in
+                // plaintext.
                 if add.encrypted {
                     self.encryption.guard(host, add.port)?;
                 }
                 add_vxlan(host, sandboxes, add)
             }
             Operation::EndpointAdd(add) => {
-                let gone = add_endpoint(host, (name, sandbox), add, container)?;
-                stale.addresses(name, gone);
+                let stale_addresses = add_endpoint(host, (name, sandbox), add, container)?;
+                stale.addresses(name, stale_addresses);
                 Ok(())
             }
             Operation::EndpointRemove { port, .. } => {
@@ -255,16 +258,16 @@ impl Networks {
                 if !sandbox::remove_port(sandbox, port)?
                     && link::find(&mut sandbox.socket, BRIDGE)?.is_none()
                 {
-                    macvlan::remove_endpoints(sandbox, container, |known| known == port)?;
+                    macvlan::remove_endpoints(sandbox, container, |candidate| candidate == port)?;
                 }
-                let gone = services::remove_container(&mut sandbox.filter, port)?;
-                stale.addresses(name, gone);
+                let stale_addresses = services::remove_container(&mut sandbox.filter, port)?;
+                stale.addresses(name, stale_addresses);
                 Ok(())
             }
             Operation::UplinkAdd(add) => uplink::add(host, sandbox, add),
             Operation::UplinkRemove { device, .. } => {
                 let device = types::interface_name(device)?;
-                ports.lose_sandbox(host, name)?;
+                ports.detach_sandbox(host, name)?;
                 uplink::remove(host, device)
             }
             Operation::ServicePut {
@@ -283,21 +286,21 @@ impl Networks {
                 IpAddr::V4(address) => services::remove(sandbox, address),
                 IpAddr::V6(address) => services::remove(sandbox, address),
             },
-            _ => unreachable!("done above, or applied in a batch of peers or ports"),
+            _ => unreachable!("handled above, or applied in a batch of peers or ports"),
         }
     }
 }
 
 fn remove_overlay_routes(host: &mut Host, sandboxes: &mut Sandboxes) -> Result<(), SandboxError> {
-    for way in uplink::all(host)? {
-        if let Some(sandbox) = sandboxes.get(&way.sandbox)? {
-            uplink::remove_overlay_route(host, &way, sandbox)?;
+    for host_uplink in uplink::all(host)? {
+        if let Some(sandbox) = sandboxes.get(&host_uplink.sandbox)? {
+            uplink::remove_overlay_route(host, &host_uplink, sandbox)?;
         }
     }
     Ok(())
 }
 
-/// Adds the device that leads to the other nodes.
+/// Adds the VXLAN device that connects a sandbox to the other nodes.
 fn add_vxlan(
     host: &mut Host,
     sandboxes: &mut Sandboxes,
@@ -310,7 +313,7 @@ fn add_vxlan(
         )));
     }
     let local = Ipv4Addr::read(&add.local)?;
-    let wanted = Vxlan { vni, local, port };
+    let config = Vxlan { vni, local, port };
     // A small overlay network works with the default table, so a failure does not stop the operation.
     if let Err(error) =
         crate::namespace::inside(&host.namespace, crate::neighbour_table::raise_thresholds)
@@ -319,10 +322,11 @@ fn add_vxlan(
             "shoal-core: raising net.ipv4.neigh.default.gc_thresh1 to gc_thresh3: {error}; large overlay networks may drop packets"
         );
     }
-    vni::add_vxlan(host, sandboxes, &add.sandbox, wanted, checked_mtu(mtu)?)
+    vni::add_vxlan(host, sandboxes, &add.sandbox, config, checked_mtu(mtu)?)
 }
 
-/// Gives a container its interface in a sandbox. Gives the addresses of containers that were found to be gone.
+/// Connects a container to a sandbox. Returns the addresses of the stale container entries that it
+/// replaced.
 fn add_endpoint(
     host: &mut Host,
     sandbox: (&str, &mut NamedNetns),
@@ -371,7 +375,7 @@ fn read_endpoint<'a>(
     };
     let missing = || {
         SandboxError::Missing(format!(
-            "container {container_id} has no network namespace (it is not created, or it ended)"
+            "container {container_id} has no network namespace (it has not been created, or has exited)"
         ))
     };
     let path = container(container_id).ok_or_else(missing)?;

@@ -1,10 +1,10 @@
-//! Network operations as they come in frames (NetworkOp of src/wire/native.ts).
+//! The network operations of the protocol (`NetworkOp` in src/wire/native.ts).
 
 use crate::types::Address;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// One step; all are idempotent.
+/// A network operation. All operations are idempotent.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(
     tag = "op",
@@ -22,11 +22,11 @@ pub enum Operation {
     BridgeAdd {
         sandbox: String,
         address: String,
-        /// None: the MAC that stands for the address.
+        /// Defaults to the MAC address derived from `address`.
         mac: Option<String>,
         mtu: u32,
     },
-    /// The bridge's IPv6 address, once its bridge and its uplink are there.
+    /// Adds an IPv6 address to the bridge. The bridge and any uplink must already exist.
     Ipv6Add {
         sandbox: String,
         address: String,
@@ -41,7 +41,7 @@ pub enum Operation {
     HostBridgeRemove {
         device: String,
     },
-    /// The endpoint names a bridge on the host in place of a sandbox.
+    /// Like `EndpointAdd`, but for a bridge on the host instead of a sandbox.
     HostEndpointAdd(EndpointAdd),
     HostEndpointRemove {
         bridge: String,
@@ -64,9 +64,9 @@ pub enum Operation {
     PortPut(PortPut),
     PortRemove(PortRemove),
     VxlanAdd(VxlanAdd),
-    /// The keys for encrypted networks, for all nodes that this one has such a network in common with.
+    /// Sets the keys for all nodes that share an encrypted network with this node.
     EncryptionPut(EncryptionPut),
-    /// No network here is encrypted any more.
+    /// Removes the encryption once this node has no encrypted networks.
     EncryptionRemove {},
     EndpointAdd(EndpointAdd),
     EndpointRemove {
@@ -94,10 +94,10 @@ pub struct UplinkAdd {
     pub address: String,
     pub subnet: String,
     pub masquerade: bool,
-    /// Containers leave this machine with their own addresses.
+    /// Whether containers keep their own source addresses when they leave the host.
     #[serde(default)]
     pub routed: bool,
-    /// The host bridge of which the uplink is a port. None: a point-to-point link.
+    /// The host bridge to attach the uplink to, or `None` for a point-to-point link.
     pub bridge: Option<String>,
 }
 
@@ -111,7 +111,7 @@ pub struct HostBridgeAdd {
     pub mode: BridgeMode,
     /// Containers on the bridge cannot reach each other.
     pub isolated: bool,
-    /// A further address at which containers reach the host.
+    /// An additional address at which containers can reach the host.
     pub local_route: Option<String>,
 }
 
@@ -119,11 +119,11 @@ pub struct HostBridgeAdd {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum BridgeMode {
-    /// With the host's address.
+    /// Traffic is masqueraded with the host's address.
     Nat,
-    /// With their own addresses.
+    /// Traffic keeps the containers' own addresses.
     Routed,
-    /// Not at all.
+    /// No traffic leaves the bridge.
     Internal,
 }
 
@@ -136,7 +136,7 @@ impl BridgeMode {
         }
     }
 
-    pub fn of_name(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         [Self::Nat, Self::Routed, Self::Internal]
             .into_iter()
             .find(|mode| mode.name() == name)
@@ -148,15 +148,15 @@ impl BridgeMode {
 pub struct PortPut {
     pub protocol: Protocol,
     pub port: u16,
-    /// None: every address of this machine.
+    /// The host address to publish on, or `None` for all addresses.
     pub address: Option<String>,
-    /// None: told from the targets' addresses.
+    /// The sandbox of the targets. If `None`, it is inferred from their addresses.
     pub sandbox: Option<String>,
     pub targets: Vec<Target>,
-    /// The targets see the client's address also where it is masqueraded otherwise.
+    /// Whether the targets see the client's address even where it would otherwise be masqueraded.
     #[serde(default)]
     pub keeps_client: bool,
-    /// The one target is a container on a host bridge.
+    /// Whether the single target is a container on a host bridge.
     #[serde(default)]
     pub direct: bool,
 }
@@ -177,7 +177,7 @@ pub struct VxlanAdd {
     pub local: String,
     pub port: u16,
     pub mtu: u32,
-    /// Packets to the port leave and arrive encrypted, or not at all.
+    /// Whether traffic to the port must be encrypted. Plaintext packets are dropped.
     #[serde(default)]
     pub encrypted: bool,
 }
@@ -206,16 +206,17 @@ pub struct EndpointAdd {
     pub gateway: Option<String>,
     #[serde(default)]
     pub isolated: bool,
-    /// None: it has no IPv6.
+    /// `None` if the endpoint has no IPv6 address.
     #[serde(default)]
     pub ipv6: Option<EndpointIpv6>,
-    /// Further IPv4 addresses, each with its prefix length.
+    /// Additional IPv4 addresses in CIDR notation.
     #[serde(default)]
     pub link_local: Vec<String>,
     /// Sysctls of the interface, each as `net.ipv4.conf.IFNAME.forwarding=1`.
     #[serde(default)]
     pub sysctls: Vec<String>,
-    /// None: its other end is a port of the sandbox's bridge.
+    /// Set for a macvlan interface. Otherwise, the endpoint is a veth pair attached to the
+    /// sandbox's bridge.
     #[serde(default)]
     pub macvlan: Option<Macvlan>,
 }
@@ -248,13 +249,15 @@ pub enum Protocol {
 impl Protocol {
     const ALL: [Self; 3] = [Self::Tcp, Self::Udp, Self::Sctp];
 
-    /// Its number in IP packets.
+    /// Returns the IP protocol number.
     pub fn number(self) -> u8 {
         self as u8
     }
 
-    pub fn of_number(number: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|known| known.number() == number)
+    pub fn from_number(number: u8) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|protocol| protocol.number() == number)
     }
 }
 
@@ -268,25 +271,26 @@ impl fmt::Display for Protocol {
     }
 }
 
-/// A container's IPv6 on a network.
+/// The IPv6 configuration of an endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EndpointIpv6 {
-    /// With its prefix length.
+    /// The address in CIDR notation.
     pub address: String,
     pub gateway: Option<String>,
 }
 
-/// Ways between the macvlan interfaces of one parent, by their numbers in linux/if_link.h.
+/// How the macvlan interfaces of one parent reach each other. The values are those of
+/// linux/if_link.h.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MacvlanMode {
-    /// None.
+    /// They cannot reach each other.
     Private = 1,
-    /// A switch outside, which has to send frames back.
+    /// They communicate through an external switch, which must reflect the frames.
     Vepa = 2,
     Bridge = 4,
-    /// One interface only, which has the parent to itself.
+    /// A single interface has exclusive use of the parent.
     Passthru = 8,
 }
 
@@ -294,7 +298,7 @@ pub enum MacvlanMode {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Macvlan {
-    /// An interface of this machine. None: the network reaches nobody else.
+    /// The host interface to use. If `None`, the network has no external connectivity.
     pub parent: Option<String>,
     pub mode: MacvlanMode,
 }
@@ -304,7 +308,7 @@ pub struct Macvlan {
 #[serde(deny_unknown_fields)]
 pub struct EncryptionSecret {
     pub number: u32,
-    /// 64 hexadecimal digits. They are never printed.
+    /// 64 hexadecimal digits, which the `Debug` output omits.
     pub secret: String,
 }
 
@@ -314,7 +318,7 @@ impl fmt::Debug for EncryptionSecret {
     }
 }
 
-/// Where a published port leads.
+/// The address and port that a published port forwards to.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Target {
     pub address: String,
@@ -328,7 +332,8 @@ impl Target {
 }
 
 impl Operation {
-    /// The sandbox that it is about; empty when it is about this machine.
+    /// Returns the sandbox that the operation applies to, or an empty string if it applies to the
+    /// host.
     pub fn sandbox(&self) -> &str {
         match self {
             Self::PortPut { .. }
@@ -358,8 +363,8 @@ impl Operation {
         }
     }
 
-    /// Whether it takes something away, so that a sandbox that is gone makes it done.
-    pub fn removes(&self) -> bool {
+    /// Returns whether this is a removal, which succeeds trivially if its sandbox does not exist.
+    pub fn is_removal(&self) -> bool {
         matches!(
             self,
             Self::SandboxRemove { .. }
@@ -372,7 +377,7 @@ impl Operation {
         )
     }
 
-    /// The operation and its value, for failures.
+    /// Describes the operation for error messages.
     pub fn doing(&self) -> String {
         let sandbox = self.sandbox();
         match self {
@@ -380,7 +385,7 @@ impl Operation {
             Self::SandboxRemove { sandbox } => format!("removing sandbox {sandbox:?}"),
             Self::MtuSet { mtu, .. } => format!("setting the MTU of sandbox {sandbox:?} to {mtu}"),
             Self::Ipv6Add { sandbox, address } => {
-                format!("giving the bridge of sandbox {sandbox:?} the address {address}")
+                format!("adding the address {address} to the bridge of sandbox {sandbox:?}")
             }
             Self::BridgeAdd {
                 sandbox, address, ..
@@ -397,30 +402,30 @@ impl Operation {
                 format!("removing port {port:?} of the bridge {bridge:?}")
             }
             Self::UplinkAdd(add) => format!(
-                "connecting sandbox {sandbox:?} ({}) with this machine by {:?}",
+                "connecting sandbox {sandbox:?} ({}) to the host through {:?}",
                 add.subnet, add.device
             ),
             Self::UplinkRemove { sandbox, device } => {
-                format!("removing the link {device:?} between this machine and sandbox {sandbox:?}")
+                format!("removing the link {device:?} between the host and sandbox {sandbox:?}")
             }
             Self::ServicePut {
                 address, backends, ..
             } => format!(
-                "giving {address} in sandbox {sandbox:?} {} backends",
+                "configuring {address} in sandbox {sandbox:?} with {} backends",
                 backends.len()
             ),
             Self::ServiceRemove { sandbox, address } => {
                 format!("removing {address} from sandbox {sandbox:?}")
             }
             Self::PortPut(put) => {
-                let address = before_port(put.address.as_deref());
+                let address = address_prefix(put.address.as_deref());
                 format!("publishing port {address}{}/{}", put.port, put.protocol)
             }
-            Self::PortRemove(of) => {
-                let address = before_port(of.address.as_deref());
+            Self::PortRemove(removal) => {
+                let address = address_prefix(removal.address.as_deref());
                 format!(
-                    "no longer publishing port {address}{}/{}",
-                    of.port, of.protocol
+                    "unpublishing port {address}{}/{}",
+                    removal.port, removal.protocol
                 )
             }
             Self::VxlanAdd(add) => format!(
@@ -434,31 +439,33 @@ impl Operation {
                 put.sending,
                 put.secrets.len()
             ),
-            Self::EncryptionRemove {} => "ending the encryption between nodes".into(),
+            Self::EncryptionRemove {} => "removing the encryption between nodes".into(),
             Self::EndpointAdd(add) => format!(
-                "joining container {} as {} with {} to sandbox {sandbox:?} by port {:?}",
+                "connecting container {} as {} with {} to sandbox {sandbox:?} on port {:?}",
                 add.container_id, add.name, add.address, add.port
             ),
             Self::EndpointRemove { sandbox, port } => {
                 format!("removing port {port:?} of sandbox {sandbox:?}")
             }
             Self::FdbPut(FdbChange { mac, remote, .. }) => {
-                format!("forwarding {mac} to {remote} in sandbox {sandbox:?}")
+                format!("adding the forwarding entry for {mac} to {remote} in sandbox {sandbox:?}")
             }
             Self::FdbRemove(FdbChange { mac, remote, .. }) => {
-                format!("no longer forwarding {mac} to {remote} in sandbox {sandbox:?}")
+                format!(
+                    "removing the forwarding entry for {mac} to {remote} in sandbox {sandbox:?}"
+                )
             }
             Self::NeighbourPut { address, mac, .. } => {
-                format!("answering that {address} is {mac} in sandbox {sandbox:?}")
+                format!("adding the neighbor entry {address} at {mac} in sandbox {sandbox:?}")
             }
             Self::NeighbourRemove { sandbox, address } => {
-                format!("no longer answering for {address} in sandbox {sandbox:?}")
+                format!("removing the neighbor entry for {address} in sandbox {sandbox:?}")
             }
         }
     }
 }
 
-fn before_port(address: Option<&str>) -> String {
+fn address_prefix(address: Option<&str>) -> String {
     address.map(|text| format!("{text}:")).unwrap_or_default()
 }
 
@@ -468,11 +475,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn frames_become_operations() {
+    fn operations_are_parsed_and_invalid_ones_rejected() {
         let value = json!({"op": "endpoint-add", "sandbox": "s", "port": "p", "containerId": "c", "name": "eth0", "address": "10.0.1.2/24", "mac": "02:42:0a:00:01:02", "mtu": 1450, "gateway": null});
         let operation = Operation::deserialize(&value).unwrap();
         assert_eq!(operation.sandbox(), "s");
-        assert!(!operation.removes());
+        assert!(!operation.is_removal());
         assert!(matches!(
             operation,
             Operation::EndpointAdd(EndpointAdd { mtu: 1450, .. })

@@ -1,4 +1,5 @@
-//! Applies runs of operations on peers, which come by the thousand, in batches.
+//! Applies consecutive operations on peer entries as one batch, because thousands of them can
+//! arrive together.
 
 use crate::error::SandboxError;
 use crate::link;
@@ -9,8 +10,8 @@ use crate::sandboxes::Sandboxes;
 use crate::stale::Stale;
 use shoal_protocol::Failure;
 
-/// The operations at the front that change peers of the same sandbox.
-pub fn front(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
+/// Returns the leading operations that change peer entries of the same sandbox.
+pub fn leading_batch(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
     let mut sandbox = None;
     let read = operations.iter().map_while(|read| read.as_ref().ok());
     read.take_while(|next| {
@@ -25,7 +26,7 @@ pub fn front(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
     .collect()
 }
 
-/// Applies changes of one sandbox's peers; tells what became of each.
+/// Applies changes to one sandbox's peer entries, and returns the result of each.
 pub fn apply(
     sandboxes: &mut Sandboxes,
     run: &[&Operation],
@@ -41,7 +42,8 @@ pub fn apply(
     failures
 }
 
-/// As `apply`, but failures do not name their operation yet, and an error is that of all.
+/// Does the work of `apply`, but leaves the operation out of each failure. An `Err` applies to the
+/// whole batch.
 fn send(
     sandboxes: &mut Sandboxes,
     run: &[&Operation],
@@ -53,25 +55,27 @@ fn send(
         None => None,
     };
     let Some((vxlan, sandbox)) = found else {
-        let why = format!("there is no such sandbox with a {VXLAN}; add it first");
-        let missing = |one: &&Operation| (!one.removes()).then(|| Failure::not_found("", &why));
+        let reason = format!("the sandbox or its {VXLAN} does not exist; add it first");
+        let missing = |candidate: &&Operation| {
+            (!candidate.is_removal()).then(|| Failure::not_found("", &reason))
+        };
         return Ok(run.iter().map(missing).collect());
     };
     let mut failures = vec![None; run.len()];
-    let mut sent = Vec::new();
-    for (at, operation) in run.iter().enumerate() {
+    let mut requests = Vec::new();
+    for (position, operation) in run.iter().enumerate() {
         match peers::message(operation, vxlan.index) {
-            Ok(message) => sent.push((at, message)),
-            Err(why) => failures[at] = Some(Failure::invalid("", why)),
+            Ok(message) => requests.push((position, message)),
+            Err(reason) => failures[position] = Some(Failure::invalid("", reason)),
         }
     }
-    let (places, messages): (Vec<_>, Vec<_>) = sent.into_iter().unzip();
-    for (at, refused) in places.into_iter().zip(sandbox.socket.batch(&messages)?) {
-        if let Operation::NeighbourRemove { address, .. } = run[at] {
+    let (positions, messages): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
+    for (position, rejection) in positions.into_iter().zip(sandbox.socket.batch(&messages)?) {
+        if let Operation::NeighbourRemove { address, .. } = run[position] {
             stale.addresses(name, address.parse().ok());
         }
-        failures[at] = refused
-            .filter(|error| !(run[at].removes() && error.is(libc::ENOENT)))
+        failures[position] = rejection
+            .filter(|error| !(run[position].is_removal() && error.is(libc::ENOENT)))
             .map(|error| SandboxError::from(error).failure(""));
     }
     Ok(failures)

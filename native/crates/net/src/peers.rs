@@ -1,4 +1,6 @@
-//! Containers of other nodes in a sandbox: where a MAC is (forwarding entries) and which MAC an address has (neighbours, answered by the VXLAN device's proxy).
+//! Manages a sandbox's entries for containers on other nodes. Forwarding entries map a MAC address
+//! to a node. Neighbor entries map an IP address to a MAC address, which the VXLAN device uses to
+//! answer ARP and NDP requests.
 
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
@@ -8,9 +10,9 @@ use crate::operations::Operation;
 use crate::types::{self, Address, Mac, octets};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The request for an operation on peers, on the VXLAN device of this index.
+/// Builds the request for a peer operation on the VXLAN device with this index.
 pub fn message(operation: &Operation, vxlan: u32) -> Result<Message, String> {
-    let (kind, flags) = if operation.removes() {
+    let (kind, flags) = if operation.is_removal() {
         (nl::RTM_DELNEIGH, 0)
     } else {
         (nl::RTM_NEWNEIGH, nl::NLM_F_CREATE | nl::NLM_F_REPLACE)
@@ -36,19 +38,20 @@ pub fn message(operation: &Operation, vxlan: u32) -> Result<Message, String> {
                 .attribute(nl::NDA_LLADDR, &mac.parse::<Mac>()?.0)
         }
         Operation::NeighbourRemove { address, .. } => neighbour(types::address(address)?, 0),
-        _ => unreachable!("a run holds changes of peers only"),
+        _ => unreachable!("a batch has only peer operations"),
     })
 }
 
-/// The static forwarding entries of the VXLAN device, sorted.
+/// Returns the sorted static forwarding entries of the VXLAN device.
 pub fn forwards(
     socket: &mut NetlinkSocket,
     vxlan: u32,
 ) -> Result<Vec<(Mac, Ipv4Addr)>, NetlinkError> {
-    let request = all(nl::AF_BRIDGE);
+    let request = dump_request(nl::AF_BRIDGE);
     let mut found = socket.dump(&request, |body| {
         let (flags, mac, attributes) = entry(body, nl::AF_BRIDGE, vxlan)?;
-        // Entries without NTF_SELF are the bridge's own; one without a destination is the device's own.
+        // Entries without NTF_SELF belong to the bridge, and one without a destination is the
+        // device's own address.
         let remote = attributes.ipv4(nl::NDA_DST)?;
         (flags & nl::NTF_SELF != 0 && mac.0 != [0; 6]).then_some((mac, remote))
     })?;
@@ -56,19 +59,21 @@ pub fn forwards(
     Ok(found)
 }
 
-/// The static neighbours of the VXLAN device, sorted.
+/// Returns the sorted static neighbor entries of the VXLAN device.
 pub fn neighbours(
     socket: &mut NetlinkSocket,
     vxlan: u32,
 ) -> Result<Vec<(IpAddr, Mac)>, NetlinkError> {
-    let mut found = socket.dump(&all(nl::AF_INET), |body| neighbour::<Ipv4Addr>(body, vxlan))?;
-    let enable_ipv6_on = |body: &[u8]| neighbour::<Ipv6Addr>(body, vxlan);
-    found.extend(socket.dump(&all(nl::AF_INET6), enable_ipv6_on)?);
+    let mut found = socket.dump(&dump_request(nl::AF_INET), |body| {
+        neighbour::<Ipv4Addr>(body, vxlan)
+    })?;
+    let parse_ipv6 = |body: &[u8]| neighbour::<Ipv6Addr>(body, vxlan);
+    found.extend(socket.dump(&dump_request(nl::AF_INET6), parse_ipv6)?);
     found.sort_unstable();
     Ok(found)
 }
 
-fn all(family: u8) -> Message {
+fn dump_request(family: u8) -> Message {
     Message::new(nl::RTM_GETNEIGH, 0, &neighbour_fixed(family, 0, 0, 0))
 }
 
@@ -77,7 +82,8 @@ fn neighbour<A: Address>(body: &[u8], vxlan: u32) -> Option<(IpAddr, Mac)> {
     Some((A::from_bytes(attributes.get(nl::NDA_DST)?)?.into(), mac))
 }
 
-/// Flags, MAC and attributes of a permanent entry of one device and family; None for every other.
+/// Parses a permanent entry of this device and family into its flags, MAC address and attributes.
+/// Returns `None` for any other entry.
 fn entry(body: &[u8], family: u8, index: u32) -> Option<(u8, Mac, Attributes<'_>)> {
     let (fixed, rest) = body.split_at_checked(12)?;
     let owner = u32::from_ne_bytes(fixed[4..8].try_into().ok()?);

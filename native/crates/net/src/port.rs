@@ -1,21 +1,21 @@
-//! A port of this machine, and how the packet filter knows it.
+//! A published host port, and its encoding as an nftables key.
 
 use crate::operations::Protocol;
 use crate::types::{Address, octets};
 use std::fmt;
 use std::net::Ipv4Addr;
 
-/// A port of this machine.
+/// A port on the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Port<A = Ipv4Addr> {
     pub protocol: Protocol,
     pub number: u16,
-    /// The one address that it is open on; None: every one.
+    /// The address that the port is published on, or `None` for all addresses.
     pub address: Option<A>,
 }
 
 impl<A: Address> Port<A> {
-    /// The port that an operation names.
+    /// Parses the port from the fields of an operation.
     pub fn read(protocol: Protocol, number: u16, address: Option<&str>) -> Result<Self, String> {
         let address = address.map(A::read).transpose()?;
         Ok(Self {
@@ -25,27 +25,28 @@ impl<A: Address> Port<A> {
         })
     }
 
-    /// Whether a connection could be meant for either.
+    /// Returns whether a connection could match both ports.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let one_address = match (self.address, other.address) {
-            (Some(one), Some(two)) => one == two,
+        let addresses_overlap = match (self.address, other.address) {
+            (Some(first), Some(second)) => first == second,
             _ => true,
         };
-        one_address && (self.protocol, self.number) == (other.protocol, other.number)
+        addresses_overlap && (self.protocol, self.number) == (other.protocol, other.number)
     }
 
-    /// Protocol, port and address, if it has one, as the packet filter compares them: each fills whole registers.
+    /// Encodes the protocol, port and optional address as an nftables key. Each is padded to whole
+    /// registers.
     pub fn key(&self) -> Vec<u8> {
         let address = self.address.map(octets).unwrap_or_default();
         [inner_key(self.protocol, self.number), address].concat()
     }
 
-    pub fn of_key(key: &[u8]) -> Option<Self> {
+    pub fn from_key(key: &[u8]) -> Option<Self> {
         let [protocol, _, _, _, high, low, _, _, address @ ..] = key else {
             return None;
         };
         Some(Self {
-            protocol: Protocol::of_number(*protocol)?,
+            protocol: Protocol::from_number(*protocol)?,
             number: u16::from_be_bytes([*high, *low]),
             address: A::from_bytes(address).filter(|address| *address != A::ANY),
         })
@@ -63,7 +64,7 @@ impl<A: Address> fmt::Display for Port<A> {
     }
 }
 
-/// Protocol and port as a sandbox's packet filter compares them.
+/// Encodes a protocol and port as a key for a sandbox's packet filter.
 pub fn inner_key(protocol: Protocol, inner: u16) -> Vec<u8> {
     let [high, low] = inner.to_be_bytes();
     vec![protocol.number(), 0, 0, 0, high, low, 0, 0]
@@ -78,21 +79,21 @@ mod tests {
     }
 
     #[test]
-    fn a_port_of_every_address_overlaps_with_that_of_each() {
-        let (one, two) = (Some("127.0.0.1"), Some("10.0.0.1"));
+    fn a_wildcard_port_overlaps_with_the_same_port_on_any_address() {
+        let (first, second) = (Some("127.0.0.1"), Some("10.0.0.1"));
         for (a, b, overlap) in [
-            (port(None, 80), port(one, 80), true),
-            (port(Some("0.0.0.0"), 80), port(one, 80), true),
-            (port(one, 80), port(one, 80), true),
-            (port(one, 80), port(two, 80), false),
-            (port(None, 80), port(one, 81), false),
+            (port(None, 80), port(first, 80), true),
+            (port(Some("0.0.0.0"), 80), port(first, 80), true),
+            (port(first, 80), port(first, 80), true),
+            (port(first, 80), port(second, 80), false),
+            (port(None, 80), port(first, 81), false),
         ] {
             assert_eq!(
                 (a.overlaps(&b), b.overlaps(&a)),
                 (overlap, overlap),
                 "{a} {b}"
             );
-            assert_eq!(Port::of_key(&a.key()), Some(a));
+            assert_eq!(Port::from_key(&a.key()), Some(a));
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::error::SandboxError;
 use crate::operations::{Operation, PortPut, PortRemove};
 use crate::ports::Ports;
-use crate::ports_ipv6::PortsOfIpv6;
+use crate::ports_ipv6::Ipv6Ports;
 use crate::sandboxes::Sandboxes;
 use crate::stale::Stale;
 use crate::types;
@@ -24,12 +24,12 @@ pub struct PortRun<'a> {
     pub host: &'a mut Host,
     pub sandboxes: &'a mut Sandboxes,
     pub ipv4: &'a mut Ports,
-    pub ipv6: &'a mut PortsOfIpv6,
+    pub ipv6: &'a mut Ipv6Ports,
     pub stale: &'a mut Stale,
 }
 
 /// Returns the leading operations that all publish, or all remove, distinct ports.
-pub fn front(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
+pub fn leading_batch(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
     let mut kind = None;
     let mut seen = HashSet::new();
     let read = operations.iter().map_while(|read| read.as_ref().ok());
@@ -60,13 +60,18 @@ pub fn front(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
 }
 
 impl PortRun<'_> {
-    /// Applies the operations that `front` returned, and returns the failure of each.
+    /// Applies the operations that `leading_batch` returned, and returns the failure of each.
     pub fn apply(&mut self, run: &[&Operation]) -> Vec<Option<Failure>> {
         let results = match self.batch(run) {
             Ok(results) => results,
             Err(error) if run.len() == 1 => vec![Err(error)],
             // One broken network must not fail the ports of the others.
-            Err(_) => return run.iter().flat_map(|one| self.apply(&[one])).collect(),
+            Err(_) => {
+                return run
+                    .iter()
+                    .flat_map(|single| self.apply(&[single]))
+                    .collect();
+            }
         };
         let failures = results.into_iter().zip(run);
         failures
@@ -103,7 +108,7 @@ impl PortRun<'_> {
             stale,
         } = self;
         // IPv4 goes first, because its wildcard socket reserves the port for both families.
-        let results = if run[0].removes() {
+        let results = if run[0].is_removal() {
             [
                 ipv4.remove(host, sandboxes, &removals[0], stale)?,
                 ipv6.remove(host, &removals[1])?,

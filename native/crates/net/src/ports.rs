@@ -193,7 +193,7 @@ impl Ports {
     }
 
     /// A sandbox goes away: connections to its ports are refused from now on.
-    pub fn lose_sandbox(&mut self, host: &mut Host, name: &str) -> Result<(), SandboxError> {
+    pub fn detach_sandbox(&mut self, host: &mut Host, name: &str) -> Result<(), SandboxError> {
         let ways = uplink::all(host)?;
         let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
             return Ok(());
@@ -322,7 +322,7 @@ pub fn removals<A: Address>(
 pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkError> {
     let mut elements = host.filter.elements(A::FAMILY, PUBLISHED)?;
     elements.extend(host.filter.elements(A::FAMILY, PUBLISHED_ON_ALL)?);
-    let read = |one: &Element| Some((Port::of_key(&one.key)?, target_of::<A>(one)?));
+    let read = |one: &Element| Some((Port::from_key(&one.key)?, target_of::<A>(one)?));
     Ok(elements.iter().filter_map(read).collect())
 }
 

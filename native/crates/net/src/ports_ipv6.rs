@@ -17,12 +17,12 @@ use std::net::{Ipv6Addr, SocketAddr};
 
 /// The ports that are published on IPv6 addresses.
 #[derive(Default)]
-pub struct PortsOfIpv6 {
+pub struct Ipv6Ports {
     /// None: the socket that reserves the same port of every IPv4 address holds it, too.
     reserved: BTreeMap<Port<Ipv6Addr>, Option<Reservation>>,
 }
 
-impl PortsOfIpv6 {
+impl Ipv6Ports {
     /// Reserves again what an earlier core published.
     pub fn adopt(host: &mut Host) -> Self {
         // An error comes again when the next port is published, and is reported then.

@@ -12,7 +12,7 @@ use crate::netfilter::expressions::{
     IPV6_DESTINATION, IPV6_SOURCE, Meta, interface_key,
 };
 use crate::netfilter::transaction::{
-    ADDRESS, AFTER_ROUTING, ARRIVED_ON_CONNECTION, BEFORE_ROUTING, CHAIN, Data, Element, Kind,
+    ADDRESS, AFTER_ROUTING, BEFORE_ROUTING, CHAIN, Data, Element, INBOUND_AFTER_CONNTRACK, Kind,
     PROTOCOL_PORT, Transaction,
 };
 use crate::netlink::constants::{AF_INET, AF_INET6};
@@ -50,7 +50,7 @@ pub fn structure(transaction: &mut Transaction) {
     transaction.set(KEPT, PROTOCOL_PORT, None);
     transaction.set(CONTAINERS, ADDRESS.and(ADDRESS), None);
     transaction.set(MASQUERADED, ADDRESS, None);
-    transaction.hooked_chain("arriving", BEFORE_ROUTING);
+    transaction.base_chain("arriving", BEFORE_ROUTING);
     transaction.rule("arriving", |rule| {
         rule.load(0, IP_DESTINATION).follow(SERVICES, 0)
     });
@@ -63,7 +63,7 @@ pub fn structure(transaction: &mut Transaction) {
     answers(transaction);
     transaction.set(ROUTED, ADDRESS, Some(CHAIN));
     transaction.set(MACHINE, ADDRESS, None);
-    transaction.hooked_chain("leaving", AFTER_ROUTING);
+    transaction.base_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| {
         rule.put(0, &EVERY_ADDRESS).follow(ROUTED, 0)
     });
@@ -106,11 +106,11 @@ pub fn structure_ipv6(transaction: &mut Transaction) {
     transaction.table();
     transaction.set(SERVICES, address, Some(CHAIN));
     transaction.set(CONTAINERS, address.and(address), None);
-    transaction.hooked_chain("arriving", BEFORE_ROUTING);
+    transaction.base_chain("arriving", BEFORE_ROUTING);
     transaction.rule("arriving", |rule| {
         rule.load(0, IPV6_DESTINATION).follow(SERVICES, 0)
     });
-    transaction.hooked_chain("leaving", AFTER_ROUTING);
+    transaction.base_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| {
         by_name(rule, Meta::OutputName, GATEWAY).masquerade()
     });
@@ -126,7 +126,7 @@ pub fn structure_ipv6(transaction: &mut Transaction) {
 /// The connection's mark remembers that node's bridge, and becomes the target address of the answer's frame.
 fn answers(transaction: &mut Transaction) {
     const CHAIN: &str = "answers";
-    transaction.hooked_chain(CHAIN, ARRIVED_ON_CONNECTION);
+    transaction.base_chain(CHAIN, INBOUND_AFTER_CONNTRACK);
     transaction.rule(CHAIN, |rule| {
         by_name(rule, Meta::InputName, BRIDGE)
             .direction(Direction::FromClient)

@@ -14,7 +14,9 @@ use crate::host_filter;
 use crate::namespace;
 use crate::netfilter::constants::NF_DROP;
 use crate::netfilter::expressions::{DESTINATION_PORT, Expressions, Meta};
-use crate::netfilter::transaction::{ARRIVED, BEFORE_CONNECTIONS, Transaction};
+use crate::netfilter::transaction::{
+    INBOUND_BEFORE_CONNTRACK, OUTBOUND_BEFORE_CONNTRACK, Transaction,
+};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
 use crate::operations::{EncryptionPut, Protocol};
@@ -345,14 +347,14 @@ fn drop_unencrypted(change: &mut Transaction, port: u16) {
             .load(0, DESTINATION_PORT)
             .equals(0, &port.to_be_bytes())
     };
-    change.hooked_chain(INBOUND_CHAIN, ARRIVED);
+    change.base_chain(INBOUND_CHAIN, INBOUND_BEFORE_CONNTRACK);
     change.rule(INBOUND_CHAIN, |rule| {
         to_port(rule)
             .meta(0, Meta::Decrypted)
             .equals(0, &[0])
             .verdict(NF_DROP)
     });
-    change.hooked_chain(OUTBOUND_CHAIN, BEFORE_CONNECTIONS);
+    change.base_chain(OUTBOUND_CHAIN, OUTBOUND_BEFORE_CONNTRACK);
     change.rule(OUTBOUND_CHAIN, |rule| {
         to_port(rule)
             .to_be_encrypted(0)

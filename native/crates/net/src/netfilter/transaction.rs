@@ -1,4 +1,5 @@
-//! Changes of our table in one namespace that the kernel makes all or none of. What is there already may be added again.
+//! Builds atomic transactions on Shoal's nftables table in one namespace. Adding an object that
+//! already exists is not an error.
 
 use super::constants as nf;
 use super::expressions::Expressions;
@@ -8,12 +9,13 @@ use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::types::Address;
 use std::net::Ipv4Addr;
 
-/// Our table; there is one of IPv4 and, where a network has it, one of IPv6.
+/// The name of Shoal's table. It exists for IPv4, and for IPv6 if a network uses that.
 pub const TABLE: &str = "shoal";
-/// Most elements in one message, whose attributes have 64 KiB.
+/// The maximum number of elements in one message, because an attribute is limited to 64 KiB.
 const ELEMENTS_PER_MESSAGE: usize = 500;
 
-/// Kinds of values in sets, by nft's own numbers, so that `nft list ruleset` shows them well.
+/// The data type of a set's keys or values. It uses nft's type numbers, so that `nft list ruleset`
+/// displays them correctly.
 #[derive(Debug, Clone, Copy)]
 pub struct Kind {
     number: u32,
@@ -29,7 +31,7 @@ impl Kind {
         Self::new(if A::IS_IPV6 { 8 } else { 7 }, A::BITS as u32 / 8)
     }
 
-    /// The concatenation of two values.
+    /// Returns the concatenation of two types.
     pub const fn and(self, next: Self) -> Self {
         Self::new(self.number << 6 | next.number, self.bytes + next.bytes)
     }
@@ -42,7 +44,7 @@ pub const PORT: Kind = Kind::new(13, 4);
 pub const PROTOCOL_PORT: Kind = Kind::new(12, 4).and(PORT);
 pub const CHAIN: Kind = Kind::new(nf::NFT_DATA_VERDICT, 0);
 
-/// The value of a map's key.
+/// The value that a map associates with a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Data {
     None,
@@ -55,7 +57,7 @@ pub enum Data {
 pub struct Element {
     pub key: Vec<u8>,
     pub data: Data,
-    /// `comment` in nft's words.
+    /// The element's comment, as `nft` displays it.
     pub comment: Option<String>,
 }
 
@@ -68,7 +70,7 @@ impl Element {
         }
     }
 
-    /// The value of a map's element; empty for any other.
+    /// Returns the element's value as bytes, or an empty slice if it has none.
     pub fn value(&self) -> &[u8] {
         match &self.data {
             Data::Bytes(bytes) => bytes,
@@ -77,35 +79,39 @@ impl Element {
     }
 }
 
-/// Where a chain of its own accord sees packets.
+/// The netfilter hook that a base chain is attached to.
 #[derive(Debug, Clone, Copy)]
 pub struct Hook {
     /// `nat` or `filter`.
     pub kind: &'static str,
-    /// NF_INET_*.
-    pub at: u32,
+    /// The hook number, one of `NF_INET_*`.
+    pub number: u32,
     pub priority: i32,
 }
 
-const fn hook(kind: &'static str, at: u32, priority: i32) -> Hook {
-    Hook { kind, at, priority }
+const fn hook(kind: &'static str, number: u32, priority: i32) -> Hook {
+    Hook {
+        kind,
+        number,
+        priority,
+    }
 }
 
 pub const BEFORE_ROUTING: Hook = hook("nat", nf::NF_INET_PRE_ROUTING, -100);
-pub const FROM_THIS_MACHINE: Hook = hook("nat", nf::NF_INET_LOCAL_OUT, -100);
+pub const LOCAL_OUTPUT: Hook = hook("nat", nf::NF_INET_LOCAL_OUT, -100);
 pub const AFTER_ROUTING: Hook = hook("nat", nf::NF_INET_POST_ROUTING, 100);
 pub const FORWARDED: Hook = hook("filter", nf::NF_INET_FORWARD, 0);
-/// Before connections are looked up, so that addresses are still those on the wire.
-pub const ARRIVED: Hook = hook("filter", nf::NF_INET_PRE_ROUTING, -300);
+/// Inbound packets before connection tracking, with the addresses that they had on the wire.
+pub const INBOUND_BEFORE_CONNTRACK: Hook = hook("filter", nf::NF_INET_PRE_ROUTING, -300);
 
-/// Packets that arrive, once connections are known and before their addresses change.
-pub const ARRIVED_ON_CONNECTION: Hook = hook("filter", nf::NF_INET_PRE_ROUTING, -150);
-/// Packets that this machine sends, once connections are known and before their addresses change.
-pub const AFTER_CONNECTIONS: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -150);
-/// Packets that this machine sends, before connections are looked up.
-pub const BEFORE_CONNECTIONS: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -300);
+/// Inbound packets after connection tracking and before NAT.
+pub const INBOUND_AFTER_CONNTRACK: Hook = hook("filter", nf::NF_INET_PRE_ROUTING, -150);
+/// Locally generated packets after connection tracking and before NAT.
+pub const OUTBOUND_AFTER_CONNTRACK: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -150);
+/// Locally generated packets before connection tracking.
+pub const OUTBOUND_BEFORE_CONNTRACK: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -300);
 
-/// Messages of one transaction.
+/// The messages of one transaction.
 pub struct Transaction {
     /// AF_INET or AF_INET6.
     family: u8,
@@ -122,7 +128,7 @@ impl Transaction {
         }
     }
 
-    /// Makes the changes.
+    /// Sends the transaction to the kernel.
     pub fn commit(mut self, socket: &mut NetlinkSocket) -> Result<(), NetlinkError> {
         if self.messages.len() == 1 {
             return Ok(());
@@ -130,10 +136,10 @@ impl Transaction {
         self.messages.push(batch(nf::NFNL_MSG_BATCH_END));
         socket
             .transaction(&self.messages)
-            .map_err(|(place, error)| NetlinkError {
+            .map_err(|(step, error)| NetlinkError {
                 errno: error.errno,
                 text: Some(format!(
-                    "the kernel's packet filter refused step {place} of {}{}",
+                    "the kernel's packet filter refused step {step} of {}{}",
                     self.messages.len() - 2,
                     error
                         .text
@@ -149,7 +155,7 @@ impl Transaction {
         });
     }
 
-    /// A chain that others lead to, without rules.
+    /// Creates a regular chain, or flushes it if it exists.
     pub fn chain(&mut self, name: &str) {
         self.push(nf::NFT_MSG_NEWCHAIN, |message| {
             message
@@ -159,22 +165,22 @@ impl Transaction {
         self.clear_chain(name);
     }
 
-    /// A chain that sees packets at a hook, without rules.
-    pub fn hooked_chain(&mut self, name: &str, hook: Hook) {
+    /// Creates a base chain at a hook, or flushes it if it exists.
+    pub fn base_chain(&mut self, name: &str, hook: Hook) {
         self.push(nf::NFT_MSG_NEWCHAIN, |message| {
             message
                 .string(nf::NFTA_CHAIN_TABLE, TABLE)
                 .string(nf::NFTA_CHAIN_NAME, name)
                 .string(nf::NFTA_CHAIN_TYPE, hook.kind)
                 .nest(nf::NFTA_CHAIN_HOOK, |data| {
-                    data.be32(nf::NFTA_HOOK_HOOKNUM, hook.at)
+                    data.be32(nf::NFTA_HOOK_HOOKNUM, hook.number)
                         .attribute(nf::NFTA_HOOK_PRIORITY, &hook.priority.to_be_bytes())
                 })
         });
         self.clear_chain(name);
     }
 
-    /// Takes the rules out of a chain.
+    /// Removes all rules from a chain.
     fn clear_chain(&mut self, name: &str) {
         self.push(nf::NFT_MSG_DELRULE, |message| {
             message
@@ -183,7 +189,7 @@ impl Transaction {
         });
     }
 
-    /// Removes a chain that nothing leads to any more.
+    /// Removes a chain, which must no longer be referenced.
     pub fn remove_chain(&mut self, name: &str) {
         self.clear_chain(name);
         self.push(nf::NFT_MSG_DELCHAIN, |message| {
@@ -206,20 +212,21 @@ impl Transaction {
         self.messages.push(message);
     }
 
-    /// A set, or with `data` a map, that keeps its elements.
+    /// Creates a set, or a map if `data` is given. An existing one keeps its elements.
     pub fn set(&mut self, name: &str, key: Kind, data: Option<Kind>) {
         self.add_set(name, 0, key, data);
     }
 
-    /// Makes a chain that sends the new connections which `wanted` lets pass to the targets in turn. A target is an address, and `with_port` a port.
+    /// Creates a chain that distributes the new connections selected by `matcher` across the
+    /// targets, round-robin. Each target is an address, followed by a port if `with_port` is set.
     pub fn round_robin<A: Address>(
         &mut self,
         chain: &str,
         targets: &[Vec<u8>],
         with_port: bool,
-        wanted: impl Fn(Expressions) -> Expressions,
+        matcher: impl Fn(Expressions) -> Expressions,
     ) {
-        /// A map that lives as long as the one rule that looks into it.
+        /// The name template for an anonymous map, which is deleted with the rule that uses it.
         const MAP: &str = "__map%d";
         self.chain(chain);
         let Ok(count @ 1..) = u32::try_from(targets.len()) else {
@@ -232,31 +239,32 @@ impl Transaction {
             address
         };
         let flags = nf::NFT_SET_ANONYMOUS | nf::NFT_SET_CONSTANT;
-        let identity = Some(self.add_set(MAP, flags, COUNT, Some(kind)));
+        let set_id = Some(self.add_set(MAP, flags, COUNT, Some(kind)));
         let numbered: Vec<_> = (0..count)
             .zip(targets)
-            .map(|(at, target)| Element::new(at.to_ne_bytes(), Data::Bytes(target.clone())))
+            .map(|(index, target)| Element::new(index.to_ne_bytes(), Data::Bytes(target.clone())))
             .collect();
-        self.elements(nf::NFT_MSG_NEWSETELEM, MAP, identity, &numbered);
+        self.elements(nf::NFT_MSG_NEWSETELEM, MAP, set_id, &numbered);
         self.rule(chain, |rule| {
-            let rule = wanted(rule).count(0, count).map(MAP, identity, 0);
+            let rule = matcher(rule).count(0, count).map(MAP, set_id, 0);
             rule.redirect::<A>(with_port)
         });
-        // A packet that is under way while this chain is replaced no longer finds anything in the map.
-        self.redirect_rule::<A>(chain, &targets[0], with_port, wanted);
+        // Fall back to the first target, because a packet in flight while the chain is replaced
+        // finds the old map empty.
+        self.redirect_rule::<A>(chain, &targets[0], with_port, matcher);
     }
 
-    /// Appends a rule that sends the new connections which `wanted` matches to one target.
+    /// Appends a rule that sends the new connections selected by `matcher` to one target.
     pub fn redirect_rule<A: Address>(
         &mut self,
         chain: &str,
         target: &[u8],
         with_port: bool,
-        wanted: impl Fn(Expressions) -> Expressions,
+        matcher: impl Fn(Expressions) -> Expressions,
     ) {
         self.rule(chain, |rule| {
             let (address, port) = target.split_at(usize::from(A::BITS / 8));
-            let mut rule = wanted(rule).put(0, address);
+            let mut rule = matcher(rule).put(0, address);
             if with_port {
                 rule = rule.put((A::BITS / 32).into(), &port[..2]);
             }
@@ -268,19 +276,19 @@ impl Transaction {
         self.elements(nf::NFT_MSG_NEWSETELEM, set, None, elements);
     }
 
-    /// Has a key of a map lead to a chain.
+    /// Maps a key to a jump to a chain.
     pub fn put_jump(&mut self, map: &str, key: &[u8], chain: &str) {
         self.put(map, &[Element::new(key, Data::Chain(chain.to_owned()))]);
     }
 
-    /// Removes elements, which must be there.
+    /// Removes elements, which must exist.
     pub fn remove(&mut self, set: &str, elements: &[Element]) {
         self.elements(nf::NFT_MSG_DELSETELEM, set, None, elements);
     }
 
     fn add_set(&mut self, name: &str, flags: u32, key: Kind, data: Option<Kind>) -> u32 {
         self.sets += 1;
-        let identity = self.sets;
+        let set_id = self.sets;
         self.push(nf::NFT_MSG_NEWSET, |message| {
             let map = if data.is_some() { nf::NFT_SET_MAP } else { 0 };
             let message = message
@@ -289,35 +297,36 @@ impl Transaction {
                 .be32(nf::NFTA_SET_FLAGS, flags | map)
                 .be32(nf::NFTA_SET_KEY_TYPE, key.number)
                 .be32(nf::NFTA_SET_KEY_LEN, key.bytes)
-                .be32(nf::NFTA_SET_ID, identity);
+                .be32(nf::NFTA_SET_ID, set_id);
             let message = match data {
                 Some(data) => message
                     .be32(nf::NFTA_SET_DATA_TYPE, data.number)
                     .be32(nf::NFTA_SET_DATA_LEN, data.bytes),
                 None => message,
             };
-            // Counts and interface names are in the machine's byte order; nft's `list` reads that here.
+            // Counters and interface names are in host byte order. This user data tells `nft list`
+            // so.
             if [COUNT.number, INTERFACE.number].contains(&key.number) {
                 message.attribute(nf::NFTA_SET_USERDATA, &[0, 4, 1, 0, 0, 0])
             } else {
                 message
             }
         });
-        identity
+        set_id
     }
 
-    fn elements(&mut self, kind: u16, set: &str, identity: Option<u32>, elements: &[Element]) {
-        for part in elements.chunks(ELEMENTS_PER_MESSAGE) {
+    fn elements(&mut self, kind: u16, set: &str, set_id: Option<u32>, elements: &[Element]) {
+        for chunk in elements.chunks(ELEMENTS_PER_MESSAGE) {
             self.push(kind, |message| {
                 let message = message
                     .string(nf::NFTA_SET_ELEM_LIST_TABLE, TABLE)
                     .string(nf::NFTA_SET_ELEM_LIST_SET, set);
-                let message = match identity {
-                    Some(identity) => message.be32(nf::NFTA_SET_ELEM_LIST_SET_ID, identity),
+                let message = match set_id {
+                    Some(set_id) => message.be32(nf::NFTA_SET_ELEM_LIST_SET_ID, set_id),
                     None => message,
                 };
                 message.nest(nf::NFTA_SET_ELEM_LIST_ELEMENTS, |list| {
-                    part.iter().fold(list, add_element)
+                    chunk.iter().fold(list, add_element)
                 })
             });
         }
@@ -364,7 +373,7 @@ fn add_element(list: Message, element: &Element) -> Message {
     })
 }
 
-/// nft's way to write a comment: its type, its length with the NUL, its text.
+/// Encodes a comment as nft does: type, length including the NUL, and text.
 fn comment_bytes(comment: &str) -> Vec<u8> {
     let length = u8::try_from(comment.len() + 1).expect("comments are short");
     let mut bytes = vec![0, length];

@@ -1,10 +1,10 @@
-//! Reading the attributes of a message; what is cut short is read as absent.
+//! Parses the attributes of a netlink message. A truncated attribute is treated as absent.
 
 use super::constants::NLA_TYPE_MASK;
 use super::message::aligned;
 use std::net::Ipv4Addr;
 
-/// The attributes in a run of bytes.
+/// A sequence of encoded attributes.
 #[derive(Debug, Clone, Copy)]
 pub struct Attributes<'a> {
     bytes: &'a [u8],
@@ -15,7 +15,7 @@ impl<'a> Attributes<'a> {
         Self { bytes }
     }
 
-    /// Types and payloads, until the bytes end or do not hold a whole attribute.
+    /// Iterates over the types and payloads, stopping at the first incomplete attribute.
     pub fn iter(self) -> impl Iterator<Item = (u16, &'a [u8])> {
         let mut rest = self.bytes;
         std::iter::from_fn(move || {
@@ -27,7 +27,7 @@ impl<'a> Attributes<'a> {
         })
     }
 
-    /// The payload of the first attribute of a type.
+    /// Returns the payload of the first attribute of this type.
     pub fn get(self, kind: u16) -> Option<&'a [u8]> {
         self.iter()
             .find(|(found, _)| *found == kind)
@@ -38,7 +38,7 @@ impl<'a> Attributes<'a> {
         self.get(kind).map(Attributes::new)
     }
 
-    /// A string up to its NUL.
+    /// Reads a NUL-terminated string.
     pub fn string(self, kind: u16) -> Option<&'a str> {
         std::str::from_utf8(self.get(kind)?.split(|byte| *byte == 0).next()?).ok()
     }
@@ -51,7 +51,7 @@ impl<'a> Attributes<'a> {
         Some(u32::from_ne_bytes(*self.get(kind)?.first_chunk()?))
     }
 
-    /// Two bytes in network order.
+    /// Reads a `u16` in network byte order.
     pub fn be16(self, kind: u16) -> Option<u16> {
         Some(u16::from_be_bytes(*self.get(kind)?.first_chunk()?))
     }

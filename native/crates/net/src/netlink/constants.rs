@@ -1,4 +1,5 @@
-//! Numbers of the kernel's rtnetlink interface (linux/netlink.h, rtnetlink.h, if_link.h, neighbour.h, if_addr.h), with the width they have in messages.
+//! Constants of the kernel's rtnetlink interface (linux/netlink.h, rtnetlink.h, if_link.h,
+//! neighbour.h, if_addr.h), with the integer types that they have in messages.
 
 pub use libc::{
     IFA_ADDRESS, IFA_BROADCAST, IFA_F_PERMANENT, IFA_FLAGS, IFA_LOCAL, IFLA_ADDRESS, IFLA_GROUP,
@@ -52,7 +53,7 @@ pub const IFLA_VXLAN_LEARNING: u16 = 7;
 pub const IFLA_VXLAN_PROXY: u16 = 11;
 pub const IFLA_VXLAN_PORT: u16 = 15;
 
-/// Flag of an attribute type: its payload is attributes.
+/// The type flag that marks an attribute as containing nested attributes.
 pub const NLA_F_NESTED: u16 = 0x8000;
-/// The attribute type without its flags.
+/// The mask that removes the flags from an attribute type.
 pub const NLA_TYPE_MASK: u16 = 0x3fff;

@@ -1,4 +1,4 @@
-//! One rtnetlink request, built front to back.
+//! Builds netlink requests.
 
 use super::constants::{
     IFLA_NET_NS_FD, NLA_F_NESTED, NLM_F_REQUEST, RT_SCOPE_UNIVERSE, RT_TABLE_MAIN, RTN_UNICAST,
@@ -6,24 +6,26 @@ use super::constants::{
 };
 use std::os::fd::{AsRawFd, OwnedFd};
 
-/// Bytes of nlmsghdr.
+/// The size of `struct nlmsghdr`.
 pub const HEADER_BYTES: usize = 16;
-/// Attributes and messages start on multiples of this.
+/// The alignment of attributes and messages.
 const ALIGNMENT: usize = 4;
 
-/// `length` rounded up to where the next attribute or message starts.
+/// Rounds `length` up to the netlink alignment.
 pub fn aligned(length: usize) -> usize {
     length.next_multiple_of(ALIGNMENT)
 }
 
-/// A request: header, the family's fixed part, attributes. Its sequence number and ACK flag are set by the socket that sends it.
+/// A request, consisting of a header, a family-specific fixed struct and attributes. The socket
+/// sets the sequence number and the ACK flag when it sends the request.
 #[derive(Debug, Clone)]
 pub struct Message {
     bytes: Vec<u8>,
 }
 
 impl Message {
-    /// A request of a type (RTM_*) with flags (NLM_F_*, REQUEST is added) and the family's fixed part.
+    /// Creates a request from its `RTM_*` type, `NLM_F_*` flags and fixed struct. `NLM_F_REQUEST`
+    /// is added automatically.
     pub fn new(kind: u16, flags: u16, fixed: &[u8]) -> Self {
         let mut bytes = Vec::with_capacity(96);
         bytes.extend_from_slice(&0u32.to_ne_bytes());
@@ -33,7 +35,7 @@ impl Message {
         Self { bytes }.raw(fixed)
     }
 
-    /// A request to a subsystem of the packet filter, about an address family.
+    /// Creates a request to a netfilter subsystem for an address family.
     pub fn netfilter(subsystem: u16, kind: u16, flags: u16, family: u8) -> Self {
         Self::new(subsystem << 8 | kind, flags, &netfilter_fixed(family, 0))
     }
@@ -51,17 +53,17 @@ impl Message {
         self.attribute(kind, &[value])
     }
 
-    /// Adds an attribute of four bytes in the machine's order.
+    /// Adds a `u32` attribute in host byte order.
     pub fn u32(self, kind: u16, value: u32) -> Self {
         self.attribute(kind, &value.to_ne_bytes())
     }
 
-    /// Adds an attribute of four bytes in network order.
+    /// Adds a `u32` attribute in network byte order.
     pub fn be32(self, kind: u16, value: u32) -> Self {
         self.attribute(kind, &value.to_be_bytes())
     }
 
-    /// Names the network namespace that a link is to be in.
+    /// Sets the network namespace to place a link in.
     pub fn namespace(self, namespace: &OwnedFd) -> Self {
         self.u32(IFLA_NET_NS_FD, namespace.as_raw_fd().cast_unsigned())
     }
@@ -85,7 +87,8 @@ impl Message {
         filled
     }
 
-    /// Appends bytes that are no attribute (the fixed part inside VETH_INFO_PEER).
+    /// Appends raw bytes without an attribute header, such as the fixed struct inside
+    /// VETH_INFO_PEER.
     pub fn raw(mut self, bytes: &[u8]) -> Self {
         self.bytes.extend_from_slice(bytes);
         self.bytes.resize(aligned(self.bytes.len()), 0);
@@ -98,20 +101,20 @@ impl Message {
         out.extend_from_slice(&self.bytes);
         let length = u32::try_from(self.bytes.len()).expect("messages are short");
         let header = &mut out[start..start + HEADER_BYTES];
-        let own = u16::from_ne_bytes([header[6], header[7]]);
+        let base_flags = u16::from_ne_bytes([header[6], header[7]]);
         header[0..4].copy_from_slice(&length.to_ne_bytes());
-        header[6..8].copy_from_slice(&(own | flags).to_ne_bytes());
+        header[6..8].copy_from_slice(&(base_flags | flags).to_ne_bytes());
         header[8..12].copy_from_slice(&sequence.to_ne_bytes());
     }
 }
 
-/// struct nfgenmsg: the address family and what the message is about.
+/// Builds a `struct nfgenmsg` from an address family and a resource ID.
 pub fn netfilter_fixed(family: u8, resource: u16) -> [u8; 4] {
     let [high, low] = resource.to_be_bytes();
     [family, 0, high, low]
 }
 
-/// struct ifinfomsg: which link, and its flags where `change` has a bit.
+/// Builds a `struct ifinfomsg`. Only the flags whose bits are set in `change` are modified.
 pub fn link_fixed(family: u8, index: u32, flags: u32, change: u32) -> [u8; 16] {
     let mut fixed = [0; 16];
     fixed[0] = family;
@@ -121,13 +124,13 @@ pub fn link_fixed(family: u8, index: u32, flags: u32, change: u32) -> [u8; 16] {
     fixed
 }
 
-/// struct ifaddrmsg: an address of a link, universe scope.
+/// Builds a `struct ifaddrmsg` for an address with global scope.
 pub fn address_fixed(family: u8, prefix_length: u8, index: u32) -> [u8; 8] {
     let [a, b, c, d] = index.to_ne_bytes();
     [family, prefix_length, 0, 0, a, b, c, d]
 }
 
-/// struct rtmsg: a route of the main table to a destination with this prefix length, universe scope.
+/// Builds a `struct rtmsg` for a route in the main table with global scope.
 pub fn route_fixed(family: u8, prefix_length: u8) -> [u8; 12] {
     let mut fixed = [0; 12];
     fixed[..2].copy_from_slice(&[family, prefix_length]);
@@ -135,7 +138,7 @@ pub fn route_fixed(family: u8, prefix_length: u8) -> [u8; 12] {
     fixed
 }
 
-/// struct ndmsg: a neighbour or forwarding entry of a link.
+/// Builds a `struct ndmsg` for a neighbor or forwarding entry.
 pub fn neighbour_fixed(family: u8, index: u32, state: u16, flags: u8) -> [u8; 12] {
     let mut fixed = [0; 12];
     fixed[0] = family;
@@ -151,7 +154,7 @@ mod tests {
     use crate::netlink::attributes::Attributes;
 
     #[test]
-    fn a_nested_message_reads_back() {
+    fn nested_attributes_round_trip() {
         let message = Message::new(16, 0x400, &link_fixed(0, 7, 1, 1))
             .string(3, "br0")
             .nest(18, |nest| {

@@ -1,4 +1,4 @@
-//! rtnetlink in small: messages with attributes, one socket per network namespace, batches, dumps.
+//! A minimal netlink client: messages and attributes, per-namespace sockets, batches and dumps.
 
 pub mod attributes;
 pub mod constants;

@@ -1,4 +1,5 @@
-//! A netlink socket. It belongs for life to the network namespace of the thread that opened it, and may be used from any thread.
+//! A netlink socket. It stays bound to the network namespace of the thread that opened it, and can
+//! be used from any thread.
 
 use super::attributes::Attributes;
 use super::constants as nl;
@@ -14,20 +15,20 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
-/// Most messages in one send.
+/// The maximum number of messages in one send.
 pub const BATCH_MESSAGES_MAX: usize = 400;
-/// Room for the kernel's answers before we read them; a whole batch that fails must fit.
+/// The receive buffer size. It must hold the error replies for a whole batch.
 const RECEIVE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
-/// Room for one transaction of the packet filter.
+/// The send buffer size. It must hold a whole nftables transaction.
 const SEND_BUFFER_BYTES: usize = 16 * 1024 * 1024;
-/// Longest datagram of a dump that we read at once; the kernel caps its own at 32 KiB.
+/// The size of the read buffer. The kernel limits dump datagrams to 32 KiB.
 const READ_BYTES: usize = 64 * 1024;
-/// The kernel answers while it handles the send, so this only ends a wait that would never end.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// A dump that changed under the reader is read again at most this often.
+/// The kernel replies during the send, so this timeout only guards against waiting forever.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of attempts for a dump that concurrent changes interrupt.
 const DUMP_ATTEMPTS_MAX: u32 = 20;
 
-/// A refusal by the kernel, with its own words where it has some.
+/// An error from the kernel, with its extended error message if there is one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NetlinkError {
     pub errno: i32,
@@ -49,7 +50,7 @@ impl NetlinkError {
     }
 }
 
-/// The outcome of a request for which this refusal means that there was nothing to do, or to read.
+/// Treats the error `errno` as success and returns the default value.
 pub fn ignore<T: Default>(errno: i32, outcome: Result<T, NetlinkError>) -> Result<T, NetlinkError> {
     match outcome {
         Err(error) if error.is(errno) => Ok(T::default()),
@@ -67,15 +68,15 @@ impl std::fmt::Display for NetlinkError {
     }
 }
 
-/// One socket to the kernel's links and routes, or to its packet filter.
+/// A netlink socket for routing, netfilter or IPsec.
 pub struct NetlinkSocket {
     fd: OwnedFd,
     sequence: u32,
     buffer: Vec<u8>,
 }
 
-/// One message of an answer: its type, and the bytes after the header.
-struct Answer<'a> {
+/// One received message. `body` holds the bytes after the header.
+struct Reply<'a> {
     kind: u16,
     flags: u16,
     sequence: u32,
@@ -86,14 +87,14 @@ struct Answer<'a> {
 impl NetlinkSocket {
     /// Opens a socket for links, addresses and routes in the calling thread's network namespace.
     pub fn open() -> io::Result<Self> {
-        // The first protocol of netlink is number 0.
+        // `None` selects protocol 0, which is NETLINK_ROUTE.
         Self::open_protocol(None)
     }
 
     /// Opens a socket for nf_tables and conntrack in the calling thread's network namespace.
     pub fn open_netfilter() -> io::Result<Self> {
         let socket = Self::open_protocol(Some(netlink::NETFILTER))?;
-        // A transaction is one datagram, whatever it holds.
+        // A transaction must fit in a single datagram.
         sockopt::set_socket_send_buffer_size_force(&socket.fd, SEND_BUFFER_BYTES)?;
         Ok(socket)
     }
@@ -108,9 +109,10 @@ impl NetlinkSocket {
         let fd = net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?;
         enable(&fd, nl::NETLINK_CAP_ACK)?;
         enable(&fd, nl::NETLINK_EXT_ACK)?;
-        // FORCE goes over the system's limit; it needs CAP_NET_ADMIN, which everything here needs anyway.
+        // The FORCE variant bypasses the system limit. It requires CAP_NET_ADMIN, which this crate
+        // needs anyway.
         sockopt::set_socket_recv_buffer_size_force(&fd, RECEIVE_BUFFER_BYTES)?;
-        sockopt::set_socket_timeout(&fd, Timeout::Recv, Some(ANSWER_TIMEOUT))?;
+        sockopt::set_socket_timeout(&fd, Timeout::Recv, Some(REPLY_TIMEOUT))?;
         Ok(Self {
             fd,
             sequence: 0,
@@ -128,7 +130,8 @@ impl NetlinkSocket {
         port()
     }
 
-    /// Joins a multicast group. The socket then no longer blocks, and serves only for `drain`.
+    /// Joins a multicast group. The socket becomes non-blocking and can then only be used with
+    /// `drain`.
     pub fn subscribe(&self, group: u32) -> io::Result<()> {
         net::bind(&self.fd, &SocketAddrNetlink::new(0, 1 << (group - 1)))?;
         Ok(rustix::io::ioctl_fionbio(&self.fd, true)?)
@@ -138,7 +141,7 @@ impl NetlinkSocket {
     pub fn drain(&mut self, mut each: impl FnMut(u16, u32, &[u8])) -> io::Result<bool> {
         let mut overflow = false;
         loop {
-            match self.receive(|answer| each(answer.kind, answer.port, answer.body)) {
+            match self.receive(|reply| each(reply.kind, reply.port, reply.body)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(overflow),
                 Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => overflow = true,
@@ -149,31 +152,33 @@ impl NetlinkSocket {
 
     /// Sends one request and waits for its acknowledgement.
     pub fn request(&mut self, message: &Message) -> Result<(), NetlinkError> {
-        let refused = self.batch(std::slice::from_ref(message))?.pop();
-        refused.flatten().map_or(Ok(()), Err)
+        let rejection = self.batch(std::slice::from_ref(message))?.pop();
+        rejection.flatten().map_or(Ok(()), Err)
     }
 
-    /// Sends requests as `batch` does; fails with the first refusal that is not `ignored`.
+    /// Sends requests as `batch` does, and returns the first error whose errno is not `ignored`.
     pub fn request_all(&mut self, messages: &[Message], ignored: i32) -> Result<(), NetlinkError> {
-        let mut refusals = self.batch(messages)?.into_iter().flatten();
-        refusals.try_for_each(|error| ignore(ignored, Err(error)))
+        let mut errors = self.batch(messages)?.into_iter().flatten();
+        errors.try_for_each(|error| ignore(ignored, Err(error)))
     }
 
-    /// Sends requests in order, many in one send, and tells what became of each. The kernel goes on after one that fails.
-    /// An error of the socket itself leaves it unknown which were applied; all our requests may be repeated.
+    /// Sends requests in order, many per datagram, and returns the result of each. The kernel
+    /// continues after a failed request. After a socket error, it is unknown which requests were
+    /// applied, but all of them are idempotent.
     pub fn batch(&mut self, messages: &[Message]) -> io::Result<Vec<Option<NetlinkError>>> {
         let mut outcomes = Vec::with_capacity(messages.len());
         for chunk in messages.chunks(BATCH_MESSAGES_MAX) {
             let last = chunk.len() - 1;
-            // Refusals are always answered, so one acknowledgement at the end tells that all were handled.
+            // Errors are always reported, so acknowledging only the last request confirms that all
+            // were processed.
             let first = self.send(chunk, last, nl::NLM_F_ACK)?;
             let mut errors = vec![None; chunk.len()];
             let mut done = false;
             while !done {
-                self.receive(|answer| {
-                    let offset = answer.sequence.wrapping_sub(first) as usize;
-                    if answer.kind == nl::NLMSG_ERROR && offset <= last {
-                        errors[offset] = refusal(&answer);
+                self.receive(|reply| {
+                    let offset = reply.sequence.wrapping_sub(first) as usize;
+                    if reply.kind == nl::NLMSG_ERROR && offset <= last {
+                        errors[offset] = parse_error(&reply);
                         done |= offset == last;
                     }
                 })?;
@@ -183,22 +188,24 @@ impl NetlinkSocket {
         Ok(outcomes)
     }
 
-    /// Sends messages as one datagram, of which the kernel does all or nothing. The last but one asks for the acknowledgement, as the
-    /// last only ends the transaction. The first refusal is told with the place of its message.
+    /// Sends messages as one datagram, which the kernel applies atomically. The acknowledgement is
+    /// requested on the second-to-last message, because the last one only ends the batch. Returns
+    /// the first error with the index of its message.
     pub fn transaction(&mut self, messages: &[Message]) -> Result<(), (usize, NetlinkError)> {
-        let asks = messages.len() - 2;
+        let ack_index = messages.len() - 2;
         let io = |error: io::Error| (0, error.into());
-        let first = self.send(messages, asks, nl::NLM_F_ACK).map_err(io)?;
+        let first = self.send(messages, ack_index, nl::NLM_F_ACK).map_err(io)?;
         let mut outcome = Ok(());
         let mut done = false;
         while !done {
-            self.receive(|answer| {
-                let offset = answer.sequence.wrapping_sub(first) as usize;
-                if answer.kind == nl::NLMSG_ERROR && offset < messages.len() {
-                    let refused = refusal(&answer);
-                    // A refusal of the whole is told on its first message, and nothing need come after it.
-                    done |= offset == asks || (offset == 0 && refused.is_some());
-                    if let (Some(error), Ok(())) = (refused, &outcome) {
+            self.receive(|reply| {
+                let offset = reply.sequence.wrapping_sub(first) as usize;
+                if reply.kind == nl::NLMSG_ERROR && offset < messages.len() {
+                    let rejection = parse_error(&reply);
+                    // If the whole batch is rejected, the error refers to the first message and no
+                    // further reply follows.
+                    done |= offset == ack_index || (offset == 0 && rejection.is_some());
+                    if let (Some(error), Ok(())) = (rejection, &outcome) {
                         outcome = Err((offset, error));
                     }
                 }
@@ -208,27 +215,28 @@ impl NetlinkSocket {
         outcome
     }
 
-    /// Reads one object: the body of the first answer.
+    /// Requests one object, and returns the body of the first reply.
     pub fn get(&mut self, message: &Message) -> Result<Vec<u8>, NetlinkError> {
         let sequence = self.send(std::slice::from_ref(message), 0, 0)?;
         let mut found = None;
         while found.is_none() {
-            self.receive(|answer| {
-                if answer.sequence == sequence && found.is_none() {
-                    found = Some(match answer.kind {
-                        nl::NLMSG_ERROR => Err(refusal(&answer).unwrap_or(NetlinkError {
+            self.receive(|reply| {
+                if reply.sequence == sequence && found.is_none() {
+                    found = Some(match reply.kind {
+                        nl::NLMSG_ERROR => Err(parse_error(&reply).unwrap_or(NetlinkError {
                             errno: libc::ENODATA,
                             text: None,
                         })),
-                        _ => Ok(answer.body.to_vec()),
+                        _ => Ok(reply.body.to_vec()),
                     });
                 }
             })?;
         }
-        found.expect("the loop ends with an answer")
+        found.expect("the loop ends only after a reply")
     }
 
-    /// Reads all objects of a kind that `read` takes. Read again from the start when the kernel says that they changed meanwhile.
+    /// Dumps all objects for which `read` returns a value. Restarts if the kernel reports a
+    /// concurrent change.
     pub fn dump<T>(
         &mut self,
         message: &Message,
@@ -240,16 +248,16 @@ impl NetlinkSocket {
             let mut interrupted = false;
             let mut outcome = None;
             while outcome.is_none() {
-                self.receive(|answer| {
-                    if answer.sequence != sequence {
+                self.receive(|reply| {
+                    if reply.sequence != sequence {
                         return;
                     }
-                    interrupted |= answer.flags & nl::NLM_F_DUMP_INTR != 0;
-                    match answer.kind {
-                        // It ends with the error that the reading met, if any.
-                        nl::NLMSG_DONE => outcome = Some(refusal(&answer).map_or(Ok(()), Err)),
-                        nl::NLMSG_ERROR => outcome = Some(refusal(&answer).map_or(Ok(()), Err)),
-                        _ => objects.extend(read(answer.body)),
+                    interrupted |= reply.flags & nl::NLM_F_DUMP_INTR != 0;
+                    match reply.kind {
+                        // NLMSG_DONE carries the dump's error code, if any.
+                        nl::NLMSG_DONE => outcome = Some(parse_error(&reply).map_or(Ok(()), Err)),
+                        nl::NLMSG_ERROR => outcome = Some(parse_error(&reply).map_or(Ok(()), Err)),
+                        _ => objects.extend(read(reply.body)),
                     }
                 })?;
             }
@@ -262,12 +270,13 @@ impl NetlinkSocket {
         Err(NetlinkError {
             errno: libc::EAGAIN,
             text: Some(format!(
-                "the list changed during each of {DUMP_ATTEMPTS_MAX} readings"
+                "the list changed during each of {DUMP_ATTEMPTS_MAX} attempts to read it"
             )),
         })
     }
 
-    /// Sends messages in one datagram, the one at `flagged` with further flags; gives the sequence number of the first.
+    /// Sends messages in one datagram, adding `flags` to the one at index `flagged`. Returns the
+    /// sequence number of the first.
     fn send(&mut self, messages: &[Message], flagged: usize, flags: u16) -> io::Result<u32> {
         let first = self.sequence.wrapping_add(1);
         let mut bytes = Vec::new();
@@ -280,21 +289,21 @@ impl NetlinkSocket {
         Ok(first)
     }
 
-    /// Receives one datagram and hands each message in it to `each`.
-    fn receive(&mut self, mut each: impl FnMut(Answer<'_>)) -> io::Result<()> {
-        // TRUNC makes the result the datagram's true length.
+    /// Receives one datagram and calls `each` for every message in it.
+    fn receive(&mut self, mut each: impl FnMut(Reply<'_>)) -> io::Result<()> {
+        // With TRUNC, the result is the datagram's full length even if it did not fit.
         let received =
             retry_on_intr(|| net::recv(&self.fd, self.buffer.as_mut_slice(), RecvFlags::TRUNC));
-        let (_, got) = received.map_err(|error| match error {
+        let (_, received_bytes) = received.map_err(|error| match error {
             Errno::AGAIN => io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("the kernel did not answer within {ANSWER_TIMEOUT:?}"),
+                format!("the kernel did not reply within {REPLY_TIMEOUT:?}"),
             ),
             other => other.into(),
         })?;
-        let mut rest = self.buffer.get(..got).ok_or_else(|| {
+        let mut rest = self.buffer.get(..received_bytes).ok_or_else(|| {
             io::Error::other(format!(
-                "an answer of {got} bytes is over the limit of {READ_BYTES}"
+                "a reply of {received_bytes} bytes exceeds the limit of {READ_BYTES}"
             ))
         })?;
         while rest.len() >= HEADER_BYTES {
@@ -302,10 +311,10 @@ impl NetlinkSocket {
             let Some(body) = rest.get(HEADER_BYTES..length) else {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "the kernel's answer is cut short",
+                    "the kernel's reply is truncated",
                 ));
             };
-            each(Answer {
+            each(Reply {
                 kind: u16::from_ne_bytes([rest[4], rest[5]]),
                 flags: u16::from_ne_bytes([rest[6], rest[7]]),
                 sequence: u32::from_ne_bytes([rest[8], rest[9], rest[10], rest[11]]),
@@ -318,23 +327,24 @@ impl NetlinkSocket {
     }
 }
 
-/// The error in an NLMSG_ERROR; None when it is an acknowledgement.
-fn refusal(answer: &Answer<'_>) -> Option<NetlinkError> {
-    let code = i32::from_ne_bytes(answer.body.get(..4)?.try_into().ok()?);
+/// Parses the error in an NLMSG_ERROR message. Returns `None` for an acknowledgement.
+fn parse_error(reply: &Reply<'_>) -> Option<NetlinkError> {
+    let code = i32::from_ne_bytes(reply.body.get(..4)?.try_into().ok()?);
     if code == 0 {
         return None;
     }
-    let text = (answer.flags & nl::NLM_F_ACK_TLVS != 0).then(|| {
-        // After the code comes the header of our request, and the request itself unless the answer is capped.
-        let own = answer.body.get(4..8).map_or(0, |bytes| {
+    let text = (reply.flags & nl::NLM_F_ACK_TLVS != 0).then(|| {
+        // The error code is followed by the request's header, and by its payload unless the reply
+        // is capped.
+        let request_length = reply.body.get(4..8).map_or(0, |bytes| {
             u32::from_ne_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize
         });
-        let skip = 4 + if answer.flags & nl::NLM_F_CAPPED != 0 {
+        let skip = 4 + if reply.flags & nl::NLM_F_CAPPED != 0 {
             HEADER_BYTES
         } else {
-            aligned(own)
+            aligned(request_length)
         };
-        Attributes::new(answer.body.get(skip..).unwrap_or(&[]))
+        Attributes::new(reply.body.get(skip..).unwrap_or(&[]))
             .string(nl::NLMSGERR_ATTR_MSG)
             .map(str::to_owned)
     });
@@ -344,11 +354,11 @@ fn refusal(answer: &Answer<'_>) -> Option<NetlinkError> {
     })
 }
 
-/// Switches an option of netlink sockets on.
+/// Enables a netlink socket option.
 fn enable(fd: &OwnedFd, option: i32) -> io::Result<()> {
     let (yes, bytes) = (1i32, size_of::<i32>() as libc::socklen_t);
     let value = (&raw const yes).cast();
-    // SAFETY: the value lives over the call and the size is its own.
+    // SAFETY: the value outlives the call, and `bytes` is its size.
     if unsafe { libc::setsockopt(fd.as_raw_fd(), libc::SOL_NETLINK, option, value, bytes) } < 0 {
         return Err(io::Error::last_os_error());
     }

@@ -7,7 +7,9 @@ use crate::netfilter::constants::NF_DROP;
 use crate::netfilter::expressions::{
     DESTINATION_PORT, ICMP_TYPE, IP_DESTINATION, IP_SOURCE, Meta, SOURCE_PORT,
 };
-use crate::netfilter::transaction::{AFTER_CONNECTIONS, BEFORE_CONNECTIONS, Transaction};
+use crate::netfilter::transaction::{
+    OUTBOUND_AFTER_CONNTRACK, OUTBOUND_BEFORE_CONNTRACK, Transaction,
+};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::operations::Protocol;
@@ -62,7 +64,7 @@ pub fn hold(namespace: &OwnedFd) -> io::Result<()> {
 /// A question that comes while the core restarts is asked again after silence, but fails for good after a refusal.
 fn drop_refusals(transaction: &mut Transaction) {
     transaction.table();
-    transaction.hooked_chain("refusals", BEFORE_CONNECTIONS);
+    transaction.base_chain("refusals", OUTBOUND_BEFORE_CONNTRACK);
     transaction.rule("refusals", |rule| {
         rule.load(0, IP_SOURCE)
             .equals(0, &ADDRESS.octets())
@@ -78,8 +80,8 @@ fn drop_refusals(transaction: &mut Transaction) {
 /// slow down all that the container sends.
 fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
     drop_refusals(transaction);
-    transaction.hooked_chain("questions", AFTER_CONNECTIONS);
-    transaction.hooked_chain("answers", BEFORE_CONNECTIONS);
+    transaction.base_chain("questions", OUTBOUND_AFTER_CONNTRACK);
+    transaction.base_chain("answers", OUTBOUND_BEFORE_CONNTRACK);
     for (protocol, port) in [(Protocol::Udp, udp), (Protocol::Tcp, tcp)] {
         for (chain, address, field, from, to) in [
             ("questions", IP_DESTINATION, DESTINATION_PORT, PORT, port),
