@@ -94,7 +94,7 @@ const constants: Readonly<Record<string, string>> = {
   "Pushed manifest": "image/registry-server/limits.ts#manifestBytesMax",
   "Pushed blob": "image/registry-server/limits.ts#blobBytesMax",
   "Open uploads": "image/registry-server/limits.ts#uploadsMax",
-  "Names in one page of a list": "image/registry-server/limits.ts#pageMax",
+  "Names in one page of a list": "image/registry-server/limits.ts#pageSizeMax",
 
   "Live views": "dashboard/limits.ts#viewersMax",
   "Sign-ins in 20 minutes": "model/sign-ins.ts#signInEntriesMax",
