@@ -58,9 +58,9 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<()
       const concerns = changes.some(
         ({ table }) => table === "hostedManifests" || table === "nodes",
       );
-      if (concerns) void copies.follow();
+      if (concerns) void copies.sync();
     });
-    void copies.follow();
+    void copies.sync();
   };
   swarm.onManager(follow);
   follow(swarm.managerOrNull());

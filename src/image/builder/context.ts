@@ -15,7 +15,7 @@ import { TimeSlices } from "../../lib/time-slices.ts";
 import { type IgnoreMatcher, parseIgnore } from "../dockerfile/ignore.ts";
 import { decodeSourceText } from "../dockerfile/source-text.ts";
 import { detectCompression } from "../format/compression.ts";
-import { peeked } from "../store/content/archive-spool.ts";
+import { peekStream } from "../store/content/archive-spool.ts";
 
 /** Maximum size of a Dockerfile or `.dockerignore` file, in bytes. */
 export const textBytesMax: number = 4 * 1024 * 1024;
@@ -43,7 +43,7 @@ export async function unpackFiles(
   const merge = { owner: null, replacesOtherTypes: false, confinesPaths: true };
   const location = { destination: directory, into: "/", merge };
   const fields = { digest: null, diffId: null, devices: "skip", ...location } as const;
-  const { head, all } = await peeked(archive);
+  const { head, all } = await peekStream(archive);
   const digests = detectCompression(head) === "none" ? new Map<string, string>() : null;
   let isComplete = digests !== null;
   const recordDigest = (path: string, digest: string | null) => {

@@ -12,7 +12,7 @@ import { maskCredentials } from "../../lib/url-credentials.ts";
 import { decodeSourceText } from "../dockerfile/source-text.ts";
 import { detectCompression } from "../format/compression.ts";
 import type { Downloader } from "../registry-client/http/download.ts";
-import { peeked } from "../store/content/archive-spool.ts";
+import { peekStream } from "../store/content/archive-spool.ts";
 import {
   applyDockerignore,
   type BuildContext,
@@ -94,7 +94,7 @@ async function fetchContext(
   return await report.step(`[internal] load remote build context`, async () => {
     const { body } = await downloader.open(remote, signal);
     // Servers send Dockerfiles and archives under any content type, so the content decides.
-    const { head, all } = await peeked(
+    const { head, all } = await peekStream(
       report.transfer("transferring context:", body),
       tarHeadBytes,
     );

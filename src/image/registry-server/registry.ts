@@ -21,7 +21,7 @@ import { digestOf } from "../store/content/content-store.ts";
 import { RegistryError } from "./errors.ts";
 import { retentionMs } from "./limits.ts";
 import type { Repositories } from "./repositories.ts";
-import { sha512Of } from "./sha512.ts";
+import { sha512Digest } from "./sha512.ts";
 import type { Uploads } from "./uploads.ts";
 
 /** The upstream registry (Docker Hub), used for names that were not pushed to this registry. */
@@ -111,7 +111,7 @@ export class HostedRegistry {
     const info = parseManifestInfo(bytes, type);
     const sha256 = digestOf(bytes);
     const byDigest = isRegistryDigest(reference);
-    const found = reference.startsWith("sha512:") ? sha512Of(bytes) : sha256;
+    const found = reference.startsWith("sha512:") ? sha512Digest(bytes) : sha256;
     if (byDigest && found !== reference) {
       throw new RegistryError(
         "DIGEST_INVALID",

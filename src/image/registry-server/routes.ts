@@ -1,4 +1,4 @@
-/** The registry's HTTP (distribution-spec): every path and method, what they answer, and in which headers. */
+/** The HTTP routes of the registry (distribution-spec). */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { pipeline } from "node:stream/promises";
 import type { SharedBlobs } from "../format/image-store.ts";
@@ -12,19 +12,19 @@ import type { Uploads } from "./uploads.ts";
 
 const ociIndex = "application/vnd.oci.image.index.v1+json";
 
-interface Call {
+interface RouteContext {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly query: URLSearchParams;
-  /** The repository's name. */
+  /** The repository name. */
   readonly name: string;
-  /** The path's last part: a tag, a digest, an upload's id. */
+  /** The last path segment: a tag, a digest or an upload ID. */
   readonly item: string;
 }
-type Answer = (call: Call) => Promise<void> | void;
+type Handler = (context: RouteContext) => Promise<void> | void;
 interface Route {
   readonly path: RegExp;
-  readonly methods: Readonly<Record<string, Answer>>;
+  readonly methods: Readonly<Record<string, Handler>>;
 }
 
 export class RegistryRoutes {
@@ -37,71 +37,74 @@ export class RegistryRoutes {
     this.#registry = registry;
     this.#uploads = uploads;
     this.#blobs = blobs;
-    const manifest: Answer = (call) => this.#manifest(call);
-    const blob: Answer = (call) => this.#blob(call);
+    const manifest: Handler = (context) => this.#getManifest(context);
+    const blob: Handler = (context) => this.#getBlob(context);
     this.#routes = [
-      { path: /^\/v2\/?$/, methods: { GET: ({ response }) => json(response, {}) } },
-      { path: /^\/v2\/_catalog$/, methods: { GET: (call) => this.#catalog(call) } },
-      { path: /^\/v2\/(.+)\/tags\/list$/, methods: { GET: (call) => this.#tags(call) } },
+      { path: /^\/v2\/?$/, methods: { GET: ({ response }) => sendJson(response, {}) } },
+      { path: /^\/v2\/_catalog$/, methods: { GET: (context) => this.#listRepositories(context) } },
+      { path: /^\/v2\/(.+)\/tags\/list$/, methods: { GET: (context) => this.#listTags(context) } },
       {
         path: /^\/v2\/(.+)\/manifests\/([^/]+)$/,
         methods: {
           GET: manifest,
           HEAD: manifest,
-          PUT: (call) => this.#putManifest(call),
-          DELETE: (call) => this.#deleteManifest(call),
+          PUT: (context) => this.#putManifest(context),
+          DELETE: (context) => this.#deleteManifest(context),
         },
       },
       {
         path: /^\/v2\/(.+)\/referrers\/([^/]+)$/,
-        methods: { GET: (call) => this.#referrers(call) },
+        methods: { GET: (context) => this.#listReferrers(context) },
       },
-      { path: /^\/v2\/(.+)\/blobs\/uploads\/?$/, methods: { POST: (call) => this.#begin(call) } },
+      {
+        path: /^\/v2\/(.+)\/blobs\/uploads\/?$/,
+        methods: { POST: (context) => this.#startUpload(context) },
+      },
       {
         path: /^\/v2\/(.+)\/blobs\/uploads\/([^/]+)$/,
         methods: {
-          GET: (call) => this.#state(call, 204),
-          PATCH: (call) => this.#piece(call),
-          PUT: (call) => this.#finish(call),
-          DELETE: (call) => this.#cancel(call),
+          GET: (context) => this.#sendUploadStatus(context, 204),
+          PATCH: (context) => this.#uploadChunk(context),
+          PUT: (context) => this.#finishUpload(context),
+          DELETE: (context) => this.#cancelUpload(context),
         },
       },
       {
         path: /^\/v2\/(.+)\/blobs\/([^/]+)$/,
-        methods: { GET: blob, HEAD: blob, DELETE: (call) => this.#deleteBlob(call) },
+        methods: { GET: blob, HEAD: blob, DELETE: (context) => this.#deleteBlob(context) },
       },
     ];
   }
 
-  async answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const url = new URL(request.url ?? "/", "http://registry");
     const method = request.method ?? "GET";
     for (const { path, methods } of this.#routes) {
-      const [whole, name = "", item = ""] = path.exec(url.pathname) ?? [];
-      if (whole === undefined) continue;
-      const answer = methods[method];
-      if (answer === undefined) throw new RegistryError("UNSUPPORTED", `${method} ${url.pathname}`);
+      const [match, name = "", item = ""] = path.exec(url.pathname) ?? [];
+      if (match === undefined) continue;
+      const handle = methods[method];
+      if (handle === undefined) throw new RegistryError("UNSUPPORTED", `${method} ${url.pathname}`);
       if (name !== "" && !isRepositoryPath(name)) {
-        throw new RegistryError("NAME_INVALID", `"${name}" is no name of a repository`);
+        throw new RegistryError("NAME_INVALID", `"${name}" is not a valid repository name`);
       }
       const query = url.searchParams;
-      return await answer({ request, response, query, name, item: unescaped(item) });
+      return await handle({ request, response, query, name, item: decodeSegment(item) });
     }
-    throw new RegistryError("NAME_UNKNOWN", `a registry has nothing at ${url.pathname}`);
+    throw new RegistryError("NAME_UNKNOWN", `no such route: ${url.pathname}`);
   }
 
-  #catalog({ response, query }: Call): void {
-    const { names, link } = paged(this.#registry.names(), query, "/v2/_catalog");
-    json(response, { repositories: names }, link);
+  #listRepositories({ response, query }: RouteContext): void {
+    const { names, link } = selectPage(this.#registry.names(), query, "/v2/_catalog");
+    sendJson(response, { repositories: names }, link);
   }
 
-  #tags({ response, query, name }: Call): void {
+  #listTags({ response, query, name }: RouteContext): void {
     const { tags } = this.#registry.repository(name);
-    const { names, link } = paged(tags.keys(), query, `/v2/${name}/tags/list`);
-    json(response, { name, tags: names }, link);
+    const { names, link } = selectPage(tags.keys(), query, `/v2/${name}/tags/list`);
+    sendJson(response, { name, tags: names }, link);
   }
 
-  async #manifest({ request, response, name, item }: Call): Promise<void> {
+  async #getManifest({ request, response, name, item }: RouteContext): Promise<void> {
     requireReference(item);
     const { digest, sha256, mediaType, size } = await this.#registry.manifest(name, item);
     const etag = `"${digest}"`;
@@ -114,38 +117,38 @@ export class RegistryRoutes {
     response.end(request.method === "HEAD" ? undefined : await this.#blobs.get(sha256));
   }
 
-  async #putManifest({ request, response, query, name, item }: Call): Promise<void> {
+  async #putManifest({ request, response, query, name, item }: RouteContext): Promise<void> {
     requireReference(item);
     const tags = query.getAll("tag");
     for (const tag of tags) requireTag(tag);
-    const bytes = await wholeBody(request);
+    const bytes = await readManifestBody(request);
     const type = (request.headers["content-type"] ?? "").replace(/;.*/, "").trim();
-    const kept = await this.#registry.putManifest(name, item, bytes, type, tags);
-    created(response, `/v2/${name}/manifests/${kept.digest}`, kept.digest, {
-      ...(kept.subject !== null && { "oci-subject": kept.subject }),
+    const stored = await this.#registry.putManifest(name, item, bytes, type, tags);
+    sendCreated(response, `/v2/${name}/manifests/${stored.digest}`, stored.digest, {
+      ...(stored.subject !== null && { "oci-subject": stored.subject }),
       ...(tags.length > 0 && { "oci-tag": tags.join(", ") }),
     });
   }
 
-  async #deleteManifest({ response, name, item }: Call): Promise<void> {
+  async #deleteManifest({ response, name, item }: RouteContext): Promise<void> {
     requireReference(item);
     await this.#registry.deleteManifest(name, item);
     response.writeHead(202, { "content-length": 0 }).end();
   }
 
-  #referrers({ response, query, name, item }: Call): void {
+  #listReferrers({ response, query, name, item }: RouteContext): void {
     requireDigest(item);
     const type = query.get("artifactType");
     const all = this.#registry.referrers(name, item);
     const manifests = all
       .filter(({ artifactType }) => type === null || artifactType === type)
-      .map(referrer);
+      .map(toReferrerDescriptor);
     const filters = type === null ? {} : { "oci-filters-applied": "artifactType" };
     const index = { schemaVersion: 2, mediaType: ociIndex, manifests };
-    json(response, index, { ...filters, "content-type": ociIndex });
+    sendJson(response, index, { ...filters, "content-type": ociIndex });
   }
 
-  async #blob({ request, response, name, item }: Call): Promise<void> {
+  async #getBlob({ request, response, name, item }: RouteContext): Promise<void> {
     requireDigest(item);
     const { digest, sha256, size } = await this.#registry.blob(name, item);
     const range = parseRange(request.headers.range, size);
@@ -162,77 +165,85 @@ export class RegistryRoutes {
     else await pipeline(await this.#blobs.open(sha256, start, end), response);
   }
 
-  async #deleteBlob({ response, name, item }: Call): Promise<void> {
+  async #deleteBlob({ response, name, item }: RouteContext): Promise<void> {
     requireDigest(item);
     await this.#registry.deleteBlob(name, item);
     response.writeHead(202, { "content-length": 0 }).end();
   }
 
-  /** A mount, a blob in one piece, or an upload that goes on. */
-  async #begin(call: Call): Promise<void> {
-    const { response, query, name } = call;
+  /**
+   * Handles POST, which mounts a blob, uploads one in a single request, or starts a chunked upload.
+   */
+  async #startUpload(context: RouteContext): Promise<void> {
+    const { response, query, name } = context;
     const mount = query.get("mount");
     const digest = query.get("digest");
     if (mount !== null) {
       requireDigest(mount);
       if (await this.#registry.mount(name, mount, query.get("from"))) {
-        created(response, `/v2/${name}/blobs/${mount}`, mount);
+        sendCreated(response, `/v2/${name}/blobs/${mount}`, mount);
         return;
       }
     }
     if (digest !== null) requireDigest(digest);
     const item = await this.#registry.beginUpload(name);
-    if (digest === null) return await this.#state({ ...call, item }, 202);
-    await this.#finish({ ...call, item });
+    if (digest === null) return await this.#sendUploadStatus({ ...context, item }, 202);
+    await this.#finishUpload({ ...context, item });
   }
 
-  async #piece(call: Call): Promise<void> {
-    await this.#write(call);
-    await this.#state(call, 202);
+  async #uploadChunk(context: RouteContext): Promise<void> {
+    await this.#writeChunk(context);
+    await this.#sendUploadStatus(context, 202);
   }
 
-  async #finish(call: Call): Promise<void> {
-    const { query, name, item, response } = call;
+  async #finishUpload(context: RouteContext): Promise<void> {
+    const { query, name, item, response } = context;
     const digest = query.get("digest") ?? "";
     requireDigest(digest);
-    await this.#write(call);
+    await this.#writeChunk(context);
     await this.#registry.finishUpload(name, item, digest);
-    created(response, `/v2/${name}/blobs/${digest}`, digest);
+    sendCreated(response, `/v2/${name}/blobs/${digest}`, digest);
   }
 
-  async #cancel({ response, item }: Call): Promise<void> {
+  async #cancelUpload({ response, item }: RouteContext): Promise<void> {
     await this.#uploads.cancel(item);
     response.writeHead(204).end();
   }
 
-  async #state({ response, name, item }: Call, status: number): Promise<void> {
-    const headers = stateHeaders(name, item, await this.#uploads.size(item));
+  async #sendUploadStatus({ response, name, item }: RouteContext, status: number): Promise<void> {
+    const headers = uploadStatusHeaders(name, item, await this.#uploads.size(item));
     response.writeHead(status, { ...headers, "content-length": 0 }).end();
   }
 
-  async #write({ request, name, item }: Call): Promise<void> {
+  async #writeChunk({ request, name, item }: RouteContext): Promise<void> {
     const range = /^(?:bytes[ =])?(\d+)-(\d+)(?:\/.*)?$/.exec(
       request.headers["content-range"] ?? "",
     );
     const length = request.headers["content-length"];
     const [first, last] = [Number(range?.[1]), Number(range?.[2])];
     if (range !== null && length !== undefined && last - first + 1 !== Number(length)) {
-      throw new RegistryError("SIZE_INVALID", `${length} bytes are not those of ${range[0]}`);
+      throw new RegistryError(
+        "SIZE_INVALID",
+        `Content-Length ${length} does not match Content-Range ${range[0]}`,
+      );
     }
     const stop = () => void request.destroy();
-    const piece = { bytes: request, stop, offset: range === null ? null : first };
+    const chunk = { bytes: request, stop, offset: range === null ? null : first };
     try {
-      await this.#uploads.write(item, piece);
+      await this.#uploads.write(item, chunk);
     } catch (error) {
       if (!(error instanceof RegistryError && error.code === "RANGE_INVALID")) throw error;
-      const headers = stateHeaders(name, item, await this.#uploads.size(item));
+      const headers = uploadStatusHeaders(name, item, await this.#uploads.size(item));
       throw new RegistryError(error.code, error.message, headers);
     }
   }
 }
 
-/** Where an upload goes on. Of one that is empty docker's registry says `0-0`, too. */
-function stateHeaders(name: string, id: string, size: number): Record<string, string> {
+/**
+ * Returns the headers that tell a client where to continue an upload. Like Docker's registry, it
+ * reports `0-0` for an empty upload.
+ */
+function uploadStatusHeaders(name: string, id: string, size: number): Record<string, string> {
   return {
     location: `/v2/${name}/blobs/uploads/${id}`,
     range: `0-${Math.max(size - 1, 0)}`,
@@ -240,17 +251,22 @@ function stateHeaders(name: string, id: string, size: number): Record<string, st
   };
 }
 
-function created(
+function sendCreated(
   response: ServerResponse,
   location: string,
   digest: string,
-  more: Readonly<Record<string, string>> = {},
+  extraHeaders: Readonly<Record<string, string>> = {},
 ): void {
-  const headers = { location, "docker-content-digest": digest, "content-length": 0, ...more };
+  const headers = {
+    location,
+    "docker-content-digest": digest,
+    "content-length": 0,
+    ...extraHeaders,
+  };
   response.writeHead(201, headers).end();
 }
 
-function json(
+function sendJson(
   response: ServerResponse,
   body: unknown,
   headers: Readonly<Record<string, string>> = {},
@@ -265,24 +281,33 @@ function json(
   response.end(text);
 }
 
-/** One page of names, and the header that leads to the next one. */
-function paged(
+/** Returns one page of names and the Link header for the next page. */
+function selectPage(
   all: Iterable<string>,
   query: URLSearchParams,
   path: string,
 ): { readonly names: readonly string[]; readonly link: Readonly<Record<string, string>> } {
-  const asked = query.get("n");
-  if (asked !== null && !/^\d{1,9}$/.test(asked)) {
-    throw new RegistryError("PAGINATION_NUMBER_INVALID", `n=${asked} is no number of names`);
+  const requestedSize = query.get("n");
+  if (requestedSize !== null && !/^\d{1,9}$/.test(requestedSize)) {
+    throw new RegistryError(
+      "PAGINATION_NUMBER_INVALID",
+      `n=${requestedSize} is not a valid page size`,
+    );
   }
-  const count = Math.min(Number(asked ?? pageSizeMax), pageSizeMax);
+  const count = Math.min(Number(requestedSize ?? pageSizeMax), pageSizeMax);
   const { names, more } = paginate(all, query.get("last") ?? "", count);
   if (!more) return { names, link: {} };
   const next = new URLSearchParams({ n: String(count), last: names.at(-1) ?? "" });
   return { names, link: { link: `<${path}?${next}>; rel="next"` } };
 }
 
-function referrer({ mediaType, digest, size, artifactType, annotations }: StoredManifest) {
+function toReferrerDescriptor({
+  mediaType,
+  digest,
+  size,
+  artifactType,
+  annotations,
+}: StoredManifest) {
   const hasAnnotations = Object.keys(annotations).length > 0;
   return { mediaType, digest, size, artifactType, ...(hasAnnotations && { annotations }) };
 }
@@ -293,15 +318,15 @@ function requireReference(text: string): void {
 }
 
 function requireTag(text: string): void {
-  if (!isTag(text)) throw new RegistryError("TAG_INVALID", `"${text}" is no tag`);
+  if (!isTag(text)) throw new RegistryError("TAG_INVALID", `"${text}" is not a valid tag`);
 }
 
 function requireDigest(text: string): void {
   if (isRegistryDigest(text)) return;
-  throw new RegistryError("DIGEST_INVALID", `"${text}" is no digest of sha256 or sha512`);
+  throw new RegistryError("DIGEST_INVALID", `"${text}" is not a valid sha256 or sha512 digest`);
 }
 
-function unescaped(text: string): string {
+function decodeSegment(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -309,13 +334,16 @@ function unescaped(text: string): string {
   }
 }
 
-async function wholeBody(request: IncomingMessage): Promise<Uint8Array> {
+async function readManifestBody(request: IncomingMessage): Promise<Uint8Array> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of request as AsyncIterable<Buffer>) {
     bytes += chunk.byteLength;
     if (bytes > manifestBytesMax) {
-      throw new RegistryError("SIZE_INVALID", `a manifest has at most ${manifestBytesMax} bytes`);
+      throw new RegistryError(
+        "SIZE_INVALID",
+        `the manifest exceeds the limit of ${manifestBytesMax} bytes`,
+      );
     }
     chunks.push(chunk);
   }

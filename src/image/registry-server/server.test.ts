@@ -1,4 +1,7 @@
-/** Goal: our registry keeps what clients push, byte for byte, and refuses what is wrong. How: its server on loopback over a real store, asked with fetch. */
+/**
+ * Verifies that the registry stores pushed content byte for byte and rejects invalid requests. Runs
+ * the server on loopback over a real store.
+ */
 import { createHash } from "node:crypto";
 import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { request } from "node:http";
@@ -34,11 +37,11 @@ const part = (bytes: string) => ({
   size: bytes.length,
 });
 const layer = "0123456789".repeat(200);
-/** Spaces that no writer of JSON would choose: they must come back. */
+/** A manifest with unusual whitespace, which must be preserved. */
 const manifest = `{"schemaVersion":2,  "mediaType":"${ociManifest}",
   "config":${JSON.stringify(part("{}"))}, "layers":[${JSON.stringify(part(layer))}]}`;
 
-/** A node that is in no swarm. */
+/** A node that is not in a swarm. */
 const alone: SwarmRegistries = {
   publish: async () => {},
   untag: async () => {},
@@ -136,7 +139,7 @@ async function push(name: string, tag: string): Promise<void> {
 
 const kept = async () => await readdir(join(dataRoot, "images/blobs/sha256"));
 
-test("a manifest comes back byte for byte, by tag and by digest, also after a restart", async () => {
+test("returns a manifest byte for byte by tag and by digest, also after a restart", async () => {
   await push("team/app", "1");
   await server.close();
   await open();
@@ -149,7 +152,7 @@ test("a manifest comes back byte for byte, by tag and by digest, also after a re
   expect(await (await ask("GET", `team/app/blobs/${sum(layer)}`)).text()).toBe(layer);
 });
 
-test("blobs stay a day after their manifest was deleted, and then their space is given back", async () => {
+test("keeps blobs for a day after their manifest is deleted, then frees their space", async () => {
   await push("team/app", "1");
   await images.prune({ danglingOnly: false, fits: () => true });
   nowMs += 2 * retentionMs;
@@ -165,7 +168,7 @@ test("blobs stay a day after their manifest was deleted, and then their space is
   expect((await ask("GET", "team/app/tags/list")).status).toBe(404);
 });
 
-test("an upload that was cut goes on where it stopped, also after a restart", async () => {
+test("resumes an interrupted upload, also after a restart", async () => {
   const begun = await ask("POST", "team/app/blobs/uploads/");
   const place = begun.headers.get("location") ?? "";
   const half = layer.slice(0, 1_000);
@@ -194,7 +197,7 @@ test("an upload that was cut goes on where it stopped, also after a restart", as
   expect(await (await ask("GET", `team/app/blobs/${sum(layer)}`)).text()).toBe(layer);
 });
 
-test("names come in pages that lead to each other", async () => {
+test("paginates names with Link headers", async () => {
   for (const tag of ["b", "a", "c", "10"]) await push("team/app", tag);
   const first = await ask("GET", "team/app/tags/list?n=3");
   expect(await first.json()).toEqual({ name: "team/app", tags: ["10", "a", "b"] });
@@ -208,7 +211,7 @@ test("names come in pages that lead to each other", async () => {
   });
 });
 
-describe("refusals", () => {
+describe("errors", () => {
   const broken = manifest.replace(sum(layer), sum("nobody pushed this"));
   test.each([
     ["GET", "team/app/manifests/2", undefined, 404, "MANIFEST_UNKNOWN"],
@@ -237,7 +240,7 @@ describe("refusals", () => {
   });
 });
 
-test("only users of the password file come in, and a change of it counts at once", async () => {
+test("admits only users in the password file, and applies changes to it immediately", async () => {
   await server.close();
   const path = join(dataRoot, "htpasswd");
   await writeFile(path, "shoal:$2b$05$abcdefghijklmnopqrstuuKcS.CYWVYVaLiiCKrrc0A5s3mGesJ9O\n");
@@ -256,7 +259,7 @@ test("only users of the password file come in, and a change of it counts at once
   expect(await as("shoal:sesame")).toBe(401);
 });
 
-test("each connection gets the certificate of its moment, and none while there is none", async () => {
+test("serves the current certificate on each connection, and closes connections while there is none", async () => {
   await server.close();
   const root = await certificateAuthority.createRoot(Date.now() as InstantMs);
   const issue = async (nodeId: string): Promise<ServerCertificate> => {
@@ -288,7 +291,7 @@ test("each connection gets the certificate of its moment, and none while there i
     current = await issue(id);
     expect(await nameSeen()).toBe(`200 ${id}`);
   }
-  // Nodes of the swarm trust that root for every address; to others an unknown name stays one.
+  // Swarm nodes trust that root for any address. Other clients still reject a mismatched host name.
   const transport = new Transport({});
   const known = { authorities: [root.certificatePem], certificate: null, key: null, verify: true };
   const send = async (tls: EndpointTls) => {
@@ -303,7 +306,7 @@ test("each connection gets the certificate of its moment, and none while there i
   await transport.close();
 });
 
-test("what nobody pushed comes from Docker Hub once, and takes no pushes", async () => {
+test("fetches an unknown image from Docker Hub once, and rejects pushes to the copy", async () => {
   const asked: string[] = [];
   await server.close();
   const origin = (parts: OriginParts) =>

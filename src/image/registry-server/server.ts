@@ -1,4 +1,4 @@
-/** The registry of this node: its listener, who may come in, and the cleaning behind it. */
+/** The server of this node's registry: listener, authentication and periodic cleanup. */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createTcpServer, type Socket, type Server as TcpServer } from "node:net";
@@ -30,9 +30,13 @@ export interface ServerCertificate {
 export interface RegistryServerOptions {
   readonly host: string;
   readonly port: number;
-  /** Asked for each connection, so that a renewed one counts at once; null: there is none yet. Without the function connections are in the clear. */
+  /**
+   * Returns the current certificate, or null if there is none yet. It is called for each
+   * connection, so a renewal takes effect immediately. If the option is null, the server uses plain
+   * HTTP.
+   */
   readonly certificate: (() => ServerCertificate | null) | null;
-  /** Null: whoever reaches the port may push and pull. */
+  /** The password file. If null, any client that can reach the port may push and pull. */
   readonly passwords: Passwords | null;
   readonly registry: HostedRegistry;
   readonly routes: RegistryRoutes;
@@ -43,40 +47,42 @@ export interface RegistryServer {
   close(): Promise<void>;
 }
 
-/** Opens the registry. Throws ShoalError("unavailable") when the address cannot be had. */
+/**
+ * Starts the registry server. Throws ShoalError("unavailable") if it cannot listen on the address.
+ */
 export async function openRegistryServer(options: RegistryServerOptions): Promise<RegistryServer> {
   const { host, port, registry, clock, log, certificate } = options;
   await options.passwords?.open();
-  // Blobs take as long as they take.
+  // There is no request timeout, because large blobs can take arbitrarily long.
   const server = createServer({ requestTimeout: 0 }, (request, response) => {
-    inFaultScope("registry", log, () => answer(options, request, response)).catch(
-      (error: unknown) => refuse(response, error, log),
+    inFaultScope("registry", log, () => handleRequest(options, request, response)).catch(
+      (error: unknown) => sendError(response, error, log),
     );
   });
-  const outer = certificate === null ? server : withTls(server, certificate, log);
+  const listener = certificate === null ? server : withTls(server, certificate, log);
   const limit = new ConnectionLimit(listenerCaps.registry, log);
-  limit.guard(outer, certificate === null);
+  limit.guard(listener, certificate === null);
   limit.countRequests(server);
-  await listening(outer, host, port, log);
-  let forget = () => {};
+  await listen(listener, host, port, log);
+  let cancelCleanup = () => {};
   const clean = () => {
     inFaultScope("registry", log, () => registry.clean()).catch((error: unknown) => {
       log.warn({ error: messageOf(error) }, "cleaning the registry failed");
     });
-    forget = clock.wakeAt(after(clock.now(), cleanupIntervalMs), clean);
+    cancelCleanup = clock.wakeAt(after(clock.now(), cleanupIntervalMs), clean);
   };
   clean();
   return {
     async close() {
-      forget();
-      const closed = new Promise<void>((resolve) => outer.close(() => resolve()));
+      cancelCleanup();
+      const closed = new Promise<void>((resolve) => listener.close(() => resolve()));
       server.closeAllConnections();
       await closed;
     },
   };
 }
 
-async function answer(
+async function handleRequest(
   { passwords, routes }: RegistryServerOptions,
   request: IncomingMessage,
   response: ServerResponse,
@@ -84,18 +90,18 @@ async function answer(
   response.setHeader("docker-distribution-api-version", "registry/2.0");
   response.setHeader("x-content-type-options", "nosniff");
   if (passwords !== null && !(await passwords.allows(request.headers.authorization))) {
-    throw new RegistryError("UNAUTHORIZED", "a name and password of this registry are needed", {
+    throw new RegistryError("UNAUTHORIZED", "this registry requires a user name and password", {
       "www-authenticate": 'Basic realm="Shoal registry"',
     });
   }
-  await routes.answer(request, response);
+  await routes.handle(request, response);
 }
 
-function refuse(response: ServerResponse, error: unknown, log: Log): void {
-  // A client that disconnects, most often in the middle of a blob, is not a fault.
+function sendError(response: ServerResponse, error: unknown, log: Log): void {
+  // A client disconnect, usually during a blob transfer, is not a fault.
   const code = (error as NodeJS.ErrnoException | null)?.code ?? "";
-  const hasGone = response.destroyed && disconnectCodes.has(code);
-  if (!(hasGone || error instanceof RegistryError || error instanceof ShoalError)) {
+  const isDisconnect = response.destroyed && disconnectCodes.has(code);
+  if (!(isDisconnect || error instanceof RegistryError || error instanceof ShoalError)) {
     reportFault("registry", log, error);
   }
   if (response.destroyed || response.headersSent) return void response.destroy();
@@ -109,11 +115,14 @@ function refuse(response: ServerResponse, error: unknown, log: Log): void {
   response.end(response.req.method === "HEAD" ? undefined : body);
 }
 
-/** Gives the connections of a TCP server to `server`, each with the certificate of its moment. */
+/**
+ * Creates a TCP server that wraps each connection in TLS with the current certificate and passes it
+ * to `server`.
+ */
 function withTls(server: Server, certificate: () => ServerCertificate | null, log: Log): TcpServer {
-  let last: { readonly pem: string; readonly context: SecureContext } | null = null;
+  let cached: { readonly pem: string; readonly context: SecureContext } | null = null;
   const sockets = new Set<Socket>();
-  const outer = createTcpServer((socket) => {
+  const listener = createTcpServer((socket) => {
     const current = certificate();
     if (current === null) {
       log.warn({}, "the registry has no certificate: join a swarm, or set registry-tlscert");
@@ -121,35 +130,32 @@ function withTls(server: Server, certificate: () => ServerCertificate | null, lo
       return;
     }
     const { certificatePem: cert, keyPem: key } = current;
-    if (last?.pem !== cert) {
-      last = { pem: cert, context: createSecureContext({ cert, key, minVersion: "TLSv1.2" }) };
+    if (cached?.pem !== cert) {
+      cached = { pem: cert, context: createSecureContext({ cert, key, minVersion: "TLSv1.2" }) };
     }
     sockets.add(socket);
     socket.once("close", () => sockets.delete(socket));
-    const secure = new TLSSocket(socket, { isServer: true, secureContext: last.context });
-    secure.on("error", (error) => log.debug({ error: error.message }, "a registry connection"));
+    const secure = new TLSSocket(socket, { isServer: true, secureContext: cached.context });
+    secure.on("error", (error) =>
+      log.debug({ error: error.message }, "a registry connection failed"),
+    );
     server.emit("connection", secure);
   });
-  const close = outer.close.bind(outer);
-  outer.close = (done) => {
+  const close = listener.close.bind(listener);
+  listener.close = (done) => {
     for (const socket of sockets) socket.destroy();
     return close(done);
   };
-  return outer;
+  return listener;
 }
 
-function listening(
-  server: TcpServer | Server,
-  host: string,
-  port: number,
-  log: Log,
-): Promise<void> {
+function listen(server: TcpServer | Server, host: string, port: number, log: Log): Promise<void> {
   return new Promise((resolve, reject) => {
     server.once("listening", resolve);
     server.on("error", (error) => {
-      if (server.listening) log.error({ error: error.message }, "the registry's listener");
-      const why = `cannot listen on ${host}:${port} for the registry: ${error.message}`;
-      reject(failure("unavailable", why, error));
+      if (server.listening) log.error({ error: error.message }, "the registry's listener failed");
+      const message = `cannot listen on ${host}:${port} for the registry: ${error.message}`;
+      reject(failure("unavailable", message, error));
     });
     server.listen({ host, port });
   });

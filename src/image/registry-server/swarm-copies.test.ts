@@ -1,4 +1,7 @@
-/** Goal: what is pushed to one manager's registry outlives it. How: two registries over one replicated store, with the other's blobs as a source. */
+/**
+ * Verifies that an image pushed to one manager's registry survives the loss of that manager. Uses
+ * two registries that share a replicated store and fetch blobs from each other.
+ */
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -37,7 +40,7 @@ interface TestNode {
   readonly copies: SwarmCopies;
   readonly blobs: SharedBlobs;
   isUp: boolean;
-  /** False: it is in no swarm. */
+  /** False if the node is not in a swarm. */
   isManager: boolean;
 }
 let root: string;
@@ -136,9 +139,9 @@ const tagsOn = (id: string) => {
   return Object.fromEntries(all.flatMap(({ tags }) => [...tags]));
 };
 
-test("a push to one manager is on the other, whole, when the first is gone", async () => {
+test("an image pushed to one manager is complete on the other after the first is lost", async () => {
   const digest = await push("a", "1");
-  await nodeOf("b").copies.follow();
+  await nodeOf("b").copies.sync();
   nodeOf("a").isUp = false;
   const { registry, blobs } = nodeOf("b");
   expect((await registry.manifest("team/app", "1")).digest).toBe(digest);
@@ -149,27 +152,27 @@ test("a push to one manager is on the other, whole, when the first is gone", asy
   ]);
 });
 
-test("tags that move and manifests that are deleted do so everywhere", async () => {
+test("propagates moved tags and deleted manifests to all managers", async () => {
   const first = await push("a", "latest");
-  await nodeOf("b").copies.follow();
+  await nodeOf("b").copies.sync();
   const second = await push("b", "latest", 2);
-  await nodeOf("a").copies.follow();
+  await nodeOf("a").copies.sync();
   expect(tagsOn("a")).toEqual({ latest: second });
   expect(tagsOn("b")).toEqual({ latest: second });
   await nodeOf("a").registry.deleteManifest("team/app", second);
-  await nodeOf("b").copies.follow();
+  await nodeOf("b").copies.sync();
   expect(tagsOn("b")).toEqual({});
   expect((await nodeOf("b").registry.manifest("team/app", first)).digest).toBe(first);
 });
 
-test("what was pushed before there was a swarm comes into it, and stays when the node leaves", async () => {
+test("publishes images pushed before joining a swarm, and keeps them when the node leaves", async () => {
   nodeOf("a").isManager = false;
   const digest = await push("a", "1");
   nodeOf("a").isManager = true;
-  await nodeOf("a").copies.follow();
-  await nodeOf("b").copies.follow();
+  await nodeOf("a").copies.sync();
+  await nodeOf("b").copies.sync();
   expect(tagsOn("b")).toEqual({ 1: digest });
   nodeOf("a").isManager = false;
-  await nodeOf("a").copies.follow();
+  await nodeOf("a").copies.sync();
   expect(tagsOn("a")).toEqual({ 1: digest });
 });

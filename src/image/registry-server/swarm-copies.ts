@@ -1,4 +1,7 @@
-/** The registries of a swarm's managers as one: each push is a row that all of them follow, and a second manager fetches the image. */
+/**
+ * Replicates the registries of a swarm's managers. Each push is recorded as a row that all managers
+ * apply, and a second manager fetches a copy of the image.
+ */
 
 import { after } from "../../lib/clock.ts";
 import { messageOf, ShoalError } from "../../lib/errors.ts";
@@ -24,24 +27,27 @@ import {
 import { copyRetryMs } from "./limits.ts";
 import { type BlobDependencies, fetchReferencedBlob } from "./referenced-blobs.ts";
 
-/** This node's place in a swarm as a manager. */
+/** This node's access to the replicated store while it is a manager. */
 export interface ManagerAccess {
   readonly swarmId: string;
   readonly nodeId: string;
-  /** All that is committed; to be read at once. */
+  /** Returns the committed state. The view must be read before the next `await`. */
   view(): Promise<View>;
-  /** Decides on the current rows and commits. */
+  /** Computes actions from the current state and commits them. */
   change(decide: (view: View) => ActionGroup): Promise<void>;
 }
 export interface SwarmCopiesOptions extends BlobDependencies {
-  /** Null while this node is no manager. */
+  /** Returns null while this node is not a manager. */
   readonly manager: () => ManagerAccess | null;
-  /** Managers that have what `digest` names. */
+  /** Yields the managers that have the manifest `digest`. */
   readonly sources: (
     digest: Digest,
     signal: AbortSignal,
   ) => AsyncIterable<{ readonly source: BlobSource }>;
-  /** True where clients ask: this node then knows every manifest, also those whose blobs are elsewhere. */
+  /**
+   * True if this node serves registry clients. It then stores every manifest, including those whose
+   * blobs are on other managers.
+   */
   readonly serves: boolean;
   readonly log: Log;
   readonly signal: AbortSignal;
@@ -50,23 +56,29 @@ export interface SwarmCopiesOptions extends BlobDependencies {
 export class SwarmCopies {
   readonly #options: SwarmCopiesOptions;
   #running: Promise<void> | null = null;
-  #again = false;
+  #syncRequested = false;
 
   constructor(options: SwarmCopiesOptions) {
     this.#options = options;
   }
 
-  /** Tells the swarm of a push here. Rejects when no majority of its managers answers. */
-  async publish(repository: string, kept: StoredManifest, tags: readonly string[]): Promise<void> {
+  /** Publishes a local push to the swarm. Rejects if the managers have no quorum. */
+  async publish(
+    repository: string,
+    stored: StoredManifest,
+    tags: readonly string[],
+  ): Promise<void> {
     const manager = this.#options.manager();
-    const { digest } = kept;
-    // Nodes know each other's blobs by sha256 alone.
+    const { digest } = stored;
+    // Nodes exchange blobs only by sha256 digest.
     if (manager === null || !digest.startsWith("sha256:")) return;
     const { nodeId, swarmId } = manager;
     await manager.change((view) => publishManifest(view, { repository, digest, tags, nodeId }));
-    await this.#options.repositories.change(repository, (now) => {
-      const known = now.manifests.get(digest);
-      return known === undefined ? now : withManifest(now, { ...known, swarm: swarmId }, []);
+    await this.#options.repositories.change(repository, (current) => {
+      const existing = current.manifests.get(digest);
+      return existing === undefined
+        ? current
+        : withManifest(current, { ...existing, swarm: swarmId }, []);
     });
   }
 
@@ -78,19 +90,22 @@ export class SwarmCopies {
     await this.#options.manager()?.change((view) => removeManifest(view, repository, digest));
   }
 
-  /** Brings a blob of a manifest that was pushed to another manager; null: nobody has it. */
+  /**
+   * Fetches a blob of a manifest that was pushed to another manager. Returns null if no manager has
+   * it.
+   */
   async blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null> {
     const { manifests } = repository;
-    const user = [...manifests.values()].find(({ blobs }) => blobs.includes(digest));
-    if (user === undefined || !digest.startsWith("sha256:")) return null;
-    return await this.#fromManagers(user.digest, (source) =>
+    const referencing = [...manifests.values()].find(({ blobs }) => blobs.includes(digest));
+    if (referencing === undefined || !digest.startsWith("sha256:")) return null;
+    return await this.#fetchFromManagers(referencing.digest, (source) =>
       fetchReferencedBlob(this.#options, repository, digest, source, this.#options.signal),
     );
   }
 
-  /** Makes this node's repositories what the swarm's rows say; called when those have changed. */
-  async follow(): Promise<void> {
-    this.#again = true;
+  /** Synchronizes this node's repositories with the swarm's rows. Called when the rows change. */
+  async sync(): Promise<void> {
+    this.#syncRequested = true;
     this.#running ??= this.#run().finally(() => {
       this.#running = null;
     });
@@ -99,42 +114,45 @@ export class SwarmCopies {
 
   async #run(): Promise<void> {
     const { clock, log, signal } = this.#options;
-    while (this.#again && !signal.aborted) {
-      this.#again = false;
+    while (this.#syncRequested && !signal.aborted) {
+      this.#syncRequested = false;
       const manager = this.#options.manager();
       if (manager === null) return;
       try {
-        await this.#followRows(manager);
+        await this.#syncRows(manager);
       } catch (error) {
         if (!(error instanceof ShoalError)) throw error;
         log.warn({ error: messageOf(error) }, "copying images of the swarm's registries failed");
-        clock.wakeAt(after(clock.now(), copyRetryMs), () => void this.follow());
+        clock.wakeAt(after(clock.now(), copyRetryMs), () => void this.sync());
       }
     }
   }
 
-  async #followRows(manager: ManagerAccess): Promise<void> {
+  async #syncRows(manager: ManagerAccess): Promise<void> {
     const { repositories, serves } = this.#options;
     const { swarmId, nodeId } = manager;
     const view = await manager.view();
-    // Read at once: later the view is stale.
+    // Read the view now, because it is stale after the next `await`.
     const wanted = copiesWanted(view, nodeId);
     const rows = new Map([...view.table("hostedManifests").all()].map((row) => [row.id, row]));
     for (const repository of repositories.all()) {
-      if (!repository.isCopy) await this.#align(repository, rows, swarmId);
+      if (!repository.isCopy) await this.#reconcileRepository(repository, rows, swarmId);
     }
-    for (const row of serves ? rows.values() : wanted) await this.#bringManifest(row, swarmId);
+    for (const row of serves ? rows.values() : wanted) await this.#fetchManifest(row, swarmId);
     for (const row of wanted) {
-      await this.#bringBlobs(row);
-      await manager.change((now) => {
-        const isStill = now.table("hostedManifests").get(row.id) !== undefined;
-        return isStill ? publishManifest(now, { ...row, tags: [], nodeId }) : [];
+      await this.#fetchBlobs(row);
+      await manager.change((current) => {
+        const stillExists = current.table("hostedManifests").get(row.id) !== undefined;
+        return stillExists ? publishManifest(current, { ...row, tags: [], nodeId }) : [];
       });
     }
   }
 
-  /** Publishes what was pushed while there was no swarm, forgets what was deleted elsewhere, and sets the tags. */
-  async #align(
+  /**
+   * Publishes manifests pushed outside this swarm, removes those deleted on other managers, and
+   * updates the tags.
+   */
+  async #reconcileRepository(
     { name, manifests, tags }: HostedRepository,
     rows: ReadonlyMap<string, HostedManifest>,
     swarmId: string,
@@ -142,40 +160,47 @@ export class SwarmCopies {
     const { repositories, clock } = this.#options;
     for (const manifest of manifests.values()) {
       if (manifest.swarm === swarmId) continue;
-      const own = [...tags].flatMap(([tag, digest]) => (digest === manifest.digest ? [tag] : []));
-      // A tag that the swarm has already stays what it is there.
-      const free = own.filter((tag) => ![...rows.values()].some((row) => isTagged(row, name, tag)));
-      await this.publish(name, manifest, free);
+      const localTags = [...tags].flatMap(([tag, digest]) =>
+        digest === manifest.digest ? [tag] : [],
+      );
+      // Do not move a tag that already exists in the swarm.
+      const unclaimedTags = localTags.filter(
+        (tag) => ![...rows.values()].some((row) => isTagged(row, name, tag)),
+      );
+      await this.publish(name, manifest, unclaimedTags);
     }
-    await repositories.change(name, (now) => {
-      const gone = [...now.manifests.values()].filter(
+    await repositories.change(name, (current) => {
+      const unlisted = [...current.manifests.values()].filter(
         ({ digest, swarm }) => swarm === swarmId && !rows.has(hostedManifestId(name, digest)),
       );
-      // One that was published a moment ago is not in these rows yet.
-      const old = gone.filter(({ digest }) => manifests.get(digest)?.swarm === swarmId);
-      const left = old.reduce((all, one) => withoutManifest(all, one.digest, clock.now()), now);
-      return retagged(left, rows);
+      // Skip manifests that were published just now, because they are not in these rows yet.
+      const deleted = unlisted.filter(({ digest }) => manifests.get(digest)?.swarm === swarmId);
+      const remaining = deleted.reduce(
+        (result, manifest) => withoutManifest(result, manifest.digest, clock.now()),
+        current,
+      );
+      return withSwarmTags(remaining, rows);
     });
   }
 
-  async #bringManifest(row: HostedManifest, swarmId: string): Promise<void> {
+  async #fetchManifest(row: HostedManifest, swarmId: string): Promise<void> {
     const { repositories, blobs, clock, signal } = this.#options;
     const { repository: name, digest, tags } = row;
     if (repositories.get(name)?.manifests.has(digest)) return;
-    await this.#fromManagers(digest, async (source) => {
+    await this.#fetchFromManagers(digest, async (source) => {
       const { bytes } = await source.manifest(digest, signal);
-      const { manifests: _, sizes: __, ...facts } = readManifest(bytes, "");
+      const { manifests: _, sizes: __, ...info } = readManifest(bytes, "");
       const size = bytes.byteLength;
-      const kept = { ...facts, digest, sha256: digest, size, usedMs: clock.now(), swarm: swarmId };
+      const stored = { ...info, digest, sha256: digest, size, usedMs: clock.now(), swarm: swarmId };
       await repositories.hold(digest, async () => {
         await blobs.put(bytes);
-        await repositories.change(name, (now) => withManifest(now, kept, tags));
+        await repositories.change(name, (current) => withManifest(current, stored, tags));
       });
       return true;
     });
   }
 
-  async #bringBlobs({ repository: name, digest }: HostedManifest): Promise<void> {
+  async #fetchBlobs({ repository: name, digest }: HostedManifest): Promise<void> {
     const { repositories } = this.#options;
     for (const blob of repositories.get(name)?.manifests.get(digest)?.blobs ?? []) {
       const repository = repositories.get(name);
@@ -184,19 +209,22 @@ export class SwarmCopies {
     }
   }
 
-  /** The first answer of a manager that has the manifest and what is asked; null: none has. */
-  async #fromManagers<T>(
+  /**
+   * Calls `fetch` for each manager that has the manifest and returns the first successful result.
+   * Returns null if all fail.
+   */
+  async #fetchFromManagers<T>(
     manifest: Digest,
-    ask: (source: BlobSource) => Promise<T | null>,
+    fetch: (source: BlobSource) => Promise<T | null>,
   ): Promise<T | null> {
     const { sources, signal, log } = this.#options;
     for await (const { source } of sources(manifest, signal)) {
       try {
-        return await ask(source);
+        return await fetch(source);
       } catch (error) {
         signal.throwIfAborted();
         if (!(error instanceof ShoalError)) throw error;
-        log.debug({ manifest, error: error.message }, "a manager did not have it all");
+        log.debug({ manifest, error: error.message }, "could not fetch the content from a manager");
       }
     }
     return null;
@@ -207,21 +235,22 @@ function isTagged({ repository, tags }: HostedManifest, name: string, tag: strin
   return repository === name && tags.includes(tag);
 }
 
-/** The repository with the tags that the rows give to its manifests. */
-function retagged(
+/** Returns the repository with its tags updated from the rows. */
+function withSwarmTags(
   repository: HostedRepository,
   rows: ReadonlyMap<string, HostedManifest>,
 ): HostedRepository {
   const { name, tags, manifests } = repository;
   const next = new Map<string, Digest>();
   for (const [tag, digest] of tags) {
-    // Of manifests that only this node knows the tags are its own.
+    // Keep the local tags of manifests that only this node knows.
     if (!rows.has(hostedManifestId(name, digest))) next.set(tag, digest);
   }
   for (const row of rows.values()) {
     if (row.repository !== name || !manifests.has(row.digest)) continue;
     for (const tag of row.tags) next.set(tag, row.digest);
   }
-  const isSame = next.size === tags.size && [...next].every(([tag, to]) => tags.get(tag) === to);
+  const isSame =
+    next.size === tags.size && [...next].every(([tag, digest]) => tags.get(tag) === digest);
   return isSame ? repository : { ...repository, tags: next };
 }

@@ -1,4 +1,7 @@
-/** The images of a spooled archive, docker-archive or OCI layout: every digest is verified before anything is kept. */
+/**
+ * Reads the images in a spooled docker-archive or OCI layout. Every digest is verified before
+ * anything is stored.
+ */
 
 import { failure } from "../../lib/errors.ts";
 import { type ConfigFile, parseConfig } from "../format/config.ts";
@@ -26,35 +29,40 @@ import { layerBlob, type SpooledArchive, type SpooledFile } from "./content/arch
 /** A layer of an archive. */
 export interface ArchivedLayer {
   readonly path: string;
-  /** Null when it is compressed as no registry takes it. */
+  /** The descriptor, or null if the layer uses a compression that registries do not support. */
   readonly blob: Descriptor | null;
 }
-/** An image of an archive, its digests verified, before anything is kept. */
+/** A verified image from an archive that has not been stored yet. */
 export interface ArchivedCandidate {
   readonly configBytes: Uint8Array;
   readonly config: ConfigFile;
-  /** As the configuration's diffIds. */
+  /** The layers, in the order of the configuration's `diffIds`. */
   readonly layers: readonly ArchivedLayer[];
-  /** Familiar references with tag. */
+  /** The tagged references in short form, such as `busybox:latest`. */
   readonly tags: readonly string[];
-  /** Indexes and the manifest, outermost first; none in a docker-archive. */
+  /** The indexes and the manifest, outermost first. Empty for a docker-archive. */
   readonly manifests: readonly Uint8Array[];
 }
 
-/** The images of `archive`; of an image for many platforms the one that suits `platform` best. Throws ShoalError("invalid"). */
+/**
+ * Returns the images in `archive`. For a multi-platform image, selects the best match for
+ * `platform`. Throws ShoalError("invalid").
+ */
 export async function readArchive(
   archive: SpooledArchive,
   platform: Platform,
 ): Promise<readonly ArchivedCandidate[]> {
-  // `docker save` writes both kinds into one archive; its own manifest knows every name.
+  // `docker save` writes both formats into one archive. Prefer manifest.json, which lists every
+  // tag.
   return archive.get("manifest.json") !== null
     ? await readDockerArchive(archive)
     : await readOciLayout(archive, platform);
 }
 
 /**
- * The images of `archive` for the requested platforms. A tag names one image, so it goes to the first platform that has it.
- * Throws ShoalError("not-found") for a platform that the archive does not have.
+ * Returns the images in `archive` for the requested platforms. A tag can name only one image, so it
+ * goes to the first platform that has it. Throws ShoalError("not-found") if the archive has no
+ * image for a platform.
  */
 export async function readArchiveFor(
   archive: SpooledArchive,
@@ -63,15 +71,15 @@ export async function readArchiveFor(
   const chosen: ArchivedCandidate[] = [];
   for (const platform of platforms) {
     const all = await readArchive(archive, platform);
-    const fitting = all.filter(({ config }) => platformRank(platform, config) !== null);
-    if (fitting.length === 0) {
+    const matching = all.filter(({ config }) => platformRank(platform, config) !== null);
+    if (matching.length === 0) {
       throw failure(
         "not-found",
         `the archive has no image for the platform ${platformName(platform)}`,
       );
     }
     const taken = new Set(chosen.flatMap(({ tags }) => tags));
-    for (const candidate of fitting) {
+    for (const candidate of matching) {
       chosen.push({ ...candidate, tags: candidate.tags.filter((tag) => !taken.has(tag)) });
     }
   }
@@ -83,9 +91,9 @@ async function readDockerArchive(archive: SpooledArchive): Promise<readonly Arch
   for (const item of parseDockerManifest(await archive.read("manifest.json"))) {
     const configBytes = await archive.read(item.config);
     const digest = archive.get(item.config)?.digest ?? "";
-    const named = /(?:^|\/)([0-9a-f]{64})(?:\.json)?$/.exec(item.config)?.[1];
-    if (named !== undefined && named !== digestHex(digest)) {
-      throw mismatch(item.config, `sha256:${named}`, digest);
+    const hexInName = /(?:^|\/)([0-9a-f]{64})(?:\.json)?$/.exec(item.config)?.[1];
+    if (hexInName !== undefined && hexInName !== digestHex(digest)) {
+      throw digestMismatch(item.config, `sha256:${hexInName}`, digest);
     }
     const config = parseConfig(configBytes, item.config);
     if (item.layers.length !== config.diffIds.length) {
@@ -99,7 +107,7 @@ async function readDockerArchive(archive: SpooledArchive): Promise<readonly Arch
       if (file === null) throw failure("invalid", `reading the archive: it has no layer ${path}`);
       const blob = /^blobs\/sha256\/([0-9a-f]{64})$/.exec(path)?.[1];
       if (blob !== undefined && blob !== digestHex(file.digest)) {
-        throw mismatch(path, `sha256:${blob}`, file.digest);
+        throw digestMismatch(path, `sha256:${blob}`, file.digest);
       }
       return { path: file.path, blob: layerBlob(file) };
     });
@@ -116,12 +124,12 @@ async function readOciLayout(
     if (archive.get("repositories") !== null) {
       throw failure(
         "invalid",
-        "reading the archive: a docker before 1.10 saved it, whose format is not taken; load it with a docker from 1.10 to 24 and save it again",
+        "reading the archive: the format of Docker versions before 1.10 is not supported; load it with Docker 1.10 to 24 and save it again",
       );
     }
     throw failure(
       "invalid",
-      "reading the archive: it has neither manifest.json (docker save) nor index.json (OCI layout); a root file system is taken in by `docker import`",
+      "reading the archive: it has neither manifest.json (docker save) nor index.json (OCI layout); to import a root filesystem, use `docker import`",
     );
   }
   checkLayout(await archive.read("oci-layout"));
@@ -130,8 +138,8 @@ async function readOciLayout(
     const image = await readOciImage(archive, entry, platform, []);
     if (image !== null) found.push(image);
   }
-  if (found.length === 0) throw failure("invalid", "index.json: it names no image");
-  return sameNamed(found).map(
+  if (found.length === 0) throw failure("invalid", "index.json does not list any images");
+  return groupPlatformVariants(found).map(
     (images) => (bestPlatformMatch(platform, images) ?? images[0]).candidate,
   );
 }
@@ -142,12 +150,17 @@ interface OciImage {
   readonly candidate: ArchivedCandidate;
 }
 
-/** Images of one name are one image for several platforms; those without name are so when their platforms differ. */
-function sameNamed(images: readonly OciImage[]): readonly (readonly [OciImage, ...OciImage[]])[] {
+/**
+ * Groups the platform variants of each image. Images are grouped by name, and unnamed images are
+ * grouped if their platforms differ.
+ */
+function groupPlatformVariants(
+  images: readonly OciImage[],
+): readonly (readonly [OciImage, ...OciImage[]])[] {
   const groups = new Map<string, [OciImage, ...OciImage[]]>();
   for (const image of images) {
     const { os, architecture, variant } = image.platform;
-    const alike = images.some(
+    const hasDuplicatePlatform = images.some(
       (other) =>
         other !== image &&
         other.name === null &&
@@ -155,7 +168,7 @@ function sameNamed(images: readonly OciImage[]): readonly (readonly [OciImage, .
         other.platform.architecture === architecture &&
         other.platform.variant === variant,
     );
-    const key = image.name ?? (alike ? `${groups.size}` : "");
+    const key = image.name ?? (hasDuplicatePlatform ? `${groups.size}` : "");
     const group = groups.get(key);
     if (group === undefined) groups.set(key, [image]);
     else group.push(image);
@@ -163,29 +176,32 @@ function sameNamed(images: readonly OciImage[]): readonly (readonly [OciImage, .
   return [...groups.values()];
 }
 
-/** The image behind an index's entry: itself, or of an inner index the one that suits the platform, else its first. Null for an attestation. */
+/**
+ * Reads the image for an index entry. From a nested index, selects the best match for the platform,
+ * or else the first image. Returns null for an attestation.
+ */
 async function readOciImage(
   archive: SpooledArchive,
   entry: IndexEntry,
   platform: Platform,
-  above: readonly Uint8Array[],
+  parentIndexes: readonly Uint8Array[],
 ): Promise<OciImage | null> {
   if (isAttachment(entry)) return null;
   const bytes = await readBlob(archive, entry);
-  const manifests = [...above, bytes];
+  const manifests = [...parentIndexes, bytes];
   if (!isIndex(entry)) return await readOciManifest(archive, entry, manifests);
-  if (above.length >= indexDepthMax) {
+  if (parentIndexes.length >= indexDepthMax) {
     throw failure("invalid", `index ${entry.digest} is nested too deep`);
   }
   const inner = parseIndex(bytes, `index ${entry.digest}`).filter(
-    // An index of many platforms may come with the blobs of one.
+    // A multi-platform index may include the blobs of only one platform.
     (item) => !isAttachment(item) && archive.get(blobPath(item.digest)) !== null,
   );
   const chosen = bestPlatformMatch(platform, inner) ?? inner[0];
   if (chosen === undefined) return null;
   const image = await readOciImage(archive, chosen, platform, manifests);
   const name = findReferenceAnnotation(entry) ?? image?.name ?? null;
-  return image && named(image, name);
+  return image && withName(image, name);
 }
 
 async function readOciManifest(
@@ -193,14 +209,14 @@ async function readOciManifest(
   entry: IndexEntry,
   manifests: readonly Uint8Array[],
 ): Promise<OciImage> {
-  const what = `manifest ${entry.digest}`;
-  const manifest = parseOciManifest(manifests.at(-1) ?? new Uint8Array(), what);
+  const label = `manifest ${entry.digest}`;
+  const manifest = parseOciManifest(manifests.at(-1) ?? new Uint8Array(), label);
   const configBytes = await readBlob(archive, manifest.config);
   const config = parseConfig(configBytes, `configuration ${manifest.config.digest}`);
   if (manifest.layers.length !== config.diffIds.length) {
     throw failure(
       "invalid",
-      `${what}: layers length mismatch: expected ${config.diffIds.length}, got ${manifest.layers.length}`,
+      `${label}: layers length mismatch: expected ${config.diffIds.length}, got ${manifest.layers.length}`,
     );
   }
   const layers = manifest.layers.map(({ mediaType, digest, size }) => {
@@ -213,10 +229,10 @@ async function readOciManifest(
     platform: entry.platform ?? { os, architecture, variant },
     candidate: { configBytes, config, layers, tags: [], manifests },
   };
-  return named(image, findReferenceAnnotation(entry));
+  return withName(image, findReferenceAnnotation(entry));
 }
 
-function named(image: OciImage, name: string | null): OciImage {
+function withName(image: OciImage, name: string | null): OciImage {
   const tags = name === null ? [] : [name];
   return { ...image, name, candidate: { ...image.candidate, tags } };
 }
@@ -229,7 +245,9 @@ async function readBlob(
   return await archive.read(blobPath(item.digest));
 }
 
-/** The spooled file of a blob, whose digest and size are as its descriptor says. */
+/**
+ * Returns the spooled file of a blob, after checking its digest and size against the descriptor.
+ */
 function checkedBlob(
   archive: SpooledArchive,
   item: Pick<Descriptor, "digest" | "size">,
@@ -237,11 +255,11 @@ function checkedBlob(
   const path = blobPath(item.digest);
   const file = archive.get(path);
   if (file === null) throw failure("invalid", `reading the archive: it has no ${path}`);
-  if (file.digest !== item.digest) throw mismatch(path, item.digest, file.digest);
+  if (file.digest !== item.digest) throw digestMismatch(path, item.digest, file.digest);
   if (file.size !== item.size) {
     throw failure(
       "invalid",
-      `${path}: size ${file.size} is not the ${item.size} of its descriptor`,
+      `${path}: size ${file.size} does not match the size ${item.size} in its descriptor`,
     );
   }
   return file;
@@ -251,9 +269,9 @@ function blobPath(digest: Digest): string {
   return `blobs/sha256/${digestHex(digest)}`;
 }
 
-function mismatch(path: string, want: string, have: string): Error {
+function digestMismatch(path: string, expected: string, actual: string): Error {
   return failure(
     "invalid",
-    `${path}: digest ${have} does not match ${want}: the archive is damaged`,
+    `${path}: digest ${actual} does not match ${expected}: the archive is damaged`,
   );
 }

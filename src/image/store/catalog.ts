@@ -1,4 +1,7 @@
-/** The images that this node has: records, names, blobs and unpacked layers, which change together and one after the other. */
+/**
+ * The catalog of this node's images. It keeps records, names, blobs and unpacked layers consistent
+ * by serializing changes.
+ */
 import { join } from "node:path";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { after, type Clock } from "../../lib/clock.ts";
@@ -12,7 +15,7 @@ import type { ImageUse, LayerSize } from "../format/image-store.ts";
 import { familiarReference, type Reference, withDefaultTag } from "../format/reference.ts";
 import type { Descriptor } from "../format/registry.ts";
 import type { ImageRelations } from "../format/removal.ts";
-import { BlobFetcher, partKeptMs } from "./content/blob-fetch.ts";
+import { BlobFetcher, partialRetentionMs } from "./content/blob-fetch.ts";
 import { openContentStore } from "./content/content-store.ts";
 import { Holds } from "./holds.ts";
 import { LayerCache, type Unpack } from "./layers/layer-cache.ts";
@@ -26,21 +29,29 @@ export interface CatalogOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly downloadsMax?: number;
-  /** Blobs that somebody else than an image needs. */
+  /** Returns true for a blob that another component needs, even if no image uses it. */
   readonly neededElsewhere?: (digest: Digest) => boolean;
 }
-/** Where an image came from. */
-export type Origin = Pick<ImageRecord, "manifests" | "parent"> & {
-  /** As the configuration's diffIds; null where there is none. */
+/** The original manifests, layer blobs and parent of an image. */
+export type ImageOrigin = Pick<ImageRecord, "manifests" | "parent"> & {
+  /**
+   * The layer blobs in the order of the configuration's `diffIds`. An entry is null if the layer
+   * has no blob.
+   */
   readonly blobs: readonly (Descriptor | null)[];
 };
 
-/** Shortest prefix of an id that may stand for it, in digits. */
+/** Minimum number of hex digits in an image ID prefix. */
 const idPrefixMin = 1;
-/** Files written just after a pull's end are old enough, too, when they are looked at. */
+/**
+ * An extra cleanup delay, so that files written just after a pull ended have also expired by then.
+ */
 const cleanSlackMs = 60_000;
 
-/** Opens the images of a data root: leftovers of interrupted work are removed. Throws naming the file that is damaged. */
+/**
+ * Opens the image catalog of a data root and removes leftovers of interrupted operations. Throws an
+ * error with the file name if a file is corrupt.
+ */
 export async function openImageCatalog(options: CatalogOptions): Promise<ImageCatalog> {
   const root = join(options.dataRoot, "images");
   const catalog = new ImageCatalog(options, root, await openContentStore(join(root, "blobs")));
@@ -57,15 +68,18 @@ export class ImageCatalog {
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #records: ImageRecords;
-  /** Without names: those are asked for when an image is given out. */
+  /** The images without their names, which are looked up when an image is returned. */
   readonly #images = new Map<
     Digest,
     { readonly record: ImageRecord; readonly config: ConfigFile }
   >();
   readonly #neededElsewhere: (digest: Digest) => boolean;
   #uses: (imageId: string) => readonly ImageUse[] = () => [];
-  #coveredUntil = 0;
-  /** Changes wait for each other: a layer that one load just unpacked must not go with another's removal. */
+  #cleanupCoveredUntil = 0;
+  /**
+   * Serializes changes, so that a removal cannot delete a layer that a concurrent load has just
+   * unpacked.
+   */
   readonly #changes = new SerialQueue();
 
   constructor(options: CatalogOptions, root: string, content: ContentStore) {
@@ -94,39 +108,40 @@ export class ImageCatalog {
       (id) => this.#images.has(id),
       // Registries serve compressed layers, while `docker save` and builds produce uncompressed ones.
       (id) =>
-        this.#known(id).record.layers.every(
+        this.#requireEntry(id).record.layers.every(
           ({ blob, diffId }) => (blob?.digest ?? diffId) === diffId,
         ),
     );
     await this.layers.open(sizes);
     await this.#rebuildLayers();
     await this.fetcher.open();
-    await this.#cleanOld();
-    // The remains of a daemon that was killed are too young now, and the core may still be unpacking for it.
-    this.cleanLater();
+    await this.#removeExpired();
+    // Leftovers from a killed daemon have not expired yet, and the core may still be unpacking
+    // layers for it.
+    this.scheduleCleanup();
   }
 
-  /** Blobs of a pull that ended early wait for the next one, but not for ever. */
-  async #cleanOld(): Promise<void> {
-    const beforeMs = this.#clock.now() - partKeptMs;
+  /** Removes the expired blobs of interrupted pulls. */
+  async #removeExpired(): Promise<void> {
+    const beforeMs = this.#clock.now() - partialRetentionMs;
     await this.fetcher.clean(beforeMs);
     await this.content.clean(this.#usedBlobs(), beforeMs);
     await this.dropUnused([]);
   }
 
-  /** To be called when a pull ended early: its remains go a day later. */
-  cleanLater(): void {
-    // One timer serves all pulls that end within its slack.
-    if (this.#clock.now() < this.#coveredUntil) return;
-    this.#coveredUntil = after(this.#clock.now(), cleanSlackMs);
-    this.#clock.wakeAt(after(this.#clock.now(), partKeptMs + cleanSlackMs), () => {
-      this.alone(() => this.#cleanOld()).catch((error: unknown) => {
-        this.#log.warn({ error: messageOf(error) }, "removing what old pulls left failed");
+  /** Schedules a cleanup in one day. Call this after an interrupted pull. */
+  scheduleCleanup(): void {
+    // One timer covers all pulls that end within `cleanSlackMs`.
+    if (this.#clock.now() < this.#cleanupCoveredUntil) return;
+    this.#cleanupCoveredUntil = after(this.#clock.now(), cleanSlackMs);
+    this.#clock.wakeAt(after(this.#clock.now(), partialRetentionMs + cleanSlackMs), () => {
+      this.runExclusive(() => this.#removeExpired()).catch((error: unknown) => {
+        this.#log.warn({ error: messageOf(error) }, "could not remove the leftovers of old pulls");
       });
     });
   }
 
-  /** Unpacks again what was lost of the cache. */
+  /** Unpacks layers that are missing from the layer cache again from their blobs. */
   async #rebuildLayers(): Promise<void> {
     for (const { record } of this.#images.values()) {
       for (const { diffId, blob } of record.layers) {
@@ -157,7 +172,7 @@ export class ImageCatalog {
 
   get(reference: string): Image {
     const image = this.find(reference);
-    if (image === null) throw failure("not-found", `No such image: ${shown(reference)}`);
+    if (image === null) throw failure("not-found", `No such image: ${displayReference(reference)}`);
     return image;
   }
 
@@ -171,7 +186,7 @@ export class ImageCatalog {
     return found !== undefined && other === undefined ? this.image(found) : null;
   }
 
-  /** Unpacked bytes of all layers, each counted once. */
+  /** Returns the total unpacked size of all layers, counting each layer once. */
   layersBytes(): number {
     let sum = 0;
     for (const { bytes } of this.#layerUses().values()) sum += bytes;
@@ -197,18 +212,21 @@ export class ImageCatalog {
     return usage;
   }
 
-  /** Sets the function that lists an image's uses; it is called before an image is removed. */
+  /**
+   * Sets the function that lists the containers using an image. It is called before an image is
+   * removed.
+   */
   setUses(uses: (imageId: string) => readonly ImageUse[]): void {
     this.#uses = uses;
   }
 
-  /** Runs `change` when every earlier one is over. */
-  alone<T>(change: () => Promise<T>): Promise<T> {
+  /** Runs `change` after all earlier changes have finished. */
+  runExclusive<T>(change: () => Promise<T>): Promise<T> {
     return this.#changes.run(change);
   }
 
   image(id: Digest): Image {
-    const { record, config } = this.#known(id);
+    const { record, config } = this.#requireEntry(id);
     const sizeBytes = record.layers.reduce((sum, layer) => sum + shownBytes(layer), 0);
     return {
       ...config,
@@ -222,7 +240,7 @@ export class ImageCatalog {
   lookUp(reference: Reference): Digest | undefined {
     const named = this.names.lookUp(reference);
     if (named !== undefined || reference.digest === null) return named;
-    // A pinned reference also means the image itself, when its id is the digest.
+    // A digest reference also matches the image whose ID is that digest.
     return this.#images.has(reference.digest) ? reference.digest : undefined;
   }
 
@@ -241,41 +259,44 @@ export class ImageCatalog {
     };
   }
 
-  /** Keeps an image whose layers are unpacked. */
-  async keep(configBytes: Uint8Array, config: ConfigFile, from: Origin): Promise<Digest> {
+  /** Stores an image whose layers are already unpacked, and returns its ID. */
+  async keep(configBytes: Uint8Array, config: ConfigFile, origin: ImageOrigin): Promise<Digest> {
     const id = await this.content.put(configBytes);
     const before = this.#images.get(id)?.record;
-    const here = (blob: Descriptor | null) => blob !== null && this.content.has(blob.digest);
-    // Blobs that are here are worth more than the names of others.
-    const keepOld = before?.layers.some(({ blob }) => here(blob)) && !from.blobs.every(here);
-    const layers = config.diffIds.map((diffId, at) => {
+    const isStored = (blob: Descriptor | null) => blob !== null && this.content.has(blob.digest);
+    // Keep the existing blobs if they are stored locally and some of the new ones are not.
+    const keepOld =
+      before?.layers.some(({ blob }) => isStored(blob)) && !origin.blobs.every(isStored);
+    const layers = config.diffIds.map((diffId, index) => {
       const size = this.layers.size(diffId);
       if (size === null) {
         throw failure("conflict", `layer ${diffId} was removed meanwhile; try again`);
       }
-      const blob = (keepOld ? before?.layers[at]?.blob : from.blobs[at]) ?? null;
+      const blob = (keepOld ? before?.layers[index]?.blob : origin.blobs[index]) ?? null;
       return { diffId, ...size, blob };
     });
-    const manifests = keepOld ? (before?.manifests ?? []) : from.manifests;
-    const record = { id, layers, manifests, parent: from.parent ?? before?.parent ?? null };
+    const manifests = keepOld ? (before?.manifests ?? []) : origin.manifests;
+    const record = { id, layers, manifests, parent: origin.parent ?? before?.parent ?? null };
     await this.#records.write(record);
     this.#images.set(id, { record, config });
     if (before !== undefined) await this.dropUnused([...blobsOf(before)]);
     return id;
   }
 
-  /** Answers the chain ids of the layers that only this image had, uppermost first. */
-  async forget(id: Digest): Promise<readonly Digest[]> {
-    const gone = this.#images.get(id);
-    if (gone === undefined) return [];
+  /**
+   * Deletes an image. Returns the chain IDs of the layers that only this image used, topmost first.
+   */
+  async deleteImage(id: Digest): Promise<readonly Digest[]> {
+    const entry = this.#images.get(id);
+    if (entry === undefined) return [];
     this.#images.delete(id);
     await this.#records.remove(id);
-    await this.dropUnused([...blobsOf(gone.record)]);
+    await this.dropUnused([...blobsOf(entry.record)]);
     const others = [...this.#images.values()].map(({ config }) => config.diffIds);
-    return ownChains(gone.config.diffIds, others);
+    return ownChains(entry.config.diffIds, others);
   }
 
-  /** Removes unpacked layers that no image has, and of `blobs` those that none needs. */
+  /** Removes unpacked layers that no image uses, and any of `blobs` that are no longer needed. */
   async dropUnused(blobs: readonly Digest[]): Promise<void> {
     const used = this.#usedBlobs();
     for (const digest of blobs) if (!used(digest)) await this.content.remove(digest);
@@ -287,18 +308,18 @@ export class ImageCatalog {
     await this.layers.clean((diffId) => layers.has(diffId) || this.holds.has(diffId));
   }
 
-  #known(id: Digest): { readonly record: ImageRecord; readonly config: ConfigFile } {
-    const known = this.#images.get(id);
-    if (known === undefined) throw failure("not-found", `No such image: ${id}`);
-    return known;
+  #requireEntry(id: Digest): { readonly record: ImageRecord; readonly config: ConfigFile } {
+    const entry = this.#images.get(id);
+    if (entry === undefined) throw failure("not-found", `No such image: ${id}`);
+    return entry;
   }
 
-  /** Of each layer its bytes, and how many images have it. */
+  /** Returns the size of each layer and the number of images that use it. */
   #layerUses(): ReadonlyMap<Digest, { readonly bytes: number; readonly images: number }> {
     const uses = new Map<Digest, { bytes: number; images: number }>();
     for (const { record } of this.#images.values()) {
       for (const [diffId, bytes] of new Map(
-        record.layers.map((each) => [each.diffId, shownBytes(each)]),
+        record.layers.map((layer) => [layer.diffId, shownBytes(layer)]),
       )) {
         uses.set(diffId, { bytes, images: (uses.get(diffId)?.images ?? 0) + 1 });
       }
@@ -315,8 +336,8 @@ export class ImageCatalog {
   }
 }
 
-/** The reference as docker names it when it is missing: with its tag. */
-function shown(reference: string): string {
+/** Formats a reference for a "No such image" error. As in Docker, the default tag is added. */
+function displayReference(reference: string): string {
   const parsed = referenceOrNull(reference);
   return parsed === null ? reference : familiarReference(withDefaultTag(parsed));
 }

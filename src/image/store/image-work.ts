@@ -45,7 +45,7 @@ export class CatalogWork implements ImageWorkspace {
   async adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void> {
     this.#hold.add(diffId);
     this.#isSynced = false;
-    await this.#catalog.alone(() => this.#catalog.layers.adopt(unpacked, diffId, size));
+    await this.#catalog.runExclusive(() => this.#catalog.layers.adopt(unpacked, diffId, size));
   }
 
   async keep(
@@ -59,7 +59,7 @@ export class CatalogWork implements ImageWorkspace {
       await syncFileSystem(this.directory);
       this.#isSynced = true;
     }
-    return await catalog.alone(async () => {
+    return await catalog.runExclusive(async () => {
       const before = new Set(catalog.list().map(({ id }) => id));
       const blobs = config.diffIds.map((diffId) => this.#blobOf(diffId));
       // One that was removed meanwhile is nobody's parent.
@@ -76,11 +76,11 @@ export class CatalogWork implements ImageWorkspace {
 
   async release(): Promise<void> {
     const catalog = this.#catalog;
-    await catalog.alone(async () => {
+    await catalog.runExclusive(async () => {
       for (const id of this.#passing) {
         const { names, uses, children } = catalog.relations;
         if (names(id).length + uses(id).length + children(id).length === 0)
-          await catalog.forget(id);
+          await catalog.deleteImage(id);
       }
       this.#hold.release();
       await catalog.dropUnused(this.#hold.digests());

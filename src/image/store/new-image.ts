@@ -10,7 +10,7 @@ import type { Digest } from "../format/content-store.ts";
 import type { LayerSize } from "../format/image-store.ts";
 import type { Reference } from "../format/reference.ts";
 import type { ImageCatalog } from "./catalog.ts";
-import { layerBlob, measured, type SpooledFile, spoolFile } from "./content/archive-spool.ts";
+import { layerBlob, measureStream, type SpooledFile, spoolFile } from "./content/archive-spool.ts";
 import type { Pack } from "./layers/layer-blobs.ts";
 import type { Unpack } from "./layers/layer-cache.ts";
 
@@ -48,7 +48,7 @@ export async function makeImage(context: MakeContext, made: NewImage): Promise<D
   const top = made.layer === null ? null : await topLayer(context, made.layer);
   const diffIds = [...(parent?.diffIds ?? []), ...(top === null ? [] : [top.diffId])];
   if (diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
-  return await catalog.alone(async () => {
+  return await catalog.runExclusive(async () => {
     const below = parent === null ? [] : catalog.record(parent.id)?.layers;
     if (below === undefined) throw failure("not-found", `No such image: ${parent?.id}`);
     const now = clock.now();
@@ -89,7 +89,7 @@ async function topLayer(
   const layer = await unpack(file.path, null, unpacked, null);
   if (layerBlob(file) !== null) return { file, unpacked, ...layer };
   // An archive that is not kept has no say in its layer's digest: that is of what `pack` can write again.
-  const { digest, size } = await measured(await pack(unpacked, true));
+  const { digest, size } = await measureStream(await pack(unpacked, true));
   return { file, unpacked, ...layer, diffId: digest, bytes: size };
 }
 

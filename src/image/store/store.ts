@@ -230,7 +230,7 @@ class DiskImageStore implements ImageStore {
         verifiesDigest,
       });
       const { configBytes, config, blobs, digest, manifests } = pulled;
-      const { id, newer } = await catalog.alone(async () => {
+      const { id, newer } = await catalog.runExclusive(async () => {
         const before = catalog.lookUp(reference);
         const image = await catalog.keep(configBytes, config, { blobs, manifests, parent: null });
         withoutName?.(image);
@@ -259,8 +259,8 @@ class DiskImageStore implements ImageStore {
     } finally {
       hold.release();
       if (!done) {
-        await catalog.alone(() => catalog.dropUnused(unwanted));
-        catalog.cleanLater();
+        await catalog.runExclusive(() => catalog.dropUnused(unwanted));
+        catalog.scheduleCleanup();
       }
     }
   }
@@ -312,7 +312,7 @@ class DiskImageStore implements ImageStore {
       const fitting = await (platforms.length === 0
         ? readArchive(spooled, this.#platform)
         : readArchiveFor(spooled, platforms));
-      const loaded = await this.#catalog.alone(() => this.#store(fitting));
+      const loaded = await this.#catalog.runExclusive(() => this.#store(fitting));
       for (const { id, tags } of loaded) {
         for (const name of tags.length > 0 ? tags : [id]) {
           this.#listener({ action: "load", imageId: id, name });
@@ -426,7 +426,7 @@ class DiskImageStore implements ImageStore {
     if (parsed.digest !== null) {
       throw failure("invalid", "refusing to create a tag with a digest reference");
     }
-    await this.#catalog.alone(async () => {
+    await this.#catalog.runExclusive(async () => {
       const { id } = this.#catalog.get(reference);
       this.#catalog.names.set(parsed, id, null);
       await this.#catalog.names.save();
@@ -436,7 +436,7 @@ class DiskImageStore implements ImageStore {
 
   async remove(reference: string, options: RemovalOptions): Promise<readonly RemovedImage[]> {
     const catalog = this.#catalog;
-    return await catalog.alone(async () => {
+    return await catalog.runExclusive(async () => {
       const { id } = await this.get(reference, options.platform ?? null);
       const parsed = referenceOrNull(reference);
       const byName = parsed !== null && catalog.names.lookUp(parsed) === id;
@@ -452,7 +452,8 @@ class DiskImageStore implements ImageStore {
           this.#listener({ action: "untag", imageId: step.id, name: step.untag });
         } else {
           removed.push({ deleted: step.remove });
-          for (const chain of await catalog.forget(step.remove)) removed.push({ deleted: chain });
+          for (const chain of await catalog.deleteImage(step.remove))
+            removed.push({ deleted: chain });
           this.#listener({ action: "delete", imageId: step.remove, name: step.remove });
         }
       }
@@ -491,7 +492,7 @@ class DiskImageStore implements ImageStore {
     hold.release();
     const { log } = this.#options;
     this.#catalog
-      .alone(() => this.#catalog.dropUnused(made))
+      .runExclusive(() => this.#catalog.dropUnused(made))
       .catch((error: unknown) => log.warn({ error: messageOf(error) }, "removing blobs failed"));
   }
 

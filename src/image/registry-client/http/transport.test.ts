@@ -138,7 +138,7 @@ test("credentials in a URL go only to its host, and errors mask them", async () 
   expect(await download(`http://ana:se%40me@${host}/a`)).toBe("anonymous");
   await expect(download(`http://ana:se%40me@${host}/b`)).rejects.toMatchObject({
     code: "invalid",
-    message: `fetching http://xxxxx:xxxxx@${host}/b: the server answered with status 404`,
+    message: `fetching http://xxxxx:xxxxx@${host}/b: the server responded with status 404`,
   });
 });
 

@@ -1,15 +1,15 @@
-/** Waiting that a signal ends, also where what is waited for does not listen to it. */
+/** Makes waiting for a promise abortable, even if the underlying operation ignores the signal. */
 
-/** `promise`, or the signal's reason when that comes first. */
+/** Settles like `promise`, or rejects with the signal's reason if it is aborted first. */
 export function abortable<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
-    const give = () => reject(signal.reason);
+    const onAbort = () => reject(signal.reason);
     if (signal.aborted) {
       promise.catch(() => {});
-      give();
+      onAbort();
       return;
     }
-    signal.addEventListener("abort", give, { once: true });
-    promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", give));
+    signal.addEventListener("abort", onAbort, { once: true });
+    promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", onAbort));
   });
 }

@@ -1,4 +1,7 @@
-/** Goal: an archive that cannot be spooled is one error and nothing more. How: archives in many small chunks, and a directory that refuses files. */
+/**
+ * Verifies that a spooling failure produces one error and no uncaught exceptions. Uses archives in
+ * many small chunks and a directory where writes fail.
+ */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -20,7 +23,7 @@ async function archive(bytes: number): Promise<Uint8Array> {
   return await packTar([{ header: { name: "data", size: bytes, type: "file" }, body }]);
 }
 
-/** As a client sends it: chunk by chunk, each in a turn of its own. */
+/** Yields the bytes as a client would send them, one chunk per event loop iteration. */
 async function* chunks(bytes: Uint8Array, sent: { end: boolean }): AsyncGenerator<Uint8Array> {
   try {
     for (let at = 0; at < bytes.byteLength; at += 4096) {
@@ -35,18 +38,19 @@ async function* chunks(bytes: Uint8Array, sent: { end: boolean }): AsyncGenerato
 test.each([
   ["plain", (bytes: Uint8Array) => bytes],
   ["gzip", (bytes: Uint8Array) => new Uint8Array(gzipSync(bytes, { level: 0 }))],
-])("a file that cannot be written ends the reading, %s", async (_kind, pack) => {
+])("stops reading when a file cannot be written, %s", async (_kind, pack) => {
   const sent = { end: false };
-  // Its name is taken, so that opening it fails while chunks still come.
+  // The file already exists, so opening it fails while chunks are still arriving.
   await writeFile(join(directory, "1"), "");
   const source = chunks(pack(await archive(1_000_000)), sent);
   await expect(spoolArchive(source, directory, async () => {})).rejects.toThrow("EEXIST");
-  // Chunks still on their way must not raise an uncaught exception later; the runner fails on one.
+  // Chunks still in flight must not raise an uncaught exception later, which would fail the test
+  // run.
   for (let turn = 0; turn < 50; turn += 1) await new Promise((next) => setImmediate(next));
   await expect.poll(() => sent.end, { timeout: 10_000 }).toBe(true);
 });
 
-test("an archive in small chunks is spooled whole", async () => {
+test("spools a complete archive from small chunks", async () => {
   const spooled = await spoolArchive(
     chunks(await archive(100_000), { end: false }),
     directory,

@@ -1,4 +1,7 @@
-/** An image archive, a tar of any compression that docker takes, spooled entry by entry into a directory: bounded, hashed, every path checked. */
+/**
+ * Spools an image archive (a tar with any compression that Docker accepts) into a directory.
+ * Enforces size limits, hashes each file and validates every path.
+ */
 import { createHash } from "node:crypto";
 import { createReadStream, type Dirent } from "node:fs";
 import { open, opendir, readFile, readlink } from "node:fs/promises";
@@ -15,24 +18,26 @@ import {
 import { archivePath, documentBytesMax } from "../../format/manifest.ts";
 import type { Descriptor } from "../../format/registry.ts";
 
-/** Largest archive that is taken, unpacked, in bytes. */
+/** Maximum uncompressed size of an archive, in bytes. */
 const archiveBytesMax: number = 64 * 1024 ** 3;
-/** Most entries in one archive. */
+/** Maximum number of entries in an archive. */
 const entriesMax = 20_000;
 
-/** Bytes that are written at a time: an archive comes in small pieces. */
-const writeBytes: number = 1024 * 1024;
+/** The size of the write buffer. Archives arrive in small chunks. */
+const writeBufferBytes: number = 1024 * 1024;
 
 export interface SpooledFile {
   readonly path: string;
   readonly size: number;
-  /** sha256:… of the bytes. */
+  /** The sha256 digest of the file. */
   readonly digest: string;
-  /** The first bytes, which tell its compression. */
+  /** The first bytes of the file, used to detect its compression. */
   readonly head: Uint8Array;
 }
 
-/** A spooled layer in the words of manifests; null for a compression that these do not know. */
+/**
+ * Returns the manifest descriptor of a spooled layer, or null if its compression has no media type.
+ */
 export function layerBlob({ head, digest, size }: SpooledFile): Descriptor | null {
   const compression = detectCompression(head);
   const mediaType = layerTypes[compression];
@@ -45,38 +50,41 @@ const layerTypes: Readonly<Record<Compression, string | null>> = {
   bzip2: null,
   xz: null,
 };
-/** The regular files of an archive, by their path in it; links are followed. */
+/** The regular files of an archive, by path. Links are followed. */
 export interface SpooledArchive {
   get(path: string): SpooledFile | null;
-  /** The bytes of a JSON document. Throws invalid when it is missing or too large. */
+  /** Reads a JSON document. Throws "invalid" if it is missing or too large. */
   read(path: string): Promise<Uint8Array>;
 }
 
-/** Unpacks a tar of any compression that the core knows into a directory that must not exist. */
+/** Unpacks a tar with any compression that the core supports. The destination must not exist. */
 export type UnpackArchive = (archive: string, destination: string) => Promise<unknown>;
 
 interface Contents {
   readonly files: Map<string, SpooledFile>;
-  /** Of a link the path that it leads to. */
+  /** The target path of each link. */
   readonly links: Map<string, string>;
 }
 
-/** Spools `archive` into `directory`, which must exist. Throws ShoalError("invalid") for what is no such archive. */
+/**
+ * Spools `archive` into `directory`, which must exist. Throws ShoalError("invalid") if it is not a
+ * valid archive.
+ */
 export async function spoolArchive(
   archive: AsyncIterable<Uint8Array>,
   directory: string,
   unpack: UnpackArchive,
 ): Promise<SpooledArchive> {
   try {
-    const { head, all } = await peeked(archive);
+    const { head, all } = await peekStream(archive);
     const compression = detectCompression(head);
-    const plain = compression === "none" || compression === "gzip";
-    const contents = plain
+    const canDecodeInNode = compression === "none" || compression === "gzip";
+    const contents = canDecodeInNode
       ? await readEntries(compression === "gzip" ? gunzipped(all) : all, directory)
-      : await unpackedContents(all, directory, unpack);
-    return spooled(contents);
+      : await unpackWithCore(all, directory, unpack);
+    return toSpooledArchive(contents);
   } catch (error) {
-    throw describe(error);
+    throw toArchiveError(error);
   }
 }
 
@@ -100,16 +108,17 @@ async function readEntries(tar: Readable, directory: string): Promise<Contents> 
       if (kind === "directory") continue;
       const name = archivePath(header.name);
       const target = header.linkname ?? "";
-      if (kind === "symlink") contents.links.set(name, within(posix.dirname(name), target));
+      if (kind === "symlink")
+        contents.links.set(name, resolveLinkTarget(posix.dirname(name), target));
       else if (kind === "link") contents.links.set(name, archivePath(target));
     }
   }
-  if (entries === 0) throw failure("invalid", "it holds nothing");
+  if (entries === 0) throw failure("invalid", "the archive is empty");
   return contents;
 }
 
-/** Compressions that Node cannot decode are left to the native core. */
-async function unpackedContents(
+/** Uses the core to unpack compression formats that Node cannot decode. */
+async function unpackWithCore(
   all: Readable,
   directory: string,
   unpack: UnpackArchive,
@@ -118,27 +127,27 @@ async function unpackedContents(
   await unpack((await spoolFile(join(directory, "archive"), all)).path, root);
   const contents: Contents = { files: new Map(), links: new Map() };
   let entries = 0;
-  for await (const entry of entriesBelow(root)) {
+  for await (const entry of walkDirectory(root)) {
     if (++entries > entriesMax) throw failure("invalid", `more than ${entriesMax} entries`);
     const path = join(entry.parentPath, entry.name);
     const name = relative(root, path);
     if (entry.isFile()) {
-      contents.files.set(name, { path, ...(await measured(createReadStream(path))) });
+      contents.files.set(name, { path, ...(await measureStream(createReadStream(path))) });
     } else if (entry.isSymbolicLink()) {
-      contents.links.set(name, within(posix.dirname(name), await readlink(path)));
+      contents.links.set(name, resolveLinkTarget(posix.dirname(name), await readlink(path)));
     }
   }
   return contents;
 }
 
-async function* entriesBelow(directory: string): AsyncGenerator<Dirent> {
+async function* walkDirectory(directory: string): AsyncGenerator<Dirent> {
   for await (const entry of await opendir(directory)) {
     yield entry;
-    if (entry.isDirectory()) yield* entriesBelow(join(directory, entry.name));
+    if (entry.isDirectory()) yield* walkDirectory(join(directory, entry.name));
   }
 }
 
-function spooled({ files, links }: Contents): SpooledArchive {
+function toSpooledArchive({ files, links }: Contents): SpooledArchive {
   const get = (path: string) => {
     const target = links.get(path);
     return files.get(path) ?? (target === undefined ? null : (files.get(target) ?? null));
@@ -149,35 +158,41 @@ function spooled({ files, links }: Contents): SpooledArchive {
       const file = get(path);
       if (file === null) throw failure("invalid", `reading the archive: it has no ${path}`);
       if (file.size > documentBytesMax) {
-        throw failure("invalid", `${path} has ${file.size} bytes, more than ${documentBytesMax}`);
+        throw failure(
+          "invalid",
+          `${path} is ${file.size} bytes, which exceeds the limit of ${documentBytesMax} bytes`,
+        );
       }
       return await readFile(file.path);
     },
   };
 }
 
-/** Writes bytes to `path`, as they come; answers their size and digest. The file is not synced: it lives as long as one load. */
+/**
+ * Streams bytes to `path` and returns their size and digest. The file is not synced, because it is
+ * only needed during one load.
+ */
 export async function spoolFile(
   path: string,
   source: AsyncIterable<Uint8Array>,
 ): Promise<SpooledFile> {
   const file = await open(path, "wx", 0o600);
   try {
-    let held: Uint8Array[] = [];
-    let heldBytes = 0;
+    let buffered: Uint8Array[] = [];
+    let bufferedBytes = 0;
     const flush = async () => {
-      const bytes = Buffer.concat(held);
-      held = [];
-      heldBytes = 0;
-      // A full disk makes a write short before it makes one fail.
+      const bytes = Buffer.concat(buffered);
+      buffered = [];
+      bufferedBytes = 0;
+      // Loop, because a nearly full disk causes a short write before it causes an error.
       for (let done = 0; done < bytes.byteLength; ) {
         done += (await file.write(bytes, done)).bytesWritten;
       }
     };
-    const found = await measured(source, async (chunk) => {
-      held.push(chunk);
-      heldBytes += chunk.byteLength;
-      if (heldBytes >= writeBytes) await flush();
+    const found = await measureStream(source, async (chunk) => {
+      buffered.push(chunk);
+      bufferedBytes += chunk.byteLength;
+      if (bufferedBytes >= writeBufferBytes) await flush();
     });
     await flush();
     return { path, ...found };
@@ -186,10 +201,10 @@ export async function spoolFile(
   }
 }
 
-/** Size, digest and first bytes of what comes, each chunk of which `take` is given. */
-export async function measured(
+/** Returns the size, digest and first bytes of a stream, passing each chunk to `onChunk`. */
+export async function measureStream(
   source: AsyncIterable<Uint8Array>,
-  take: (chunk: Uint8Array) => Promise<void> = async () => {},
+  onChunk: (chunk: Uint8Array) => Promise<void> = async () => {},
 ): Promise<Omit<SpooledFile, "path">> {
   const hash = createHash("sha256");
   let size = 0;
@@ -203,14 +218,15 @@ export async function measured(
     if (size > archiveBytesMax) {
       throw failure("invalid", `reading the archive: more than ${archiveBytesMax} bytes`);
     }
-    await take(chunk);
+    await onChunk(chunk);
   }
   return { size, head, digest: `sha256:${hash.digest("hex")}` };
 }
 
 /**
- * A web stream that reads one chunk at a time. Not Readable.toWeb: when its reader gives up between two chunks, the next
- * one is thrown as an exception that nobody can catch ("Controller is already closed").
+ * Creates a web stream that reads one chunk at a time. Readable.toWeb is unsuitable: if its reader
+ * cancels between two chunks, the next chunk raises an uncatchable exception ("Controller is
+ * already closed").
  */
 export function webStream(source: AsyncIterable<Uint8Array>): ReadableStream<Uint8Array> {
   const iterator = source[Symbol.asyncIterator]();
@@ -226,8 +242,8 @@ export function webStream(source: AsyncIterable<Uint8Array>): ReadableStream<Uin
   });
 }
 
-/** The first bytes, and all of them. */
-export async function peeked(
+/** Returns the first bytes of a stream, and a stream that still yields all of its bytes. */
+export async function peekStream(
   archive: AsyncIterable<Uint8Array>,
   headBytes: number = compressionHeadBytes,
 ): Promise<{ readonly head: Uint8Array; readonly all: Readable }> {
@@ -238,7 +254,7 @@ export async function peeked(
     if (next.done === true) break;
     head = Buffer.concat([head, next.value]);
   }
-  if (head.byteLength === 0) throw failure("invalid", "it holds nothing");
+  if (head.byteLength === 0) throw failure("invalid", "the archive is empty");
   async function* all(): AsyncGenerator<Uint8Array> {
     try {
       yield head;
@@ -261,12 +277,12 @@ function gunzipped(zipped: Readable): Readable {
   return zipped.pipe(gunzip);
 }
 
-function within(directory: string, target: string): string {
+function resolveLinkTarget(directory: string, target: string): string {
   return archivePath(posix.join(directory, target));
 }
 
-/** The error as the user's mistake or the disk's. */
-function describe(error: unknown): Error {
+/** Classifies an error as either invalid input or a full disk. */
+function toArchiveError(error: unknown): Error {
   const code = (error as NodeJS.ErrnoException).code;
   if (code === "ENOSPC" || code === "EDQUOT") {
     return failure("unavailable", "reading the archive: no space left on device", error);
@@ -276,7 +292,7 @@ function describe(error: unknown): Error {
   }
   return failure(
     "invalid",
-    `reading the archive: it is broken, or no tar archive: ${messageOf(error)}`,
+    `reading the archive: it is corrupt or not a tar archive: ${messageOf(error)}`,
     error,
   );
 }

@@ -1,4 +1,7 @@
-/** Blobs that come from a registry or a node: each once at a time, resumed after a cut or a cancelled pull, kept only when size and digest are right. */
+/**
+ * Downloads blobs from a registry or another node. Concurrent requests share one download,
+ * interrupted downloads are resumed, and a blob is stored only if its size and digest match.
+ */
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
@@ -13,43 +16,49 @@ import type { BlobSource, Descriptor } from "../../format/registry.ts";
 import { abortable } from "./abortable.ts";
 import { persist } from "./persist.ts";
 
-/** Blobs that come at the same time where nothing else is said. */
-const usualDownloadsMax = 3;
-/** Longest silence of a source before the attempt is given up. */
-const silenceMsMax = 30_000;
-/** How long the part of a blob waits for the next pull. */
-export const partKeptMs: number = 24 * 3_600_000;
+/** The default number of concurrent downloads. */
+const defaultDownloadsMax = 3;
+/** An attempt is abandoned if the source sends nothing for this long. */
+const idleTimeoutMs = 30_000;
+/** How long a partial download is kept for the next pull. */
+export const partialRetentionMs: number = 24 * 3_600_000;
 
 export interface FetchState {
   readonly status: "waiting" | "downloading" | "retrying" | "verifying" | "complete";
-  /** Bytes; of "retrying" the seconds until then. */
+  /** The bytes downloaded so far. For "retrying", the seconds until the next attempt. */
   readonly current: number;
 }
 export interface FetchOptions {
-  /** Holds `HEX.part`. */
+  /** The directory for partial downloads, which are named `HEX.part`. */
   readonly directory: string;
   readonly content: ContentStore;
   readonly clock: Clock;
   readonly random: Random;
-  /** Blobs that come at the same time, on the whole node (dockerd's max-concurrent-downloads). */
+  /** Maximum number of concurrent downloads on the node (dockerd's max-concurrent-downloads). */
   readonly downloadsMax?: number | undefined;
 }
 
 interface Download {
   readonly done: Promise<void>;
   readonly controller: AbortController;
-  readonly askers: Set<(state: FetchState) => void>;
+  readonly listeners: Set<(state: FetchState) => void>;
   last: FetchState;
 }
-/** Uses a blob's file, and says whether that checked its digest. Throws "invalid" for other bytes. */
+/**
+ * Processes a downloaded file, and returns true if that also verified its digest. Throws "invalid"
+ * on a mismatch.
+ */
 export type Verify = (file: string) => Promise<boolean>;
 
-/** The part of a blob that is on disk, and its hash so far: null when another reader checks it. */
-interface Part {
+/**
+ * A partial download and its running hash. The hash is null if a `Verify` function checks the
+ * digest instead.
+ */
+interface PartialBlob {
   hash: Hash | null;
   size: number;
-  /** Its bytes came in more than one answer. */
-  pieced: boolean;
+  /** True if the bytes came from more than one response. */
+  isResumed: boolean;
 }
 
 export class BlobFetcher {
@@ -59,14 +68,14 @@ export class BlobFetcher {
 
   constructor(options: FetchOptions) {
     this.#options = options;
-    this.#slots = new Semaphore(options.downloadsMax ?? usualDownloadsMax);
+    this.#slots = new Semaphore(options.downloadsMax ?? defaultDownloadsMax);
   }
 
   async open(): Promise<void> {
     await mkdir(this.#options.directory, { recursive: true, mode: 0o700 });
   }
 
-  /** Removes parts that nobody came back for. */
+  /** Removes partial downloads that have not been written to since `beforeMs`. */
   async clean(beforeMs: number): Promise<void> {
     const { directory } = this.#options;
     for (const name of await ownEntries(directory, "images/incoming")) {
@@ -75,38 +84,41 @@ export class BlobFetcher {
     }
   }
 
-  /** Brings the blob into the content store, checked by `verify` or here. Who asks for one that is on its way sees that one's progress. */
+  /**
+   * Downloads a blob into the content store. The digest is checked by `verify` or by the fetcher.
+   * If the blob is already being downloaded, the caller joins that download.
+   */
   async fetch(
     descriptor: Descriptor,
     source: BlobSource,
     signal: AbortSignal,
-    tell: (state: FetchState) => void,
+    onProgress: (state: FetchState) => void,
     verify: Verify | null = null,
   ): Promise<void> {
     while (!this.#options.content.has(descriptor.digest)) {
       signal.throwIfAborted();
       const current = this.#downloads.get(descriptor.digest);
       const download = current ?? this.#start(descriptor, source, verify);
-      download.askers.add(tell);
-      tell(download.last);
+      download.listeners.add(onProgress);
+      onProgress(download.last);
       try {
         await abortable(download.done, signal);
       } catch (error) {
-        // Another's source failed, or the other gave up: the own one may have it.
+        // If another caller's download failed or was aborted, retry with this caller's source.
         if (current === undefined || signal.aborted) throw error;
       } finally {
-        download.askers.delete(tell);
-        if (download.askers.size === 0) download.controller.abort(signal.reason);
+        download.listeners.delete(onProgress);
+        if (download.listeners.size === 0) download.controller.abort(signal.reason);
       }
     }
   }
 
-  /** Whether all bytes of the blob are here and being checked. */
+  /** Returns true if the blob has been downloaded completely and is being verified. */
   verifies(digest: Digest): boolean {
     return this.#downloads.get(digest)?.last.status === "verifying";
   }
 
-  /** Removes the parts of these blobs: the disk is full. */
+  /** Removes the partial downloads of these blobs to free disk space, except those in progress. */
   async discard(digests: readonly Digest[]): Promise<void> {
     for (const digest of digests) {
       if (!this.#downloads.has(digest)) await rm(this.#path(digest), { force: true });
@@ -119,18 +131,18 @@ export class BlobFetcher {
 
   #start(descriptor: Descriptor, source: BlobSource, verify: Verify | null): Download {
     const controller = new AbortController();
-    const askers = new Set<(state: FetchState) => void>();
-    const tell = (state: FetchState) => {
+    const listeners = new Set<(state: FetchState) => void>();
+    const onProgress = (state: FetchState) => {
       download.last = state;
-      for (const asker of askers) asker(state);
+      for (const listener of listeners) listener(state);
     };
     const done = Promise.resolve()
-      .then(() => this.#download(descriptor, source, controller.signal, tell, verify))
+      .then(() => this.#download(descriptor, source, controller.signal, onProgress, verify))
       .finally(() => this.#downloads.delete(descriptor.digest));
     done.catch(() => {});
     const status = this.#slots.full ? "waiting" : "downloading";
     const last: FetchState = { status, current: 0 };
-    const download: Download = { done, controller, askers, last };
+    const download: Download = { done, controller, listeners, last };
     this.#downloads.set(descriptor.digest, download);
     return download;
   }
@@ -139,28 +151,29 @@ export class BlobFetcher {
     descriptor: Descriptor,
     source: BlobSource,
     signal: AbortSignal,
-    tell: (state: FetchState) => void,
+    onProgress: (state: FetchState) => void,
     verify: Verify | null,
   ): Promise<void> {
     const path = this.#path(descriptor.digest);
     let release = await this.#slots.acquire(signal);
     try {
-      let part = await partOf(path, descriptor, verify === null, signal);
+      let partial = await loadPartial(path, descriptor, verify === null, signal);
       for (let restarted = false; ; restarted = true) {
-        await this.#complete(path, part, descriptor, source, signal, tell);
-        // Others may come while this one is looked at.
+        await this.#downloadWithRetries(path, partial, descriptor, source, signal, onProgress);
+        // Let another download start while this blob is verified.
         release();
-        tell({ status: "verifying", current: descriptor.size });
+        onProgress({ status: "verifying", current: descriptor.size });
         try {
-          if (verify === null || !(await verify(path))) await checkDigest(path, part, descriptor);
+          if (verify === null || !(await verify(path)))
+            await checkDigest(path, partial, descriptor);
           await this.#options.content.adopt(path, descriptor.digest);
-          tell({ status: "complete", current: descriptor.size });
+          onProgress({ status: "complete", current: descriptor.size });
           return;
         } catch (error) {
-          const wrong = error instanceof ShoalError && error.code === "invalid";
-          if (wrong) await rm(path, { force: true });
-          if (!wrong || !part.pieced || restarted) throw error;
-          part = noPart(verify === null);
+          const isCorrupt = error instanceof ShoalError && error.code === "invalid";
+          if (isCorrupt) await rm(path, { force: true });
+          if (!isCorrupt || !partial.isResumed || restarted) throw error;
+          partial = emptyPartial(verify === null);
           release = await this.#slots.acquire(signal);
         }
       }
@@ -169,149 +182,156 @@ export class BlobFetcher {
     }
   }
 
-  /** Asks until all bytes are there. */
-  async #complete(
+  /** Retries until all bytes have been downloaded. */
+  async #downloadWithRetries(
     path: string,
-    part: Part,
+    partial: PartialBlob,
     descriptor: Descriptor,
     source: BlobSource,
     signal: AbortSignal,
-    tell: (state: FetchState) => void,
+    onProgress: (state: FetchState) => void,
   ): Promise<void> {
     const { clock, random } = this.#options;
     await persist(
       { clock, random, signal },
-      (seconds) => tell({ status: "retrying", current: seconds }),
-      () => part.size,
+      (seconds) => onProgress({ status: "retrying", current: seconds }),
+      () => partial.size,
       async () => {
-        part.pieced = part.size > 0;
-        await this.#attempt(path, part, descriptor, source, signal, tell);
+        partial.isResumed = partial.size > 0;
+        await this.#attempt(path, partial, descriptor, source, signal, onProgress);
       },
     );
   }
 
-  /** Writes what is missing. Throws "unavailable" when less came. */
+  /** Downloads the missing bytes. Throws "unavailable" if the response ends early. */
   async #attempt(
     path: string,
-    part: Part,
+    partial: PartialBlob,
     descriptor: Descriptor,
     source: BlobSource,
     signal: AbortSignal,
-    tell: (state: FetchState) => void,
+    onProgress: (state: FetchState) => void,
   ): Promise<void> {
     const { digest, size } = descriptor;
-    tell({ status: "downloading", current: part.size });
-    if (part.size === size && size > 0) return;
-    const silence = this.#silence(digest, source.limitsFirstByte === true, signal);
-    const file = await open(path, part.size === 0 ? "w" : "r+", 0o600);
+    onProgress({ status: "downloading", current: partial.size });
+    if (partial.size === size && size > 0) return;
+    const idleTimer = this.#startIdleTimer(digest, source.limitsFirstByte === true, signal);
+    const file = await open(path, partial.size === 0 ? "w" : "r+", 0o600);
     try {
-      const asked = source.blob(descriptor, part.size, silence.signal);
-      const bytes = await ofSource(abortable(asked, silence.signal), digest);
+      const request = source.blob(descriptor, partial.size, idleTimer.signal);
+      const bytes = await wrapSourceErrors(abortable(request, idleTimer.signal), digest);
       const chunks = bytes[Symbol.asyncIterator]();
       try {
         for (;;) {
-          const next = await ofSource(abortable(chunks.next(), silence.signal), digest);
+          const next = await wrapSourceErrors(abortable(chunks.next(), idleTimer.signal), digest);
           if (next.done === true) break;
-          silence.heard();
-          if (part.size + next.value.byteLength > size) {
-            throw failure(
-              "invalid",
-              `blob ${digest} is longer than the ${size} bytes it should have`,
-            );
+          idleTimer.heard();
+          if (partial.size + next.value.byteLength > size) {
+            throw failure("invalid", `blob ${digest} is longer than the expected ${size} bytes`);
           }
-          await writeAll(file, next.value, part.size);
-          part.hash?.update(next.value);
-          part.size += next.value.byteLength;
-          tell({ status: "downloading", current: part.size });
+          await writeAll(file, next.value, partial.size);
+          partial.hash?.update(next.value);
+          partial.size += next.value.byteLength;
+          onProgress({ status: "downloading", current: partial.size });
         }
       } finally {
-        // Not awaited: a source that is silent answers this no sooner than the rest.
+        // Not awaited, because a stalled source would block this call as well.
         chunks.return?.()?.catch(() => {});
       }
     } finally {
-      silence.end();
+      idleTimer.end();
       await file.close();
     }
-    if (part.size < size) {
-      throw failure("unavailable", `blob ${digest} ended after ${part.size} of ${size} bytes`);
+    if (partial.size < size) {
+      throw failure("unavailable", `blob ${digest} ended after ${partial.size} of ${size} bytes`);
     }
   }
 
-  /** Returns a signal that also aborts when the source is silent for too long. With `startsLater`, the first byte starts the timer. */
-  #silence(digest: Digest, startsLater: boolean, signal: AbortSignal) {
+  /**
+   * Returns a signal that also aborts when the source is idle for too long. With `startsLater`, the
+   * timer starts at the first byte.
+   */
+  #startIdleTimer(digest: Digest, startsLater: boolean, signal: AbortSignal) {
     const clock = monotonic(this.#options.clock);
-    const quiet = new AbortController();
-    let heardAt = clock.now();
-    let forget = () => {};
+    const timeout = new AbortController();
+    let lastDataAt = clock.now();
+    let cancelTimer = () => {};
     const watch = () => {
-      const until = after(heardAt, silenceMsMax);
-      if (clock.now() < until) forget = clock.wakeAt(until, watch);
+      const until = after(lastDataAt, idleTimeoutMs);
+      if (clock.now() < until) cancelTimer = clock.wakeAt(until, watch);
       else {
-        const seconds = silenceMsMax / 1000;
-        quiet.abort(failure("unavailable", `blob ${digest}: nothing came for ${seconds} s`));
+        const seconds = idleTimeoutMs / 1000;
+        timeout.abort(failure("unavailable", `blob ${digest}: no data received for ${seconds} s`));
       }
     };
     let isWatching = !startsLater;
     if (isWatching) watch();
     return {
-      signal: AbortSignal.any([signal, quiet.signal]),
+      signal: AbortSignal.any([signal, timeout.signal]),
       heard: () => {
-        heardAt = clock.now();
+        lastDataAt = clock.now();
         if (!isWatching) watch();
         isWatching = true;
       },
-      end: () => forget(),
+      end: () => cancelTimer(),
     };
   }
 }
 
-function noPart(hashed: boolean): Part {
-  return { hash: hashed ? createHash("sha256") : null, size: 0, pieced: false };
+function emptyPartial(hashed: boolean): PartialBlob {
+  return { hash: hashed ? createHash("sha256") : null, size: 0, isResumed: false };
 }
 
-/** The part of the blob that an earlier pull left. */
-async function partOf(
+/** Loads the partial download that an earlier pull left, if any. */
+async function loadPartial(
   path: string,
   descriptor: Descriptor,
   hashed: boolean,
   signal: AbortSignal,
-): Promise<Part> {
+): Promise<PartialBlob> {
   const info = await stat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return null;
     throw error;
   });
-  const part = noPart(hashed);
-  if (info === null || info.size === 0 || info.size > descriptor.size) return part;
-  if (part.hash !== null) await hashFile(path, part.hash, signal);
-  return { ...part, size: info.size, pieced: true };
+  const partial = emptyPartial(hashed);
+  if (info === null || info.size === 0 || info.size > descriptor.size) return partial;
+  if (partial.hash !== null) await hashFile(path, partial.hash, signal);
+  return { ...partial, size: info.size, isResumed: true };
 }
 
 async function hashFile(path: string, hash: Hash, signal?: AbortSignal): Promise<void> {
   for await (const chunk of createReadStream(path, signal && { signal })) hash.update(chunk);
 }
 
-async function checkDigest(path: string, part: Part, { digest }: Descriptor): Promise<void> {
-  const hash = part.hash ?? createHash("sha256");
-  if (part.hash === null) await hashFile(path, hash);
+async function checkDigest(
+  path: string,
+  partial: PartialBlob,
+  { digest }: Descriptor,
+): Promise<void> {
+  const hash = partial.hash ?? createHash("sha256");
+  if (partial.hash === null) await hashFile(path, hash);
   const found = `sha256:${hash.digest("hex")}`;
   if (found === digest) return;
   throw failure(
     "invalid",
-    `filesystem layer verification failed for digest ${digest}: ${found} came`,
+    `filesystem layer verification failed for digest ${digest}: got ${found}`,
   );
 }
 
-async function writeAll(file: FileHandle, bytes: Uint8Array, at: number): Promise<void> {
-  // A full disk makes a write short before it makes one fail.
+async function writeAll(file: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
+  // Loop, because a nearly full disk causes a short write before it causes an error.
   for (let done = 0; done < bytes.byteLength; ) {
-    done += (await file.write(bytes, done, bytes.byteLength - done, at + done)).bytesWritten;
+    done += (await file.write(bytes, done, bytes.byteLength - done, offset + done)).bytesWritten;
   }
 }
 
-/** Errors of a source that are no ShoalError count as failed connections, which may pass; the disk's own errors do not. */
-async function ofSource<T>(answer: Promise<T>, digest: Digest): Promise<T> {
+/**
+ * Converts a source's errors other than ShoalError to "unavailable", so that they are retried.
+ * Local disk errors do not pass through here.
+ */
+async function wrapSourceErrors<T>(operation: Promise<T>, digest: Digest): Promise<T> {
   try {
-    return await answer;
+    return await operation;
   } catch (error) {
     if (error instanceof ShoalError) throw error;
     throw failure("unavailable", `blob ${digest}: ${messageOf(error)}`, error);

@@ -103,7 +103,7 @@ export async function* pushImage(
   hold.add(digest);
   await catalog.content.put(whole.bytes);
   if (record.id === id) {
-    await catalog.alone(async () => {
+    await catalog.runExclusive(async () => {
       // Removed meanwhile: then there is nothing to keep it for.
       if (!catalog.has(id)) return;
       if (manifest === null) {
