@@ -1,4 +1,5 @@
-//! Published ports. The host sends a port's connections to a container on one of its bridges, or to the sandbox that balances them over its containers.
+//! Published IPv4 ports. The host forwards a port's connections either to a container on one of its
+//! bridges, or to a sandbox that balances them across its containers.
 
 use crate::error::SandboxError;
 use crate::host_filter::{self, PUBLISHED, PUBLISHED_ON_ALL};
@@ -16,18 +17,18 @@ use crate::sandboxes::Sandboxes;
 use crate::services::{self, KEPT, PORTS};
 use crate::stale::Stale;
 use crate::types::{Address, octets};
-use crate::uplink::{self, Host, Way};
+use crate::uplink::{self, Host, HostUplink};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
-/// The published ports of this machine.
+/// The host's published IPv4 ports.
 pub struct Ports {
     reserved: BTreeMap<Port, Reservation>,
 }
 
-/// A published port and where it leads.
+/// A published port and its targets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PortSnapshot {
@@ -54,10 +55,11 @@ impl From<SocketAddr> for TargetSnapshot {
 }
 
 impl Ports {
-    /// Reserves again what an earlier core published, and puts its rules in the form of this one. What fails, as when somebody took a port meanwhile,
-    /// is told when the port is next published.
+    /// Reserves the ports that the previous core published, and migrates their rules. A failure,
+    /// for example because another process has taken a port, is reported when that port is next
+    /// published.
     pub fn adopt(host: &mut Host) -> Self {
-        let published = adopted(host).unwrap_or_default();
+        let published = adopt_published(host).unwrap_or_default();
         let reserved = published
             .into_keys()
             .filter_map(|port| {
@@ -74,28 +76,32 @@ impl Ports {
         &mut self,
         host: &mut Host,
         sandboxes: &mut Sandboxes,
-        wanted: &[&PortPut],
+        requested: &[&PortPut],
         stale: &mut Stale,
     ) -> BatchResult {
-        if wanted.is_empty() {
+        if requested.is_empty() {
             return Ok(Vec::new());
         }
-        let ways = uplink::all(host)?;
+        let uplinks = uplink::all(host)?;
         let before = published(host)?;
         let mut used = inner_ports(&before);
         let mut changes = Vec::new();
         let mut by_sandbox: BTreeMap<&str, Vec<SandboxPort>> = BTreeMap::new();
-        let mut plan = |wanted: &&PortPut| {
-            let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
+        let mut plan = |requested: &&PortPut| {
+            let port = Port::read(
+                requested.protocol,
+                requested.port,
+                requested.address.as_deref(),
+            )?;
             if port.number == 0 {
-                return Err(SandboxError::Invalid("there is no port 0".into()));
+                return Err(SandboxError::Invalid("port 0 cannot be published".into()));
             }
-            let targets = wanted.targets.iter().map(Target::read::<Ipv4Addr>);
+            let targets = requested.targets.iter().map(Target::read::<Ipv4Addr>);
             let targets = targets.collect::<Result<Vec<_>, _>>()?;
-            if wanted.direct {
+            if requested.direct {
                 let [target] = targets[..] else {
                     return Err(SandboxError::Invalid(format!(
-                        "port {port} has {} targets, but a port of a container has one",
+                        "port {port} has {} targets, but a container port must have exactly one",
                         targets.len()
                     )));
                 };
@@ -103,39 +109,39 @@ impl Ports {
                 changes.push(Change::new(&before, port, Some(target)));
                 return Ok(());
             }
-            let way = way_to(&ways, wanted.sandbox.as_deref(), &targets)?;
+            let host_uplink = find_uplink(&uplinks, requested.sandbox.as_deref(), &targets)?;
             self.reserve(host, port)?;
-            let after = way.map(|way| {
-                let inner = inner_port(&before, &used, port, way.address);
-                let inner = SocketAddrV4::new(way.address, inner);
+            let after = host_uplink.map(|host_uplink| {
+                let inner = inner_port(&before, &used, port, host_uplink.address);
+                let inner = SocketAddrV4::new(host_uplink.address, inner);
                 used.insert((port.protocol, inner));
                 if port.protocol == Protocol::Udp {
-                    stale.port(&way.sandbox, inner, &targets);
+                    stale.port(&host_uplink.sandbox, inner, &targets);
                 }
                 by_sandbox
-                    .entry(&way.sandbox)
+                    .entry(&host_uplink.sandbox)
                     .or_default()
                     .push(SandboxPort {
                         protocol: port.protocol,
                         number: inner.port(),
                         targets,
-                        keeps_client: wanted.keeps_client,
+                        keeps_client: requested.keeps_client,
                     });
                 inner
             });
             changes.push(Change::new(&before, port, after));
             Ok(())
         };
-        let results = wanted.iter().map(&mut plan).collect();
+        let results = requested.iter().map(&mut plan).collect();
         for (name, ports) in by_sandbox {
             put_targets(sandboxes.require(name)?, &ports)?;
         }
-        switch(host, sandboxes, &ways, &changes, stale)?;
+        apply_changes(host, sandboxes, &uplinks, &changes, stale)?;
         Ok(results)
     }
 
-    /// Whether this port of every address is reserved.
-    pub fn has_all(&self, protocol: Protocol, number: u16) -> bool {
+    /// Returns whether this port is reserved on all addresses.
+    pub fn has_wildcard(&self, protocol: Protocol, number: u16) -> bool {
         self.reserved.contains_key(&Port {
             protocol,
             number,
@@ -143,7 +149,7 @@ impl Ports {
         })
     }
 
-    /// Has no process of this machine, and no other published port, take its connections.
+    /// Reserves a port, so that no host process or other published port can use it.
     fn reserve(&mut self, host: &Host, port: Port) -> Result<(), SandboxError> {
         if self.reserved.contains_key(&port) {
             return Ok(());
@@ -160,11 +166,11 @@ impl Ports {
         let mut same_number = self.reserved.range(first..=last).map(|(other, _)| other);
         if let Some(other) = same_number.find(|other| other.overlaps(&port)) {
             return Err(SandboxError::Conflict(format!(
-                "port {port} is taken: {other} is published already"
+                "port {port} is taken: {other} is already published"
             )));
         }
         let reserved = namespace::inside(&host.namespace, || reservation::reserve(port))
-            .map_err(|error| not_reserved(port, error))?;
+            .map_err(|error| reservation_error(port, error))?;
         self.reserved.insert(port, reserved);
         Ok(())
     }
@@ -174,74 +180,84 @@ impl Ports {
         &mut self,
         host: &mut Host,
         sandboxes: &mut Sandboxes,
-        wanted: &[&PortRemove],
+        requested: &[&PortRemove],
         stale: &mut Stale,
     ) -> BatchResult {
-        if wanted.is_empty() {
+        if requested.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut changes, results) = removals(&published(host)?, wanted);
-        // The flows of any other port belong to a process of the host.
+        let (mut changes, results) = removals(&published(host)?, requested);
+        // Skip ports that Shoal never published, because their conntrack entries belong to a host
+        // process.
         changes
             .retain(|change| change.before.is_some() || self.reserved.contains_key(&change.port));
-        let ways = uplink::all(host)?;
-        switch(host, sandboxes, &ways, &changes, stale)?;
+        let uplinks = uplink::all(host)?;
+        apply_changes(host, sandboxes, &uplinks, &changes, stale)?;
         for change in changes {
             self.reserved.remove(&change.port);
         }
         Ok(results)
     }
 
-    /// A sandbox goes away: connections to its ports are refused from now on.
+    /// Stops forwarding ports to a sandbox that is being removed. Connections to them are then
+    /// refused.
     pub fn detach_sandbox(&mut self, host: &mut Host, name: &str) -> Result<(), SandboxError> {
-        let ways = uplink::all(host)?;
-        let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
+        let uplinks = uplink::all(host)?;
+        let Some(host_uplink) = uplinks
+            .iter()
+            .find(|host_uplink| host_uplink.sandbox == name)
+        else {
             return Ok(());
         };
         let before = published::<Ipv4Addr>(host)?;
-        let lost = before.iter().filter(|(_, to)| *to.ip() == way.address);
-        let changes: Vec<_> = lost
+        let affected = before
+            .iter()
+            .filter(|(_, to)| *to.ip() == host_uplink.address);
+        let changes: Vec<_> = affected
             .map(|(port, _)| Change::new(&before, *port, None))
             .collect();
         Ok(publish(host, &changes)?)
     }
 
-    /// All published ports, sorted, as the kernel has them.
+    /// Reads all published ports from the kernel, in sorted order.
     pub fn all(
         &self,
         host: &mut Host,
         sandboxes: &mut Sandboxes,
-        ways: &[Way],
+        uplinks: &[HostUplink],
     ) -> Result<Vec<PortSnapshot>, SandboxError> {
         let mut found: BTreeMap<Port, (Vec<TargetSnapshot>, bool)> = self
             .reserved
             .keys()
             .map(|port| (*port, Default::default()))
             .collect();
-        // Each sandbox is read once: the maps of targets and the single targets by chain, and the ports whose clients keep their addresses.
-        let mut known = HashMap::new();
+        // Cache per sandbox: each chain's target map or single target, and the ports that preserve
+        // the client's address.
+        let mut sandbox_cache = HashMap::new();
         for (port, inner) in published::<Ipv4Addr>(host)? {
-            let way = ways.iter().find(|way| way.address == *inner.ip());
+            let host_uplink = uplinks
+                .iter()
+                .find(|host_uplink| host_uplink.address == *inner.ip());
             let mut targets = Vec::new();
             let mut keeps_client = false;
-            if let Some(way) = way
-                && let Some(sandbox) = sandboxes.get(&way.sandbox)?
+            if let Some(host_uplink) = host_uplink
+                && let Some(sandbox) = sandboxes.get(&host_uplink.sandbox)?
             {
                 let filter = &mut sandbox.filter;
-                if !known.contains_key(way.sandbox.as_str()) {
+                if !sandbox_cache.contains_key(host_uplink.sandbox.as_str()) {
                     let kept = filter.elements(AF_INET, KEPT)?;
-                    let kept: HashSet<_> = kept.into_iter().map(|one| one.key).collect();
-                    known.insert(
-                        way.sandbox.as_str(),
+                    let kept: HashSet<_> = kept.into_iter().map(|element| element.key).collect();
+                    sandbox_cache.insert(
+                        host_uplink.sandbox.as_str(),
                         (filter.lookups(AF_INET)?, filter.constants(AF_INET)?, kept),
                     );
                 }
-                let (maps, singles, kept) = &known[way.sandbox.as_str()];
+                let (maps, singles, kept) = &sandbox_cache[host_uplink.sandbox.as_str()];
                 keeps_client = kept.contains(&inner_key(port.protocol, inner.port()));
-                let chain = chain_of(port.protocol, inner.port());
+                let chain = port_chain_name(port.protocol, inner.port());
                 if let Some(map) = maps.get(&chain) {
                     let elements = filter.elements(AF_INET, map)?;
-                    let read = elements.iter().filter_map(target_of::<Ipv4Addr>);
+                    let read = elements.iter().filter_map(parse_target::<Ipv4Addr>);
                     targets.extend(read.map(SocketAddr::from).map(TargetSnapshot::from));
                     targets.sort_unstable();
                 } else if let Some(&[a, b, c, d, high, low]) =
@@ -250,7 +266,7 @@ impl Ports {
                     let target = SocketAddr::from(([a, b, c, d], u16::from_be_bytes([high, low])));
                     targets.push(target.into());
                 }
-            } else if way.is_none() {
+            } else if host_uplink.is_none() {
                 targets.push(SocketAddr::from(inner).into());
             }
             found.insert(port, (targets, keeps_client));
@@ -268,13 +284,13 @@ impl Ports {
     }
 }
 
-/// Ports that an earlier core published.
-fn adopted(host: &mut Host) -> Result<Published<Ipv4Addr>, NetlinkError> {
+/// Migrates the previous core's table, and returns the ports published in it.
+fn adopt_published(host: &mut Host) -> Result<Published<Ipv4Addr>, NetlinkError> {
     host_filter::adopt::<Ipv4Addr>(&mut host.filter)?;
     published(host)
 }
 
-/// Published ports, each with where it leads: to a sandbox, on IPv6 to a container.
+/// The destination of each published port: a sandbox or a container.
 pub type Published<A> = BTreeMap<Port<A>, <A as Address>::Socket>;
 
 /// A change of the destination of one host port.
@@ -306,28 +322,34 @@ struct SandboxPort {
 /// Returns the changes that unpublish the valid ports, and a result for every port.
 pub fn removals<A: Address>(
     published: &Published<A>,
-    wanted: &[&PortRemove],
+    requested: &[&PortRemove],
 ) -> (Vec<Change<A>>, Vec<Result<(), SandboxError>>) {
     let mut changes = Vec::new();
-    let plan = |wanted: &&PortRemove| {
-        let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
+    let plan = |requested: &&PortRemove| {
+        let port = Port::read(
+            requested.protocol,
+            requested.port,
+            requested.address.as_deref(),
+        )?;
         changes.push(Change::new(published, port, None));
         Ok(())
     };
-    let results = wanted.iter().map(plan).collect();
+    let results = requested.iter().map(plan).collect();
     (changes, results)
 }
 
-/// The published ports that lead somewhere.
+/// Reads the published ports that have a destination.
 pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkError> {
     let mut elements = host.filter.elements(A::FAMILY, PUBLISHED)?;
     elements.extend(host.filter.elements(A::FAMILY, PUBLISHED_ON_ALL)?);
-    let read = |one: &Element| Some((Port::from_key(&one.key)?, target_of::<A>(one)?));
+    let read =
+        |element: &Element| Some((Port::from_key(&element.key)?, parse_target::<A>(element)?));
     Ok(elements.iter().filter_map(read).collect())
 }
 
-/// The number by which a sandbox knows a published port. Ports of one number on two addresses have two there: the one it has already, its own, or
-/// the highest that no other has.
+/// Chooses the port number that represents a published port inside its sandbox. The same number
+/// published on two host addresses needs two distinct ones. It prefers the current number, then the
+/// published number, then the highest free one.
 fn inner_port(
     published: &Published<Ipv4Addr>,
     used: &HashSet<(Protocol, SocketAddrV4)>,
@@ -351,63 +373,65 @@ fn inner_ports(published: &Published<Ipv4Addr>) -> HashSet<(Protocol, SocketAddr
         .collect()
 }
 
-/// The sandbox that has all targets, the one of this name when it is given; None when there are no targets.
-fn way_to<'a>(
-    ways: &'a [Way],
+/// Finds the uplink of the sandbox that contains all targets, restricted to `sandbox` if given.
+/// Returns `None` if there are no targets.
+fn find_uplink<'a>(
+    uplinks: &'a [HostUplink],
     sandbox: Option<&str>,
     targets: &[SocketAddrV4],
-) -> Result<Option<&'a Way>, SandboxError> {
+) -> Result<Option<&'a HostUplink>, SandboxError> {
     let Some(first) = targets.first() else {
         return Ok(None);
     };
-    let way = ways
+    let host_uplink = uplinks
         .iter()
-        .find(|way| {
-            sandbox.is_none_or(|name| way.sandbox == name) && way.subnet.contains(*first.ip())
+        .find(|host_uplink| {
+            sandbox.is_none_or(|name| host_uplink.sandbox == name)
+                && host_uplink.subnet.contains(*first.ip())
         })
         .ok_or_else(|| {
             SandboxError::Missing(format!(
-                "no sandbox with an uplink has {}; add its uplink first",
+                "no sandbox with an uplink contains {}; add its uplink first",
                 first.ip()
             ))
         })?;
     match targets
         .iter()
-        .find(|target| !way.subnet.contains(*target.ip()))
+        .find(|target| !host_uplink.subnet.contains(*target.ip()))
     {
         Some(other) => Err(SandboxError::Invalid(format!(
-            "{} and {} are on different networks; a port leads to one",
+            "{} and {} are on different networks; all targets of a port must be on one network",
             first.ip(),
             other.ip()
         ))),
-        None => Ok(Some(way)),
+        None => Ok(Some(host_uplink)),
     }
 }
 
 fn put_targets(sandbox: &mut NamedNetns, ports: &[SandboxPort]) -> Result<(), SandboxError> {
     services::prepare(sandbox)?;
-    let key_of = |port: &SandboxPort| inner_key(port.protocol, port.number);
+    let port_key = |port: &SandboxPort| inner_key(port.protocol, port.number);
     let masqueraded = ports
         .iter()
         .filter(|port| !port.keeps_client)
-        .map(key_of)
+        .map(port_key)
         .collect();
     let no_longer_kept = find_all(sandbox, KEPT, &masqueraded)?;
     Ok(sandbox.filter.change(services::structure, |transaction| {
         for port in ports {
-            let chain = chain_of(port.protocol, port.number);
+            let chain = port_chain_name(port.protocol, port.number);
             let targets: Vec<_> = port.targets.iter().copied().map(target_bytes).collect();
-            let wanted = |rule: Expressions| rule.protocol(port.protocol);
+            let matcher = |rule: Expressions| rule.protocol(port.protocol);
             // The kernel scans all sets to add one, so a map for every port of a large range would take quadratic time.
             if let [target] = &targets[..] {
                 transaction.chain(&chain);
-                transaction.redirect_rule::<Ipv4Addr>(&chain, target, true, wanted);
+                transaction.redirect_rule::<Ipv4Addr>(&chain, target, true, matcher);
             } else {
-                transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, wanted);
+                transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, matcher);
             }
-            transaction.put_jump(PORTS, &key_of(port), &chain);
+            transaction.put_jump(PORTS, &port_key(port), &chain);
             if port.keeps_client {
-                transaction.put(KEPT, &[Element::new(key_of(port), Data::None)]);
+                transaction.put(KEPT, &[Element::new(port_key(port), Data::None)]);
             }
         }
         transaction.remove(KEPT, &no_longer_kept);
@@ -426,10 +450,10 @@ fn find_all(
 }
 
 /// Points the host ports at their new destinations, then removes the sandbox rules that became unused.
-fn switch(
+fn apply_changes(
     host: &mut Host,
     sandboxes: &mut Sandboxes,
-    ways: &[Way],
+    uplinks: &[HostUplink],
     changes: &[Change<Ipv4Addr>],
     stale: &mut Stale,
 ) -> Result<(), SandboxError> {
@@ -449,9 +473,9 @@ fn switch(
             keys.insert(inner_key(port.protocol, inner.port()));
         }
     }
-    for way in ways {
-        if let Some(keys) = unused.get(&way.address)
-            && let Some(sandbox) = sandboxes.get(&way.sandbox)?
+    for host_uplink in uplinks {
+        if let Some(keys) = unused.get(&host_uplink.address)
+            && let Some(sandbox) = sandboxes.get(&host_uplink.sandbox)?
         {
             remove_targets(sandbox, keys)?;
         }
@@ -494,24 +518,24 @@ pub fn publish<A: Address>(host: &mut Host, changes: &[Change<A>]) -> Result<(),
     })
 }
 
-fn chain_of(protocol: Protocol, inner: u16) -> String {
+fn port_chain_name(protocol: Protocol, inner: u16) -> String {
     format!("port-{inner}-{protocol}")
 }
 
-/// Address and port as the packet filter has them: each fills whole registers.
+/// Encodes an address and port as an nftables value. Each is padded to whole registers.
 fn target_bytes(target: impl Into<SocketAddr>) -> Vec<u8> {
     let target = target.into();
     let [high, low] = target.port().to_be_bytes();
     [octets(target.ip()), vec![high, low, 0, 0]].concat()
 }
 
-fn target_of<A: Address>(element: &Element) -> Option<A::Socket> {
+fn parse_target<A: Address>(element: &Element) -> Option<A::Socket> {
     let (address, [high, low, _, _]) = element.value().split_last_chunk()?;
     Some(A::from_bytes(address)?.with_port(u16::from_be_bytes([*high, *low])))
 }
 
-/// The reason why a port could not be reserved.
-pub fn not_reserved<A: Address>(port: Port<A>, error: io::Error) -> SandboxError {
+/// Converts a failure to reserve a port into a descriptive error.
+pub fn reservation_error<A: Address>(port: Port<A>, error: io::Error) -> SandboxError {
     match (error.raw_os_error(), port.address) {
         (Some(libc::EADDRINUSE), _) => {
             SandboxError::Conflict(format!("port {port} is used by a process of this machine"))
@@ -532,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sandbox_knows_two_ports_of_one_number_by_two() {
+    fn the_same_port_on_two_addresses_gets_two_inner_ports() {
         let (sandbox, other) = (Ipv4Addr::new(169, 254, 1, 1), Ipv4Addr::new(169, 254, 1, 2));
         let (one, two) = (port(Some("127.0.0.1"), 80), port(Some("10.0.0.1"), 80));
         let published = Published::from([
@@ -540,7 +564,7 @@ mod tests {
             (port(None, 81), SocketAddrV4::new(sandbox, u16::MAX)),
         ]);
         let used = inner_ports(&published);
-        for (port, at, wanted) in [
+        for (port, at, expected) in [
             (one, sandbox, 80),
             (two, sandbox, u16::MAX - 1),
             (two, other, 80),
@@ -549,7 +573,7 @@ mod tests {
         ] {
             assert_eq!(
                 inner_port(&published, &used, port, at),
-                wanted,
+                expected,
                 "{port} {at}"
             );
         }

@@ -1,4 +1,4 @@
-//! Ports that are published on IPv6 addresses of this machine, each for one container.
+//! Ports published on the host's IPv6 addresses. Each forwards to a single container.
 
 use crate::error::SandboxError;
 use crate::host_filter;
@@ -8,7 +8,7 @@ use crate::operations::{PortPut, PortRemove};
 use crate::port::Port;
 use crate::port_run::BatchResult;
 use crate::ports::{
-    Change, PortSnapshot, Ports, TargetSnapshot, not_reserved, publish, published, removals,
+    Change, PortSnapshot, Ports, TargetSnapshot, publish, published, removals, reservation_error,
 };
 use crate::reservation::{self, Reservation};
 use crate::uplink::Host;
@@ -18,14 +18,15 @@ use std::net::{Ipv6Addr, SocketAddr};
 /// The ports that are published on IPv6 addresses.
 #[derive(Default)]
 pub struct Ipv6Ports {
-    /// None: the socket that reserves the same port of every IPv4 address holds it, too.
+    /// The reservation is `None` if the dual-stack socket of the IPv4 wildcard port already covers
+    /// it.
     reserved: BTreeMap<Port<Ipv6Addr>, Option<Reservation>>,
 }
 
 impl Ipv6Ports {
-    /// Reserves again what an earlier core published.
+    /// Reserves the ports that the previous core published.
     pub fn adopt(host: &mut Host) -> Self {
-        // An error comes again when the next port is published, and is reported then.
+        // Ignore errors: they recur, and are reported, when the next port is published.
         let _ = host_filter::adopt::<Ipv6Addr>(&mut host.filter);
         let found = published(host).unwrap_or_default();
         let reserved = found
@@ -36,27 +37,32 @@ impl Ipv6Ports {
     }
 
     /// Sends new connections to each port to its target. A port without a target refuses connections.
-    pub fn put(&mut self, host: &mut Host, wanted: &[&PortPut], ipv4: &Ports) -> BatchResult {
-        if wanted.is_empty() {
+    pub fn put(&mut self, host: &mut Host, requested: &[&PortPut], ipv4: &Ports) -> BatchResult {
+        if requested.is_empty() {
             return Ok(Vec::new());
         }
         let before = published(host)?;
         let mut changes = Vec::new();
-        let plan = |wanted: &&PortPut| {
-            let port = Port::read(wanted.protocol, wanted.port, wanted.address.as_deref())?;
-            let target = match &wanted.targets[..] {
+        let plan = |requested: &&PortPut| {
+            let port = Port::read(
+                requested.protocol,
+                requested.port,
+                requested.address.as_deref(),
+            )?;
+            let target = match &requested.targets[..] {
                 [] => None,
-                [one] => Some(one.read::<Ipv6Addr>()?),
+                [only_target] => Some(only_target.read::<Ipv6Addr>()?),
                 targets => {
                     return Err(SandboxError::Invalid(format!(
-                        "port {port} cannot lead to {} targets: on IPv6 it leads to one",
+                        "port {port} has {} targets, but an IPv6 port supports only one",
                         targets.len()
                     )));
                 }
             };
-            if let Entry::Vacant(place) = self.reserved.entry(port) {
-                let held = port.address.is_none() && ipv4.has_all(port.protocol, port.number);
-                place.insert(if held {
+            if let Entry::Vacant(slot) = self.reserved.entry(port) {
+                let is_covered_by_ipv4 =
+                    port.address.is_none() && ipv4.has_wildcard(port.protocol, port.number);
+                slot.insert(if is_covered_by_ipv4 {
                     None
                 } else {
                     Some(reserve(host, port)?)
@@ -65,7 +71,7 @@ impl Ipv6Ports {
             changes.push(Change::new(&before, port, target));
             Ok(())
         };
-        let results = wanted.iter().map(plan).collect();
+        let results = requested.iter().map(plan).collect();
         if !changes.is_empty() {
             host.filter.commit(AF_INET6, host_filter::structure_ipv6)?;
             publish(host, &changes)?;
@@ -74,11 +80,11 @@ impl Ipv6Ports {
     }
 
     /// Unpublishes the ports. Ports that are not published are skipped.
-    pub fn remove(&mut self, host: &mut Host, wanted: &[&PortRemove]) -> BatchResult {
-        if wanted.is_empty() {
+    pub fn remove(&mut self, host: &mut Host, requested: &[&PortRemove]) -> BatchResult {
+        if requested.is_empty() {
             return Ok(Vec::new());
         }
-        let (changes, results) = removals(&published(host)?, wanted);
+        let (changes, results) = removals(&published(host)?, requested);
         publish(host, &changes)?;
         for change in changes {
             self.reserved.remove(&change.port);
@@ -86,7 +92,7 @@ impl Ipv6Ports {
         Ok(results)
     }
 
-    /// All published ports, sorted, as the kernel has them.
+    /// Reads all published ports from the kernel, in sorted order.
     pub fn all(&self, host: &mut Host) -> Result<Vec<PortSnapshot>, SandboxError> {
         let mut found: BTreeMap<Port<Ipv6Addr>, Vec<TargetSnapshot>> = self
             .reserved
@@ -112,5 +118,5 @@ impl Ipv6Ports {
 fn reserve(host: &Host, port: Port<Ipv6Addr>) -> Result<Reservation, SandboxError> {
     let address = port.address.unwrap_or(Ipv6Addr::UNSPECIFIED);
     let reserve = || reservation::reserve_ipv6(port.protocol, address, port.number);
-    namespace::inside(&host.namespace, reserve).map_err(|error| not_reserved(port, error))
+    namespace::inside(&host.namespace, reserve).map_err(|error| reservation_error(port, error))
 }

@@ -1,4 +1,5 @@
-//! A bound socket for each published port, so that no process of this machine gets it by accident. It never listens: what reaches it is refused.
+//! Binds a socket for each published port, so that no host process can take the port. The socket
+//! never listens, so connections that reach it are refused.
 
 use crate::operations::Protocol;
 use crate::port::Port;
@@ -9,15 +10,18 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
-/// Keeps the port as long as it lives. Empty where the kernel cannot have such sockets, so that no process can either.
+/// Holds a port until it is dropped. It has no socket if the kernel does not support the protocol,
+/// in which case no process can use the port either.
 pub struct Reservation {
     _socket: Option<OwnedFd>,
 }
 
-/// Reserves a port in the calling thread's namespace; EADDRINUSE when a process has it.
+/// Reserves a port in the calling thread's namespace. Fails with EADDRINUSE if a process is using
+/// it.
 pub fn reserve(port: Port) -> io::Result<Reservation> {
     let socket = match bind(port, false) {
-        // Connections of a server that has ended may still be closing; that is no use of the port.
+        // Connections of a server that has exited may still be in TIME_WAIT, which should not block
+        // the reservation.
         Err(error) if in_use(&error) && port.protocol == Protocol::Tcp => {
             let probe = bind(port, true)?;
             if let Some(probe) = &probe {
@@ -31,7 +35,7 @@ pub fn reserve(port: Port) -> io::Result<Reservation> {
     Ok(Reservation { _socket: socket })
 }
 
-/// Reserves a port of one IPv6 address, or of all.
+/// Reserves a port on one IPv6 address, or on all of them.
 pub fn reserve_ipv6(protocol: Protocol, address: Ipv6Addr, port: u16) -> io::Result<Reservation> {
     let socket = bind_to(protocol, (address, port).into(), false, true)?;
     Ok(Reservation { _socket: socket })
@@ -41,14 +45,14 @@ fn in_use(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::EADDRINUSE)
 }
 
-/// An IPv6 socket holds the port of IPv4, too.
+/// Binds the port. For the wildcard address, it uses a dual-stack socket if IPv6 is available.
 fn bind(port: Port, reuse: bool) -> io::Result<Option<OwnedFd>> {
-    let of_four = |address: Ipv4Addr| (address, port.number).into();
+    let ipv4_address = |address: Ipv4Addr| (address, port.number).into();
     if let Some(address) = port.address {
-        return bind_to(port.protocol, of_four(address), reuse, false);
+        return bind_to(port.protocol, ipv4_address(address), reuse, false);
     }
-    let all = (Ipv6Addr::UNSPECIFIED, port.number).into();
-    match bind_to(port.protocol, all, reuse, false) {
+    let wildcard = (Ipv6Addr::UNSPECIFIED, port.number).into();
+    match bind_to(port.protocol, wildcard, reuse, false) {
         Err(error)
             if matches!(
                 error.raw_os_error(),
@@ -56,7 +60,12 @@ fn bind(port: Port, reuse: bool) -> io::Result<Option<OwnedFd>> {
             ) => {}
         other => return other,
     }
-    bind_to(port.protocol, of_four(Ipv4Addr::UNSPECIFIED), reuse, false)
+    bind_to(
+        port.protocol,
+        ipv4_address(Ipv4Addr::UNSPECIFIED),
+        reuse,
+        false,
+    )
 }
 
 fn bind_to(
@@ -79,7 +88,7 @@ fn bind_to(
         other => other?,
     };
     set_socket_reuseaddr(&socket, reuse)?;
-    // The least there is: nobody reads what arrives.
+    // Use the smallest receive buffer, because the socket is never read.
     set_socket_recv_buffer_size(&socket, 0)?;
     if address.is_ipv6() {
         set_ipv6_v6only(&socket, only_ipv6)?;

@@ -8,7 +8,7 @@ use crate::named_netns::NamedNetns;
 use crate::namespace::ContainerNamespace;
 use crate::peers;
 use crate::services::{self, ServiceSnapshot};
-use crate::uplink::{self, Host, UplinkSnapshot, Way};
+use crate::uplink::{self, Host, HostUplink, UplinkSnapshot};
 use serde::Serialize;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -59,7 +59,7 @@ pub struct Neighbour {
 pub fn read(
     name: &str,
     host: &mut Host,
-    ways: &[Way],
+    ways: &[HostUplink],
     sandbox: &mut NamedNetns,
     container: ContainerNamespace<'_>,
 ) -> Result<Snapshot, SandboxError> {
@@ -76,14 +76,14 @@ pub fn read(
     };
     let socket = &mut sandbox.socket;
     let of_ipv4 = link::addresses::<Ipv4Addr>(socket, bridge.index)?;
-    let enable_ipv6_on = link::addresses::<Ipv6Addr>(socket, bridge.index)?;
+    let ipv6_addresses = link::addresses::<Ipv6Addr>(socket, bridge.index)?;
     let device = snapshot.uplink.as_ref().map(|uplink| &*uplink.device);
-    snapshot.ipv6 = ipv6::read(host, device, &enable_ipv6_on)?.map(|address| address.to_string());
+    snapshot.ipv6 = ipv6::read(host, device, &ipv6_addresses)?.map(|address| address.to_string());
     let filter = &mut sandbox.filter;
     snapshot.services = services::all(filter, &of_ipv4)?;
     snapshot
         .services
-        .extend(services::all(filter, &enable_ipv6_on)?);
+        .extend(services::all(filter, &ipv6_addresses)?);
     let on_bridge = |link: &Link| link.up && link.master == Some(bridge.index);
     if let Some(address) = of_ipv4.iter().find(|cidr| !cidr.is_single() && bridge.up) {
         snapshot.bridge = Some(BridgeSnapshot {

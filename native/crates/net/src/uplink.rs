@@ -205,7 +205,7 @@ fn is_overlay(sandbox: &mut NamedNetns) -> Result<bool, NetlinkError> {
 /// Removes the route to an overlay network that an earlier release gave the host, where it hid other hosts with such addresses.
 pub fn remove_overlay_route(
     host: &mut Host,
-    way: &Way,
+    way: &HostUplink,
     sandbox: &mut NamedNetns,
 ) -> Result<(), SandboxError> {
     if way.bridge.is_some() || !is_overlay(sandbox)? {
@@ -231,7 +231,7 @@ pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
 
 /// This machine's end of an uplink, as the kernel has it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Way {
+pub struct HostUplink {
     pub device: String,
     pub sandbox: String,
     /// The sandbox's address on the link.
@@ -242,7 +242,7 @@ pub struct Way {
 }
 
 /// All uplinks that are whole at this machine's end.
-pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
+pub fn all(host: &mut Host) -> Result<Vec<HostUplink>, NetlinkError> {
     // Somebody may have flushed the packet filter: then nothing is whole.
     if !host_filter::is_present::<Ipv4Addr>(&mut host.filter)? {
         return Ok(Vec::new());
@@ -261,7 +261,7 @@ pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
             }
             None => (*peers.get(&link.index)?, None),
         };
-        Some(Way {
+        Some(HostUplink {
             device: link.name.clone(),
             sandbox: sandbox.to_owned(),
             address,
@@ -275,7 +275,7 @@ pub fn all(host: &mut Host) -> Result<Vec<Way>, NetlinkError> {
 
 /// Reads an uplink back. None unless it is whole.
 pub fn read(
-    ways: &[Way],
+    ways: &[HostUplink],
     name: &str,
     sandbox: &mut NamedNetns,
 ) -> Result<Option<UplinkSnapshot>, SandboxError> {

@@ -1,4 +1,5 @@
-//! The resolver that containers ask at port 53 of 127.0.0.11: tables and sockets are managed here by any thread, questions are answered by one thread.
+//! The DNS resolver that containers query at 127.0.0.11:53. This module manages its tables and
+//! sockets from any thread, and a single server thread answers the queries.
 
 pub mod packet;
 mod poll;
@@ -22,7 +23,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zones::{ClientMessage, ZoneMessage, Zones};
 
-/// Body of a `resolver` call.
+/// The body of a `resolver` call.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Update {
@@ -32,33 +33,36 @@ struct Update {
     remove_clients: Vec<String>,
 }
 
-/// Tables, the sockets that are open, and the thread that answers.
+/// The resolver's tables, open sockets and server thread.
 pub struct Resolver {
-    directory: Arc<Mutex<Zones>>,
+    tables: Arc<Mutex<Zones>>,
     state_file: StateFile,
     server: Server,
-    /// Container to the inode of the namespace that its sockets are in. Also the lock under which tables are saved.
+    /// The inode of the namespace that each container's sockets are in. This lock also serializes
+    /// saving the tables.
     listening: Mutex<HashMap<String, u64>>,
     container_netns: Arc<ContainerNetns>,
 }
 
 impl Resolver {
-    /// Reads the saved tables, starts the answering thread, and listens for the clients whose containers are there.
+    /// Loads the saved tables, starts the server thread, and listens in every client container that
+    /// is running.
     pub fn new(state_dir: &Path, container_netns: Arc<ContainerNetns>) -> Result<Self, Failure> {
-        let shown = state_dir.display();
-        let state_file = StateFile::new(state_dir)
-            .doing(format_args!("preparing the resolver's directory {shown}"))?;
-        let directory = state_file
+        let path_text = state_dir.display();
+        let state_file = StateFile::new(state_dir).doing(format_args!(
+            "preparing the resolver's directory {path_text}"
+        ))?;
+        let tables = state_file
             .load()
-            .doing(format_args!("reading the resolver's tables in {shown}"))?;
-        let ids: Vec<String> = directory
+            .doing(format_args!("reading the resolver's tables in {path_text}"))?;
+        let ids: Vec<String> = tables
             .clients()
             .map(|client| client.container_id.clone())
             .collect();
-        let directory = Arc::new(Mutex::new(directory));
-        let server = Server::start(Arc::clone(&directory)).doing("starting the resolver")?;
+        let tables = Arc::new(Mutex::new(tables));
+        let server = Server::start(Arc::clone(&tables)).doing("starting the resolver")?;
         let resolver = Self {
-            directory,
+            tables,
             state_file,
             server,
             listening: Mutex::new(HashMap::new()),
@@ -70,7 +74,8 @@ impl Resolver {
         Ok(resolver)
     }
 
-    /// Applies one call: upserts, then removals. Goes on after a wrong value and tells the first.
+    /// Applies upserts, then removals. It continues after an invalid value and returns the first
+    /// error.
     pub fn update(&self, body: &Value) -> Result<(), Failure> {
         let update = Update::deserialize(body)
             .map_err(|error| Failure::invalid("reading a resolver update", error.to_string()))?;
@@ -82,23 +87,23 @@ impl Resolver {
             .map(|client| client.container_id.clone())
             .collect();
         {
-            let mut directory = lock(&self.directory);
+            let mut tables = lock(&self.tables);
             for zone in update.zones {
                 let doing = format!(
-                    "putting names of network {:?} ({})",
+                    "updating the names of network {:?} ({})",
                     zone.network_name, zone.network_id
                 );
-                failures.extend(put(&doing, directory.put_zone(zone)));
+                failures.extend(report_upsert(&doing, tables.put_zone(zone)));
             }
             for client in update.clients {
-                let doing = format!("putting DNS client {}", client.container_id);
-                failures.extend(put(&doing, directory.put_client(client)));
+                let doing = format!("updating DNS client {}", client.container_id);
+                failures.extend(report_upsert(&doing, tables.put_client(client)));
             }
             for id in &update.remove_zones {
-                directory.remove_zone(id);
+                tables.remove_zone(id);
             }
             for id in &update.remove_clients {
-                directory.remove_client(id);
+                tables.remove_client(id);
             }
         }
         for id in &update.remove_clients {
@@ -119,30 +124,33 @@ impl Resolver {
         }
     }
 
-    /// Listens for a container when it is a client; the failure is told by the next update that names it.
+    /// Starts listening in a container if it is a client. After a failure, the next update that
+    /// names the container retries and returns the error.
     pub fn container_started(&self, id: &str) {
         let mut listening = lock(&self.listening);
         if let Err(failure) = self.listen(&mut listening, id) {
-            eprintln!("shoal-core: resolver: {failure}; tried again when the client is put again");
-        }
-    }
-
-    /// Closes a container's sockets and forgets it as a client.
-    pub fn container_removed(&self, id: &str) {
-        let mut listening = lock(&self.listening);
-        self.close(&mut listening, id);
-        if lock(&self.directory).remove_client(id)
-            && let Err(failure) = self.save()
-        {
             eprintln!(
-                "shoal-core: resolver: {failure}; container {id} is forgotten again at the next change"
+                "shoal-core: resolver: {failure}; will retry when the client is next updated"
             );
         }
     }
 
-    /// Opens the sockets in the namespace that the container has now, unless they are open there.
+    /// Closes a container's sockets and removes it as a client.
+    pub fn container_removed(&self, id: &str) {
+        let mut listening = lock(&self.listening);
+        self.close(&mut listening, id);
+        if lock(&self.tables).remove_client(id)
+            && let Err(failure) = self.save()
+        {
+            eprintln!(
+                "shoal-core: resolver: {failure}; the removal of container {id} will be saved with the next change"
+            );
+        }
+    }
+
+    /// Opens the sockets in the container's current namespace, unless they are already open there.
     fn listen(&self, listening: &mut HashMap<String, u64>, id: &str) -> Result<(), Failure> {
-        if !lock(&self.directory).has_client(id) {
+        if !lock(&self.tables).has_client(id) {
             return Ok(());
         }
         let Some(path) = (self.container_netns)(id) else {
@@ -150,7 +158,7 @@ impl Resolver {
         };
         let doing = format!("listening at {} for container {id}", sockets::ADDRESS);
         let namespace = match namespace::open(&path) {
-            // It ended between the two looks; whoever runs it will say so.
+            // The container exited after its path was looked up. Its exit is reported elsewhere.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
                 return Ok(());
             }
@@ -174,17 +182,19 @@ impl Resolver {
         }
     }
 
-    /// The caller holds `listening`, so that an older table never overwrites a newer one.
+    /// Saves the tables. The caller must hold `listening`, so that older tables never overwrite
+    /// newer ones.
     fn save(&self) -> Result<(), Failure> {
-        let bytes = StateFile::encode(&lock(&self.directory));
+        let bytes = StateFile::encode(&lock(&self.tables));
         self.state_file
             .write(&bytes)
             .doing("saving the resolver's tables")
     }
 }
 
-/// Lets lookups in the network namespace at `path` wait instead of fail while no core runs. Cores of the first release did not see to that.
-/// The caller's own namespace is left alone, and one that is gone is no failure.
+/// Makes DNS lookups in the network namespace at `path` wait, rather than fail, while no core is
+/// running. Cores of the first release did not set this up. The caller's own namespace is skipped,
+/// and a missing namespace is not an error.
 pub fn hold_lookups(path: &Path) -> Result<(), Failure> {
     let doing = format!("holding name lookups in {}", path.display());
     let namespace = match namespace::open(path) {
@@ -193,19 +203,19 @@ pub fn hold_lookups(path: &Path) -> Result<(), Failure> {
         }
         other => File::from(other.doing(&doing)?),
     };
-    let own = std::fs::metadata("/proc/self/ns/net").doing(&doing)?;
-    if namespace.metadata().doing(&doing)?.ino() == own.ino() {
+    let own_namespace = std::fs::metadata("/proc/self/ns/net").doing(&doing)?;
+    if namespace.metadata().doing(&doing)?.ino() == own_namespace.ino() {
         return Ok(());
     }
     sockets::hold(&namespace.into()).doing(&doing)
 }
 
-/// Tells what was left out, and gives the failure when nothing was put.
-fn put(doing: &str, outcome: Result<Vec<String>, String>) -> Option<Failure> {
+/// Logs the entries that an upsert skipped, or returns the failure if it was rejected entirely.
+fn report_upsert(doing: &str, outcome: Result<Vec<String>, String>) -> Option<Failure> {
     match outcome {
-        Ok(left_out) => {
-            for why in left_out {
-                eprintln!("shoal-core: resolver: {doing}: left out: {why}");
+        Ok(skipped) => {
+            for reason in skipped {
+                eprintln!("shoal-core: resolver: {doing}: skipped: {reason}");
             }
             None
         }
@@ -213,7 +223,8 @@ fn put(doing: &str, outcome: Result<Vec<String>, String>) -> Option<Failure> {
     }
 }
 
-/// Locks; tables are whole between any two statements, so one that a panic left is as good.
+/// Locks a mutex, ignoring poisoning. The tables are consistent after every statement, so a panic
+/// cannot corrupt them.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -223,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shared_fixture_is_read_whole() {
+    fn the_shared_fixture_is_parsed_completely() {
         let text = include_str!("../../../../testdata/requests.json");
         let frames: Vec<serde_json::Value> = serde_json::from_str(text).expect("fixture");
         let frame = frames

@@ -1,14 +1,16 @@
-//! DNS messages, the part that a resolver of containers' names needs (RFC 1035, RFC 6891). Reading is bounds-checked and never follows a pointer forwards.
+//! The subset of the DNS message format that the container resolver needs (RFC 1035, RFC 6891).
+//! Parsing is bounds-checked and never follows compression pointers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// UDP answer without EDNS.
+/// The maximum size of a UDP response without EDNS.
 pub const PLAIN_UDP_BYTES_MAX: usize = 512;
-/// Largest UDP answer whatever the client allows; the loopback carries it whole.
+/// The maximum size of a UDP response, whatever the client advertises. It fits through the loopback
+/// device unfragmented.
 pub const EDNS_UDP_BYTES_MAX: usize = 4096;
-/// Largest message over TCP.
+/// The maximum size of a message over TCP.
 pub const MESSAGE_BYTES_MAX: usize = 65_535;
-/// Longest name, in its wire form.
+/// The maximum length of a name in wire format.
 const NAME_BYTES_MAX: usize = 255;
 const HEADER_BYTES: usize = 12;
 
@@ -27,7 +29,7 @@ const FLAG_RECURSION_DESIRED: u16 = 0x0100;
 const FLAG_RECURSION_AVAILABLE: u16 = 0x0080;
 const OPCODE_MASK: u16 = 0x7800;
 
-/// Answer codes; BADVERS is the extended one.
+/// DNS response codes. `BadVersion` is an extended code (BADVERS).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
     NoError = 0,
@@ -45,16 +47,18 @@ impl Code {
     }
 }
 
-/// A question that was read whole.
+/// A parsed DNS query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
     pub id: u16,
     flags: u16,
-    /// Lower-cased, labels joined by dots, no trailing dot; empty for the root. Bytes that are no letter, digit, `-` or `_` are written \DDD, so a dot inside a label is not taken for a boundary.
+    /// The name in lowercase, without a trailing dot, and empty for the root. Bytes other than
+    /// letters, digits, `-` and `_` are escaped as `\DDD`, so that a dot inside a label is not read
+    /// as a separator.
     pub name: String,
     pub kind: u16,
     pub class: u16,
-    /// The question as it came, for the answer: its letters keep their case.
+    /// The raw question section, which the response repeats with its original case.
     question: Vec<u8>,
     edns: Option<Edns>,
 }
@@ -65,34 +69,34 @@ struct Edns {
     version: u8,
 }
 
-/// Outcome of reading a packet.
+/// The result of parsing a packet.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Parsed {
     Query(Query),
-    /// To be answered with this, as it cannot be a good question.
+    /// The query is invalid. Send this error response.
     Refuse(Vec<u8>),
-    /// Not worth an answer: too short to have an id, or itself an answer.
+    /// Send nothing, because the packet is shorter than a header or is itself a response.
     Drop,
 }
 
-/// A record of an answer.
+/// A resource record in a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
     Address { address: IpAddr, ttl_seconds: u32 },
     Pointer { name: String, ttl_seconds: u32 },
 }
 
-/// Reads a packet.
+/// Parses a query packet.
 pub fn parse(packet: &[u8]) -> Parsed {
     let Some(header) = packet.get(..HEADER_BYTES) else {
         return Parsed::Drop;
     };
-    let field = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);
+    let field = |offset: usize| u16::from_be_bytes([header[offset], header[offset + 1]]);
     let (id, flags) = (field(0), field(2));
     if flags & FLAG_RESPONSE != 0 {
         return Parsed::Drop;
     }
-    let refuse = |code| Parsed::Refuse(bare(id, flags, code));
+    let refuse = |code| Parsed::Refuse(header_only_response(id, flags, code));
     if flags & OPCODE_MASK != 0 {
         return refuse(Code::NotImplemented);
     }
@@ -110,7 +114,7 @@ pub fn parse(packet: &[u8]) -> Parsed {
 }
 
 impl Query {
-    /// The largest UDP answer that this client takes.
+    /// Returns the maximum UDP response size for this client.
     pub fn udp_bytes_max(&self) -> usize {
         self.edns.map_or(PLAIN_UDP_BYTES_MAX, |edns| {
             edns.udp_bytes
@@ -118,7 +122,8 @@ impl Query {
         })
     }
 
-    /// The answer, with as many of the records as fit in `bytes_max`, and the TC bit when some did not.
+    /// Builds the response with as many records as fit in `bytes_max`, and sets the TC bit if some
+    /// do not.
     pub fn answer(&self, code: Code, records: &[Record], bytes_max: usize) -> Vec<u8> {
         let mut flags = FLAG_RESPONSE
             | FLAG_RECURSION_AVAILABLE
@@ -128,7 +133,7 @@ impl Query {
             flags |= FLAG_AUTHORITATIVE;
         }
         let opt = self.edns.map(|_| opt_record(code));
-        let room = bytes_max - opt.as_ref().map_or(0, Vec::len);
+        let records_max_len = bytes_max - opt.as_ref().map_or(0, Vec::len);
         let mut bytes = Vec::with_capacity(PLAIN_UDP_BYTES_MAX);
         bytes.extend_from_slice(&self.id.to_be_bytes());
         bytes.extend_from_slice(&[0; HEADER_BYTES - 2]);
@@ -137,7 +142,7 @@ impl Query {
         for record in records {
             let start = bytes.len();
             record.write(&mut bytes);
-            if bytes.len() > room || count == u16::MAX {
+            if bytes.len() > records_max_len || count == u16::MAX {
                 bytes.truncate(start);
                 flags |= FLAG_TRUNCATED;
                 break;
@@ -152,21 +157,22 @@ impl Query {
         bytes
     }
 
-    /// The answer when no server gives one.
+    /// Builds the SERVFAIL response for when no upstream server answers.
     pub fn failed(&self) -> Vec<u8> {
         self.answer(Code::ServerFailure, &[], MESSAGE_BYTES_MAX)
     }
 
-    /// The address that a reverse question asks about: `4.3.2.1.in-addr.arpa`, or 32 digits and `ip6.arpa`.
+    /// Returns the address in a reverse lookup: `4.3.2.1.in-addr.arpa`, or 32 hexadecimal digits
+    /// followed by `ip6.arpa`.
     pub fn reverse_address(&self) -> Option<IpAddr> {
         if let Some(digits) = self.name.strip_suffix(".ip6.arpa") {
             let mut bits = 0;
-            for (at, digit) in digits.split('.').enumerate() {
+            for (offset, digit) in digits.split('.').enumerate() {
                 let value = u128::from_str_radix(digit, 16).ok()?;
-                if at > 31 || digit.len() != 1 {
+                if offset > 31 || digit.len() != 1 {
                     return None;
                 }
-                bits |= value << (4 * at);
+                bits |= value << (4 * offset);
             }
             return (digits.len() == 63).then(|| Ipv6Addr::from_bits(bits).into());
         }
@@ -175,14 +181,15 @@ impl Query {
         Some(Ipv4Addr::new(d, c, b, a).into())
     }
 
-    /// The question with another id, as it was asked, for somebody else to answer. EDNS is kept.
+    /// Returns a copy of the query with a new ID, to send to an upstream server. EDNS is preserved.
     pub fn forward(&self, packet: &[u8], id: u16) -> Vec<u8> {
         let mut forwarded = packet.to_vec();
         forwarded[..2].copy_from_slice(&id.to_be_bytes());
         forwarded
     }
 
-    /// The packet with our id, when it answers this question as asked under `id`.
+    /// Checks that an upstream packet answers this query as forwarded under `id`, and returns it
+    /// with the client's ID.
     pub fn accept(&self, packet: &[u8], id: u16) -> Option<Vec<u8>> {
         let header = packet.get(..HEADER_BYTES)?;
         let flags = u16::from_be_bytes([header[2], header[3]]);
@@ -193,7 +200,7 @@ impl Query {
         let same = packet
             .get(HEADER_BYTES..HEADER_BYTES + self.question.len())
             .is_some_and(|question| question.eq_ignore_ascii_case(&self.question));
-        // A server that fails may leave the question out.
+        // An error response may omit the question.
         if !(same && questions == 1 || questions == 0 && flags & 0xf != 0) {
             return None;
         }
@@ -205,7 +212,7 @@ impl Query {
 
 impl Record {
     fn write(&self, out: &mut Vec<u8>) {
-        // The owner is the question's name, right after the header.
+        // The owner name is a pointer to the question's name, which follows the header.
         out.extend_from_slice(&[0xc0, HEADER_BYTES as u8]);
         let (kind, ttl_seconds, data) = match self {
             Self::Address {
@@ -229,7 +236,7 @@ impl Record {
     }
 }
 
-/// Whether a name has a wire form: labels of 1 to 63 bytes, 253 bytes in all.
+/// Returns whether a name can be encoded: labels of 1 to 63 bytes, and at most 253 bytes in total.
 pub fn is_valid_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX - 2 && name.split('.').all(|label| (1..=63).contains(&label.len()))
 }
@@ -237,15 +244,15 @@ pub fn is_valid_name(name: &str) -> bool {
 fn wire_name(name: &str) -> Vec<u8> {
     let mut wire = Vec::with_capacity(name.len() + 2);
     for label in name.split('.').filter(|label| !label.is_empty()) {
-        wire.push(u8::try_from(label.len()).expect("names were checked when they came in"));
+        wire.push(u8::try_from(label.len()).expect("names are validated on input"));
         wire.extend_from_slice(label.as_bytes());
     }
     wire.push(0);
     wire
 }
 
-/// An answer of only a header, for a packet whose question could not be read.
-fn bare(id: u16, flags: u16, code: Code) -> Vec<u8> {
+/// Builds a response with only a header, for a query whose question could not be parsed.
+fn header_only_response(id: u16, flags: u16, code: Code) -> Vec<u8> {
     let flags = FLAG_RESPONSE
         | FLAG_RECURSION_AVAILABLE
         | (flags & (OPCODE_MASK | FLAG_RECURSION_DESIRED))
@@ -266,17 +273,17 @@ fn opt_record(code: Code) -> Vec<u8> {
 }
 
 fn read_question(packet: &[u8], id: u16, flags: u16, records: usize) -> Option<Query> {
-    let mut at = HEADER_BYTES;
+    let mut offset = HEADER_BYTES;
     let mut name = String::new();
     loop {
-        let length = usize::from(*packet.get(at)?);
-        // Two high bits make it a pointer, and in the first name there is nothing to point back to.
+        let length = usize::from(*packet.get(offset)?);
+        // Reject compression pointers, because the first name has nothing to point back to.
         if length > 63 {
             return None;
         }
-        let label = packet.get(at + 1..at + 1 + length)?;
-        at += 1 + length;
-        if at - HEADER_BYTES > NAME_BYTES_MAX {
+        let label = packet.get(offset + 1..offset + 1 + length)?;
+        offset += 1 + length;
+        if offset - HEADER_BYTES > NAME_BYTES_MAX {
             return None;
         }
         if length == 0 {
@@ -287,15 +294,15 @@ fn read_question(packet: &[u8], id: u16, flags: u16, records: usize) -> Option<Q
         }
         push_label(&mut name, label);
     }
-    let tail = packet.get(at..at + 4)?;
+    let tail = packet.get(offset..offset + 4)?;
     Some(Query {
         id,
         flags,
         name,
         kind: u16::from_be_bytes([tail[0], tail[1]]),
         class: u16::from_be_bytes([tail[2], tail[3]]),
-        question: packet[HEADER_BYTES..at + 4].to_vec(),
-        edns: read_edns(packet, at + 4, records)?,
+        question: packet[HEADER_BYTES..offset + 4].to_vec(),
+        edns: read_edns(packet, offset + 4, records)?,
     })
 }
 
@@ -309,19 +316,20 @@ fn push_label(name: &mut String, label: &[u8]) {
     }
 }
 
-/// Walks the records after the question and finds the OPT one. None when they are malformed.
-fn read_edns(packet: &[u8], mut at: usize, records: usize) -> Option<Option<Edns>> {
+/// Scans the records after the question for the OPT record. The outer `None` means that they are
+/// malformed.
+fn read_edns(packet: &[u8], mut offset: usize, records: usize) -> Option<Option<Edns>> {
     let mut edns = None;
     for _ in 0..records {
-        let owner = at;
-        at = skip_name(packet, at)?;
-        let fixed = packet.get(at..at + 10)?;
+        let owner = offset;
+        offset = skip_name(packet, offset)?;
+        let fixed = packet.get(offset..offset + 10)?;
         let kind = u16::from_be_bytes([fixed[0], fixed[1]]);
         let length = usize::from(u16::from_be_bytes([fixed[8], fixed[9]]));
-        packet.get(at + 10..at + 10 + length)?;
-        at += 10 + length;
+        packet.get(offset + 10..offset + 10 + length)?;
+        offset += 10 + length;
         if kind == TYPE_OPT {
-            // At most one, owned by the root.
+            // There may be only one OPT record, and its name must be the root.
             if edns.is_some() || packet[owner] != 0 {
                 return None;
             }
@@ -334,14 +342,15 @@ fn read_edns(packet: &[u8], mut at: usize, records: usize) -> Option<Option<Edns
     Some(edns)
 }
 
-/// Where the name that starts at `at` ends. A pointer ends it; it need not be followed to be skipped.
-fn skip_name(packet: &[u8], mut at: usize) -> Option<usize> {
+/// Returns the offset after the name that starts at `offset`. A compression pointer ends a name and
+/// is not followed.
+fn skip_name(packet: &[u8], mut offset: usize) -> Option<usize> {
     loop {
-        let length = *packet.get(at)?;
+        let length = *packet.get(offset)?;
         match length {
-            0 => return Some(at + 1),
-            1..=63 => at += 1 + usize::from(length),
-            192..=255 => return packet.get(at + 1).map(|_| at + 2),
+            0 => return Some(offset + 1),
+            1..=63 => offset += 1 + usize::from(length),
+            192..=255 => return packet.get(offset + 1).map(|_| offset + 2),
             _ => return None,
         }
     }
@@ -385,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_read_in_lower_case_and_answered_in_its_own() {
+    fn a_name_is_parsed_in_lowercase_and_echoed_in_its_original_case() {
         let packet = question("Tasks.WEB.net", TYPE_A, None);
         let query = read(&packet);
         assert_eq!(
@@ -412,14 +421,14 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_does_not_fit_is_cut_and_says_so() {
+    fn an_oversized_response_is_truncated_and_sets_the_tc_bit() {
         let records: Vec<_> = (0..200)
             .map(|last| Record::Address {
                 address: Ipv4Addr::new(10, 0, 0, last).into(),
                 ttl_seconds: 0,
             })
             .collect();
-        for (edns, bytes_max, whole) in [
+        for (edns, bytes_max, is_complete) in [
             (None, 512, false),
             (Some(100), 512, false),
             (Some(1232), 1232, false),
@@ -430,9 +439,13 @@ mod tests {
             assert_eq!(query.udp_bytes_max(), bytes_max);
             let answer = query.answer(Code::NoError, &records, query.udp_bytes_max());
             assert!(answer.len() <= bytes_max, "{} {bytes_max}", answer.len());
-            assert_eq!(answer[2] & 2 == 0, whole, "truncated bit for {edns:?}");
+            assert_eq!(
+                answer[2] & 2 == 0,
+                is_complete,
+                "truncated bit for {edns:?}"
+            );
             let count = u16::from_be_bytes([answer[6], answer[7]]);
-            assert_eq!(count == 200, whole);
+            assert_eq!(count == 200, is_complete);
             assert!(count >= 29, "as many as fit, not {count}");
             assert_eq!(answer[11] == 1, edns.is_some(), "OPT in the answer");
         }
@@ -449,31 +462,35 @@ mod tests {
             long.extend([b'a'; 63]);
         }
         long.extend([0, 0, 1, 0, 1]);
-        let with = |at: usize, value: u8| {
+        let with_byte = |offset: usize, value: u8| {
             let mut packet = good.clone();
-            packet[at] = value;
+            packet[offset] = value;
             packet
         };
-        for (what, packet, code) in [
-            ("no question", with(5, 0), 1),
-            ("two questions", with(5, 2), 1),
+        for (case, packet, code) in [
+            ("no question", with_byte(5, 0), 1),
+            ("two questions", with_byte(5, 2), 1),
             ("pointer in the question", compressed, 1),
             ("name over 255 bytes", long, 1),
-            ("cut in the question", good[..15].to_vec(), 1),
-            ("cut in the OPT record", good[..good.len() - 1].to_vec(), 1),
-            ("more records than there are", with(11, 9), 1),
-            ("another opcode", with(2, 0x28), 4),
+            ("truncated in the question", good[..15].to_vec(), 1),
+            (
+                "truncated in the OPT record",
+                good[..good.len() - 1].to_vec(),
+                1,
+            ),
+            ("more records than there are", with_byte(11, 9), 1),
+            ("another opcode", with_byte(2, 0x28), 4),
         ] {
             match parse(&packet) {
                 Parsed::Refuse(answer) => {
-                    assert_eq!((answer[3] & 0xf, answer[2] & 0x80), (code, 0x80), "{what}")
+                    assert_eq!((answer[3] & 0xf, answer[2] & 0x80), (code, 0x80), "{case}")
                 }
-                other => panic!("{what}: {other:?}"),
+                other => panic!("{case}: {other:?}"),
             }
         }
-        assert_eq!(parse(&with(2, 0x80)), Parsed::Drop, "an answer");
-        assert_eq!(parse(&good[..11]), Parsed::Drop, "no whole header");
-        match parse(&with(good.len() - 5, 1)) {
+        assert_eq!(parse(&with_byte(2, 0x80)), Parsed::Drop, "an answer");
+        assert_eq!(parse(&good[..11]), Parsed::Drop, "incomplete header");
+        match parse(&with_byte(good.len() - 5, 1)) {
             Parsed::Refuse(answer) => assert_eq!(
                 (answer[3] & 0xf, answer[answer.len() - 6]),
                 (0, 1),
@@ -484,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bytes_make_the_reader_panic() {
+    fn random_input_never_panics_the_parser() {
         let mut state = 0x9e37_79b9_7f4a_7c15u64;
         let mut random = move || {
             state ^= state << 13;
@@ -500,8 +517,8 @@ mod tests {
             } else {
                 let mut packet = seed.clone();
                 for _ in 0..=random() % 4 {
-                    let at = (random() % packet.len() as u64) as usize;
-                    packet[at] = random() as u8;
+                    let offset = (random() % packet.len() as u64) as usize;
+                    packet[offset] = random() as u8;
                 }
                 packet.truncate((random() % 64) as usize + 4);
                 packet
@@ -522,19 +539,19 @@ mod tests {
     }
 
     #[test]
-    fn labels_with_odd_bytes_stay_apart_from_names() {
+    fn special_bytes_in_labels_are_escaped() {
         let mut packet = vec![0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 3, b'a', b'.', 0xff, 0];
         packet.extend([0, 1, 0, 1]);
         assert_eq!(read(&packet).name, "a\\046\\255");
     }
 
     #[test]
-    fn reverse_names_give_the_address() {
-        let six = format!("2.{}0.0.d.f.ip6.arpa", "0.".repeat(27));
+    fn reverse_names_are_parsed_into_addresses() {
+        let ipv6_name = format!("2.{}0.0.d.f.ip6.arpa", "0.".repeat(27));
         for (name, address) in [
             ("3.1.0.10.in-addr.arpa", Some("10.0.1.3")),
-            (six.as_str(), Some("fd00::2")),
-            (&six[2..], None),
+            (ipv6_name.as_str(), Some("fd00::2")),
+            (&ipv6_name[2..], None),
             ("x.0.ip6.arpa", None),
             ("1.0.10.in-addr.arpa", None),
             ("web", None),
@@ -552,14 +569,18 @@ mod tests {
     fn only_the_answer_to_this_question_is_accepted() {
         let packet = question("example.org", TYPE_A, None);
         let query = read(&packet);
-        let asked = query.forward(&packet, 777);
-        assert_eq!(query.accept(&asked, 777), None, "a question is no answer");
-        let mut answer = asked.clone();
+        let forwarded_query = query.forward(&packet, 777);
+        assert_eq!(
+            query.accept(&forwarded_query, 777),
+            None,
+            "a query is not a response"
+        );
+        let mut answer = forwarded_query.clone();
         answer[2] |= 0x80;
         assert_eq!(query.accept(&answer, 778), None, "another id");
         assert_eq!(&query.accept(&answer, 777).unwrap()[..2], &[0x12, 0x34]);
         answer[13] = b'E';
-        assert!(query.accept(&answer, 777).is_some(), "case does not count");
+        assert!(query.accept(&answer, 777).is_some(), "case is ignored");
         answer[13] = b'x';
         assert_eq!(query.accept(&answer, 777), None, "another name");
     }

@@ -1,4 +1,4 @@
-//! Waiting for many sockets at once: epoll, and an eventfd that ends the wait.
+//! A small epoll wrapper, and an eventfd for waking it from another thread.
 
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
@@ -8,17 +8,18 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-/// Readiness of a socket. A failed one is ready to be read, so that the next call on it tells why.
+/// The readiness of a socket. A socket with an error counts as readable, so that the next read
+/// returns the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Readiness {
     pub token: u64,
     pub read: bool,
 }
 
-/// Most sockets told at once.
+/// The maximum number of events per wait.
 const EVENTS_MAX: usize = 256;
 
-/// A set of sockets, each with a token. A socket leaves the set when it is closed.
+/// A set of sockets, each identified by a token. Closing a socket removes it from the set.
 pub struct Poll {
     epoll: OwnedFd,
 }
@@ -40,7 +41,7 @@ impl Poll {
         Ok(epoll::modify(&self.epoll, socket, token, interest)?)
     }
 
-    /// Waits until a socket is ready or the time is over; None waits for ever.
+    /// Waits until a socket is ready or the timeout expires. `None` waits indefinitely.
     pub fn wait(&self, time: Option<Duration>) -> io::Result<Vec<Readiness>> {
         let time = time.and_then(|time| Timespec::try_from(time).ok());
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS_MAX);
@@ -60,7 +61,7 @@ impl Poll {
     }
 }
 
-/// Ends a wait from another thread.
+/// Interrupts a wait from another thread.
 pub struct Waker {
     event: OwnedFd,
 }
@@ -72,12 +73,12 @@ impl Waker {
     }
 
     pub fn wake(&self) {
-        // It fails only when the counter is full, and then the wait ends anyway.
+        // This fails only if the counter is full, in which case a wakeup is already pending.
         rustix::io::write(&self.event, &1u64.to_ne_bytes()).ok();
     }
 
     pub fn clear(&self) {
-        // It fails only when nobody has woken, which is as good.
+        // This fails only if there is no wakeup to clear.
         rustix::io::read(&self.event, &mut [0u8; 8]).ok();
     }
 }

@@ -1,10 +1,11 @@
-//! The thread that answers: one wait for the sockets of all containers, their connections and the questions on their way to other servers.
+//! The resolver's server thread. One event loop handles the sockets and TCP connections of all
+//! containers, and the queries forwarded upstream.
 
 use super::lock;
 use super::packet::{MESSAGE_BYTES_MAX, Parsed, parse};
 use super::poll::{Poll, Readiness, Waker};
 use super::sockets;
-use super::upstream::{Asked, Pending, Progress, ReplyTo, framed, unframed};
+use super::upstream::{Pending, Progress, ReplyTo, UpstreamQuery, framed, unframed};
 use super::zones::{Answer, Upstreams, Zones};
 use rustix::event::epoll::EventFlags;
 use std::collections::{BTreeSet, HashMap};
@@ -16,29 +17,31 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Most questions on their way to other servers, of all containers and of one.
+/// The maximum number of upstream queries in flight, in total and per container.
 const OUTSTANDING_MAX: usize = 1024;
-const OUTSTANDING_OF_ONE_MAX: usize = 256;
-/// Most TCP connections, of all containers and of one.
+const OUTSTANDING_PER_CONTAINER_MAX: usize = 256;
+/// The maximum number of TCP connections, in total and per container.
 const CONNECTIONS_MAX: usize = 1024;
-const CONNECTIONS_OF_ONE_MAX: usize = 32;
-/// A connection on which nothing is asked for this long is closed.
+const CONNECTIONS_PER_CONTAINER_MAX: usize = 32;
+/// A connection is closed after this long without a query.
 const CONNECTION_IDLE_MAX: Duration = Duration::from_secs(10);
-/// Most packets that one socket gives before the others have their turn.
-const PACKETS_PER_TURN_MAX: usize = 64;
-/// Answers that a client of TCP does not take; more, and it is cut off.
+/// The maximum number of packets or connections taken from one socket per event, so that others are
+/// not starved.
+const PACKETS_PER_EVENT_MAX: usize = 64;
+/// The maximum amount of unsent output for a TCP client. Beyond that, the client is disconnected.
 const OUTPUT_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 const WAKE_TOKEN: u64 = 0;
 
-/// Requests of the managing side to the thread.
+/// A command to the server thread.
 pub enum Command {
-    /// Answers on these sockets for a container with this namespace, in place of any that it had.
+    /// Serves a container on these sockets, replacing any that it had. The descriptor is its
+    /// network namespace.
     Open(String, OwnedFd, UdpSocket, TcpListener),
     Close(String),
     Stop,
 }
 
-/// The thread, from outside. It ends when this is dropped.
+/// A handle to the server thread. Dropping it stops the thread.
 pub struct Server {
     commands: Sender<Command>,
     waker: Arc<Waker>,
@@ -47,26 +50,26 @@ pub struct Server {
 
 impl Server {
     /// Starts the thread in the calling thread's network namespace.
-    pub fn start(directory: Arc<Mutex<Zones>>) -> io::Result<Self> {
+    pub fn start(tables: Arc<Mutex<Zones>>) -> io::Result<Self> {
         let (commands, received) = mpsc::channel();
         let waker = Arc::new(Waker::new()?);
         let poll = Poll::new()?;
         poll.add(&waker.as_ref(), WAKE_TOKEN, EventFlags::IN)?;
-        let mut turn = Turn {
+        let mut event_loop = EventLoop {
             poll,
-            directory,
+            tables,
             namespaces: HashMap::new(),
             sources: HashMap::new(),
             deadlines: BTreeSet::new(),
             next_token: WAKE_TOKEN + 1,
             random: Random::new()?,
             buffer: vec![0; MESSAGE_BYTES_MAX],
-            ended: Vec::new(),
+            completed: Vec::new(),
         };
-        let of_thread = Arc::clone(&waker);
+        let thread_waker = Arc::clone(&waker);
         let thread = thread::Builder::new()
             .name("resolver".into())
-            .spawn(move || turn.run(&received, &of_thread))?;
+            .spawn(move || event_loop.run(&received, &thread_waker))?;
         Ok(Self {
             commands,
             waker,
@@ -74,7 +77,7 @@ impl Server {
         })
     }
 
-    /// Hands a command over; it is carried out soon.
+    /// Sends a command, which the thread executes asynchronously.
     pub fn send(&self, command: Command) {
         self.commands
             .send(command)
@@ -92,12 +95,12 @@ impl Drop for Server {
     }
 }
 
-/// The socket that a token stands for; the first two with their container.
+/// The socket behind a poll token. The string in the first two variants is the container ID.
 enum Source {
     Datagrams(String, UdpSocket),
     Listener(String, TcpListener),
     Connection(Connection),
-    Asked(Box<Asked>),
+    UpstreamQuery(Box<UpstreamQuery>),
 }
 
 impl Source {
@@ -105,7 +108,7 @@ impl Source {
         match self {
             Self::Datagrams(container, _) | Self::Listener(container, _) => container,
             Self::Connection(connection) => &connection.container,
-            Self::Asked(asked) => &asked.pending.container,
+            Self::UpstreamQuery(upstream_query) => &upstream_query.pending.container,
         }
     }
 
@@ -113,7 +116,7 @@ impl Source {
         match self {
             Self::Datagrams(..) | Self::Listener(..) => None,
             Self::Connection(connection) => Some(connection.deadline),
-            Self::Asked(asked) => Some(asked.deadline),
+            Self::UpstreamQuery(upstream_query) => Some(upstream_query.deadline),
         }
     }
 }
@@ -123,37 +126,38 @@ struct Connection {
     stream: TcpStream,
     input: Vec<u8>,
     output: Vec<u8>,
-    /// Questions of it that are on their way to other servers.
+    /// The number of this connection's queries that are waiting for an upstream server.
     waiting: usize,
-    /// The client sends no more.
+    /// Whether the client has closed its write side.
     finished: bool,
     deadline: Instant,
 }
 
-/// Fate of a packet.
+/// How a query packet is answered.
 enum Reply {
     Now(Vec<u8>),
-    /// Its question is on its way to another server.
+    /// The query has been forwarded upstream.
     Later,
     Never,
 }
 
-/// The thread's own state.
-struct Turn {
+/// The state of the server thread.
+struct EventLoop {
     poll: Poll,
-    directory: Arc<Mutex<Zones>>,
-    /// Of each container that asks.
+    tables: Arc<Mutex<Zones>>,
+    /// The network namespace of each client container.
     namespaces: HashMap<String, Arc<OwnedFd>>,
     sources: HashMap<u64, Source>,
     deadlines: BTreeSet<(Instant, u64)>,
     next_token: u64,
     random: Random,
     buffer: Vec<u8>,
-    /// Questions that no server answered, to be told so after the source at hand is put back.
-    ended: Vec<(ReplyTo, Vec<u8>)>,
+    /// Responses to forwarded queries. They are sent once the source being handled is back in
+    /// `sources`.
+    completed: Vec<(ReplyTo, Vec<u8>)>,
 }
 
-impl Turn {
+impl EventLoop {
     fn run(&mut self, commands: &Receiver<Command>, waker: &Waker) {
         loop {
             let now = Instant::now();
@@ -161,10 +165,7 @@ impl Turn {
                 .deadlines
                 .first()
                 .map(|(deadline, _)| deadline.saturating_duration_since(now));
-            let ready = self
-                .poll
-                .wait(time)
-                .expect("the set of sockets is ours and open");
+            let ready = self.poll.wait(time).expect("the epoll descriptor is valid");
             for event in ready {
                 if event.token == WAKE_TOKEN {
                     waker.clear();
@@ -183,7 +184,7 @@ impl Turn {
                 }
             }
             self.expire();
-            self.tell_ended();
+            self.send_completed();
         }
     }
 
@@ -195,7 +196,7 @@ impl Turn {
         ] {
             if !self.insert(source) {
                 eprintln!(
-                    "shoal-core: resolver: cannot wait for container {container}: out of memory for the set of sockets"
+                    "shoal-core: resolver: cannot poll the sockets of container {container}: out of memory for the epoll set"
                 );
             }
         }
@@ -210,14 +211,16 @@ impl Turn {
             .retain(|(_, token)| sources.contains_key(token));
     }
 
-    /// Waits for a new source; false when that cannot be done.
+    /// Registers a new source with the poll set. Returns false if that fails.
     fn insert(&mut self, source: Source) -> bool {
         let (poll, token) = (&self.poll, self.next_token);
         let added = match &source {
             Source::Datagrams(_, socket) => poll.add(socket, token, EventFlags::IN),
             Source::Listener(_, listener) => poll.add(listener, token, EventFlags::IN),
             Source::Connection(connection) => poll.add(&connection.stream, token, EventFlags::IN),
-            Source::Asked(asked) => poll.add(asked.as_ref(), token, asked.interest()),
+            Source::UpstreamQuery(upstream_query) => {
+                poll.add(upstream_query.as_ref(), token, upstream_query.interest())
+            }
         };
         self.next_token += 1;
         added.map(|()| self.put(token, source)).is_ok()
@@ -237,22 +240,25 @@ impl Turn {
         Some(source)
     }
 
-    /// The number of sources of a kind: of all containers, and of this one.
+    /// Counts the sources of a kind, in total and for this container.
     fn count(&self, container: &str, is_kind: fn(&Source) -> bool) -> (usize, usize) {
-        let all = self.sources.values().filter(|source| is_kind(source));
-        let own = all.clone().filter(|source| source.container() == container);
-        (all.count(), own.count())
+        let total = self.sources.values().filter(|source| is_kind(source));
+        let for_container = total
+            .clone()
+            .filter(|source| source.container() == container);
+        (total.count(), for_container.count())
     }
 
-    /// Handles one ready socket. It is taken out meanwhile, so that answering may change the others.
+    /// Handles one ready socket. Its source is temporarily removed from the map, so that the
+    /// handler can modify the others.
     fn handle(&mut self, event: Readiness) {
-        // A token of this round may be of a source that an earlier one has closed.
+        // An earlier event in this batch may have closed the source.
         let Some(source) = self.take(event.token) else {
             return;
         };
         let kept = match source {
             Source::Datagrams(ref container, ref socket) => {
-                self.datagrams(event.token, container, socket);
+                self.serve_datagrams(event.token, container, socket);
                 Some(source)
             }
             Source::Listener(ref container, ref listener) => {
@@ -260,19 +266,21 @@ impl Turn {
                 Some(source)
             }
             Source::Connection(mut connection) => {
-                let open = self.converse(event, &mut connection);
+                let open = self.serve_connection(event, &mut connection);
                 open.then_some(Source::Connection(connection))
             }
-            Source::Asked(asked) => self.asked(event.token, asked),
+            Source::UpstreamQuery(upstream_query) => {
+                self.advance_upstream(event.token, upstream_query)
+            }
         };
         if let Some(source) = kept {
             self.put(event.token, source);
         }
-        self.tell_ended();
+        self.send_completed();
     }
 
-    fn datagrams(&mut self, token: u64, container: &str, socket: &UdpSocket) {
-        for _ in 0..PACKETS_PER_TURN_MAX {
+    fn serve_datagrams(&mut self, token: u64, container: &str, socket: &UdpSocket) {
+        for _ in 0..PACKETS_PER_EVENT_MAX {
             let mut buffer = std::mem::take(&mut self.buffer);
             let received = socket.recv_from(&mut buffer);
             if let Ok((length, peer)) = received
@@ -285,7 +293,7 @@ impl Turn {
                     },
                 )
             {
-                // A datagram that cannot be sent is a lost one: the client asks again.
+                // Ignore send errors: the client retries, as it would for a lost datagram.
                 let _lost = socket.send_to(&bytes, peer);
             }
             self.buffer = buffer;
@@ -295,7 +303,7 @@ impl Turn {
         }
     }
 
-    /// Answers a packet, or sends its question on.
+    /// Answers a query, or forwards it upstream.
     fn reply(&mut self, container: &str, packet: &[u8], reply_to: ReplyTo) -> Reply {
         let query = match parse(packet) {
             Parsed::Query(query) => query,
@@ -303,7 +311,7 @@ impl Turn {
             Parsed::Drop => return Reply::Never,
         };
         let random = &mut self.random;
-        let answer = lock(&self.directory).answer(container, &query, &mut || random.next());
+        let answer = lock(&self.tables).answer(container, &query, &mut || random.next());
         match answer {
             Answer::Reply { code, records } => {
                 let bytes_max = match reply_to {
@@ -312,55 +320,68 @@ impl Turn {
                 };
                 Reply::Now(query.answer(code, &records, bytes_max))
             }
-            Answer::Forward(_) if !self.may_ask(container) => Reply::Now(query.failed()),
+            Answer::Forward(_) if !self.can_forward(container) => Reply::Now(query.failed()),
             Answer::Forward(Upstreams { servers, inside }) => {
                 let namespace = self.namespaces.get(container).filter(|_| inside).cloned();
                 let container = container.to_owned();
                 let pending = Pending::new(container, query, packet, reply_to, servers, namespace);
-                self.ask(pending);
+                self.forward(pending);
                 Reply::Later
             }
         }
     }
 
-    fn may_ask(&self, container: &str) -> bool {
-        let (all, own) = self.count(container, |source| matches!(source, Source::Asked(_)));
-        all < OUTSTANDING_MAX && own < OUTSTANDING_OF_ONE_MAX
+    fn can_forward(&self, container: &str) -> bool {
+        let (total, for_container) = self.count(container, |source| {
+            matches!(source, Source::UpstreamQuery(_))
+        });
+        total < OUTSTANDING_MAX && for_container < OUTSTANDING_PER_CONTAINER_MAX
     }
 
-    fn ask(&mut self, pending: Pending) {
+    fn forward(&mut self, pending: Pending) {
         let reply_to = pending.reply_to;
         let answer = match pending.ask(Instant::now()) {
-            Ok(asked) => {
-                let unasked = asked.pending.failed();
-                if self.insert(Source::Asked(Box::new(asked))) {
+            Ok(upstream_query) => {
+                let failure_response = upstream_query.pending.failed();
+                if self.insert(Source::UpstreamQuery(Box::new(upstream_query))) {
                     return;
                 }
-                unasked
+                failure_response
             }
             Err(answer) => answer,
         };
-        self.ended.push((reply_to, answer));
+        self.completed.push((reply_to, answer));
     }
 
-    /// Goes on with a question at another server; gives it back while it waits.
-    fn asked(&mut self, token: u64, mut asked: Box<Asked>) -> Option<Source> {
-        match asked.advance(&mut self.buffer) {
-            Progress::Wait if self.poll.change(&*asked, token, asked.interest()).is_ok() => {
-                return Some(Source::Asked(asked));
+    /// Advances an upstream query. Returns its source if it is still waiting.
+    fn advance_upstream(
+        &mut self,
+        token: u64,
+        mut upstream_query: Box<UpstreamQuery>,
+    ) -> Option<Source> {
+        match upstream_query.advance(&mut self.buffer) {
+            Progress::Wait
+                if self
+                    .poll
+                    .change(&*upstream_query, token, upstream_query.interest())
+                    .is_ok() =>
+            {
+                return Some(Source::UpstreamQuery(upstream_query));
             }
-            Progress::Answer(answer) => self.ended.push((asked.pending.reply_to, answer)),
-            Progress::Wait | Progress::Failed => self.ask(asked.pending),
+            Progress::Answer(answer) => self
+                .completed
+                .push((upstream_query.pending.reply_to, answer)),
+            Progress::Wait | Progress::Failed => self.forward(upstream_query.pending),
         }
         None
     }
 
-    fn tell_ended(&mut self) {
-        for (reply_to, answer) in std::mem::take(&mut self.ended) {
+    fn send_completed(&mut self) {
+        for (reply_to, answer) in std::mem::take(&mut self.completed) {
             match reply_to {
                 ReplyTo::Datagram { socket, peer } => {
                     if let Some(Source::Datagrams(_, socket)) = self.sources.get(&socket) {
-                        // A datagram that cannot be sent is a lost one: the client asks again.
+                        // Ignore send errors: the client retries, as it would for a lost datagram.
                         let _lost = socket.send_to(&answer, peer);
                     }
                 }
@@ -378,14 +399,16 @@ impl Turn {
     }
 
     fn accept(&mut self, container: &str, listener: &TcpListener) {
-        let (mut all, mut own) = self.count(container, |one| matches!(one, Source::Connection(_)));
-        for _ in 0..PACKETS_PER_TURN_MAX {
+        let (mut total, mut for_container) =
+            self.count(container, |source| matches!(source, Source::Connection(_)));
+        for _ in 0..PACKETS_PER_EVENT_MAX {
             let Ok((stream, _)) = listener.accept() else {
                 return;
             };
-            // Over the limit it is closed at once, which the client sees; not accepting it would wake us for ever.
-            if all >= CONNECTIONS_MAX
-                || own >= CONNECTIONS_OF_ONE_MAX
+            // Accept and close connections over the limit. Left in the queue, they would keep
+            // waking the loop.
+            if total >= CONNECTIONS_MAX
+                || for_container >= CONNECTIONS_PER_CONTAINER_MAX
                 || stream.set_nonblocking(true).is_err()
             {
                 continue;
@@ -401,15 +424,15 @@ impl Turn {
                 deadline,
             };
             if self.insert(Source::Connection(connection)) {
-                all += 1;
-                own += 1;
+                total += 1;
+                for_container += 1;
             }
         }
     }
 
-    /// Reads what a connection asks, answers, and writes; false when it is over.
-    fn converse(&mut self, event: Readiness, connection: &mut Connection) -> bool {
-        // A client that is done and owed nothing more to write is waited for by nothing but its failure.
+    /// Reads and answers the queries on a TCP connection. Returns false if it should be closed.
+    fn serve_connection(&mut self, event: Readiness, connection: &mut Connection) -> bool {
+        // With its input closed and no output pending, a connection can only be woken by an error.
         if connection.finished && connection.output.is_empty() {
             return false;
         }
@@ -440,7 +463,7 @@ impl Turn {
                 Reply::Never => return false,
             }
             if connection.output.len() > OUTPUT_BYTES_MAX
-                || connection.waiting > OUTSTANDING_OF_ONE_MAX
+                || connection.waiting > OUTSTANDING_PER_CONTAINER_MAX
             {
                 return false;
             }
@@ -448,22 +471,23 @@ impl Turn {
         connection.flush(&self.poll, event.token)
     }
 
-    /// Moves questions whose server took too long to the next, and closes idle connections.
+    /// Retries timed-out queries on the next upstream server, and closes idle connections.
     fn expire(&mut self) {
         let now = Instant::now();
         while let Some(&(deadline, token)) = self.deadlines.first()
             && deadline <= now
         {
             self.deadlines.remove(&(deadline, token));
-            if let Some(Source::Asked(asked)) = self.sources.remove(&token) {
-                self.ask(asked.pending);
+            if let Some(Source::UpstreamQuery(upstream_query)) = self.sources.remove(&token) {
+                self.forward(upstream_query.pending);
             }
         }
     }
 }
 
 impl Connection {
-    /// Writes what it can and waits for the rest; false when the connection is over.
+    /// Writes as much output as possible and updates the poll interest. Returns false if the
+    /// connection should be closed.
     fn flush(&mut self, poll: &Poll, token: u64) -> bool {
         while !self.output.is_empty() {
             match self.stream.write(&self.output) {
@@ -476,7 +500,7 @@ impl Connection {
         if self.finished && self.output.is_empty() && self.waiting == 0 {
             return false;
         }
-        // Failures are told whatever else is waited for.
+        // epoll always reports errors, even with an empty interest set.
         let mut interest = EventFlags::empty();
         interest.set(EventFlags::IN, !self.finished);
         interest.set(EventFlags::OUT, !self.output.is_empty());
@@ -484,12 +508,12 @@ impl Connection {
     }
 }
 
-/// Numbers for spreading load; not for secrets.
+/// A xorshift generator for load balancing. It is not cryptographically secure.
 struct Random(u64);
 
 impl Random {
     fn new() -> io::Result<Self> {
-        // Odd, so that it is never the one state that xorshift cannot leave.
+        // Make the seed odd, because xorshift never leaves the zero state.
         Ok(Self(u64::from_ne_bytes(sockets::random_bytes()?) | 1))
     }
 

@@ -34,7 +34,7 @@ pub struct Pending {
 }
 
 /// A question at one server.
-pub struct Asked {
+pub struct UpstreamQuery {
     pub pending: Pending,
     pub deadline: Instant,
     id: u16,
@@ -85,10 +85,10 @@ impl Pending {
     }
 
     /// Asks the next server that can be sent to; gives what the client is told when no server is left.
-    pub fn ask(mut self, now: Instant) -> Result<Asked, Vec<u8>> {
+    pub fn ask(mut self, now: Instant) -> Result<UpstreamQuery, Vec<u8>> {
         while let Some(server) = self.servers.next() {
             if let Ok((id, socket)) = self.send(server) {
-                return Ok(Asked {
+                return Ok(UpstreamQuery {
                     deadline: now + ANSWER_TIME_MAX,
                     pending: self,
                     id,
@@ -126,7 +126,7 @@ impl Pending {
     }
 }
 
-impl Asked {
+impl UpstreamQuery {
     pub fn interest(&self) -> EventFlags {
         match &self.socket {
             Socket::Tcp { output, .. } if !output.is_empty() => EventFlags::OUT,
@@ -189,7 +189,7 @@ impl Asked {
     }
 }
 
-impl AsFd for Asked {
+impl AsFd for UpstreamQuery {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match &self.socket {
             Socket::Udp(socket) => socket.as_fd(),
