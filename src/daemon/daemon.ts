@@ -159,7 +159,7 @@ async function openNode(
     describe: (place) => describeNode(config, host, place, encryption, parts.ownNetworks),
     openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
-    blobs: (...request) => sources.blobs.answer(...request),
+    blobs: (...request) => sources.blobs.handleRequest(...request),
     findImage: sources.findImage,
     engine: serveManager,
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),

@@ -7,7 +7,7 @@ import type { TaskImages } from "../image/format/task-images.ts";
 import type { RegistryClient } from "../image/registry-client/client.ts";
 import { type FindImage, ImageNameClient } from "../image/store/content/image-names.ts";
 import { PeerBlobs } from "../image/store/content/peer-blobs.ts";
-import { findNamed, findPeers } from "../image/store/content/peer-images.ts";
+import { findImageByName, findPeers } from "../image/store/content/peer-images.ts";
 import { systemClock as clock } from "../io/host/system-clock.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
@@ -37,7 +37,7 @@ export function imageSources(
   const peers = managersAsPeers(swarm);
   const blobs = new PeerBlobs(images, clock);
   const findImage = findOnManagers(swarm, blobs);
-  const names = new ImageNameClient((...question) => findNamed(peers, ...question));
+  const names = new ImageNameClient((...question) => findImageByName(peers, ...question));
   const common = { images, client, clock, log };
   return {
     blobs,
@@ -57,7 +57,7 @@ export function imageSources(
     }),
     sharingSession: (options) => ({
       ...options,
-      connect: async (...target) => names.share(await options.connect(...target)),
+      connect: async (...target) => names.wrapChannel(await options.connect(...target)),
     }),
   };
 }

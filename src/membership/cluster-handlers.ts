@@ -50,7 +50,7 @@ export function clusterHandlers(parts: {
       if (manager === undefined) {
         channel.send({ kind: "goodbye", reason: "not-leader", leader: parts.anyManager() });
         channel.close("not a manager");
-      } else manager.acceptSession(parts.imageNames.share(channel), peer, address);
+      } else manager.acceptSession(parts.imageNames.wrapChannel(channel), peer, address);
     },
     relay(socket, peer) {
       const manager = parts.parts()?.manager;

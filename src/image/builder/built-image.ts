@@ -15,7 +15,7 @@ import {
   parseReference,
   withDefaultTag,
 } from "../format/reference.ts";
-import { digestOf } from "../store/content/content-store.ts";
+import { computeDigest } from "../store/content/content-store.ts";
 
 export function createBuiltImage(
   { file, parentId }: StageState,
@@ -87,7 +87,7 @@ function getOrCreateManifest({ manifest, config, layers }: ImageContents) {
     layers: layers.map(({ blob }) => ({ ...blob, mediaType: ociLayerType(blob.mediaType) })),
   };
   const bytes = new TextEncoder().encode(JSON.stringify(generated));
-  return { descriptor: { mediaType, digest: digestOf(bytes), size: bytes.byteLength }, bytes };
+  return { descriptor: { mediaType, digest: computeDigest(bytes), size: bytes.byteLength }, bytes };
 }
 
 function ociLayerType(mediaType: string): string {

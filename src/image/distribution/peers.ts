@@ -6,7 +6,7 @@ import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
 import type { FindImage } from "../store/content/image-names.ts";
 import type { PeerBlobs } from "../store/content/peer-blobs.ts";
-import { findNamed, newestOf, type PeerOptions } from "../store/content/peer-images.ts";
+import { findImageByName, newestImage, type PeerOptions } from "../store/content/peer-images.ts";
 
 export function managersAsPeers(swarm: () => SwarmNode): PeerOptions {
   return {
@@ -29,12 +29,15 @@ export function findOnManagers(swarm: () => SwarmNode, localBlobs: PeerBlobs): F
   const addresses = () =>
     managersToQuery(swarm().manager().store.view().table("nodes").all(), swarm().state()?.nodeId);
   return async (name, platform, signal) => {
-    const localResult = localBlobs.named(name, platform).catch((error: unknown) => {
+    const localResult = localBlobs.findByName(name, platform).catch((error: unknown) => {
       if (!(error instanceof ShoalError)) throw error;
       return null;
     });
-    return newestOf(
-      await Promise.all([localResult, findNamed({ ...peers, addresses }, name, platform, signal)]),
+    return newestImage(
+      await Promise.all([
+        localResult,
+        findImageByName({ ...peers, addresses }, name, platform, signal),
+      ]),
     );
   };
 }

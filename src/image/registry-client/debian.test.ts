@@ -9,7 +9,7 @@ import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { parseReference } from "../format/reference.ts";
-import { digestOf } from "../store/content/content-store.ts";
+import { computeDigest } from "../store/content/content-store.ts";
 import { RegistryClient } from "./client.ts";
 import { inspectDistribution } from "./distribution.ts";
 import { Repository } from "./repository.ts";
@@ -34,7 +34,7 @@ const config = Buffer.from('{"os":"linux","architecture":"amd64"}');
 const type = "application/vnd.docker.distribution.manifest.v2+json";
 const blobOf = (bytes: Uint8Array) => ({
   mediaType: "application/octet-stream",
-  digest: digestOf(bytes),
+  digest: computeDigest(bytes),
   size: bytes.length,
 });
 const manifest = Buffer.from(
@@ -93,7 +93,7 @@ async function push(host: string, headers: Readonly<Record<string, string>>): Pr
     const empty = new Uint8Array();
     const begun = await send("POST", `${repository}/blobs/uploads/`, empty, "application/x");
     const url = new URL(begun.headers.get("location") ?? "", repository);
-    url.searchParams.set("digest", digestOf(bytes));
+    url.searchParams.set("digest", computeDigest(bytes));
     await send("PUT", url.href, bytes, "application/octet-stream");
   }
   await send("PUT", `${repository}/manifests/1`, manifest, type);
@@ -107,7 +107,7 @@ test.skipIf(!hasDebianRegistry)(
   async () => {
     const source = repository(open, null);
     expect(await inspectDistribution(source, "1", signal)).toEqual({
-      descriptor: { mediaType: type, digest: digestOf(manifest), size: manifest.length },
+      descriptor: { mediaType: type, digest: computeDigest(manifest), size: manifest.length },
       platforms: [{ os: "linux", architecture: "amd64", variant: "" }],
     });
     expect(await source.tags(signal)).toEqual(["1"]);
@@ -130,7 +130,7 @@ test.skipIf(!hasDebianRegistry)(
       code: "unauthorized",
     });
     const found = await repository(closed, ana).manifest("1", signal);
-    expect(found.descriptor.digest).toBe(digestOf(manifest));
+    expect(found.descriptor.digest).toBe(computeDigest(manifest));
     expect(await client.login(closed, ana, signal)).toBe("");
     await expect(client.login(closed, wrong, signal)).rejects.toThrow("status: 401 Unauthorized");
   },

@@ -16,7 +16,7 @@ import {
   type StoredManifest,
   withManifest,
 } from "../format/repository.ts";
-import { digestOf } from "../store/content/content-store.ts";
+import { computeDigest } from "../store/content/content-store.ts";
 import { hubFreshMs, hubTimeoutMs, lastUsedResolutionMs } from "./limits.ts";
 import { type BlobDependencies, fetchReferencedBlob } from "./referenced-blobs.ts";
 import type { Upstream } from "./registry.ts";
@@ -67,7 +67,7 @@ export class HubCopies implements Upstream {
       const signal = AbortSignal.any([this.#options.signal, AbortSignal.timeout(hubTimeoutMs)]);
       const { descriptor, bytes } = await source(name).manifest(reference, signal);
       const { manifests: _, sizes: __, ...info } = readManifest(bytes, descriptor.mediaType);
-      const sha256 = digestOf(bytes);
+      const sha256 = computeDigest(bytes);
       const size = bytes.byteLength;
       const stored = { ...info, digest: sha256, sha256, size, usedMs: clock.now(), swarm: null };
       const tags = isRegistryDigest(reference) ? [] : [reference];

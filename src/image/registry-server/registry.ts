@@ -17,7 +17,7 @@ import {
   withoutManifest,
   withoutTag,
 } from "../format/repository.ts";
-import { digestOf } from "../store/content/content-store.ts";
+import { computeDigest } from "../store/content/content-store.ts";
 import { RegistryError } from "./errors.ts";
 import { retentionMs } from "./limits.ts";
 import type { Repositories } from "./repositories.ts";
@@ -109,7 +109,7 @@ export class HostedRegistry {
     const { repositories, blobs, clock, swarm } = this.#dependencies;
     this.#requireWritable(name);
     const info = parseManifestInfo(bytes, type);
-    const sha256 = digestOf(bytes);
+    const sha256 = computeDigest(bytes);
     const byDigest = isRegistryDigest(reference);
     const found = reference.startsWith("sha512:") ? sha512Digest(bytes) : sha256;
     if (byDigest && found !== reference) {

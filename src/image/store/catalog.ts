@@ -19,9 +19,9 @@ import { BlobFetcher, partialRetentionMs } from "./content/blob-fetch.ts";
 import { openContentStore } from "./content/content-store.ts";
 import { Holds } from "./holds.ts";
 import { LayerCache, type Unpack } from "./layers/layer-cache.ts";
-import { ownChains } from "./layers/layer-chains.ts";
+import { unsharedChainIds } from "./layers/layer-chains.ts";
 import { ImageNames, referenceOrNull } from "./names.ts";
-import { blobsOf, type ImageRecord, ImageRecords, shownBytes } from "./records.ts";
+import { displayBytes, type ImageRecord, ImageRecords, referencedBlobs } from "./records.ts";
 
 export interface CatalogOptions {
   readonly dataRoot: string;
@@ -204,7 +204,7 @@ export class ImageCatalog {
     for (const [id, { record }] of this.#images) {
       const shared = record.layers.filter(({ diffId }) => (layers.get(diffId)?.images ?? 0) > 1);
       usage.set(id, {
-        sharedBytes: shared.reduce((sum, layer) => sum + shownBytes(layer), 0),
+        sharedBytes: shared.reduce((sum, layer) => sum + displayBytes(layer), 0),
         containers: this.#uses(id).length,
         children: children.get(id) ?? 0,
       });
@@ -227,7 +227,7 @@ export class ImageCatalog {
 
   image(id: Digest): Image {
     const { record, config } = this.#requireEntry(id);
-    const sizeBytes = record.layers.reduce((sum, layer) => sum + shownBytes(layer), 0);
+    const sizeBytes = record.layers.reduce((sum, layer) => sum + displayBytes(layer), 0);
     return {
       ...config,
       id,
@@ -279,7 +279,7 @@ export class ImageCatalog {
     const record = { id, layers, manifests, parent: origin.parent ?? before?.parent ?? null };
     await this.#records.write(record);
     this.#images.set(id, { record, config });
-    if (before !== undefined) await this.dropUnused([...blobsOf(before)]);
+    if (before !== undefined) await this.dropUnused([...referencedBlobs(before)]);
     return id;
   }
 
@@ -291,9 +291,9 @@ export class ImageCatalog {
     if (entry === undefined) return [];
     this.#images.delete(id);
     await this.#records.remove(id);
-    await this.dropUnused([...blobsOf(entry.record)]);
+    await this.dropUnused([...referencedBlobs(entry.record)]);
     const others = [...this.#images.values()].map(({ config }) => config.diffIds);
-    return ownChains(entry.config.diffIds, others);
+    return unsharedChainIds(entry.config.diffIds, others);
   }
 
   /** Removes unpacked layers that no image uses, and any of `blobs` that are no longer needed. */
@@ -319,7 +319,7 @@ export class ImageCatalog {
     const uses = new Map<Digest, { bytes: number; images: number }>();
     for (const { record } of this.#images.values()) {
       for (const [diffId, bytes] of new Map(
-        record.layers.map((layer) => [layer.diffId, shownBytes(layer)]),
+        record.layers.map((layer) => [layer.diffId, displayBytes(layer)]),
       )) {
         uses.set(diffId, { bytes, images: (uses.get(diffId)?.images ?? 0) + 1 });
       }
@@ -330,7 +330,7 @@ export class ImageCatalog {
   #usedBlobs(): (digest: Digest) => boolean {
     const used = new Set<Digest>();
     for (const { record } of this.#images.values()) {
-      for (const digest of blobsOf(record)) used.add(digest);
+      for (const digest of referencedBlobs(record)) used.add(digest);
     }
     return (digest) => used.has(digest) || this.holds.has(digest) || this.#neededElsewhere(digest);
   }

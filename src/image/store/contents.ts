@@ -1,4 +1,4 @@
-/** The parts of an image that are sent to a registry or another node. */
+/** Collects the parts of an image that are sent to a registry or another node. */
 
 import { failure } from "../../lib/errors.ts";
 import type { ContentStore } from "../format/content-store.ts";
@@ -8,11 +8,16 @@ import { parseOciManifest } from "../format/manifest.ts";
 import type { ImageRecord } from "./records.ts";
 
 const configType = "application/vnd.docker.container.image.v1+json";
-/** Of a manifest that names no type: docker's own always do. */
+/**
+ * The media type assumed for a manifest that specifies none. Docker manifests always specify
+ * theirs.
+ */
 const manifestType = "application/vnd.oci.image.manifest.v1+json";
 
-/** The contents of an image whose blobs are all here and held. */
-export async function contentsOf(
+/**
+ * Returns the contents of an image. All its blobs must be stored locally and protected by a hold.
+ */
+export async function loadImageContents(
   content: ContentStore,
   { id, layers, manifests }: ImageRecord,
   release: () => void,

@@ -1,4 +1,4 @@
-/** Digests that work under way needs: cleaning leaves them alone. */
+/** Protects the blobs and layers that operations in progress need from cleanup. */
 import type { Digest } from "../format/content-store.ts";
 
 export interface Hold {

@@ -1,4 +1,7 @@
-/** Goal: the store remembers which digests a registry has confirmed. How: a names file in a temporary directory. */
+/**
+ * Verifies that the store remembers which digests a registry has confirmed. Uses a names file in a
+ * temporary directory.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -35,7 +38,7 @@ test.each([
   expect(isFromRegistry((await open(steps)).of(id), reference)).toBe(expected);
 });
 
-test.each([true, false])("a file of an earlier release is read, local: %s", async (looksLocal) => {
+test.each([true, false])("reads a file from an earlier release, local: %s", async (looksLocal) => {
   await writeChecked(join(directory, "old"), { tags: [], digests: [[`team/app@${digest}`, id]] });
   expect(isFromRegistry((await open("old", looksLocal)).of(id), reference)).toBe(!looksLocal);
 });

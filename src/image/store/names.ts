@@ -1,4 +1,7 @@
-/** Names of images, DATA_ROOT/images/names.json: tags and digests, as docker prints them. */
+/**
+ * The tags and digest references of images in Docker's short form, stored in
+ * DATA_ROOT/images/names.json.
+ */
 
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { failure } from "../../lib/errors.ts";
@@ -14,9 +17,9 @@ import {
 
 export class ImageNames {
   readonly #path: string;
-  /** `name:tag` -> image id. */
+  /** Maps `name:tag` to an image ID. */
   #tags = new Map<string, Digest>();
-  /** `name@sha256:…` -> image id. */
+  /** Maps `name@sha256:…` to an image ID. */
   #digests = new Map<string, Digest>();
   /** The keys of `#digests` that no registry has confirmed. */
   #local = new Set<string>();
@@ -26,13 +29,17 @@ export class ImageNames {
   }
 
   /**
-   * Drops names whose image is not `known`, which a crash during a removal leaves behind. Files of earlier releases
-   * do not list local digests; for them, `looksLocal` decides.
+   * Loads the names and drops those whose image no longer exists, which a crash during removal can
+   * leave behind. Files from earlier releases do not list local digests, so `looksLocal` determines
+   * them.
    */
-  async open(known: (id: Digest) => boolean, looksLocal: (id: Digest) => boolean): Promise<void> {
+  async open(
+    imageExists: (id: Digest) => boolean,
+    looksLocal: (id: Digest) => boolean,
+  ): Promise<void> {
     const names = checkNames(await readChecked(this.#path), this.#path);
-    this.#tags = new Map(names.tags.filter(([, id]) => known(id)));
-    this.#digests = new Map(names.digests.filter(([, id]) => known(id)));
+    this.#tags = new Map(names.tags.filter(([, id]) => imageExists(id)));
+    this.#digests = new Map(names.digests.filter(([, id]) => imageExists(id)));
     const local =
       names.local ?? [...this.#digests].flatMap(([name, id]) => (looksLocal(id) ? [name] : []));
     this.#local = new Set(local.filter((name) => this.#digests.has(name)));
@@ -52,7 +59,10 @@ export class ImageNames {
       : this.#digests.get(digestName(reference, reference.digest));
   }
 
-  /** Names `id` by the reference's tag, and by `digest` when its manifest is known. `isLocal` means that the digest did not come from a registry. */
+  /**
+   * Points the reference's tag at `id`, and also `digest` if it is not null. `isLocal` means that
+   * the digest did not come from a registry.
+   */
   set(reference: Reference, id: Digest, digest: Digest | null, isLocal = false): void {
     if (reference.tag !== null)
       this.#tags.set(familiarReference({ ...reference, digest: null }), id);
@@ -63,30 +73,34 @@ export class ImageNames {
     this.#digests.set(name, id);
   }
 
-  /** True when the name was there. */
+  /** Removes a name. Returns true if it existed. */
   delete(name: string): boolean {
     this.#local.delete(name);
     return this.#tags.delete(name) || this.#digests.delete(name);
   }
 
-  /** The tags of a repository, as whole names. */
+  /** Returns the tags of a repository as `name:tag`. */
   tagsIn(reference: Reference): readonly string[] {
-    const start = `${familiarName(reference)}:`;
+    const prefix = `${familiarName(reference)}:`;
     return [...this.#tags.keys()]
-      .filter((name) => name.startsWith(start) && !name.slice(start.length).includes("/"))
+      .filter((name) => name.startsWith(prefix) && !name.slice(prefix.length).includes("/"))
       .sort();
   }
 
   of(id: Digest): Pick<Image, "tags" | "digests" | "localDigests"> {
-    const ofId = (names: ReadonlyMap<string, Digest>) =>
-      [...names].flatMap(([name, to]) => (to === id ? [name] : [])).sort();
-    const digests = ofId(this.#digests);
+    const matchingNames = (names: ReadonlyMap<string, Digest>) =>
+      [...names].flatMap(([name, imageId]) => (imageId === id ? [name] : [])).sort();
+    const digests = matchingNames(this.#digests);
     const localDigests = digests.filter((name) => this.#local.has(name));
-    return { tags: ofId(this.#tags), digests, ...(localDigests.length > 0 && { localDigests }) };
+    return {
+      tags: matchingNames(this.#tags),
+      digests,
+      ...(localDigests.length > 0 && { localDigests }),
+    };
   }
 }
 
-/** The reference when `text` is one; null for an id. Throws what is neither. */
+/** Parses a reference. Returns null for an image ID, and throws if `text` is neither. */
 export function referenceOrNull(text: string): Reference | null {
   return /^(?:sha256:[0-9a-f]+|[0-9a-f]{64})$/.test(text) ? null : parseReference(text);
 }
@@ -106,7 +120,7 @@ function checkNames(
   if (value === null) return { tags: [], digests: [], local: [] };
   const names = value as { tags?: unknown; digests?: unknown; local?: unknown };
   if (!Array.isArray(names.tags) || !Array.isArray(names.digests)) {
-    throw failure("internal", `reading ${path}: it is no list of image names; remove it`);
+    throw failure("internal", `reading ${path}: it is not a valid list of image names; remove it`);
   }
   const local = Array.isArray(names.local) ? names.local : null;
   return { tags: names.tags, digests: names.digests, local };

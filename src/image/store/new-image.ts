@@ -1,4 +1,7 @@
-/** Images that are made on this node: a root that is imported, or a layer over an image that is here. */
+/**
+ * Creates images on this node, either from an imported root filesystem or by adding a layer to a
+ * local image.
+ */
 
 import { join } from "node:path";
 import { tarEnd } from "../../io/tar/tar-entry.ts";
@@ -15,9 +18,12 @@ import type { Pack } from "./layers/layer-blobs.ts";
 import type { Unpack } from "./layers/layer-cache.ts";
 
 export interface NewImage {
-  /** The uppermost layer, a tar of any compression that docker takes; null: the step changed no file. */
+  /**
+   * The top layer, as a tar with any compression that Docker accepts. Null if the step changed no
+   * files.
+   */
   readonly layer: AsyncIterable<Uint8Array> | null;
-  /** The image below; null: none. */
+  /** The parent image, or null if there is none. */
   readonly parent: Image | null;
   readonly container?: Image["container"];
   readonly platform: Pick<ConfigFile, "os" | "architecture" | "variant">;
@@ -27,12 +33,15 @@ export interface NewImage {
   readonly createdBy: string;
   readonly reference: Reference | null;
 }
-export interface MakeContext {
+export interface CreateImageContext {
   readonly catalog: ImageCatalog;
   readonly unpack: Unpack;
   readonly pack: Pack;
   readonly clock: Clock;
-  /** Where the layer is unpacked, on the disk of the layers; removed by the caller. */
+  /**
+   * A directory for unpacking the layer, on the same filesystem as the layer cache. The caller
+   * removes it.
+   */
   readonly directory: string;
 }
 interface TopLayer extends LayerSize {
@@ -41,16 +50,16 @@ interface TopLayer extends LayerSize {
   readonly diffId: Digest;
 }
 
-/** Answers the image's id. Nothing of it stays when it fails. */
-export async function makeImage(context: MakeContext, made: NewImage): Promise<Digest> {
+/** Creates the image and returns its ID. Nothing is left behind on failure. */
+export async function createImage(context: CreateImageContext, spec: NewImage): Promise<Digest> {
   const { catalog, clock } = context;
-  const { parent, platform, author, comment, createdBy } = made;
-  const top = made.layer === null ? null : await topLayer(context, made.layer);
+  const { parent, platform, author, comment, createdBy } = spec;
+  const top = spec.layer === null ? null : await prepareTopLayer(context, spec.layer);
   const diffIds = [...(parent?.diffIds ?? []), ...(top === null ? [] : [top.diffId])];
   if (diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
   return await catalog.runExclusive(async () => {
-    const below = parent === null ? [] : catalog.record(parent.id)?.layers;
-    if (below === undefined) throw failure("not-found", `No such image: ${parent?.id}`);
+    const parentLayers = parent === null ? [] : catalog.record(parent.id)?.layers;
+    if (parentLayers === undefined) throw failure("not-found", `No such image: ${parent?.id}`);
     const now = clock.now();
     const step = { createdAt: now, createdBy, comment, emptyLayer: top === null };
     const config: ConfigFile = {
@@ -59,8 +68,8 @@ export async function makeImage(context: MakeContext, made: NewImage): Promise<D
       comment,
       ...platform,
       diffIds,
-      config: made.run,
-      ...(made.container && { container: made.container }),
+      config: spec.run,
+      ...(spec.container && { container: spec.container }),
       history: [...(parent?.history ?? []), step],
     };
     const bytes = writeNewConfig(config);
@@ -68,32 +77,32 @@ export async function makeImage(context: MakeContext, made: NewImage): Promise<D
     const blob = top === null ? null : layerBlob(top.file);
     if (top !== null && blob !== null) await catalog.content.adopt(top.file.path, blob.digest);
     const id = await catalog.keep(bytes, config, {
-      blobs: [...below.map((layer) => layer.blob), ...(top === null ? [] : [blob])],
+      blobs: [...parentLayers.map((layer) => layer.blob), ...(top === null ? [] : [blob])],
       manifests: [],
       parent: parent?.id ?? null,
     });
-    if (made.reference !== null) {
-      catalog.names.set(made.reference, id, null);
+    if (spec.reference !== null) {
+      catalog.names.set(spec.reference, id, null);
       await catalog.names.save();
     }
     return id;
   });
 }
 
-async function topLayer(
-  { directory, unpack, pack }: MakeContext,
+async function prepareTopLayer(
+  { directory, unpack, pack }: CreateImageContext,
   archive: AsyncIterable<Uint8Array>,
 ): Promise<TopLayer> {
   const file = await spoolFile(join(directory, "layer.tar"), orEmptyTar(archive));
   const unpacked = join(directory, "layer");
   const layer = await unpack(file.path, null, unpacked, null);
   if (layerBlob(file) !== null) return { file, unpacked, ...layer };
-  // An archive that is not kept has no say in its layer's digest: that is of what `pack` can write again.
+  // The archive is not stored, so use the digest of the tar that `pack` can reproduce.
   const { digest, size } = await measureStream(await pack(unpacked, true));
   return { file, unpacked, ...layer, diffId: digest, bytes: size };
 }
 
-/** Docker imports an empty body as an image without files. */
+/** Substitutes an empty tar for an empty body, which Docker imports as an image without files. */
 async function* orEmptyTar(archive: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let isEmpty = true;
   for await (const chunk of archive) {

@@ -1,4 +1,7 @@
-/** Records of images beside their blobs: DATA_ROOT/images/records/HEX.json, checked when read. */
+/**
+ * The metadata records of images, stored in DATA_ROOT/images/records/HEX.json and validated when
+ * read.
+ */
 
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,16 +16,19 @@ import type { Descriptor } from "../format/registry.ts";
 
 export interface LayerRecord extends LayerSize {
   readonly diffId: Digest;
-  /** The layer as it came; null when only its unpacked tree is known. */
+  /** The original archive of the layer, or null if the layer exists only unpacked. */
   readonly blob: Descriptor | null;
 }
 export interface ImageRecord {
   readonly id: Digest;
-  /** Lowest first. */
+  /** The layers, lowest first. */
   readonly layers: readonly LayerRecord[];
-  /** Its manifest as it came, behind the indexes that led to it; empty when it came without. */
+  /**
+   * The digests of the original indexes and manifest, outermost first. Empty if the image has no
+   * manifest.
+   */
   readonly manifests: readonly Digest[];
-  /** The image that it was made from on this node. */
+  /** The local image that this one was created from. */
   readonly parent: Digest | null;
 }
 
@@ -33,7 +39,7 @@ export class ImageRecords {
     this.#root = root;
   }
 
-  /** All records. Throws naming the file that is damaged. */
+  /** Loads all records. Throws an error with the file name if one is corrupt. */
   async open(): Promise<readonly ImageRecord[]> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     const records: ImageRecord[] = [];
@@ -59,27 +65,31 @@ export class ImageRecords {
   }
 }
 
-/** The size of a layer as users see it. */
-export function shownBytes({ bytes, fileBytes }: LayerSize): number {
+/** Returns the layer size that is displayed to users. */
+export function displayBytes({ bytes, fileBytes }: LayerSize): number {
   return fileBytes ?? bytes;
 }
 
-/** Every digest whose blob the image needs. */
-export function* blobsOf(record: ImageRecord): Generator<Digest> {
+/** Yields the digest of every blob that the image needs. */
+export function* referencedBlobs(record: ImageRecord): Generator<Digest> {
   yield record.id;
   yield* record.manifests;
   for (const { blob } of record.layers) if (blob !== null) yield blob.digest;
 }
 
-/** The first releases kept no blobs of layers, so their records name none. */
+/**
+ * Validates a record and fills in defaults. Early releases did not keep layer blobs, so their
+ * records list none.
+ */
 function checkRecord(value: unknown, path: string): ImageRecord {
   const record = value as Partial<ImageRecord> | null;
-  const good =
+  const isValid =
     typeof record?.id === "string" &&
     isDigest(record.id) &&
     Array.isArray(record.layers) &&
     record.layers.every((layer) => isDigest(layer.diffId) && Number.isSafeInteger(layer.bytes));
-  if (!good) throw failure("internal", `reading ${path}: it is no image record; remove it`);
+  if (!isValid)
+    throw failure("internal", `reading ${path}: it is not a valid image record; remove it`);
   const { id, layers, manifests = [], parent = null } = record as ImageRecord;
   return {
     id,

@@ -1,4 +1,7 @@
-/** `docker save`: one archive that is an OCI layout and a docker-archive, as dockers since 25 write it and all read it. */
+/**
+ * Implements `docker save`. Like Docker 25 and later, it writes one archive that is both an OCI
+ * layout and a docker-archive, so that all versions can read it.
+ */
 import { pipeline } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { tarEnd, tarFile } from "../../io/tar/tar-entry.ts";
@@ -6,14 +9,14 @@ import { compressionHeadBytes, detectCompression } from "../format/compression.t
 import { type ContentStore, type Digest, digestHex } from "../format/content-store.ts";
 import { canonicalName, familiarName, parseReference } from "../format/reference.ts";
 import type { Descriptor } from "../format/registry.ts";
-import { digestOf } from "./content/content-store.ts";
+import { computeDigest } from "./content/content-store.ts";
 import type { ImageRecord, LayerRecord } from "./records.ts";
 
 export interface SavedImage {
   readonly record: ImageRecord;
-  /** Familiar references with tag. */
+  /** The tagged references in short form, such as `busybox:latest`. */
   readonly tags: readonly string[];
-  /** The modification time of its files in the archive. */
+  /** The modification time of the image's files in the archive. */
   readonly createdAtMs: number;
 }
 interface SavedLayer {
@@ -21,7 +24,9 @@ interface SavedLayer {
   readonly open: () => Promise<AsyncIterable<Uint8Array>>;
 }
 
-/** Unpacked bytes that come at a time: each piece costs a turn of the process. */
+/**
+ * The chunk size for decompression. It is large because each chunk costs one event loop iteration.
+ */
 const chunkBytes = 1024 * 1024;
 
 const types = {
@@ -31,7 +36,7 @@ const types = {
   layer: "application/vnd.oci.image.layer.v1.tar",
 } as const;
 
-/** The archive of `images`; the blobs of their layers must be here. */
+/** Streams the archive of `images`. Their layer blobs must be stored locally. */
 export async function* saveImages(
   content: ContentStore,
   images: readonly SavedImage[],
@@ -40,10 +45,13 @@ export async function* saveImages(
   const manifests: object[] = [];
   const archived: object[] = [];
   const repositories: Record<string, Record<string, string>> = {};
-  async function* blob({ descriptor, open }: SavedLayer, atMs: number): AsyncGenerator<Uint8Array> {
+  async function* writeBlob(
+    { descriptor, open }: SavedLayer,
+    atMs: number,
+  ): AsyncGenerator<Uint8Array> {
     if (written.has(descriptor.digest)) return;
     written.add(descriptor.digest);
-    yield* tarFile(pathOf(descriptor.digest), descriptor.size, await open(), atMs);
+    yield* tarFile(blobPath(descriptor.digest), descriptor.size, await open(), atMs);
   }
   for (const { record, tags, createdAtMs } of images) {
     const layers: SavedLayer[] = [];
@@ -55,8 +63,8 @@ export async function* saveImages(
       config: config.descriptor,
       layers: layers.map(({ descriptor }) => descriptor),
     };
-    const manifestBlob = inMemory(types.manifest, bytesOf(manifest));
-    for (const each of [...layers, config, manifestBlob]) yield* blob(each, createdAtMs);
+    const manifestBlob = inMemory(types.manifest, encodeJson(manifest));
+    for (const item of [...layers, config, manifestBlob]) yield* writeBlob(item, createdAtMs);
     const top = layers.at(-1)?.descriptor.digest;
     for (const tag of tags) {
       const reference = parseReference(tag);
@@ -74,11 +82,11 @@ export async function* saveImages(
     }
     if (tags.length === 0) manifests.push(manifestBlob.descriptor);
     archived.push({
-      Config: pathOf(record.id),
+      Config: blobPath(record.id),
       RepoTags: tags.length === 0 ? null : tags,
-      Layers: layers.map(({ descriptor }) => pathOf(descriptor.digest)),
+      Layers: layers.map(({ descriptor }) => blobPath(descriptor.digest)),
       LayerSources: Object.fromEntries(
-        record.layers.map(({ diffId }, at) => [diffId, layers[at]?.descriptor]),
+        record.layers.map(({ diffId }, index) => [diffId, layers[index]?.descriptor]),
       ),
     });
   }
@@ -89,25 +97,28 @@ export async function* saveImages(
     ...(Object.keys(repositories).length > 0 && { repositories }),
   };
   for (const [name, value] of Object.entries(files)) {
-    const bytes = bytesOf(value);
+    const bytes = encodeJson(value);
     yield* tarFile(name, bytes.byteLength, [bytes]);
   }
   yield tarEnd();
 }
 
-/** A layer as a plain tar named by its diffId; one that Node cannot undo goes as it came, which the readers can. */
+/**
+ * Returns a layer as an uncompressed tar named by its diff ID. A layer that Node cannot decompress
+ * is saved unchanged, which readers also accept.
+ */
 async function savedLayer(content: ContentStore, layer: LayerRecord): Promise<SavedLayer> {
   const { diffId, bytes, blob } = layer;
   const { digest, size } = blob ?? { digest: diffId, size: bytes };
-  const plain = { mediaType: types.layer, digest: diffId, size: bytes };
+  const uncompressed = { mediaType: types.layer, digest: diffId, size: bytes };
   const open = () => content.open(digest, 0);
-  const compression = detectCompression(await headOf(await open()));
-  if (compression === "none") return { descriptor: plain, open };
+  const compression = detectCompression(await readHead(await open()));
+  if (compression === "none") return { descriptor: uncompressed, open };
   if (compression === "gzip") {
     return {
-      descriptor: plain,
+      descriptor: uncompressed,
       open: async () => {
-        // Its failure reaches the reader of the last stream.
+        // A pipeline error surfaces when the returned stream is read.
         const unzipped = createGunzip({ chunkSize: chunkBytes });
         pipeline(await open(), unzipped, () => {});
         return unzipped;
@@ -117,14 +128,14 @@ async function savedLayer(content: ContentStore, layer: LayerRecord): Promise<Sa
   return { descriptor: { mediaType: `${types.layer}+${compression}`, digest, size }, open };
 }
 
-/** The first bytes, which tell a compression. */
-export async function headOf(bytes: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+/** Returns the first bytes of a stream, for detecting its compression. */
+export async function readHead(bytes: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   for await (const chunk of bytes) return chunk.subarray(0, compressionHeadBytes);
   return new Uint8Array();
 }
 
 function inMemory(mediaType: string, bytes: Uint8Array): SavedLayer {
-  const descriptor = { mediaType, digest: digestOf(bytes), size: bytes.byteLength };
+  const descriptor = { mediaType, digest: computeDigest(bytes), size: bytes.byteLength };
   return {
     descriptor,
     open: async () =>
@@ -134,10 +145,10 @@ function inMemory(mediaType: string, bytes: Uint8Array): SavedLayer {
   };
 }
 
-function bytesOf(value: unknown): Uint8Array {
+function encodeJson(value: unknown): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(value));
 }
 
-function pathOf(digest: Digest): string {
+function blobPath(digest: Digest): string {
   return `blobs/sha256/${digestHex(digest)}`;
 }

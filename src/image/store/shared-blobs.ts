@@ -1,4 +1,4 @@
-/** The blobs of the image store for the registry server, which keeps its own among them. */
+/** Exposes the image store's blobs to the registry server, which stores its own blobs there too. */
 import type { SharedBlobs } from "../format/image-store.ts";
 import type { ImageCatalog } from "./catalog.ts";
 

@@ -24,10 +24,13 @@ afterEach(async () => {
   await rm(root, { recursive: true, force: true });
 });
 
-/** The archive that `pack` makes of a layer: the core writes the same bytes for the same tree. */
+/**
+ * The archive that `pack` returns for each layer. Like the core, it produces the same bytes for the
+ * same tree.
+ */
 const tars = new Map<string, Uint8Array>();
 
-/** As the core does it, but slower: tar(1), and the digest of the tar. */
+/** A slower substitute for the core's `unpack`, which runs tar(1) and hashes the tar. */
 async function unpack(archive: string, diffId: string | null, destination: string) {
   const bytes = await readFile(archive);
   const plain = bytes[0] === 0x1f ? execFileSync("gzip", ["-dc", archive]) : bytes;
@@ -138,7 +141,7 @@ async function load(
 }
 const quietly = { force: false, prune: true };
 
-/** Nothing on disk but what belongs to `images`. */
+/** Asserts that only the given numbers of images and layers are on disk. */
 async function expectOnly(images: number, layers: number): Promise<void> {
   expect(await readdir(join(root, "images", "tmp"))).toEqual([]);
   expect(await readdir(join(root, "images", "records"))).toHaveLength(images);
@@ -146,7 +149,7 @@ async function expectOnly(images: number, layers: number): Promise<void> {
 }
 
 describe("load", () => {
-  test("docker-archive, plain and gzip, found by name and id after a restart", async () => {
+  test("loads a plain or gzipped docker-archive, and finds it by name and ID after a restart", async () => {
     const made = await dockerArchive(["a:1", "host:5000/b:2"], await layerOf("root:x:0:0::/:\n"));
     expect(await load(made.archive)).toEqual(["Loaded image: a:1", "Loaded image: host:5000/b:2"]);
     expect(await load(gzipSync(made.archive))).toHaveLength(2);
@@ -164,11 +167,11 @@ describe("load", () => {
       ).toBe("root:x:0:0::/:\n");
       expect(await store.readFile(image, "/etc/none")).toBeNull();
     }
-    // Not "a", which one id in sixteen begins with.
+    // The name "a" would not work here, because one ID in sixteen starts with it.
     await expect(store.get("host:5000/b")).rejects.toThrow("No such image: host:5000/b:latest");
   });
 
-  test("OCI layout, its layers shared with an image that has them", async () => {
+  test("loads an OCI layout and shares its layers with an existing image", async () => {
     const layer = await layerOf("x");
     await load((await dockerArchive(["a:1"], layer)).archive);
     const made = await ociArchive("docker.io/library/o:1", layer);
@@ -190,12 +193,16 @@ describe("load", () => {
 
   const good = async () => (await dockerArchive(["a:1"], await layerOf("x"))).archive;
   test.each<readonly [string, () => Promise<Uint8Array>, string | RegExp]>([
-    ["nothing", async () => new Uint8Array(), "holds nothing"],
-    ["noise", async () => randomBytes(5_000), "it is broken, or no tar archive"],
-    ["a cut archive", async () => (await good()).subarray(0, 3_000), "it is broken"],
-    ["a cut gzip", async () => gzipSync(await good()).subarray(0, 200), "it is broken"],
+    ["nothing", async () => new Uint8Array(), "the archive is empty"],
+    ["noise", async () => randomBytes(5_000), "it is corrupt or not a tar archive"],
+    ["a cut archive", async () => (await good()).subarray(0, 3_000), "it is corrupt"],
+    ["a cut gzip", async () => gzipSync(await good()).subarray(0, 200), "it is corrupt"],
     ["no manifest", () => packTar([file("x", "y")]), "neither manifest.json"],
-    ["a docker before 1.10", () => packTar([file("repositories", "{}")]), "a docker before 1.10"],
+    [
+      "a docker before 1.10",
+      () => packTar([file("repositories", "{}")]),
+      "Docker versions before 1.10",
+    ],
     [
       "a path that leaves",
       () => packTar([file("../../etc/passwd", "y")]),
@@ -230,13 +237,13 @@ describe("load", () => {
       async () => (await dockerArchive(["A:1"], await layerOf("x"))).archive,
       "must be lowercase",
     ],
-  ])("%s is refused and leaves nothing", async (_name, make, message) => {
+  ])("rejects %s and leaves nothing behind", async (_name, make, message) => {
     await expect(load(await make())).rejects.toThrow(message);
     await expectOnly(0, 0);
     expect(existsSync("/tmp/etc/passwd")).toBe(false);
   });
 
-  test("what a crash left is gone after the next start", async () => {
+  test("removes the leftovers of a crash at the next start", async () => {
     await load(await good());
     await mkdir(join(root, "images", "tmp", "c".repeat(16)), { recursive: true });
     await mkdir(join(root, "layers", "sha256", "b".repeat(64)), { recursive: true });
@@ -244,7 +251,7 @@ describe("load", () => {
     await expectOnly(1, 1);
   });
 
-  test("a damaged record is named", async () => {
+  test("reports the file name of a corrupt record", async () => {
     await load(await good());
     const [name = ""] = await readdir(join(root, "images", "records"));
     const path = join(root, "images", "records", name);
@@ -256,7 +263,10 @@ describe("load", () => {
   });
 });
 
-/** An OCI layout whose images are one layer for each of `platforms`, under one name when `flat`, else in an inner index. */
+/**
+ * Creates an OCI layout with a one-layer image for each of `platforms`. They share one name if
+ * `flat` is set, and are in a nested index otherwise.
+ */
 async function manyPlatforms(platforms: readonly string[], flat: boolean): Promise<Uint8Array> {
   const blobs = new Map<string, string | Uint8Array>();
   const put = (body: string | Uint8Array, more: object = {}) => {
@@ -281,18 +291,21 @@ async function manyPlatforms(platforms: readonly string[], flat: boolean): Promi
   ]);
 }
 
-test.each([true, false])("of many platforms the node's own is loaded, flat %s", async (flat) => {
-  const platforms = ["windows/amd64", "linux/arm64", "linux/amd64", "linux/s390x"];
-  for (const order of [platforms, platforms.toReversed()]) {
-    expect(await load(await manyPlatforms(order, flat))).toEqual(["Loaded image: many:1"]);
-    expect(await store.get("many:1")).toMatchObject({ os: "linux", architecture: "amd64" });
-  }
-  await expect(store.get("many:1", "linux/arm64")).rejects.toThrow(
-    "image with reference many:1 was found but its platform (linux/amd64) does not match the specified platform (linux/arm64)",
-  );
-});
+test.each([true, false])(
+  "loads the node's platform from a multi-platform archive, flat %s",
+  async (flat) => {
+    const platforms = ["windows/amd64", "linux/arm64", "linux/amd64", "linux/s390x"];
+    for (const order of [platforms, platforms.toReversed()]) {
+      expect(await load(await manyPlatforms(order, flat))).toEqual(["Loaded image: many:1"]);
+      expect(await store.get("many:1")).toMatchObject({ os: "linux", architecture: "amd64" });
+    }
+    await expect(store.get("many:1", "linux/arm64")).rejects.toThrow(
+      "image with reference many:1 was found but its platform (linux/amd64) does not match the specified platform (linux/arm64)",
+    );
+  },
+);
 
-test("several platforms are loaded and saved, and a missing one is refused", async () => {
+test("loads and saves several platforms, and rejects a missing one", async () => {
   const archive = await manyPlatforms(["linux/arm64", "linux/amd64"], false);
   await expect(load(archive, "linux/s390x")).rejects.toThrow(
     "no image for the platform linux/s390x",
@@ -316,7 +329,7 @@ test("an image without layers is loaded", async () => {
   expect((await store.get("empty:1")).diffIds).toEqual([]);
 });
 
-test("an empty body is imported, but not for another system or under the name sha256", async () => {
+test("imports an empty body, but not for another OS or under the name sha256", async () => {
   const imported = (reference: string, platform: string | null) =>
     store.importRoot(chunks(new Uint8Array()), { reference, platform, changes: [], message: "" });
   await expect(imported("a", "macos")).rejects.toThrow("operating system is not supported");
@@ -326,7 +339,7 @@ test("an empty body is imported, but not for another system or under the name sh
   await expect(store.tag(id, "sha256:x")).rejects.toThrow("ambiguous tag");
 });
 
-test("a layer that comes twice is mounted once, and counted in the history each time", async () => {
+test("mounts a duplicate layer once, but counts each occurrence in the history", async () => {
   const [one, two] = [await layerOf("1"), await layerOf("2")];
   const ids = [one, two, one].map((layer) => `sha256:${sum(layer)}`);
   const step = (name: string, empty = false) => ({ created_by: name, empty_layer: empty });
@@ -355,7 +368,7 @@ test("a layer that comes twice is mounted once, and counted in the history each 
   ]);
 });
 
-test("files are found through links, which end inside the image", async () => {
+test("resolves symlinks inside the image when reading files", async () => {
   const link = (name: string, linkname: string) => ({
     header: { name, size: 0, type: "symlink" as const, linkname },
   });
@@ -390,7 +403,7 @@ describe("save", () => {
       "made again from the unpacked layers",
       () => rm(join(root, "images", "blobs", "sha256", sum(gzipSync(saveLayer)))),
     ],
-  ])("images are saved with ids, names and layers, %s", async (_how, spoil) => {
+  ])("saves images with their IDs, names and layers, %s", async (_how, spoil) => {
     const made = await ociArchive("o:1", saveLayer);
     await load(made.archive);
     await store.tag("o:1", "o:2");
@@ -413,7 +426,7 @@ describe("save", () => {
     expect((await store.get("o:2")).id).toBe(made.id);
   });
 
-  test("an image whose unpacked layers make other archives is saved with their digests", async () => {
+  test("saves an image with new digests if its recreated layer archives differ", async () => {
     const made = await ociArchive("o:1", saveLayer);
     await load(made.archive);
     await rm(join(root, "images", "blobs", "sha256", sum(gzipSync(saveLayer))));
@@ -427,12 +440,12 @@ describe("save", () => {
     await expectOnly(1, 1);
   });
 
-  test("what is not here is refused before the first byte", async () => {
+  test("rejects a missing image before sending any data", async () => {
     await expect(saved("none")).rejects.toThrow("No such image: none:latest");
   });
 });
 
-test("prune takes what nobody needs, and says how much that frees", async () => {
+test("prune removes unused images and reports the space freed", async () => {
   const [kept, named, used] = ["kept", "named", "used"].map((text) => layerOf(text));
   const ids: string[] = [];
   for (const layer of [kept, named, used]) {
@@ -440,7 +453,7 @@ test("prune takes what nobody needs, and says how much that frees", async () => 
     await load(made.archive);
     ids.push(made.id);
   }
-  // The last one has the name; the first is held by a container.
+  // The last image has the name, and a container uses the first.
   store.setUses((id) => (id === ids[0] ? [{ containerId: "c".repeat(64), running: false }] : []));
   const before = store.layersBytes();
   const { removed, reclaimedBytes } = await store.prune({ danglingOnly: true, fits: () => true });
@@ -451,7 +464,7 @@ test("prune takes what nobody needs, and says how much that frees", async () => 
 });
 
 describe("import, tag, remove", () => {
-  test("import takes a root file system and its changes", async () => {
+  test("import accepts a root filesystem and changes", async () => {
     const id = await store.importRoot(chunks(await layerOf("x")), {
       reference: "root",
       changes: ['CMD ["a"]', "ENV A=1"],
@@ -468,7 +481,7 @@ describe("import, tag, remove", () => {
     await expect(store.importRoot(chunks(await layerOf("x")), bad)).rejects.toThrow("lowercase");
   });
 
-  test("a commit adds a layer, a step and a name, or a step alone", async () => {
+  test("a commit adds a layer, a history entry and a name, or only a history entry", async () => {
     const below = await dockerArchive(["a:1"], await layerOf("1"));
     await load(below.archive);
     const upper = await layerOf("2");
@@ -500,7 +513,7 @@ describe("import, tag, remove", () => {
     await expect(store.commit(null, { ...options, reference: "B" })).rejects.toThrow("lowercase");
   });
 
-  test("a tag moves, an image without tags goes by id, several repositories need force", async () => {
+  test("moves a tag, removes an untagged image by ID, and requires force for several repositories", async () => {
     const one = await dockerArchive(["a:1"], await layerOf("1"));
     const two = await dockerArchive(["b:1"], await layerOf("2"));
     await load(one.archive);
@@ -525,7 +538,7 @@ describe("import, tag, remove", () => {
     await expect(store.remove("b:1", quietly)).rejects.toThrow("No such image: b:1");
   });
 
-  test("a container keeps its image", async () => {
+  test("does not remove an image that a container uses", async () => {
     const made = await dockerArchive(["a:1"], await layerOf("1"));
     await load(made.archive);
     const containerId = "c".repeat(64);

@@ -48,14 +48,14 @@ import { planRemoval, prunedReferences } from "../format/removal.ts";
 import { type ArchivedCandidate, readArchive, readArchiveFor } from "./archive.ts";
 import { type CatalogOptions, type ImageCatalog, openImageCatalog } from "./catalog.ts";
 import { spoolArchive } from "./content/archive-spool.ts";
-import { contentsOf } from "./contents.ts";
+import { loadImageContents } from "./contents.ts";
 import type { Hold } from "./holds.ts";
-import { CatalogWork } from "./image-work.ts";
-import { type Pack, withBlobs } from "./layers/layer-blobs.ts";
+import { CatalogWorkspace } from "./image-workspace.ts";
+import { ensureLayerBlobs, type Pack } from "./layers/layer-blobs.ts";
 import { readLayeredFile } from "./layers/layered-files.ts";
 import { referenceOrNull } from "./names.ts";
-import { makeImage, type NewImage } from "./new-image.ts";
-import { shownBytes } from "./records.ts";
+import { createImage, type NewImage } from "./new-image.ts";
+import { displayBytes } from "./records.ts";
 import { type SavedImage, saveImages } from "./save.ts";
 import { sharedBlobs } from "./shared-blobs.ts";
 import { pullImage } from "./transfer/pull.ts";
@@ -163,7 +163,7 @@ class DiskImageStore implements ImageStore {
       id = this.#catalog.record(id)?.parent ?? null;
     }
     const layers = this.#catalog.record(image.id)?.layers ?? [];
-    const bytes = layers.map(shownBytes);
+    const bytes = layers.map(displayBytes);
     return computeHistory(image, bytes, made);
   }
 
@@ -173,8 +173,8 @@ class DiskImageStore implements ImageStore {
     const hold = holds.begin();
     const directory = await this.#temporaryDirectory();
     try {
-      const record = await withBlobs(this.#catalog, this.#options.pack, id, hold, directory);
-      return await contentsOf(content, record, () => this.#release(hold));
+      const record = await ensureLayerBlobs(this.#catalog, this.#options.pack, id, hold, directory);
+      return await loadImageContents(content, record, () => this.#release(hold));
     } catch (error) {
       this.#release(hold);
       throw error;
@@ -353,7 +353,13 @@ class DiskImageStore implements ImageStore {
       const images: SavedImage[] = [];
       for (const [id, tags] of wanted) {
         const createdAtMs = this.#catalog.image(id).createdAt ?? 0;
-        const record = await withBlobs(this.#catalog, this.#options.pack, id, hold, directory);
+        const record = await ensureLayerBlobs(
+          this.#catalog,
+          this.#options.pack,
+          id,
+          hold,
+          directory,
+        );
         images.push({ record, tags: names ?? [...tags], createdAtMs });
       }
       yield* saveImages(this.#catalog.content, images);
@@ -369,7 +375,7 @@ class DiskImageStore implements ImageStore {
   }
 
   async work(): Promise<ImageWorkspace> {
-    return new CatalogWork(this.#catalog, await this.#temporaryDirectory(), (imageId) =>
+    return new CatalogWorkspace(this.#catalog, await this.#temporaryDirectory(), (imageId) =>
       this.#listener({ action: "create", imageId, name: imageId }),
     );
   }
@@ -506,7 +512,7 @@ class DiskImageStore implements ImageStore {
     const { unpack, pack, clock } = this.#options;
     const directory = await this.#temporaryDirectory();
     try {
-      return await makeImage({ catalog: this.#catalog, unpack, pack, clock, directory }, image);
+      return await createImage({ catalog: this.#catalog, unpack, pack, clock, directory }, image);
     } catch (error) {
       throw diskError(error, doing);
     } finally {

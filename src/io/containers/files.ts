@@ -8,7 +8,7 @@ import type { NativeCore } from "../../engine/native-core.ts";
 import { findUser } from "../../engine/oci/user.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { webStream } from "../../image/store/content/archive-spool.ts";
-import { changesOf, type LayerEntry } from "../../image/store/layers/layer-changes.ts";
+import { computeChanges, type LayerEntry } from "../../image/store/layers/layer-changes.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { bytesBelow } from "../files/bytes-below.ts";
@@ -150,7 +150,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         const { name, type, mode = 0, uid = 0, gid = 0 } = header;
         names.push({ path: rootedPath(name), isDirectory: type === "directory", mode, uid, gid });
       }
-      return await changesOf(names, layers, engineMountPoints);
+      return await computeChanges(names, layers, engineMountPoints);
     },
   };
 }

@@ -8,7 +8,7 @@ import { imageSize } from "../../dockerfile/image-size.ts";
 import type { Instruction } from "../../dockerfile/instructions.ts";
 import { type StageState, withoutTimestamps } from "../../dockerfile/stage-state.ts";
 import { writeConfig } from "../../format/config.ts";
-import { digestOf } from "../../store/content/content-store.ts";
+import { computeDigest } from "../../store/content/content-store.ts";
 
 /** Maximum size of a configuration that is hashed in full for every step, in bytes. */
 const hashedBytesMax: number = 64 * 1024;
@@ -16,7 +16,7 @@ const layerKinds: ReadonlySet<string> = new Set(["run", "copy", "add"]);
 
 /** Returns the ID that the state's image has, or would have if it were stored. */
 export function computeImageId({ imageId, file }: StageState): string {
-  return imageId ?? digestOf(writeConfig(file));
+  return imageId ?? computeDigest(writeConfig(file));
 }
 
 /**
@@ -37,7 +37,7 @@ export function configStepKey(
   after: StageState,
   inputs: readonly unknown[],
 ): { readonly key: string; readonly isChained: boolean } {
-  const hashConfig = ({ file }: StageState) => digestOf(writeConfig(withoutTimestamps(file)));
+  const hashConfig = ({ file }: StageState) => computeDigest(writeConfig(withoutTimestamps(file)));
   if (before.configKey === undefined && imageSize(after.file) <= hashedBytesMax) {
     return { key: hashConfig(after), isChained: false };
   }

@@ -14,7 +14,7 @@ import { Semaphore } from "../../../lib/semaphore.ts";
 import { type ContentStore, type Digest, digestHex } from "../../format/content-store.ts";
 import type { BlobSource, Descriptor } from "../../format/registry.ts";
 import { abortable } from "./abortable.ts";
-import { persist } from "./persist.ts";
+import { retryTransfer } from "./retry-transfer.ts";
 
 /** The default number of concurrent downloads. */
 const defaultDownloadsMax = 3;
@@ -192,7 +192,7 @@ export class BlobFetcher {
     onProgress: (state: FetchState) => void,
   ): Promise<void> {
     const { clock, random } = this.#options;
-    await persist(
+    await retryTransfer(
       { clock, random, signal },
       (seconds) => onProgress({ status: "retrying", current: seconds }),
       () => partial.size,

@@ -1,4 +1,5 @@
-// Goal: a node learns what a name stands for, whatever its session does. Method: both ends over channels that are fed by hand.
+// Verifies that a node can resolve an image name in any session state. Client and server are
+// connected by manually driven channels.
 import { expect, test } from "vitest";
 import { silentLog } from "../../../lib/log.ts";
 import { createTestChannel } from "../../../manager/testing/channel.ts";
@@ -18,7 +19,7 @@ const question = (sequence: number, name: string) =>
 function nodeEnd() {
   const client = new ImageNameClient(async () => image("without session"));
   const wire = createTestChannel<ToManager, ToAgent>();
-  const agent = client.share(wire.near);
+  const agent = client.wrapChannel(wire.near);
   const heard: string[] = [];
   agent.onMessage(({ kind }) => heard.push(kind));
   agent.onClose(() => heard.push("closed"));
@@ -32,7 +33,7 @@ function nodeEnd() {
 function leaderEnd(server: ImageNameServer) {
   const wire = createTestChannel<ToAgent, ToManager>();
   const answers: (() => void)[] = [];
-  const dispatcher = server.share({
+  const dispatcher = server.wrapChannel({
     ...wire.near,
     send(message) {
       wire.near.send(message);
@@ -49,7 +50,7 @@ function leaderEnd(server: ImageNameServer) {
   return { wire, dispatcher, heard, ask };
 }
 
-test("each question gets its own answer, which the agent does not see", async () => {
+test("matches each response to its request, and hides it from the agent", async () => {
   const { wire, heard, find } = nodeEnd();
   wire.say({ ...welcome, findsImages: true });
   const found = Promise.all([find("a"), find("b")]);
@@ -60,14 +61,14 @@ test("each question gets its own answer, which the agent does not see", async ()
   expect(heard).toEqual(["welcome"]);
 });
 
-test("a leader of an earlier release is not asked over the session", async () => {
+test("does not query a leader of an earlier release over the session", async () => {
   const { wire, find } = nodeEnd();
   wire.say(welcome);
   expect(await find("a")).toEqual(image("without session"));
   expect(wire.sent).toEqual([]);
 });
 
-test("questions go to the managers themselves once the session has ended", async () => {
+test("queries the managers directly once the session has closed", async () => {
   const { wire, heard, find } = nodeEnd();
   wire.say({ ...welcome, findsImages: true });
   const open = find("a");
@@ -76,7 +77,7 @@ test("questions go to the managers themselves once the session has ended", async
   expect(heard).toEqual(["welcome", "closed"]);
 });
 
-test("a task that is stopped does not wait for the answer", async () => {
+test("a stopped task does not wait for the response", async () => {
   const { wire, find } = nodeEnd();
   wire.say({ ...welcome, findsImages: true });
   const stop = new AbortController();
@@ -85,7 +86,7 @@ test("a task that is stopped does not wait for the answer", async () => {
   await expect(found).rejects.toThrow("stopped");
 });
 
-test("nodes that ask at the same time share one search, and a later one starts anew", async () => {
+test("concurrent requests share one search, and a later request starts a new one", async () => {
   let searches = 0;
   const find: FindImage = async (name) => image(`${name} ${++searches}`);
   const server = new ImageNameServer(find, silentLog);
@@ -104,7 +105,7 @@ test("nodes that ask at the same time share one search, and a later one starts a
   expect([...one.heard, ...other.heard]).toEqual([]);
 });
 
-test("a search that fails is answered, and a malformed question ends the session", async () => {
+test("responds when a search fails, and closes the session on a malformed request", async () => {
   const server = new ImageNameServer(() => Promise.reject(new Error("no manager")), silentLog);
   const { wire, heard, ask } = leaderEnd(server);
   await ask(1, "a");
@@ -115,7 +116,7 @@ test("a search that fails is answered, and a malformed question ends the session
   expect(wire.closed()).toBe("find-image: the name and the platform are strings");
 });
 
-test("the leader asks the other managers that are not down", () => {
+test("the leader queries the other managers that are not down", () => {
   const manager = (id: string, state: Node["state"]) => ({
     ...testNode(id),
     state,

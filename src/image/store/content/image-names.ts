@@ -1,6 +1,7 @@
 /**
- * Which image a name stands for on the managers. A node asks the manager that it is connected to, which asks the others:
- * a connection from every node to every manager would cost more than the start of the task that needs the image.
+ * Resolves image names on the managers. A node queries the manager that it is connected to, which
+ * queries the others. Connecting from every node to every manager would take longer than starting
+ * the task that needs the image.
  */
 
 import { messageOf } from "../../../lib/errors.ts";
@@ -9,40 +10,45 @@ import type { Channel } from "../../../wire/channel.ts";
 import type { NamedImage, ToAgent, ToManager } from "../../../wire/session.ts";
 import { abortable } from "./abortable.ts";
 
-/** The image that the managers have by a name, for a platform. Null: none has one. */
+/** Looks up an image on the managers by name and platform. Returns null if no manager has it. */
 export type FindImage = (
   name: string,
   platform: string,
   signal: AbortSignal,
 ) => Promise<NamedImage | null>;
 
-type NodeEnd = Channel<ToManager, ToAgent>;
-type LeaderEnd = Channel<ToAgent, ToManager>;
-type Answer = NamedImage | null | "closed";
+type NodeChannel = Channel<ToManager, ToAgent>;
+type LeaderChannel = Channel<ToAgent, ToManager>;
+type LookupResult = NamedImage | null | "closed";
 
-/** A node's questions. */
+/** The node's side of image name lookups. */
 export class ImageNameClient {
   readonly #withoutSession: FindImage;
-  /** Asks over the session that is open, if its leader answers such questions. */
-  #ask: ((name: string, platform: string) => Promise<Answer>) | null = null;
+  /**
+   * Sends a lookup over the open session. Null if there is no session or the leader does not
+   * support lookups.
+   */
+  #sendLookup: ((name: string, platform: string) => Promise<LookupResult>) | null = null;
 
-  /** `withoutSession` is for the time between two sessions, and for leaders of earlier releases. */
+  /** `withoutSession` is the fallback between sessions, and for leaders of earlier releases. */
   constructor(withoutSession: FindImage) {
     this.#withoutSession = withoutSession;
   }
 
   async find(name: string, platform: string, signal: AbortSignal): Promise<NamedImage | null> {
-    const answer =
-      this.#ask === null ? "closed" : await abortable(this.#ask(name, platform), signal);
-    return answer === "closed" ? await this.#withoutSession(name, platform, signal) : answer;
+    const result =
+      this.#sendLookup === null
+        ? "closed"
+        : await abortable(this.#sendLookup(name, platform), signal);
+    return result === "closed" ? await this.#withoutSession(name, platform, signal) : result;
   }
 
-  /** The channel for the agent, which does not see these answers. */
-  share(channel: NodeEnd): NodeEnd {
-    const waiting = new Map<number, (answer: Answer) => void>();
+  /** Wraps a session channel for the agent. Lookup responses are handled here and not passed on. */
+  wrapChannel(channel: NodeChannel): NodeChannel {
+    const waiting = new Map<number, (result: LookupResult) => void>();
     let sequence = 0;
-    const ask = (name: string, platform: string) =>
-      new Promise<Answer>((resolve) => {
+    const sendLookup = (name: string, platform: string) =>
+      new Promise<LookupResult>((resolve) => {
         sequence += 1;
         waiting.set(sequence, resolve);
         channel.send({ kind: "find-image", sequence, name, platform });
@@ -51,14 +57,15 @@ export class ImageNameClient {
       ...channel,
       onMessage: (receive) =>
         channel.onMessage((message) => {
-          if (message.kind === "welcome" && message.findsImages === true) this.#ask = ask;
+          if (message.kind === "welcome" && message.findsImages === true)
+            this.#sendLookup = sendLookup;
           if (message.kind !== "image-found") return receive(message);
           waiting.get(message.sequence)?.(message.image);
           waiting.delete(message.sequence);
         }),
       onClose: (closed) =>
         channel.onClose((reason) => {
-          if (this.#ask === ask) this.#ask = null;
+          if (this.#sendLookup === sendLookup) this.#sendLookup = null;
           for (const resolve of waiting.values()) resolve("closed");
           closed(reason);
         }),
@@ -66,11 +73,14 @@ export class ImageNameClient {
   }
 }
 
-/** A manager's answers. */
+/** The manager's side of image name lookups. */
 export class ImageNameServer {
   readonly #find: FindImage;
   readonly #log: Log;
-  /** Searches that are under way: the nodes of one service ask at the same time. */
+  /**
+   * The searches in flight. They are shared, because the nodes of a service send their requests at
+   * the same time.
+   */
   readonly #searches = new Map<string, Promise<NamedImage | null>>();
 
   constructor(find: FindImage, log: Log) {
@@ -78,19 +88,21 @@ export class ImageNameServer {
     this.#log = log;
   }
 
-  /** The channel for the dispatcher, which does not see these questions. */
-  share(channel: LeaderEnd): LeaderEnd {
+  /**
+   * Wraps a session channel for the dispatcher. Lookup requests are handled here and not passed on.
+   */
+  wrapChannel(channel: LeaderChannel): LeaderChannel {
     return {
       ...channel,
       send: (message) =>
         channel.send(message.kind === "welcome" ? { ...message, findsImages: true } : message),
       onMessage: (receive) =>
         channel.onMessage((message) => {
-          // The dispatcher refuses what is no message, null too.
+          // Pass on everything else, including null. The dispatcher rejects invalid messages.
           if (message?.kind !== "find-image") return receive(message);
           const { sequence, name, platform } = message;
           if (typeof name !== "string" || typeof platform !== "string") {
-            return channel.close("find-image: the name and the platform are strings");
+            return channel.close("find-image: the name and the platform must be strings");
           }
           void this.#search(name, platform).then((image) =>
             channel.send({ kind: "image-found", sequence, image }),

@@ -1,4 +1,7 @@
-/** Blobs of images for other nodes, by digest: who knows a digest was told it by the cluster, so nothing is listed. */
+/**
+ * Serves image blobs to other nodes by digest. Blobs cannot be listed, so a node can only request
+ * digests that it learned from the cluster.
+ */
 import type { ServerResponse } from "node:http";
 import { drained } from "../../../io/cluster/drained.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
@@ -8,31 +11,47 @@ import { type Digest, isDigest } from "../../format/content-store.ts";
 import type { ImageContents, ImageStore } from "../../format/image-store.ts";
 import { isFromRegistry } from "../../format/origin.ts";
 import { parseReference } from "../../format/reference.ts";
-import { digestOf } from "./content-store.ts";
+import { computeDigest } from "./content-store.ts";
 
-/** Blobs that are sent at the same time; who asks more is sent to those that have them already. */
+/**
+ * Maximum number of blobs sent concurrently. Further requests are referred to nodes that already
+ * have the blob.
+ */
 const sendsMax = 4;
-/** How long a node that reads nothing of a blob keeps its turn. It goes on from there when it asks again. */
+/**
+ * How long a stalled download may hold a send slot. The node resumes from its offset when it
+ * retries.
+ */
 const stalledMsMax = 60_000;
-/** Blobs of which it is known who took them. */
-const takenMax = 1_000;
-/** Nodes that are known to have taken one blob, and those that are named to one asker. */
-const takersMax = 50;
-const takersTold = 3;
-/** Bytes from which a blob is worth a referral to a node that took it: a smaller one is sent sooner than that node is asked. */
+/** Maximum number of blobs whose recipients are tracked. */
+const trackedBlobsMax = 1_000;
+/**
+ * The maximum number of recipients tracked per blob, and the number of them listed in one referral.
+ */
+const recipientsMax = 50;
+const holdersPerReferral = 3;
+/**
+ * The minimum blob size for referring requests to other nodes. Sending a smaller blob is faster
+ * than a referral.
+ */
 export const referredBytesMin: number = 16 * 1024 * 1024;
-/** How long after a node took a large blob others are referred to it: later it may have removed the image. */
+/**
+ * How long requests are referred to a node after it downloaded a large blob. Later it may have
+ * removed the image.
+ */
 const referredMs = 120_000;
-/** How long an image's blobs stay after its manifest was asked for. */
-const keptMs = 600_000;
+/** How long an image's blobs are retained after its manifest was requested. */
+const retentionMs = 600_000;
 
 export type PeerStore = Pick<
   ImageStore,
   "holds" | "verifies" | "openBlob" | "find" | "get" | "contents"
 >;
 
-interface Takers {
-  /** `host:port` of nodes that took the whole blob from here, the next one to be named first. */
+interface Recipients {
+  /**
+   * The `host:port` of each node that downloaded the whole blob from this one, in referral order.
+   */
   readonly addresses: string[];
   readonly referUntil: InstantMs;
 }
@@ -41,7 +60,7 @@ export class PeerBlobs {
   readonly #images: PeerStore;
   readonly #clock: Clock;
   #sending = 0;
-  readonly #takers = new Map<Digest, Takers>();
+  readonly #recipients = new Map<Digest, Recipients>();
   readonly #contents = new Map<Digest, Promise<ImageContents>>();
 
   constructor(images: PeerStore, clock: Clock) {
@@ -49,8 +68,16 @@ export class PeerBlobs {
     this.#clock = clock;
   }
 
-  /** Writes the blob from `?offset` on; with `?manifest` what leads to the image that the digest pins; with `?name` what that stands for here. With `?refer` the asker takes the names of other holders instead, so that this node does not feed a whole cluster. With `?small` it does not wait for a turn. `address` is the asker's. */
-  async answer(
+  /**
+   * Handles a request from the node at `address`. By default it sends the blob. The query
+   * parameters are:
+   * - `offset`: the first byte to send.
+   * - `manifest`: send the manifest of the image that the digest identifies.
+   * - `name`: look up a local image by name instead.
+   * - `refer`: the client accepts a list of other holders, which spreads the load.
+   * - `small`: do not wait for a send slot.
+   */
+  async handleRequest(
     digest: Digest,
     query: URLSearchParams,
     address: string,
@@ -58,36 +85,40 @@ export class PeerBlobs {
   ): Promise<void> {
     const name = query.get("name");
     if (name !== null) {
-      const image = await this.named(name, query.get("platform"));
+      const image = await this.findByName(name, query.get("platform"));
       response.writeHead(200, { "content-type": "application/json" });
       response.end(JSON.stringify(image));
       return;
     }
     const offset = Number(query.get("offset") ?? 0);
     if (!isDigest(digest) || !Number.isSafeInteger(offset) || offset < 0) {
-      throw failure("invalid", `${digest} from byte ${query.get("offset")} is no blob`);
+      throw failure(
+        "invalid",
+        `invalid blob request: digest ${digest}, offset ${query.get("offset")}`,
+      );
     }
     if (query.has("manifest") && this.#images.find(digest)?.id === digest) {
-      response.writeHead(200).end(await this.#manifestOf(digest));
+      response.writeHead(200).end(await this.#loadManifest(digest));
       return;
     }
     if (!this.#images.holds(digest)) {
-      // Checking a large layer takes long. An asker that heard "not here" meanwhile would go back to the first holder.
+      // Verifying a large layer takes a while. A not-found response during that time would send the
+      // client back to the original holder.
       if (this.#images.verifies(digest)) return sendBusy(response, []);
-      throw failure("not-found", `${digest} is not here`);
+      throw failure("not-found", `${digest} is not stored on this node`);
     }
     const port = query.get("port") ?? "";
-    const asker = `${address}:${port}`;
-    const takers = this.#takers.get(digest);
-    const refers =
+    const requester = `${address}:${port}`;
+    const recipients = this.#recipients.get(digest);
+    const shouldRefer =
       query.has("refer") &&
-      takers !== undefined &&
-      this.#clock.now() < takers.referUntil &&
-      !takers.addresses.includes(asker);
-    if (refers || (this.#sending >= sendsMax && !query.has("small"))) {
-      const holders = takers?.addresses.splice(0, takersTold) ?? [];
-      // Asked less the more they were named.
-      takers?.addresses.push(...holders);
+      recipients !== undefined &&
+      this.#clock.now() < recipients.referUntil &&
+      !recipients.addresses.includes(requester);
+    if (shouldRefer || (this.#sending >= sendsMax && !query.has("small"))) {
+      const holders = recipients?.addresses.splice(0, holdersPerReferral) ?? [];
+      // Move the listed holders to the back, so that referrals rotate.
+      recipients?.addresses.push(...holders);
       return sendBusy(response, holders);
     }
     this.#sending++;
@@ -106,44 +137,47 @@ export class PeerBlobs {
     } finally {
       this.#sending--;
     }
-    if (/^\d{1,5}$/.test(port)) this.#took(digest, asker, size);
+    if (/^\d{1,5}$/.test(port)) this.#recordRecipient(digest, requester, size);
   }
 
-  /** The image that this node has by a name. Rejects not-found. */
-  async named(name: string, platform: string | null): Promise<NamedImage> {
+  /** Looks up a local image by name. Rejects with "not-found". */
+  async findByName(name: string, platform: string | null): Promise<NamedImage> {
     const image = await this.#images.get(name, platform);
     const isOwn = !isFromRegistry(image, parseReference(name));
     return { id: image.id, createdAt: image.createdAt, isOwn };
   }
 
-  #took(digest: Digest, address: string, size: number): void {
-    const others = (this.#takers.get(digest)?.addresses ?? []).filter((other) => other !== address);
-    this.#takers.delete(digest);
-    const [oldest] = this.#takers.keys();
-    if (this.#takers.size >= takenMax && oldest !== undefined) this.#takers.delete(oldest);
-    this.#takers.set(digest, {
-      addresses: [address, ...others.slice(0, takersMax - 1)],
+  #recordRecipient(digest: Digest, address: string, size: number): void {
+    const others = (this.#recipients.get(digest)?.addresses ?? []).filter(
+      (other) => other !== address,
+    );
+    this.#recipients.delete(digest);
+    const [oldest] = this.#recipients.keys();
+    if (this.#recipients.size >= trackedBlobsMax && oldest !== undefined)
+      this.#recipients.delete(oldest);
+    this.#recipients.set(digest, {
+      addresses: [address, ...others.slice(0, recipientsMax - 1)],
       referUntil: after(this.#clock.now(), size >= referredBytesMin ? referredMs : 0),
     });
   }
 
-  /** Its own where it came with one; the same image has the same everywhere. */
-  async #manifestOf(id: Digest): Promise<Uint8Array> {
+  /** Returns the image's original manifest, or a generated one that is identical on every node. */
+  async #loadManifest(id: Digest): Promise<Uint8Array> {
     let found = this.#contents.get(id);
     if (found === undefined) {
       found = this.#images.contents(id);
       this.#contents.set(id, found);
-      const forget = () => this.#contents.delete(id);
+      const evict = () => this.#contents.delete(id);
       found.then(
         ({ release }) =>
-          this.#clock.wakeAt(after(this.#clock.now(), keptMs), () => {
-            forget();
+          this.#clock.wakeAt(after(this.#clock.now(), retentionMs), () => {
+            evict();
             release();
           }),
-        forget,
+        evict,
       );
     }
-    return manifestOf(await found).bytes;
+    return getOrCreateManifest(await found).bytes;
   }
 }
 
@@ -152,8 +186,8 @@ function sendBusy(response: ServerResponse, holders: readonly string[]): void {
   response.end(JSON.stringify({ holders }));
 }
 
-/** The manifest that an image came with, else one that names its blobs as they are here. */
-function manifestOf({
+/** Returns the image's original manifest, or generates one for its local blobs. */
+function getOrCreateManifest({
   manifest,
   config,
   layers,
@@ -161,7 +195,7 @@ function manifestOf({
   if (manifest !== null) return manifest;
   const mediaType = "application/vnd.docker.distribution.manifest.v2+json";
   const blobs = layers.map(({ blob }) => blob);
-  const made = { schemaVersion: 2, mediaType, config, layers: blobs };
-  const bytes = new TextEncoder().encode(JSON.stringify(made));
-  return { descriptor: { mediaType, digest: digestOf(bytes), size: bytes.byteLength }, bytes };
+  const generated = { schemaVersion: 2, mediaType, config, layers: blobs };
+  const bytes = new TextEncoder().encode(JSON.stringify(generated));
+  return { descriptor: { mediaType, digest: computeDigest(bytes), size: bytes.byteLength }, bytes };
 }

@@ -1,4 +1,7 @@
-/** Goal: an image that one node has comes to the others, also while many ask. How: real listeners on loopback over images in memory. */
+/**
+ * Verifies that an image on one node reaches the others, including under concurrent requests. Uses
+ * real listeners on loopback with in-memory images.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -18,23 +21,23 @@ import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
 import type { ImageStore } from "../../format/image-store.ts";
 import { openImageStore } from "../store.ts";
-import { digestOf } from "./content-store.ts";
+import { computeDigest } from "./content-store.ts";
 import { PeerBlobs, type PeerStore, referredBytesMin } from "./peer-blobs.ts";
-import { findNamed, findPeers, type PeerOptions } from "./peer-images.ts";
+import { findImageByName, findPeers, type PeerOptions } from "./peer-images.ts";
 
 const { signal } = new AbortController();
 const bytesOf = (text: string) => new TextEncoder().encode(text);
 const layer = bytesOf("0123456789");
 const config = bytesOf('{"os":"linux"}');
-const id = digestOf(config);
-const descriptor = { mediaType: "application/x", digest: digestOf(layer), size: layer.length };
+const id = computeDigest(config);
+const descriptor = { mediaType: "application/x", digest: computeDigest(layer), size: layer.length };
 const listeners: ClusterListener[] = [];
-/** Address of the node that sent each blob. */
+/** The address of the node that sent each blob. */
 const senders: string[] = [];
-/** Nodes that still check their blobs. */
+/** The nodes that are still verifying their blobs. */
 const verifying = new Set<string>();
 let identity: TlsIdentity;
-/** Ends the sending of blobs that a test holds back. */
+/** Completes the blob transfers that a test has paused. */
 let release: () => void;
 let held: Promise<void>;
 
@@ -54,9 +57,9 @@ afterEach(async () => {
   for (const listener of listeners.splice(0)) await listener.close();
 });
 
-/** A node with these blobs, and the image when its configuration is among them. */
+/** Starts a node with these blobs. It also has the image if the configuration is among them. */
 async function serve(...blobs: readonly Uint8Array[]): Promise<string> {
-  const content = new Map(blobs.map((bytes) => [digestOf(bytes), bytes]));
+  const content = new Map(blobs.map((bytes) => [computeDigest(bytes), bytes]));
   const store: PeerStore = {
     get: () => Promise.reject(failure("not-found", "no names here")),
     holds: (digest) => content.has(digest) && !verifying.has(address),
@@ -95,7 +98,7 @@ async function listen(store: PeerStore): Promise<string> {
     session: () => {},
     raft: () => {},
     logs: async function* () {},
-    blobs: blobsOf.answer.bind(blobsOf),
+    blobs: blobsOf.handleRequest.bind(blobsOf),
     isKeyOf: () => false,
     networkCheck: async () => ({}),
     engine: () => {},
@@ -134,7 +137,7 @@ async function sourceOf(options: PeerOptions, pin: string) {
   return null;
 }
 
-test("an image that is pinned by its id leads to its manifest and its blobs", async () => {
+test("an image pinned by ID resolves to its manifest and blobs", async () => {
   const nobody = `127.0.0.1:${await freePort()}`;
   const options = asking([nobody, await serve(), await serve(config, layer)]);
   const found = await sourceOf(options, id);
@@ -150,11 +153,11 @@ test("an image that is pinned by its id leads to its manifest and its blobs", as
   await expect(found.source.blob(missing, 0, signal)).rejects.toMatchObject({ code: "not-found" });
 });
 
-test("nobody has what no node knows", async () => {
+test("finds no peer for an unknown digest", async () => {
   expect(await sourceOf(asking([await serve()]), id)).toBeNull();
 });
 
-test("a busy node names those that took the blob from it", async () => {
+test("a busy node refers requests to nodes that downloaded the blob from it", async () => {
   const first = await serve(config, layer);
   const second = await serve(layer);
   const taker = await sourceOf(asking([first], second.split(":")[1]), id);
@@ -165,14 +168,15 @@ test("a busy node names those that took the blob from it", async () => {
   });
   const others = await sourceOf(asking([first], ""), id);
   if (others === null) throw new Error("no node has it");
-  // As many as one node sends at once; the next one is sent to the taker, which has turns of its own.
+  // Fill all send slots of the node. The next request is referred to the earlier recipient, which
+  // has its own slots.
   const streams = await Promise.all(
     Array.from({ length: 5 }, () =>
       others.source.blob({ ...descriptor, size: 2 ** 30 }, 0, signal),
     ),
   );
   expect(senders.slice(-5).filter((sender) => sender === second)).toHaveLength(1);
-  // A small blob does not wait for a turn.
+  // A small blob does not wait for a send slot.
   streams.push(await others.source.blob(descriptor, 0, signal));
   expect(senders.at(-1)).toBe(first);
   release();
@@ -183,9 +187,9 @@ test.each([
   ["has it", "taker"],
   ["has removed it", "source"],
   ["is gone", "source"],
-] as const)("a large blob whose taker %s is sent by the %s", async (state, sender) => {
+] as const)("a large blob whose earlier recipient %s is sent by the %s", async (state, sender) => {
   const large = new Uint8Array(referredBytesMin);
-  const wanted = { ...descriptor, digest: digestOf(large), size: large.length };
+  const wanted = { ...descriptor, digest: computeDigest(large), size: large.length };
   const kept = state === "has it" ? [large] : [];
   const nodes = {
     source: await serve(config, large),
@@ -203,9 +207,9 @@ test.each([
   expect(senders.slice(-2)).toEqual([nodes.source, nodes[sender]]);
 });
 
-test("a taker that still checks a large blob is waited for", async () => {
+test("waits for a recipient that is still verifying a large blob", async () => {
   const large = new Uint8Array(referredBytesMin);
-  const wanted = { ...descriptor, digest: digestOf(large), size: large.length };
+  const wanted = { ...descriptor, digest: computeDigest(large), size: large.length };
   const [source, taker] = [await serve(config, large), await serve(large)];
   verifying.add(taker);
   let waits = 0;
@@ -224,7 +228,7 @@ test("a taker that still checks a large blob is waited for", async () => {
   expect(senders.slice(-2)).toEqual([source, taker]);
 });
 
-test("a name stands for the image that was made last, and is nothing where no node has it", async () => {
+test("a name resolves to the newest image, or to null if no node has it", async () => {
   const nodeWith = (has: string, createdAt: number | null) => {
     const store: Pick<ImageStore, "get"> = {
       async get(name, platform) {
@@ -238,16 +242,16 @@ test("a name stands for the image that was made last, and is nothing where no no
   };
   const nodes = [await nodeWith("old", 1), await nodeWith("new", 2), await nodeWith("?", null)];
   const options = asking([`127.0.0.1:${await freePort()}`, ...nodes]);
-  expect(await findNamed(options, "app:1", "linux/arm64", signal)).toEqual({
+  expect(await findImageByName(options, "app:1", "linux/arm64", signal)).toEqual({
     id: "new",
     createdAt: 2,
     isOwn: true,
   });
-  expect(await findNamed(options, "app:1", "linux/amd64", signal)).toBeNull();
-  expect(await findNamed(options, "app:2", "linux/arm64", signal)).toBeNull();
+  expect(await findImageByName(options, "app:1", "linux/amd64", signal)).toBeNull();
+  expect(await findImageByName(options, "app:2", "linux/arm64", signal)).toBeNull();
 });
 
-test("an image that was imported on one node is the same on another", async () => {
+test("an image imported on one node is identical on another", async () => {
   const root = await mkdtemp("/tmp/shoal-peers-");
   try {
     const open = (name: string) =>
@@ -257,7 +261,7 @@ test("an image that was imported on one node is the same on another", async () =
           await mkdir(destination, { recursive: true });
           execFileSync("tar", ["-xf", archive, "-C", destination]);
           const bytes = await readFile(archive);
-          return { diffId: diffId ?? digestOf(bytes), bytes: bytes.length };
+          return { diffId: diffId ?? computeDigest(bytes), bytes: bytes.length };
         },
         pack: () => Promise.reject(failure("internal", "its layer is here as it came")),
         clock: { ...systemClock, wakeAt: () => () => {} },

@@ -1,4 +1,7 @@
-/** Images from other nodes of the cluster: any of them may send the bytes, since each is checked by its digest. */
+/**
+ * Fetches images from other nodes of the cluster. Any node may send a blob, because every blob is
+ * verified against its digest.
+ */
 import type { IncomingMessage } from "node:http";
 import { getBlob } from "../../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../../io/cluster/listener.ts";
@@ -10,31 +13,40 @@ import { parseOciManifest } from "../../format/manifest.ts";
 import type { BlobSource, Descriptor } from "../../format/registry.ts";
 import { readBytes } from "../../registry-client/http/read.ts";
 import { abortable } from "./abortable.ts";
-import { digestOf } from "./content-store.ts";
-import { SourceBusy } from "./persist.ts";
+import { computeDigest } from "./content-store.ts";
+import { SourceBusy } from "./retry-transfer.ts";
 
-/** Largest manifest, in bytes. */
+/** Maximum size of a manifest, in bytes. */
 const manifestBytesMax: number = 4 * 1024 * 1024;
-/** Bytes of a blob that a busy node sends all the same: a configuration must not wait behind layers. */
+/**
+ * Maximum size of a blob that even a busy node sends, so that configurations do not queue behind
+ * layers.
+ */
 const smallBytesMax: number = 1024 * 1024;
-/** Wait before a node that sends to others is asked again, and how often that is done in one attempt. */
-const busyMs = 1_000;
+/** The delay before retrying a busy node, and the maximum number of such tries per attempt. */
+const busyRetryMs = 1_000;
 const busyTriesMax = 15;
-/** Tries in which the named holders do not have the blob, before their source has to send it itself. */
+/**
+ * After this many referrals to nodes that do not have the blob, the original source is asked to
+ * send it.
+ */
 const missesMax = 10;
-/** Holders that are asked in one try. */
+/** Maximum number of holders to contact in one try. */
 const holdersMax = 12;
 
 export interface PeerOptions {
-  /** `host:port` of nodes that may have an image, this one not among them. */
+  /** Returns the `host:port` of each other node that may have an image. */
   readonly addresses: () => readonly string[];
   readonly identity: () => TlsIdentity;
-  /** Where others reach this node's blobs. */
+  /** Returns the port on which this node serves blobs. */
   readonly port: () => string;
   readonly clock: Clock;
 }
 
-/** The nodes that have the image which `pin` names, by its manifest or by its id; each with the digest of its manifest. */
+/**
+ * Yields the nodes that have the image identified by `pin`, a manifest digest or an image ID. Each
+ * comes with the digest of its manifest.
+ */
 export async function* findPeers(
   options: PeerOptions,
   pin: Digest,
@@ -44,44 +56,48 @@ export async function* findPeers(
     const source = new PeerSource(options, address);
     try {
       const bytes = await source.read(pin, signal, true);
-      const digest = digestOf(bytes);
-      // Asked for an image's id, a node answers with the manifest that leads to it.
-      const leads = digest === pin || parseOciManifest(bytes, "its manifest").config.digest === pin;
-      if (leads) yield { digest, source };
+      const digest = computeDigest(bytes);
+      // For an image ID, the node responds with a manifest that references it.
+      const matchesPin =
+        digest === pin || parseOciManifest(bytes, "its manifest").config.digest === pin;
+      if (matchesPin) yield { digest, source };
     } catch (error) {
       signal.throwIfAborted();
-      // The next one may have it.
+      // Try the next node.
       if (!(error instanceof ShoalError)) throw error;
     }
   }
 }
 
-/** The image that the nodes have by a name, for `platform`: where they differ the one that was made last. Null: none has one. */
-export async function findNamed(
+/**
+ * Looks up an image by name and platform on all nodes. Returns the newest match, or null if no node
+ * has it.
+ */
+export async function findImageByName(
   options: PeerOptions,
   name: string,
   platform: string,
   signal: AbortSignal,
 ): Promise<NamedImage | null> {
   const path = `?${new URLSearchParams({ name, platform })}`;
-  const ask = async (address: string): Promise<NamedImage | null> => {
+  const queryNode = async (address: string): Promise<NamedImage | null> => {
     try {
-      const answer = await getBlob(address, options.identity(), path, signal);
-      if (!("blob" in answer)) return null;
-      const bytes = await readBytes(answer.blob, manifestBytesMax, `${name} of ${address}`);
+      const response = await getBlob(address, options.identity(), path, signal);
+      if (!("blob" in response)) return null;
+      const bytes = await readBytes(response.blob, manifestBytesMax, `${name} of ${address}`);
       return JSON.parse(new TextDecoder().decode(bytes)) as NamedImage;
     } catch (error) {
       signal.throwIfAborted();
-      // Another one may have it.
+      // Another node may have the image.
       if (!(error instanceof ShoalError)) throw error;
       return null;
     }
   };
-  return newestOf(await Promise.all(options.addresses().map(ask)));
+  return newestImage(await Promise.all(options.addresses().map(queryNode)));
 }
 
-/** The image that was made last; null where there is none. */
-export function newestOf(images: readonly (NamedImage | null)[]): NamedImage | null {
+/** Returns the most recently created image, or null if there is none. */
+export function newestImage(images: readonly (NamedImage | null)[]): NamedImage | null {
   const found = images.filter((image) => image !== null);
   return found.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0))[0] ?? null;
 }
@@ -89,7 +105,10 @@ export function newestOf(images: readonly (NamedImage | null)[]): NamedImage | n
 class PeerSource implements BlobSource {
   readonly #options: PeerOptions;
   readonly #address: string;
-  /** Manifests are made for who asks by an image's id, so they are kept. */
+  /**
+   * Caches manifests, because one generated for an image ID cannot be fetched again by its own
+   * digest.
+   */
   readonly #manifests = new Map<Digest, Uint8Array>();
 
   constructor(options: PeerOptions, address: string) {
@@ -99,7 +118,10 @@ class PeerSource implements BlobSource {
 
   async manifest(reference: string, signal: AbortSignal) {
     if (!isDigest(reference)) {
-      throw failure("invalid", `nodes know images by digest, not by "${reference}"`);
+      throw failure(
+        "invalid",
+        `images must be requested from nodes by digest, not by "${reference}"`,
+      );
     }
     const bytes = this.#manifests.get(reference) ?? (await this.read(reference, signal, false));
     return { descriptor: { mediaType: "", digest: reference, size: bytes.length }, bytes };
@@ -110,16 +132,16 @@ class PeerSource implements BlobSource {
     return await this.#open(digest, query, signal);
   }
 
-  /** With `pinned` the manifest that leads to the image. */
+  /** Fetches a manifest. If `pinned` is set, `digest` may also be an image ID. */
   async read(digest: Digest, signal: AbortSignal, pinned: boolean): Promise<Uint8Array> {
     const query = { small: "1", ...(pinned && { manifest: "1" }) };
     const response = await this.#open(digest, query, signal);
     const bytes = await readBytes(response, manifestBytesMax, `${digest} of ${this.#address}`);
-    this.#manifests.set(digestOf(bytes), bytes);
+    this.#manifests.set(computeDigest(bytes), bytes);
     return bytes;
   }
 
-  /** Asks the node; while it is busy or refers to others, those that it names. */
+  /** Requests a blob from the node, following its referrals and retrying while it is busy. */
   async #open(
     digest: Digest,
     query: Readonly<Record<string, string>>,
@@ -132,33 +154,38 @@ class PeerSource implements BlobSource {
       const refer = misses < missesMax ? "&refer" : "";
       const first = await getBlob(this.#address, identity(), path + refer, signal);
       if ("blob" in first) return first.blob;
-      const other =
-        first.holders.length > 0 ? await this.#fromHolders(first.holders, path, signal) : "busy";
-      if (typeof other !== "string") return other;
-      if (other === "missing") misses++;
-      if (other === "unreachable") misses = missesMax;
+      const referred =
+        first.holders.length > 0
+          ? await this.#fetchFromHolders(first.holders, path, signal)
+          : "busy";
+      if (typeof referred !== "string") return referred;
+      if (referred === "missing") misses++;
+      if (referred === "unreachable") misses = missesMax;
       const wait = new Promise<void>((resolve) =>
-        clock.wakeAt(after(clock.now(), busyMs), resolve),
+        clock.wakeAt(after(clock.now(), busyRetryMs), resolve),
       );
       await abortable(wait, signal);
     }
     throw new SourceBusy(`${this.#address} is busy sending images to other nodes`);
   }
 
-  /** Asks these nodes, and those that the busy ones name. Without the blob it answers the most hopeful reason. */
-  async #fromHolders(
-    named: readonly string[],
+  /**
+   * Tries the given holders and any that they refer to. On failure, returns the most promising
+   * reason: "busy", then "missing", then "unreachable".
+   */
+  async #fetchFromHolders(
+    initialHolders: readonly string[],
     path: string,
     signal: AbortSignal,
   ): Promise<IncomingMessage | "busy" | "missing" | "unreachable"> {
-    const holders = new Set(named);
+    const holders = new Set(initialHolders);
     let reason: "busy" | "missing" | "unreachable" = "unreachable";
     for (const holder of holders) {
       try {
-        const answer = await getBlob(holder, this.#options.identity(), path, signal);
-        if ("blob" in answer) return answer.blob;
+        const response = await getBlob(holder, this.#options.identity(), path, signal);
+        if ("blob" in response) return response.blob;
         reason = "busy";
-        for (const next of answer.holders) if (holders.size < holdersMax) holders.add(next);
+        for (const next of response.holders) if (holders.size < holdersMax) holders.add(next);
       } catch (error) {
         signal.throwIfAborted();
         if (!(error instanceof ShoalError)) throw error;

@@ -1,4 +1,7 @@
-/** Archives of layers that are here only unpacked: images of the first releases, and those made on this node. */
+/**
+ * Recreates the archives of layers that exist only unpacked, either because they were created on
+ * this node or because an early release stored them.
+ */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../../lib/errors.ts";
@@ -10,14 +13,17 @@ import { spoolFile } from "../content/archive-spool.ts";
 import type { Hold } from "../holds.ts";
 import type { ImageRecord, LayerRecord } from "../records.ts";
 
-/** The tar of an unpacked layer (the core's `diff`): the same bytes for the same files. */
+/**
+ * Archives an unpacked layer with the core's `diff`. The same files always produce the same bytes.
+ */
 export type Pack = (layer: string, omitsRoot: boolean) => Promise<AsyncIterable<Uint8Array>>;
 
 /**
- * The image as one whose layers all have a blob here, held. Where writing a layer anew makes another archive than the one
- * that came, the image gets the new digests, and so another id; that one is in no list and goes with `hold`.
+ * Returns the image's record with a local blob for every layer, and adds the blobs to `hold`. If a
+ * recreated archive differs from the original, the record gets the new digests and a new image ID.
+ * That image is not listed, and is discarded when `hold` is released.
  */
-export async function withBlobs(
+export async function ensureLayerBlobs(
   catalog: ImageCatalog,
   pack: Pack,
   id: Digest,
@@ -40,26 +46,30 @@ export async function withBlobs(
       const archive = await pack(catalog.layers.directory(diffId), omitsRoot);
       return await spoolFile(join(directory, `${digestHex(diffId)}-${omitsRoot}`), archive);
     };
-    // The digest of a layer that release 0.1.0 built covers an entry for the root directory.
+    // The digest of a layer built by release 0.1.0 includes an entry for the root directory.
     const current = await spool(true);
     if (current.digest !== diffId) await rm(current.path);
     const { path, digest, size } = current.digest === diffId ? current : await spool(false);
     hold.add(digest);
     await content.adopt(path, digest);
-    written.set(diffId, { diffId: digest, bytes: size, blob: plainBlob(digest, size) });
+    written.set(diffId, {
+      diffId: digest,
+      bytes: size,
+      blob: uncompressedDescriptor(digest, size),
+    });
   }
   if (written.size === 0) return record;
   const layers = record.layers.map((layer) => written.get(layer.diffId) ?? layer);
-  // The manifest that it came with names other blobs.
-  const made = { ...record, layers, manifests: [] };
-  if (layers.every(({ diffId }, at) => diffId === record.layers[at]?.diffId)) return made;
+  // Drop the original manifest, which references the old blobs.
+  const updated = { ...record, layers, manifests: [] };
+  if (layers.every(({ diffId }, index) => diffId === record.layers[index]?.diffId)) return updated;
   const config = requireObject(parseStoredJson(await content.get(id), id), id);
   const rootfs = { type: "layers", diff_ids: layers.map(({ diffId }) => diffId) };
   const newId = await content.put(new TextEncoder().encode(JSON.stringify({ ...config, rootfs })));
   hold.add(newId);
-  return { ...made, id: newId };
+  return { ...updated, id: newId };
 }
 
-function plainBlob(digest: Digest, size: number): Descriptor {
+function uncompressedDescriptor(digest: Digest, size: number): Descriptor {
   return { mediaType: "application/vnd.docker.image.rootfs.diff.tar", digest, size };
 }

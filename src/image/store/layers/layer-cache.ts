@@ -1,4 +1,7 @@
-/** Unpacked layers, ROOT/HEX for each diffId: each is unpacked once, whoever asks, and can be made again from its blob. */
+/**
+ * The cache of unpacked layers, stored as ROOT/HEX by diff ID. Each layer is unpacked only once,
+ * and can be recreated from its blob.
+ */
 
 import { access, mkdir, readdir, rename } from "node:fs/promises";
 import { availableParallelism } from "node:os";
@@ -12,7 +15,10 @@ import { Semaphore } from "../../../lib/semaphore.ts";
 import { type Digest, digestHex } from "../../format/content-store.ts";
 import type { LayerSize } from "../../format/image-store.ts";
 
-/** Unpacks a layer into `destination`, checking the digest of its tar and, unless it is null, that of the archive (the core's `unpack`). */
+/**
+ * Unpacks a layer into `destination` with the core's `unpack`. Verifies `diffId` against the
+ * uncompressed tar and `digest` against the archive, unless they are null.
+ */
 export type Unpack = (
   archive: string,
   diffId: Digest | null,
@@ -24,7 +30,7 @@ export class LayerCache {
   readonly #root: string;
   readonly #unpack: Unpack;
   readonly #log: Log;
-  /** Bytes of the layers that are there whole. */
+  /** The sizes of the completely unpacked layers. */
   readonly #sizes = new Map<Digest, LayerSize>();
   readonly #unpacking = new Map<Digest, Promise<void>>();
   readonly #slots = new Semaphore(availableParallelism());
@@ -35,12 +41,15 @@ export class LayerCache {
     this.#log = log;
   }
 
-  /** `recorded`: the layers that images have, and their bytes. Others are what interrupted work left. */
+  /**
+   * Opens the cache. `recorded` lists the layers that images use. All other layers are leftovers of
+   * interrupted operations and are removed.
+   */
   async open(recorded: ReadonlyMap<Digest, LayerSize>): Promise<void> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
-    const there = new Set(await readdir(this.#root));
+    const onDisk = new Set(await readdir(this.#root));
     for (const [diffId, size] of recorded) {
-      if (there.has(digestHex(diffId))) this.#sizes.set(diffId, size);
+      if (onDisk.has(digestHex(diffId))) this.#sizes.set(diffId, size);
     }
     await this.clean((diffId) => recorded.has(diffId));
   }
@@ -49,34 +58,40 @@ export class LayerCache {
     return join(this.#root, digestHex(diffId));
   }
 
-  /** Bytes of the layer's tar; null when it is not unpacked here. */
+  /** Returns the size of the layer's uncompressed tar, or null if the layer is not unpacked. */
   bytes(diffId: Digest): number | null {
     return this.#sizes.get(diffId)?.bytes ?? null;
   }
 
-  /** Returns null if the layer is not unpacked here. */
+  /** Returns the sizes of a layer, or null if it is not unpacked. */
   size(diffId: Digest): LayerSize | null {
     const { bytes, fileBytes } = this.#sizes.get(diffId) ?? {};
     return bytes === undefined ? null : { bytes, ...(fileBytes !== undefined && { fileBytes }) };
   }
 
-  /** Unpacks the layer unless it is there. True when that read the whole archive, and so checked its `digest`. */
+  /**
+   * Unpacks the layer unless it already exists. Returns true if this call read the whole archive
+   * and therefore verified `digest`.
+   */
   async ensure(diffId: Digest, archive: string, digest: Digest | null): Promise<boolean> {
     for (;;) {
       if (this.#sizes.has(diffId)) return false;
       const current = this.#unpacking.get(diffId);
       if (current === undefined) break;
-      // Another's archive may be damaged; then the own one is taken.
+      // If the other caller's archive is corrupt, try again with this one.
       await current.catch(() => {});
     }
-    const made = this.#make(diffId, archive, digest);
-    const unpacking = made.finally(() => this.#unpacking.delete(diffId));
+    const operation = this.#unpackLayer(diffId, archive, digest);
+    const unpacking = operation.finally(() => this.#unpacking.delete(diffId));
     this.#unpacking.set(diffId, unpacking);
     await unpacking;
     return true;
   }
 
-  /** Checks that the archive with this `digest` holds a layer that is here already, by unpacking it once more. */
+  /**
+   * Verifies that the archive with this `digest` contains an existing layer, by unpacking it to a
+   * scratch directory.
+   */
   async check(diffId: Digest, archive: string, digest: Digest): Promise<true> {
     const name = `${digestHex(digest)}.check`;
     const scratch = join(this.#root, name);
@@ -93,7 +108,10 @@ export class LayerCache {
     }
   }
 
-  /** Unpacks each of `archives`. After a failure no further one is begun, and none is under way when it is thrown. */
+  /**
+   * Unpacks all `archives`. After a failure, starts no more, waits for those in progress, and
+   * throws the first error.
+   */
   async ensureAll(archives: ReadonlyMap<Digest, string>): Promise<void> {
     const waiting = archives.entries();
     const errors: unknown[] = [];
@@ -107,7 +125,7 @@ export class LayerCache {
     if (errors.length > 0) throw errors[0];
   }
 
-  /** Takes over an unpacked layer that lies on the same disk. */
+  /** Moves an unpacked layer from the same filesystem into the cache. */
   async adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void> {
     if (this.#sizes.has(diffId)) return;
     await rename(unpacked, this.directory(diffId));
@@ -124,22 +142,23 @@ export class LayerCache {
       try {
         await removeTree(join(this.#root, name));
       } catch (error) {
-        // Space that is not freed now is freed at the next start; the images are right either way.
+        // The next start tries again, and the images are consistent either way.
         this.#log.warn({ layer: name, error: messageOf(error) }, "removing a layer failed");
       }
     }
   }
 
-  async #make(diffId: Digest, archive: string, digest: Digest | null): Promise<void> {
+  async #unpackLayer(diffId: Digest, archive: string, digest: Digest | null): Promise<void> {
     const release = await this.#slots.acquire();
     try {
       const destination = this.directory(diffId);
-      // Left by work that did not come to its record.
-      const left = await access(destination).then(
+      // The directory may be left over from an operation that was interrupted before it wrote its
+      // record.
+      const hasLeftover = await access(destination).then(
         () => true,
         () => false,
       );
-      if (left) await removeTree(destination);
+      if (hasLeftover) await removeTree(destination);
       const size = await this.#unpack(archive, diffId, destination, digest);
       await syncDirectory(this.#root);
       this.#sizes.set(diffId, size);

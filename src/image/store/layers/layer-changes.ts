@@ -5,7 +5,7 @@ import { posix } from "node:path";
 import type { FileChange } from "../../../backend/containers.ts";
 
 const whiteout = ".wh.";
-/** Marks a directory that was removed and created again, and so hides its former content. */
+/** Marks a directory that was removed and recreated, and therefore hides its former contents. */
 const opaque = ".wh..wh..opq";
 
 export interface LayerEntry {
@@ -16,8 +16,11 @@ export interface LayerEntry {
   readonly gid: number;
 }
 
-/** Returns the changes that the entries of a layer make, sorted by path. A directory precedes its content in `entries`. */
-export async function changesOf(
+/**
+ * Returns the changes in a layer, sorted by path. In `entries`, each directory must precede its
+ * contents.
+ */
+export async function computeChanges(
   entries: readonly LayerEntry[],
   layers: readonly string[],
   ignored: ReadonlySet<string>,
@@ -38,9 +41,9 @@ export async function changesOf(
       add(posix.join(posix.dirname(path), name.slice(whiteout.length)), "deleted");
       continue;
     }
-    const below = await statusBelow(layers, path);
-    if (below === null) add(path, "added");
-    else if (parents.has(path) || !isSameDirectory(entry, below)) add(path, "modified");
+    const lower = await statInLayers(layers, path);
+    if (lower === null) add(path, "added");
+    else if (parents.has(path) || !isSameDirectory(entry, lower)) add(path, "modified");
   }
   return found.sort((a, b) => (a.path < b.path ? -1 : 1));
 }
@@ -56,43 +59,45 @@ async function hiddenPaths(
   for (const { path, isDirectory } of entries) {
     if (!isDirectory) continue;
     if (!present.has(posix.join(path, opaque)) && !replaced.has(posix.dirname(path))) continue;
-    if ((await statusBelow(layers, path))?.isDirectory() !== true) continue;
+    if ((await statInLayers(layers, path))?.isDirectory() !== true) continue;
     replaced.add(path);
-    for (const name of await namesBelow(layers, path)) {
+    for (const name of await listInLayers(layers, path)) {
       const child = posix.join(path, name);
-      if (!present.has(child) && (await statusBelow(layers, child)) !== null) hidden.push(child);
+      if (!present.has(child) && (await statInLayers(layers, child)) !== null) hidden.push(child);
     }
   }
   return hidden;
 }
 
-async function namesBelow(layers: readonly string[], path: string): Promise<ReadonlySet<string>> {
+async function listInLayers(layers: readonly string[], path: string): Promise<ReadonlySet<string>> {
   const names = new Set<string>();
   for (const layer of layers) {
-    const status = await statusIn(layer, path);
+    const status = await statInLayer(layer, path);
     if (status === null || status === "removed" || !status.isDirectory()) continue;
     for (const name of await readdir(`${layer}${path}`)) names.add(name);
   }
   return names;
 }
 
-function isSameDirectory({ isDirectory, mode, uid, gid }: LayerEntry, below: Stats): boolean {
+function isSameDirectory({ isDirectory, mode, uid, gid }: LayerEntry, lower: Stats): boolean {
   const permissions = 0o7777;
-  const same = (mode & permissions) === (below.mode & permissions);
-  return isDirectory && below.isDirectory() && same && uid === below.uid && gid === below.gid;
+  const hasSameMode = (mode & permissions) === (lower.mode & permissions);
+  return (
+    isDirectory && lower.isDirectory() && hasSameMode && uid === lower.uid && gid === lower.gid
+  );
 }
 
 /** Returns the status of a file in the topmost layer that has it, or null if it does not exist. */
-async function statusBelow(layers: readonly string[], path: string): Promise<Stats | null> {
+async function statInLayers(layers: readonly string[], path: string): Promise<Stats | null> {
   for (const layer of layers.toReversed()) {
-    const found = await statusIn(layer, path);
+    const found = await statInLayer(layer, path);
     if (found !== null) return found === "removed" ? null : found;
   }
   return null;
 }
 
 /** Returns null if the layer has no entry for the path. Symbolic links are not followed. */
-async function statusIn(layer: string, path: string): Promise<Stats | "removed" | null> {
+async function statInLayer(layer: string, path: string): Promise<Stats | "removed" | null> {
   const parts = path.split("/").slice(1);
   let current = layer;
   let last: Stats | null = null;

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readLayeredFile } from "./layered-files.ts";
 
-test("an /etc/passwd with very many users is read, and one without end is refused with the limit", async () => {
+test("reads an /etc/passwd with many users, and rejects one that exceeds the size limit", async () => {
   const layer = await mkdtemp(join(tmpdir(), "shoal-layer-"));
   try {
     await mkdir(join(layer, "etc"));

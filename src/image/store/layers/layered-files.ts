@@ -1,38 +1,41 @@
-/** Files as the layers of an image show them together, without mounting them. */
+/** Reads files from the merged view of an image's layers without mounting them. */
 import { lstat, readFile, readlink } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../../lib/errors.ts";
 
-/** Longest file that is read, in bytes: an /etc/passwd with a line for each of 300,000 people. */
+/** Maximum size of a file to read, in bytes. This allows an /etc/passwd with 300,000 users. */
 const fileBytesMax: number = 16 * 1024 * 1024;
-/** Most links on the way to one file, as in the kernel. */
+/** Maximum number of symlinks followed for one path, as in the kernel. */
 const linksMax = 40;
 
-/** The file at `path`; null when there is none. `layers`: lowest first. Links are followed inside the image's root. */
+/**
+ * Reads the file at `path`, or returns null if it does not exist. `layers` is ordered lowest first.
+ * Symlinks resolve inside the image's root.
+ */
 export async function readLayeredFile(
   layers: readonly string[],
   path: string,
 ): Promise<Uint8Array | null> {
   let rest = path.split("/");
-  let done: string[] = [];
+  let resolved: string[] = [];
   let links = 0;
   while (rest.length > 0) {
     const [part = "", ...after] = rest;
     rest = after;
-    if (part === "..") done.pop();
+    if (part === "..") resolved.pop();
     if (part === "" || part === "." || part === "..") continue;
-    const found = await findInLayers(layers, [...done, part]);
+    const found = await findInLayers(layers, [...resolved, part]);
     if (found === null) return null;
     if (found.kind === "link") {
       if (++links > linksMax) {
         throw failure("invalid", `${path} of the image: too many levels of symbolic links`);
       }
       const target = await readlink(found.path);
-      if (target.startsWith("/")) done = [];
+      if (target.startsWith("/")) resolved = [];
       rest = [...target.split("/"), ...rest];
     } else if (found.kind === "directory") {
-      done.push(part);
-    } else if (rest.every((each) => each === "")) {
+      resolved.push(part);
+    } else if (rest.every((segment) => segment === "")) {
       if (found.size > fileBytesMax) {
         throw failure(
           "invalid",
@@ -47,38 +50,44 @@ export async function readLayeredFile(
   return null;
 }
 
-export interface Found {
+export interface LayerFile {
   readonly kind: "file" | "directory" | "link";
   readonly path: string;
   readonly size: number;
 }
 
-/** The entry for this path in the topmost layer that has one. No link is followed. */
+/** Returns the entry for a path from the topmost layer that has one. Symlinks are not followed. */
 export async function findInLayers(
   layers: readonly string[],
   parts: readonly string[],
-): Promise<Found | null> {
+): Promise<LayerFile | null> {
   for (const layer of layers.toReversed()) {
-    const found = await lookIn(layer, parts);
+    const found = await findInLayer(layer, parts);
     if (found === "hidden") return null;
     if (found !== null) return found;
   }
   return null;
 }
 
-/** Null when the layer says nothing, "hidden" when it removed the path or has something else than a directory on the way. */
-async function lookIn(layer: string, parts: readonly string[]): Promise<Found | "hidden" | null> {
+/**
+ * Looks up a path in one layer. Returns null if the layer has no entry, and "hidden" if it deletes
+ * the path or replaces a parent with a non-directory.
+ */
+async function findInLayer(
+  layer: string,
+  parts: readonly string[],
+): Promise<LayerFile | "hidden" | null> {
   let path = layer;
-  for (const [at, part] of parts.entries()) {
+  for (const [index, part] of parts.entries()) {
     path = join(path, part);
     const info = await lstat(path).catch((error: NodeJS.ErrnoException) => {
       if (error.code === "ENOENT") return null;
       throw error;
     });
     if (info === null) return null;
-    // A whiteout of overlayfs.
+    // This is an overlayfs whiteout.
     if (info.isCharacterDevice() && info.rdev === 0) return "hidden";
-    if (at === parts.length - 1) {
+    if (index === parts.length - 1) {
       const { size } = info;
       if (info.isDirectory()) return { kind: "directory", path, size };
       if (info.isSymbolicLink()) return { kind: "link", path, size };

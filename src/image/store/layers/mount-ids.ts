@@ -4,16 +4,19 @@ import { join } from "node:path";
 
 export const mountIdFile = "mount-id";
 
-/** Links that directory to the containers' own, so that the file is removed with its container. dockerd's directory is left alone. */
+/**
+ * Symlinks the `mounts` directory to the containers directory, so that each file is removed with
+ * its container. A directory created by dockerd is left unchanged.
+ */
 export async function linkMountIds(dataRoot: string): Promise<void> {
   const layerDb = join(dataRoot, "image", "overlay2", "layerdb");
   await mkdir(layerDb, { recursive: true, mode: 0o700 })
     .then(() => symlink("../../../containers", join(layerDb, "mounts")))
-    // The path exists already, or the disk is full. The daemon itself does not need the link.
+    // Either the path already exists or the disk is full. The daemon itself does not need the link.
     .catch(() => {});
 }
 
-/** A failure is ignored, because the container does not need the file. */
+/** Writes the mount-id file. Errors are ignored, because the container does not need it. */
 export async function writeMountId(containerDirectory: string, containerId: string): Promise<void> {
   await writeFile(join(containerDirectory, mountIdFile), containerId).catch(() => {});
 }

@@ -17,7 +17,7 @@ import type { Reference } from "../../format/reference.ts";
 import type { BlobSource, Descriptor, PullProgress } from "../../format/registry.ts";
 import type { ImageCatalog } from "../catalog.ts";
 import type { FetchState } from "../content/blob-fetch.ts";
-import { digestOf } from "../content/content-store.ts";
+import { computeDigest } from "../content/content-store.ts";
 import type { Hold } from "../holds.ts";
 import { ProgressLines } from "./progress-lines.ts";
 
@@ -114,7 +114,7 @@ async function findManifest(
     const { bytes, mediaType } = here
       ? { bytes: await content.get(next), mediaType: "" }
       : await askManifest(source, next, signal);
-    const digest = digestOf(bytes);
+    const digest = computeDigest(bytes);
     if (next.startsWith("sha256:") && next !== digest) {
       throw failure("invalid", `manifest verification failed for digest ${next}: ${digest} came`);
     }

@@ -19,12 +19,12 @@ import {
 import type { Descriptor, ImageTarget, PullProgress, Upload } from "../../format/registry.ts";
 import type { ImageCatalog } from "../catalog.ts";
 import { spoolFile } from "../content/archive-spool.ts";
-import { digestOf } from "../content/content-store.ts";
-import { persist } from "../content/persist.ts";
-import { contentsOf } from "../contents.ts";
+import { computeDigest } from "../content/content-store.ts";
+import { retryTransfer } from "../content/retry-transfer.ts";
+import { loadImageContents } from "../contents.ts";
 import type { Hold } from "../holds.ts";
-import { type Pack, withBlobs } from "../layers/layer-blobs.ts";
-import { headOf } from "../save.ts";
+import { ensureLayerBlobs, type Pack } from "../layers/layer-blobs.ts";
+import { readHead } from "../save.ts";
 import { ProgressLines } from "./progress-lines.ts";
 
 /** The default number of layers of one image that are sent at the same time. */
@@ -83,8 +83,8 @@ export async function* pushImage(
   const id = catalog.lookUp(reference);
   if (id === undefined)
     throw failure("not-found", `tag does not exist: ${familiarReference(reference)}`);
-  const record = await withBlobs(catalog, pack, id, hold, directory);
-  const { config, layers, manifest } = await contentsOf(catalog.content, record, () => {});
+  const record = await ensureLayerBlobs(catalog, pack, id, hold, directory);
+  const { config, layers, manifest } = await loadImageContents(catalog.content, record, () => {});
   const sender = new Sender(parts, target, reference);
   const blobs = new Map<Digest, Descriptor>();
   yield* sender.layers(
@@ -191,12 +191,12 @@ class Sender {
     };
     const wait = (seconds: number) =>
       say(`Retrying in ${seconds} second${seconds === 1 ? "" : "s"}`);
-    await persist({ ...this.#parts, signal }, wait, () => sent, attempt);
+    await retryTransfer({ ...this.#parts, signal }, wait, () => sent, attempt);
   }
 
   async manifest(tag: string, manifest: Manifest): Promise<void> {
     const put = () => this.#target.putManifest(tag, manifest, this.#parts.signal);
-    await persist(
+    await retryTransfer(
       this.#parts,
       () => {},
       () => 0,
@@ -227,7 +227,7 @@ async function compressed(
   { catalog: { content }, hold, directory }: PushParts,
   blob: Descriptor,
 ): Promise<Descriptor> {
-  const kind = detectCompression(await headOf(await content.open(blob.digest, 0)));
+  const kind = detectCompression(await readHead(await content.open(blob.digest, 0)));
   if (kind === "zstd") return { ...blob, mediaType: `${ociTypes.layer}+zstd` };
   if (kind !== "none") return { ...blob, mediaType: dockerTypes.layer };
   const gzip = createGzip();
@@ -260,7 +260,7 @@ function manifestOf({ digest, size }: Descriptor, layers: readonly Descriptor[])
   const bytes = new TextEncoder().encode(JSON.stringify(manifest, null, 3));
   const descriptor = {
     mediaType: types.manifest,
-    digest: digestOf(bytes),
+    digest: computeDigest(bytes),
     size: bytes.byteLength,
   };
   return { descriptor, bytes };

@@ -20,12 +20,12 @@ import {
   serveRegistry,
   type TestServer,
 } from "../../registry-client/testing/server.ts";
-import { digestOf } from "../content/content-store.ts";
+import { computeDigest } from "../content/content-store.ts";
 import { openImageStore } from "../store.ts";
 
 const { signal } = new AbortController();
 const tar = execFileSync("tar", ["-c", "-T", "/dev/null"]);
-const layer = { mediaType: "application/vnd.oci.image.layer.v1.tar", digest: digestOf(tar) };
+const layer = { mediaType: "application/vnd.oci.image.layer.v1.tar", digest: computeDigest(tar) };
 
 let directory: string;
 let registry: TestServer;
@@ -60,7 +60,7 @@ beforeEach(async () => {
     dataRoot: directory,
     unpack: async (archive, _diffId, destination) => {
       mkdirSync(destination);
-      return { diffId: digestOf(readFileSync(archive)), bytes: tar.byteLength };
+      return { diffId: computeDigest(readFileSync(archive)), bytes: tar.byteLength };
     },
     pack: async () => Readable.from([tar]),
     clock,

@@ -1,4 +1,7 @@
-/** Layers and images in the making: they stay while the work goes on, and after it those that an image has. */
+/**
+ * The workspace of a build. It retains the build's layers and images until it is released, after
+ * which only layers that belong to an image remain.
+ */
 
 import { syncFileSystem } from "../../io/files/mount.ts";
 import { removeRecursively } from "../../io/files/remove-tree.ts";
@@ -11,14 +14,14 @@ import type { Descriptor } from "../format/registry.ts";
 import type { ImageCatalog } from "./catalog.ts";
 import type { Hold } from "./holds.ts";
 
-export class CatalogWork implements ImageWorkspace {
+export class CatalogWorkspace implements ImageWorkspace {
   readonly directory: string;
   readonly #catalog: ImageCatalog;
   readonly #hold: Hold;
-  /** The layers of this work are on the disk. */
+  /** True if all layers of this workspace have been synced to disk. */
   #isSynced = true;
-  /** Images that only this work needs. */
-  readonly #passing = new Set<Digest>();
+  /** The temporary images, which only this workspace needs. */
+  readonly #temporaryImages = new Set<Digest>();
 
   readonly #onCreated: (imageId: Digest) => void;
 
@@ -36,9 +39,10 @@ export class CatalogWork implements ImageWorkspace {
   }
 
   layerDirectories(diffIds: readonly Digest[]): readonly string[] {
-    // Of equal layers the uppermost covers the others, and overlayfs refuses a directory given twice.
+    // overlayfs rejects a duplicate directory. Keep the topmost of identical layers, which hides
+    // the others.
     return diffIds
-      .filter((diffId, at) => !diffIds.includes(diffId, at + 1))
+      .filter((diffId, index) => !diffIds.includes(diffId, index + 1))
       .map((diffId) => this.#catalog.layers.directory(diffId));
   }
 
@@ -55,21 +59,21 @@ export class CatalogWork implements ImageWorkspace {
     if (config.diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
     const catalog = this.#catalog;
     if (!isPassing && !this.#isSynced) {
-      // An image that survives a crash of the machine has its files.
+      // Sync the layers first, so that an image that survives a host crash is complete.
       await syncFileSystem(this.directory);
       this.#isSynced = true;
     }
     return await catalog.runExclusive(async () => {
-      const before = new Set(catalog.list().map(({ id }) => id));
-      const blobs = config.diffIds.map((diffId) => this.#blobOf(diffId));
-      // One that was removed meanwhile is nobody's parent.
+      const existingIds = new Set(catalog.list().map(({ id }) => id));
+      const blobs = config.diffIds.map((diffId) => this.#findBlob(diffId));
+      // The parent may have been removed in the meantime.
       const parent = parentId !== null && catalog.has(parentId) ? parentId : null;
-      const from = { blobs, manifests: [], parent };
-      const id = await catalog.keep(writeNewConfig(config), config, from);
-      const isNew = !before.has(id) || this.#passing.has(id);
+      const origin = { blobs, manifests: [], parent };
+      const id = await catalog.keep(writeNewConfig(config), config, origin);
+      const isNew = !existingIds.has(id) || this.#temporaryImages.has(id);
       if (!isPassing && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
-      if (!isPassing) this.#passing.delete(id);
-      else if (!before.has(id)) this.#passing.add(id);
+      if (!isPassing) this.#temporaryImages.delete(id);
+      else if (!existingIds.has(id)) this.#temporaryImages.add(id);
       return id;
     });
   }
@@ -77,7 +81,7 @@ export class CatalogWork implements ImageWorkspace {
   async release(): Promise<void> {
     const catalog = this.#catalog;
     await catalog.runExclusive(async () => {
-      for (const id of this.#passing) {
+      for (const id of this.#temporaryImages) {
         const { names, uses, children } = catalog.relations;
         if (names(id).length + uses(id).length + children(id).length === 0)
           await catalog.deleteImage(id);
@@ -88,10 +92,12 @@ export class CatalogWork implements ImageWorkspace {
     await removeRecursively(this.directory);
   }
 
-  /** The archive that a layer came as, with any image that has it. */
-  #blobOf(diffId: Digest): Descriptor | null {
+  /** Returns the original blob of a layer, from any image that has it. */
+  #findBlob(diffId: Digest): Descriptor | null {
     for (const { id } of this.#catalog.list()) {
-      const layer = this.#catalog.record(id)?.layers.find((one) => one.diffId === diffId);
+      const layer = this.#catalog
+        .record(id)
+        ?.layers.find((candidate) => candidate.diffId === diffId);
       if (layer?.blob) return layer.blob;
     }
     return null;
