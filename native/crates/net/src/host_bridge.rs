@@ -69,7 +69,7 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
     let is_routed = mode != BridgeMode::Internal;
     namespace::inside(&host.namespace, || {
         if is_routed {
-            settings::of_host(device)?;
+            settings::configure_host_interface(device)?;
         }
         if ipv6.is_none() {
             return namespace::disable_ipv6(device);

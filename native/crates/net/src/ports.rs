@@ -14,7 +14,7 @@ use crate::port::{Port, inner_key};
 use crate::port_run::BatchResult;
 use crate::reservation::{self, Reservation};
 use crate::sandboxes::Sandboxes;
-use crate::services::{self, KEPT, PORTS};
+use crate::services::{self, CLIENT_PRESERVING_PORTS, PORTS};
 use crate::stale::Stale;
 use crate::types::{Address, octets};
 use crate::uplink::{self, Host, HostUplink};
@@ -245,7 +245,7 @@ impl Ports {
             {
                 let filter = &mut sandbox.filter;
                 if !sandbox_cache.contains_key(host_uplink.sandbox.as_str()) {
-                    let kept = filter.elements(AF_INET, KEPT)?;
+                    let kept = filter.elements(AF_INET, CLIENT_PRESERVING_PORTS)?;
                     let kept: HashSet<_> = kept.into_iter().map(|element| element.key).collect();
                     sandbox_cache.insert(
                         host_uplink.sandbox.as_str(),
@@ -416,7 +416,7 @@ fn put_targets(sandbox: &mut NamedNetns, ports: &[SandboxPort]) -> Result<(), Sa
         .filter(|port| !port.keeps_client)
         .map(port_key)
         .collect();
-    let no_longer_kept = find_all(sandbox, KEPT, &masqueraded)?;
+    let no_longer_kept = find_all(sandbox, CLIENT_PRESERVING_PORTS, &masqueraded)?;
     Ok(sandbox.filter.change(services::structure, |transaction| {
         for port in ports {
             let chain = port_chain_name(port.protocol, port.number);
@@ -431,10 +431,13 @@ fn put_targets(sandbox: &mut NamedNetns, ports: &[SandboxPort]) -> Result<(), Sa
             }
             transaction.put_jump(PORTS, &port_key(port), &chain);
             if port.keeps_client {
-                transaction.put(KEPT, &[Element::new(port_key(port), Data::None)]);
+                transaction.put(
+                    CLIENT_PRESERVING_PORTS,
+                    &[Element::new(port_key(port), Data::None)],
+                );
             }
         }
-        transaction.remove(KEPT, &no_longer_kept);
+        transaction.remove(CLIENT_PRESERVING_PORTS, &no_longer_kept);
     })?)
 }
 
@@ -486,9 +489,9 @@ fn apply_changes(
 /// Removes the rules of the sandbox ports with these keys.
 fn remove_targets(sandbox: &mut NamedNetns, keys: &HashSet<Vec<u8>>) -> Result<(), NetlinkError> {
     let jumps = find_all(sandbox, PORTS, keys)?;
-    let kept = find_all(sandbox, KEPT, keys)?;
+    let kept = find_all(sandbox, CLIENT_PRESERVING_PORTS, keys)?;
     sandbox.filter.commit(AF_INET, |transaction| {
-        transaction.remove(KEPT, &kept);
+        transaction.remove(CLIENT_PRESERVING_PORTS, &kept);
         transaction.remove(PORTS, &jumps);
         for jump in &jumps {
             if let Data::Chain(chain) = &jump.data {

@@ -1,4 +1,4 @@
-//! Routes of the main table.
+//! Reads and changes routes over netlink.
 
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
@@ -7,14 +7,14 @@ use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
 use crate::types::{Address, Cidr, octets};
 use std::net::Ipv4Addr;
 
-/// Where packets to a network go.
+/// A route to a network through a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Route {
     pub to: Cidr,
     pub device: u32,
 }
 
-/// A request that makes the gateway the way to everywhere else.
+/// Builds a request that sets the default route through a gateway.
 pub fn default<A: Address>(gateway: A, device: u32) -> Message {
     direct(Cidr::new(A::ANY, 0), device).attribute(nl::RTA_GATEWAY, &octets(gateway))
 }
@@ -30,7 +30,7 @@ pub fn add_unless_present<A: Address>(
     ignore(libc::EEXIST, socket.request(&add))
 }
 
-/// Removes the route to a network through a gateway. A route that is gone is not an error.
+/// Removes the route to a network through a gateway. A missing route is not an error.
 pub fn remove(
     socket: &mut NetlinkSocket,
     to: Cidr,
@@ -63,7 +63,7 @@ pub fn add_local(
     ignore(libc::EEXIST, socket.request(&request))
 }
 
-/// A request that adds or replaces the route to a directly connected network.
+/// Builds a request that adds or replaces the route to a directly connected network.
 pub fn direct<A: Address>(to: Cidr<A>, device: u32) -> Message {
     message(nl::NLM_F_REPLACE, to, device)
 }
@@ -75,7 +75,7 @@ fn message<A: Address>(flags: u16, to: Cidr<A>, device: u32) -> Message {
         .u32(nl::RTA_OIF, device)
 }
 
-/// All IPv4 routes of the main table that lead to one device.
+/// Lists the IPv4 routes in the main table that have a single output device.
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Route>, NetlinkError> {
     let request = Message::new(nl::RTM_GETROUTE, 0, &route_fixed(nl::AF_INET, 0));
     socket.dump(&request, |body| {

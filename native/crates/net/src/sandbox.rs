@@ -1,7 +1,9 @@
-//! The devices of one sandbox: the bridge, the VXLAN device, and a veth pair to each container.
+//! Manages the devices of one sandbox: the bridge, the VXLAN device, and a veth pair for each
+//! container.
 //!
-//! Nothing learns and nothing floods to the other nodes: the addresses of local containers are static entries of the bridge, those of
-//! others are static entries of the VXLAN device, so a late frame or a forged one cannot redirect traffic.
+//! MAC learning and flooding to other nodes are disabled. Local containers have static entries on
+//! the bridge, and remote ones on the VXLAN device, so a delayed or forged frame cannot redirect
+//! traffic.
 
 use crate::error::SandboxError;
 use crate::link::{self, BRIDGE, VXLAN, Vxlan, require};
@@ -15,10 +17,10 @@ use crate::veth::{self, Endpoint, PortFlags};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 
-/// Hops that a packet between nodes may take.
+/// The IP TTL of VXLAN packets between nodes.
 const VXLAN_TTL: u8 = 64;
 
-/// Makes the bridge with this MAC and exactly this address, up.
+/// Ensures that the bridge exists and is up, with this MAC address and exactly this IP address.
 pub fn add_bridge(
     sandbox: &mut NamedNetns,
     gateway: Cidr,
@@ -35,7 +37,7 @@ pub fn add_bridge(
             data.u32(nl::IFLA_BR_STP_STATE, 0)
                 .u8(nl::IFLA_BR_MCAST_SNOOPING, 0)
         });
-        // A bridge that somebody made between our look and our request is as good.
+        // It is fine if another process created the bridge after the check.
         ignore(libc::EEXIST, socket.request(&settings(bridge)))?;
     }
     let bridge = require(socket, BRIDGE)?;
@@ -46,26 +48,28 @@ pub fn add_bridge(
     Ok(())
 }
 
-/// Makes the VXLAN device, its tunnel socket in the host's namespace, as a port of the bridge that does not learn. One with other settings is replaced, and its entries are gone with it.
+/// Ensures that the VXLAN device exists as a non-learning bridge port, with its tunnel socket in
+/// the host's namespace. A device with different settings is replaced, which discards its entries.
 pub fn add_vxlan(
     host: &mut NetlinkSocket,
     sandbox: &mut NamedNetns,
-    wanted: Vxlan,
+    config: Vxlan,
     mtu: u32,
 ) -> Result<(), SandboxError> {
     let bridge = require(&mut sandbox.socket, BRIDGE)?;
     if let Some(found) = link::find(&mut sandbox.socket, VXLAN)?
-        && found.vxlan != Some(wanted)
+        && found.vxlan != Some(config)
     {
         link::remove(&mut sandbox.socket, found.index)?;
     }
     if link::find(&mut sandbox.socket, VXLAN)?.is_none() {
-        // The request goes to the host's namespace and names the sandbox: the kernel makes the device there in one step, with the
-        // tunnel's socket here. So no crash can leave it half-way, in the host's namespace.
+        // Send the request in the host's namespace with the sandbox as the target. The kernel then
+        // creates the device in the sandbox and its socket on the host in one step, so a crash
+        // cannot leave the device on the host.
         let device = link::create(VXLAN, "vxlan", 0, |data| {
-            data.u32(nl::IFLA_VXLAN_ID, wanted.vni)
-                .attribute(nl::IFLA_VXLAN_LOCAL, &wanted.local.octets())
-                .attribute(nl::IFLA_VXLAN_PORT, &wanted.port.to_be_bytes())
+            data.u32(nl::IFLA_VXLAN_ID, config.vni)
+                .attribute(nl::IFLA_VXLAN_LOCAL, &config.local.octets())
+                .attribute(nl::IFLA_VXLAN_PORT, &config.port.to_be_bytes())
                 .u8(nl::IFLA_VXLAN_TTL, VXLAN_TTL)
                 .u8(nl::IFLA_VXLAN_LEARNING, 0)
                 .u8(nl::IFLA_VXLAN_PROXY, 1)
@@ -75,7 +79,7 @@ pub fn add_vxlan(
     let socket = &mut sandbox.socket;
     let vxlan = require(socket, VXLAN)?;
     veth::enslave(socket, &vxlan, &bridge, mtu)?;
-    // Frames to addresses that no local port has go to this port, which drops them unless it has an entry for them.
+    // Frames for unknown MAC addresses go to this port, which drops those that it has no entry for.
     let flags = PortFlags {
         learning: false,
         unknown_unicast: true,
@@ -85,8 +89,8 @@ pub fn add_vxlan(
     Ok(veth::set_flags(socket, vxlan.index, flags)?)
 }
 
-/// Joins a container: a port on the bridge here, and its other end in the container's namespace, up and addressed. Gives the addresses of
-/// containers that were found to be gone.
+/// Connects a container to the bridge with a veth pair, and configures the container's end. Returns
+/// the addresses of the stale container entries that it removed.
 pub fn add_endpoint(
     sandbox: &mut NamedNetns,
     container: &OwnedFd,
@@ -113,20 +117,26 @@ pub fn add_endpoint(
     services::prepare(sandbox)?;
     let links = link::all(&mut sandbox.socket)?;
     let (address, note) = (endpoint.address.address, endpoint.port.to_owned());
-    Ok(services::add_container(sandbox, address, note, |known| {
-        let port = known.comment.as_ref();
-        links.iter().all(|link| Some(&link.name) != port)
-    })?)
+    Ok(services::add_container(
+        sandbox,
+        address,
+        note,
+        |element| {
+            let port = element.comment.as_ref();
+            links.iter().all(|link| Some(&link.name) != port)
+        },
+    )?)
 }
 
-/// Removes a port of the bridge, and with it the interface in the container; false when there is none.
+/// Removes a bridge port, and with it the container's interface. Returns false if the port does not
+/// exist.
 pub fn remove_port(sandbox: &mut NamedNetns, port: &str) -> Result<bool, SandboxError> {
     let Some(found) = link::find(&mut sandbox.socket, port)? else {
         return Ok(false);
     };
     if found.kind != "veth" {
         return Err(SandboxError::Conflict(format!(
-            "{port} is a {} and no port of a container",
+            "{port} is a {} device, not a container port",
             found.kind
         )));
     }
@@ -134,18 +144,21 @@ pub fn remove_port(sandbox: &mut NamedNetns, port: &str) -> Result<bool, Sandbox
     Ok(true)
 }
 
-/// Removes all links of the sandbox now rather than some time after the namespace is let go, so that the VNI is free on return. The kernel waits
-/// for its packets once for each removal, so they go as one group.
+/// Removes all links of the sandbox synchronously, so that the VNI is free on return. Destroying
+/// the namespace would remove them only later. They are deleted as one group, because each removal
+/// waits for in-flight packets.
 pub fn clear(sandbox: &mut NamedNetns) -> Result<(), SandboxError> {
     const GROUP: u32 = 1;
     let group = |kind, index| link::message(kind, index).u32(nl::IFLA_GROUP, GROUP);
     let links = link::all(&mut sandbox.socket)?;
-    let ours: Vec<Message> = links
+    let set_group_requests: Vec<Message> = links
         .iter()
         .filter(|link| !link.kind.is_empty())
         .map(|link| group(nl::RTM_SETLINK, link.index))
         .collect();
-    sandbox.socket.request_all(&ours, libc::ENODEV)?;
+    sandbox
+        .socket
+        .request_all(&set_group_requests, libc::ENODEV)?;
     let removed = sandbox.socket.request(&group(nl::RTM_DELLINK, 0));
     Ok(ignore(libc::ENODEV, removed)?)
 }

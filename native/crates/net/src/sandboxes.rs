@@ -1,4 +1,4 @@
-//! The node's sandboxes, each opened once.
+//! A cache of open handles to the node's sandboxes.
 
 use crate::error::SandboxError;
 use crate::named_netns::{self, NamedNetns, NamedNetnsDir};
@@ -13,7 +13,7 @@ pub struct Sandboxes {
 }
 
 impl Sandboxes {
-    /// Adopts what is pinned in the directory.
+    /// Adopts the sandboxes that are pinned in the directory.
     pub fn new(directory: &Path) -> io::Result<Self> {
         Ok(Self {
             netns_dir: NamedNetnsDir::prepare(directory)?,
@@ -21,12 +21,13 @@ impl Sandboxes {
         })
     }
 
-    /// Names of all, sorted.
+    /// Returns the sorted names of all sandboxes.
     pub fn names(&self) -> io::Result<Vec<String>> {
         self.netns_dir.names()
     }
 
-    /// The sandbox, opened again when another namespace is pinned by its name. None when there is no pin.
+    /// Returns a sandbox, or `None` if it does not exist. It is reopened if its name now refers to
+    /// a different namespace.
     pub fn get(&mut self, name: &str) -> io::Result<Option<&mut NamedNetns>> {
         if !named_netns::is_valid_name(name) {
             return Ok(None);
@@ -47,7 +48,7 @@ impl Sandboxes {
         Ok(self.open.get_mut(name))
     }
 
-    /// The sandbox, which must be there.
+    /// Returns a sandbox, or an error if it does not exist.
     pub fn require(&mut self, name: &str) -> Result<&mut NamedNetns, SandboxError> {
         self.get(name)?
             .ok_or_else(|| SandboxError::Missing("there is no such sandbox; add it first".into()))
@@ -60,7 +61,8 @@ impl Sandboxes {
         Ok(())
     }
 
-    /// Lets the namespace go. What pins nothing may still lie there as a file, which goes too.
+    /// Closes and unpins a sandbox. Also removes a leftover file that has no namespace mounted on
+    /// it.
     pub fn remove(&mut self, name: &str) -> io::Result<()> {
         self.open.remove(name);
         self.netns_dir.remove(name)

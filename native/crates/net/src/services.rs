@@ -1,5 +1,7 @@
-//! Services' addresses in a sandbox. The bridge has the address, so that containers find it, and the packet filter sends each new connection to the
-//! next backend. The client's address stays: the answer comes back over the bridge, where the packet filter undoes the change.
+//! Load-balances the virtual IPs of services in a sandbox. The bridge holds each virtual IP, so
+//! that containers can reach it, and the packet filter sends each new connection to the next
+//! backend. The client's address is preserved, because replies return over the bridge, where the
+//! packet filter reverses the NAT.
 
 use crate::error::SandboxError;
 use crate::link::{self, BRIDGE, GATEWAY, require};
@@ -24,30 +26,32 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Maps an address to the chain of its service.
 const SERVICES: &str = "services";
-/// Maps protocol and port, as published by this machine, to the chain of its targets.
+/// Maps the protocol and port of a published port to the chain of its targets.
 pub const PORTS: &str = "ports";
-/// Protocols and ports whose clients keep their addresses, although what comes in by the uplink is masqueraded.
-pub const KEPT: &str = "kept";
-/// Pairs of each local container's address with itself.
+/// The protocols and ports that preserve the client's address even though the uplink's inbound
+/// traffic is masqueraded.
+pub const CLIENT_PRESERVING_PORTS: &str = "kept";
+/// Holds `ADDRESS . ADDRESS` for each local container, to match connections from a container to
+/// itself.
 pub const CONTAINERS: &str = "containers";
-/// The sandbox's own address on its uplink, when what comes in there is masqueraded.
+/// Holds the sandbox's uplink address if inbound traffic on the uplink is masqueraded.
 pub const MASQUERADED: &str = "masqueraded";
-/// Leads to the rules of a sandbox whose containers leave this machine with their own addresses.
+/// Jumps to the rules for routed mode, in which containers leave the host with their own addresses.
 pub const ROUTED: &str = "routed";
-/// Addresses of this machine, for those rules.
-const MACHINE: &str = "machine";
+/// Holds the host's addresses, for the rules of routed mode.
+const HOST_ADDRESSES: &str = "machine";
 
 /// The host's address on the uplink's bridge. Clients with this address are always masqueraded, because every node has it.
 pub const HOST_GATEWAY: &str = "host-gateway";
 
 const EVERY_ADDRESS: [u8; 4] = [0; 4];
 
-/// Our table in a sandbox, without services and ports.
+/// Creates the IPv4 table of a sandbox with its fixed rules.
 pub fn structure(transaction: &mut Transaction) {
     transaction.table();
     transaction.set(SERVICES, ADDRESS, Some(CHAIN));
     transaction.set(PORTS, PROTOCOL_PORT, Some(CHAIN));
-    transaction.set(KEPT, PROTOCOL_PORT, None);
+    transaction.set(CLIENT_PRESERVING_PORTS, PROTOCOL_PORT, None);
     transaction.set(CONTAINERS, ADDRESS.and(ADDRESS), None);
     transaction.set(MASQUERADED, ADDRESS, None);
     transaction.base_chain("arriving", BEFORE_ROUTING);
@@ -55,26 +59,26 @@ pub fn structure(transaction: &mut Transaction) {
         rule.load(0, IP_DESTINATION).follow(SERVICES, 0)
     });
     transaction.rule("arriving", |rule| {
-        by_name(rule, Meta::InputName, GATEWAY)
+        match_interface(rule, Meta::InputName, GATEWAY)
             .to_local_address()
             .protocol_and_port()
             .follow(PORTS, 0)
     });
-    answers(transaction);
+    add_reply_rules(transaction);
     transaction.set(ROUTED, ADDRESS, Some(CHAIN));
-    transaction.set(MACHINE, ADDRESS, None);
+    transaction.set(HOST_ADDRESSES, ADDRESS, None);
     transaction.base_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| {
         rule.put(0, &EVERY_ADDRESS).follow(ROUTED, 0)
     });
     transaction.rule("leaving", |rule| {
-        by_name(rule, Meta::OutputName, GATEWAY).masquerade()
+        match_interface(rule, Meta::OutputName, GATEWAY).masquerade()
     });
     transaction.set(HOST_GATEWAY, ADDRESS, None);
     transaction.rule("leaving", |rule| {
         rule.load(0, IP_SOURCE).is_in(HOST_GATEWAY, 0).masquerade()
     });
-    // Every machine has the same link-local address, so that one never goes to another machine.
+    // Link-local source addresses are always masqueraded, because every host uses the same ones.
     transaction.rule("leaving", |rule| {
         rule.load(0, IP_SOURCE)
             .mask(0, &[255, 255, 0, 0])
@@ -83,7 +87,7 @@ pub fn structure(transaction: &mut Transaction) {
             .is_in(MASQUERADED, 0)
             .meta(0, Meta::Protocol)
             .original_port(1)
-            .is_in(KEPT, 0)
+            .is_in(CLIENT_PRESERVING_PORTS, 0)
             .verdict(NF_ACCEPT)
     });
     transaction.rule("leaving", |rule| {
@@ -91,7 +95,8 @@ pub fn structure(transaction: &mut Transaction) {
             .is_in(MASQUERADED, 0)
             .masquerade()
     });
-    // A container that was sent to itself would drop packets from its own address.
+    // Masquerade connections that were balanced back to their client, which would drop packets from
+    // its own address.
     transaction.rule("leaving", |rule| {
         rule.load(0, IP_SOURCE)
             .load(1, IP_DESTINATION)
@@ -100,7 +105,7 @@ pub fn structure(transaction: &mut Transaction) {
     });
 }
 
-/// Our table for IPv6 in a sandbox, without services.
+/// Creates the IPv6 table of a sandbox with its fixed rules.
 pub fn structure_ipv6(transaction: &mut Transaction) {
     let address = Kind::address::<Ipv6Addr>();
     transaction.table();
@@ -112,7 +117,7 @@ pub fn structure_ipv6(transaction: &mut Transaction) {
     });
     transaction.base_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| {
-        by_name(rule, Meta::OutputName, GATEWAY).masquerade()
+        match_interface(rule, Meta::OutputName, GATEWAY).masquerade()
     });
     transaction.rule("leaving", |rule| {
         rule.load(0, IPV6_SOURCE)
@@ -122,13 +127,14 @@ pub fn structure_ipv6(transaction: &mut Transaction) {
     });
 }
 
-/// Sends answers to clients outside the network back through the node that let the request in: it alone knows the address that the client asked.
-/// The connection's mark remembers that node's bridge, and becomes the target address of the answer's frame.
-fn answers(transaction: &mut Transaction) {
+/// Sends replies to external clients back through the ingress node, because only that node knows
+/// the original destination. The connection mark records that node's bridge, and becomes the
+/// destination MAC address of each reply.
+fn add_reply_rules(transaction: &mut Transaction) {
     const CHAIN: &str = "answers";
     transaction.base_chain(CHAIN, INBOUND_AFTER_CONNTRACK);
     transaction.rule(CHAIN, |rule| {
-        by_name(rule, Meta::InputName, BRIDGE)
+        match_interface(rule, Meta::InputName, BRIDGE)
             .direction(Direction::FromClient)
             .reverse_path_device()
             .equals(0, &interface_key(GATEWAY))
@@ -136,7 +142,7 @@ fn answers(transaction: &mut Transaction) {
             .set_mark(0)
     });
     transaction.rule(CHAIN, |rule| {
-        by_name(rule, Meta::InputName, BRIDGE)
+        match_interface(rule, Meta::InputName, BRIDGE)
             .direction(Direction::ToClient)
             .connection(0, Connection::Mark)
             .differs(0, &[0; 4])
@@ -144,56 +150,58 @@ fn answers(transaction: &mut Transaction) {
     });
 }
 
-fn by_name(rule: Expressions, key: Meta, name: &str) -> Expressions {
+fn match_interface(rule: Expressions, key: Meta, name: &str) -> Expressions {
     rule.meta(0, key).equals(0, &interface_key(name))
 }
 
-/// Makes the sandbox ready to route and to change addresses, once for each time that it is opened.
+/// Sets up routing and NAT in a sandbox. This runs once each time the sandbox is opened.
 pub fn prepare(sandbox: &mut NamedNetns) -> Result<(), SandboxError> {
     if !sandbox.filter.is_prepared() {
         sandbox.filter.prepare(structure)?;
-        namespace::inside(&sandbox.namespace, settings::of_sandbox)?;
+        namespace::inside(&sandbox.namespace, settings::configure_sandbox)?;
     }
     Ok(())
 }
 
-/// Has containers keep their own addresses when they leave by the uplink, but for those who ask this machine, whose addresses these are: its
-/// ports may lead back here, and the answer has to take the way of the question. None: they have the uplink's.
+/// Enables routed mode, in which containers keep their own addresses on the uplink, or disables it
+/// if `host_addresses` is `None`. Traffic to `host_addresses` is still masqueraded, because a
+/// published port may lead back here and replies must take the same path.
 pub fn set_routed(
     sandbox: &mut NamedNetns,
-    machine: Option<&[Ipv4Addr]>,
+    host_addresses: Option<&[Ipv4Addr]>,
 ) -> Result<(), NetlinkError> {
-    let switch = sandbox.filter.elements(AF_INET, ROUTED)?;
-    let before = sandbox.filter.elements(AF_INET, MACHINE)?;
-    if switch.is_empty() && machine.is_none() {
+    let jump_entries = sandbox.filter.elements(AF_INET, ROUTED)?;
+    let old_addresses = sandbox.filter.elements(AF_INET, HOST_ADDRESSES)?;
+    if jump_entries.is_empty() && host_addresses.is_none() {
         return Ok(());
     }
     sandbox.filter.change(structure, |transaction| {
-        transaction.remove(ROUTED, &switch);
-        transaction.remove(MACHINE, &before);
-        let Some(machine) = machine else {
+        transaction.remove(ROUTED, &jump_entries);
+        transaction.remove(HOST_ADDRESSES, &old_addresses);
+        let Some(host_addresses) = host_addresses else {
             return;
         };
-        let addresses: Vec<Element> = machine
+        let addresses: Vec<Element> = host_addresses
             .iter()
             .map(|address| Element::new(address.octets(), Data::None))
             .collect();
-        transaction.put(MACHINE, &addresses);
+        transaction.put(HOST_ADDRESSES, &addresses);
         transaction.chain(ROUTED);
         transaction.rule(ROUTED, |rule| {
-            by_name(rule, Meta::OutputName, GATEWAY)
+            match_interface(rule, Meta::OutputName, GATEWAY)
                 .load(0, IP_DESTINATION)
-                .is_in(MACHINE, 0)
+                .is_in(HOST_ADDRESSES, 0)
                 .masquerade()
         });
         transaction.rule(ROUTED, |rule| {
-            by_name(rule, Meta::OutputName, GATEWAY).verdict(NF_ACCEPT)
+            match_interface(rule, Meta::OutputName, GATEWAY).verdict(NF_ACCEPT)
         });
         transaction.put_jump(ROUTED, &EVERY_ADDRESS, ROUTED);
     })
 }
 
-/// Sends new connections to `address` to the backends in turn; without any they are refused.
+/// Balances new connections to `address` across the backends, round-robin. Without backends,
+/// connections are refused.
 pub fn put<A: Address>(
     sandbox: &mut NamedNetns,
     address: A,
@@ -202,10 +210,10 @@ pub fn put<A: Address>(
     let bridge = require(&mut sandbox.socket, BRIDGE)?;
     if !namespace::inside(&sandbox.namespace, settings::filter_bridged)? {
         return Err(SandboxError::Missing(
-            "this kernel has no br_netfilter, which services' addresses need; load that module, or have the services resolve to their tasks (endpoint mode dnsrr)".into(),
+            "this kernel has no br_netfilter, which service virtual IPs require; load that module, or use endpoint mode dnsrr".into(),
         ));
     }
-    let chain = chain_of(address);
+    let chain = service_chain_name(address);
     let backends: Vec<_> = backends.iter().copied().map(octets).collect();
     let change = |transaction: &mut Transaction| {
         // The bridge answers pings itself.
@@ -220,7 +228,8 @@ pub fn put<A: Address>(
     if A::IS_IPV6 {
         sandbox.filter.commit(AF_INET6, structure_ipv6)?;
         sandbox.filter.commit(AF_INET6, change)?;
-        // The address is preferred for no time and valid for ever, so that the sandbox never takes it as its own source.
+        // A preferred lifetime of 0 keeps the sandbox from using the address as a source. The valid
+        // lifetime is infinite.
         let lifetimes = [0, u32::MAX, 0, 0].map(u32::to_ne_bytes).concat();
         add = add.attribute(libc::IFA_CACHEINFO, &lifetimes);
     } else {
@@ -233,34 +242,35 @@ pub fn put<A: Address>(
     Ok(())
 }
 
-/// Removes a service's address; nothing to do when it is gone.
+/// Removes a service's virtual IP. A missing one is not an error.
 pub fn remove<A: Address>(sandbox: &mut NamedNetns, address: A) -> Result<(), SandboxError> {
     if let Some(bridge) = link::find(&mut sandbox.socket, BRIDGE)? {
         link::remove_address(&mut sandbox.socket, bridge.index, Cidr::single(address))?;
     }
-    let there = sandbox.filter.find(A::FAMILY, SERVICES, &octets(address))?;
-    if there.is_empty() {
+    let existing = sandbox.filter.find(A::FAMILY, SERVICES, &octets(address))?;
+    if existing.is_empty() {
         return Ok(());
     }
     Ok(sandbox.filter.commit(A::FAMILY, |transaction| {
-        transaction.remove(SERVICES, &there);
-        transaction.remove_chain(&chain_of(address));
+        transaction.remove(SERVICES, &existing);
+        transaction.remove_chain(&service_chain_name(address));
     })?)
 }
 
-/// A service as the kernel has it.
+/// A service's virtual IP and backends, as read from the kernel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ServiceSnapshot {
     pub address: String,
     pub backends: Vec<String>,
 }
 
-/// The services among a bridge's addresses with their backends, both in the order of addresses.
+/// Returns the services among a bridge's addresses, with their backends. Both are sorted by
+/// address.
 pub fn all<A: Address>(
     filter: &mut Filter,
-    of_bridge: &[Cidr<A>],
+    bridge_addresses: &[Cidr<A>],
 ) -> Result<Vec<ServiceSnapshot>, NetlinkError> {
-    let singles = of_bridge.iter().filter(|cidr| cidr.is_single());
+    let singles = bridge_addresses.iter().filter(|cidr| cidr.is_single());
     let mut addresses: Vec<A> = singles.map(|cidr| cidr.address).collect();
     if addresses.is_empty() {
         return Ok(Vec::new());
@@ -269,9 +279,13 @@ pub fn all<A: Address>(
     let maps = filter.lookups(A::FAMILY)?;
     let read = |address: A| {
         let mut backends = Vec::new();
-        if let Some(map) = maps.get(&chain_of(address)) {
+        if let Some(map) = maps.get(&service_chain_name(address)) {
             let elements = filter.elements(A::FAMILY, map)?;
-            backends.extend(elements.iter().filter_map(|one| A::from_bytes(one.value())));
+            backends.extend(
+                elements
+                    .iter()
+                    .filter_map(|element| A::from_bytes(element.value())),
+            );
         }
         backends.sort_unstable();
         Ok(ServiceSnapshot {
@@ -282,14 +296,16 @@ pub fn all<A: Address>(
     addresses.into_iter().map(read).collect()
 }
 
-/// Remembers a local container's IPv6 address, so that it can be a client of itself. It stays when the container goes: nobody else is meant by it.
+/// Records a local container's IPv6 address, so that it can connect to itself through a service.
+/// The entry is harmless afterwards and is never removed.
 pub fn add_container_ipv6(filter: &mut Filter, address: Ipv6Addr) -> Result<(), NetlinkError> {
     let pair = Element::new(address.octets().repeat(2), Data::None);
     filter.commit(AF_INET6, structure_ipv6)?;
     filter.commit(AF_INET6, |transaction| transaction.put(CONTAINERS, &[pair]))
 }
 
-/// Remembers a local container, so that it can be a client of itself. The note begins with its port. Forgets those that are gone, and gives their addresses.
+/// Records a local container, so that it can connect to itself through a service. `note` must start
+/// with its port name. Also removes stale entries and returns their addresses.
 pub fn add_container(
     sandbox: &mut NamedNetns,
     address: Ipv4Addr,
@@ -298,38 +314,40 @@ pub fn add_container(
 ) -> Result<Vec<Ipv4Addr>, NetlinkError> {
     let mut added = Element::new(address.octets().repeat(2), Data::None);
     added.comment = Some(note);
-    let mut gone = sandbox.filter.elements(AF_INET, CONTAINERS)?;
-    gone.retain(|known| port_of(known) == port_of(&added) || is_gone(known));
-    if gone == [added.clone()] {
+    let mut removed = sandbox.filter.elements(AF_INET, CONTAINERS)?;
+    removed.retain(|entry| container_port(entry) == container_port(&added) || is_gone(entry));
+    if removed == [added.clone()] {
         return Ok(Vec::new());
     }
     sandbox.filter.change(structure, |transaction| {
-        transaction.remove(CONTAINERS, &gone);
+        transaction.remove(CONTAINERS, &removed);
         transaction.put(CONTAINERS, std::slice::from_ref(&added));
     })?;
-    Ok(addresses_of(&gone))
+    Ok(container_addresses(&removed))
 }
 
-/// Forgets the container behind a port; gives the addresses it had.
+/// Removes the entries of the container on a port, and returns their addresses.
 pub fn remove_container(filter: &mut Filter, port: &str) -> Result<Vec<Ipv4Addr>, NetlinkError> {
-    let mut gone = filter.elements(AF_INET, CONTAINERS)?;
-    gone.retain(|element| port_of(element) == Some(port));
-    filter.commit(AF_INET, |transaction| transaction.remove(CONTAINERS, &gone))?;
-    Ok(addresses_of(&gone))
+    let mut removed = filter.elements(AF_INET, CONTAINERS)?;
+    removed.retain(|element| container_port(element) == Some(port));
+    filter.commit(AF_INET, |transaction| {
+        transaction.remove(CONTAINERS, &removed)
+    })?;
+    Ok(container_addresses(&removed))
 }
 
-/// The port that a container was remembered with; other words may follow it.
-pub fn port_of(container: &Element) -> Option<&str> {
+/// Returns the port name in a container entry, which is the first word of its comment.
+pub fn container_port(container: &Element) -> Option<&str> {
     container.comment.as_deref()?.split(' ').next()
 }
 
-pub fn addresses_of(containers: &[Element]) -> Vec<Ipv4Addr> {
+pub fn container_addresses(containers: &[Element]) -> Vec<Ipv4Addr> {
     containers
         .iter()
         .filter_map(|element| Ipv4Addr::from_bytes(&element.key))
         .collect()
 }
 
-fn chain_of(address: impl Address) -> String {
+fn service_chain_name(address: impl Address) -> String {
     format!("service-{address}")
 }

@@ -1,4 +1,4 @@
-//! Settings of the calling thread's network namespace, under /proc/sys/net.
+//! Sets sysctls under /proc/sys/net in the calling thread's network namespace.
 
 use shoal_protocol::describe;
 use std::fs;
@@ -7,15 +7,15 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 const DIRECTORY: &str = "/proc/sys/net";
-/// Lets the packet filter see what a bridge passes on.
+/// Passes bridged packets through the packet filter.
 const BRIDGED: &str = "bridge/bridge-nf-call-iptables";
 const BRIDGED_IPV6: &str = "bridge/bridge-nf-call-ip6tables";
 
-/// Gives a setting its value, unless it has it. False when the kernel has no such setting.
+/// Sets a sysctl unless it already has the value. Returns false if the kernel does not have it.
 pub fn set(name: &str, value: &str) -> io::Result<bool> {
     let path = Path::new(DIRECTORY).join(name);
     match fs::read_to_string(&path) {
-        Ok(now) if now.trim() == value => return Ok(true),
+        Ok(current_value) if current_value.trim() == value => return Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         _ => {}
     }
@@ -31,26 +31,28 @@ pub fn set(name: &str, value: &str) -> io::Result<bool> {
     })
 }
 
-/// A sandbox routes between its bridge and this machine, tells nobody a shorter way, and keeps half-closed connections.
-pub fn of_sandbox() -> io::Result<()> {
-    // First: it resets others.
+/// Configures a sandbox: enables forwarding, disables ICMP redirects and reverse path filtering,
+/// and keeps half-closed connections.
+pub fn configure_sandbox() -> io::Result<()> {
+    // Set this first, because changing it resets other sysctls.
     set("ipv4/ip_forward", "1")?;
     for interface in ["all", "default", "br0", "gw0"] {
         for setting in ["send_redirects", "accept_redirects", "rp_filter"] {
             set(&format!("ipv4/conf/{interface}/{setting}"), "0")?;
         }
     }
-    of_connections()
+    extend_close_wait()
 }
 
 /// Prepares a host interface, through which replies to 127.0.0.1 can arrive. The daemon, not the core, enables forwarding on the host.
-pub fn of_host(device: &str) -> io::Result<()> {
+pub fn configure_host_interface(device: &str) -> io::Result<()> {
     set(&format!("ipv4/conf/{device}/route_localnet"), "1")?;
     set(&format!("ipv4/conf/{device}/send_redirects"), "0")?;
-    of_connections()
+    extend_close_wait()
 }
 
-/// Switches IPv6 on for interfaces whose addresses nobody else gives: they are used at once and no router changes them. A kernel without IPv6 is told.
+/// Enables IPv6 on statically addressed interfaces, without duplicate address detection or router
+/// advertisements. Fails if the kernel has no IPv6.
 pub fn enable_ipv6_on(interfaces: &[&str]) -> io::Result<()> {
     for interface in interfaces {
         for (setting, value) in [
@@ -58,9 +60,9 @@ pub fn enable_ipv6_on(interfaces: &[&str]) -> io::Result<()> {
             ("accept_ra", "0"),
             ("disable_ipv6", "0"),
         ] {
-            let there = set(&format!("ipv6/conf/{interface}/{setting}"), value)?;
-            // `lo` is made without some of them.
-            if !there && setting == "disable_ipv6" {
+            let exists = set(&format!("ipv6/conf/{interface}/{setting}"), value)?;
+            // Only `disable_ipv6` is required, because `lo` lacks some of the others.
+            if !exists && setting == "disable_ipv6" {
                 return Err(io::Error::new(
                     io::ErrorKind::Unsupported,
                     "this kernel has no IPv6 (CONFIG_IPV6, or it was booted with ipv6.disable=1)",
@@ -77,7 +79,7 @@ pub fn route_ipv6() -> io::Result<()> {
 }
 
 /// Keeps half-closed connections for an hour, unless the operator has changed the kernel's default.
-fn of_connections() -> io::Result<()> {
+fn extend_close_wait() -> io::Result<()> {
     const CLOSE_WAIT: &str = "netfilter/nf_conntrack_tcp_timeout_close_wait";
     const KERNEL_DEFAULT_SECONDS: &str = "60";
     const CLOSE_WAIT_SECONDS: &str = "3600";
@@ -88,7 +90,8 @@ fn of_connections() -> io::Result<()> {
     Ok(())
 }
 
-/// Has the packet filter see bridged packets, loading the kernel's module for it when need be. False when there is none.
+/// Passes bridged packets through the packet filter, loading br_netfilter if necessary. Returns
+/// false if it is unavailable.
 pub fn filter_bridged() -> io::Result<bool> {
     Ok(load_bridge_filter() && set(BRIDGED, "1")? && set(BRIDGED_IPV6, "1")?)
 }

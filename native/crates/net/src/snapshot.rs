@@ -1,4 +1,5 @@
-//! The state of one sandbox in the kernel, in the words of the operations (NativeSandbox of src/wire/native.ts).
+//! Reads the state of a sandbox from the kernel, in the same terms as the operations
+//! (`NativeSandbox` in src/wire/native.ts).
 
 use crate::error::SandboxError;
 use crate::ipv6;
@@ -12,7 +13,8 @@ use crate::uplink::{self, Host, HostUplink, UplinkSnapshot};
 use serde::Serialize;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// One sandbox. A bridge or VXLAN device that is down, or no port of the bridge, is told as absent, so that whoever compares adds it again and mends it.
+/// The state of one sandbox. A device that is down, or a VXLAN device that is not attached to the
+/// bridge, is reported as absent, so that the daemon adds it again and thereby repairs it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Snapshot {
@@ -55,37 +57,40 @@ pub struct Neighbour {
     pub mac: String,
 }
 
-/// Reads a sandbox back.
+/// Reads the state of a sandbox from the kernel.
 pub fn read(
     name: &str,
     host: &mut Host,
-    ways: &[HostUplink],
+    uplinks: &[HostUplink],
     sandbox: &mut NamedNetns,
     container: ContainerNamespace<'_>,
 ) -> Result<Snapshot, SandboxError> {
     let links = link::all(&mut sandbox.socket)?;
-    let named = |wanted: &str| links.iter().find(|link| link.name == wanted);
+    let find_link = |link_name: &str| links.iter().find(|link| link.name == link_name);
     let mut snapshot = Snapshot {
         sandbox: name.to_owned(),
-        uplink: uplink::read(ways, name, sandbox)?,
+        uplink: uplink::read(uplinks, name, sandbox)?,
         ..Snapshot::default()
     };
-    let Some(bridge) = named(BRIDGE) else {
+    let Some(bridge) = find_link(BRIDGE) else {
         snapshot.ports = macvlan::ports(sandbox, container)?;
         return Ok(snapshot);
     };
     let socket = &mut sandbox.socket;
-    let of_ipv4 = link::addresses::<Ipv4Addr>(socket, bridge.index)?;
+    let ipv4_addresses = link::addresses::<Ipv4Addr>(socket, bridge.index)?;
     let ipv6_addresses = link::addresses::<Ipv6Addr>(socket, bridge.index)?;
     let device = snapshot.uplink.as_ref().map(|uplink| &*uplink.device);
     snapshot.ipv6 = ipv6::read(host, device, &ipv6_addresses)?.map(|address| address.to_string());
     let filter = &mut sandbox.filter;
-    snapshot.services = services::all(filter, &of_ipv4)?;
+    snapshot.services = services::all(filter, &ipv4_addresses)?;
     snapshot
         .services
         .extend(services::all(filter, &ipv6_addresses)?);
     let on_bridge = |link: &Link| link.up && link.master == Some(bridge.index);
-    if let Some(address) = of_ipv4.iter().find(|cidr| !cidr.is_single() && bridge.up) {
+    if let Some(address) = ipv4_addresses
+        .iter()
+        .find(|cidr| !cidr.is_single() && bridge.up)
+    {
         snapshot.bridge = Some(BridgeSnapshot {
             address: address.to_string(),
             mtu: bridge.mtu,
@@ -97,7 +102,7 @@ pub fn read(
         .map(|link| link.name.clone())
         .collect();
     snapshot.ports.sort();
-    if let Some(device) = named(VXLAN) {
+    if let Some(device) = find_link(VXLAN) {
         if let Some(vxlan) = device.vxlan.filter(|_| on_bridge(device)) {
             snapshot.vxlan = Some(VxlanSnapshot {
                 vni: vxlan.vni,
@@ -129,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_written_as_the_shared_fixture_has_it() {
+    fn a_snapshot_serializes_like_the_shared_fixture() {
         let text = include_str!("../../../testdata/replies.json");
         let frames: Vec<serde_json::Value> = serde_json::from_str(text).expect("fixture");
         let frame = frames
@@ -137,7 +142,7 @@ mod tests {
             .find(|frame| !frame["value"]["sandboxes"].is_null())
             .expect("frame");
         let (mac, remote) = ("02:42:0a:00:01:06".to_owned(), "192.168.0.3".to_owned());
-        let whole = Snapshot {
+        let full = Snapshot {
             sandbox: "n1".into(),
             bridge: Some(BridgeSnapshot {
                 address: "10.0.1.1/24".into(),
@@ -183,7 +188,7 @@ mod tests {
             services: vec![],
             ipv6: None,
         };
-        let written = serde_json::to_value([whole, empty]).expect("plain data");
+        let written = serde_json::to_value([full, empty]).expect("plain data");
         assert_eq!(written, frame["value"]["sandboxes"]);
     }
 }

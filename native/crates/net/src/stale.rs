@@ -1,6 +1,8 @@
-//! Flows that go where nobody is any more. The kernel decides at a flow's first packet where it goes, so these have to be forgotten.
+//! Deletes conntrack entries whose destination no longer exists. The kernel picks a flow's
+//! destination at its first packet, so such flows would otherwise keep going there.
 //!
-//! TCP connections to a backend that is only no longer asked stay: they end by themselves. UDP has no end to wait for.
+//! TCP connections to a backend that was only removed from load balancing are kept, because they
+//! close on their own. UDP flows never close, so they are deleted.
 
 use crate::error::SandboxError;
 use crate::link;
@@ -15,65 +17,72 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 const PROTOCOL_UDP: u8 = 17;
 
-/// Stale entries, by sandbox.
+/// Collects the changes that make conntrack entries stale.
 #[derive(Default)]
 pub struct Stale {
     sandboxes: HashMap<String, Changes>,
-    /// Published UDP ports of this machine, and the sandbox's address and port that each leads to.
+    /// The new destination of each changed UDP port on the host.
     host: HashMap<Port, Option<SocketAddrV4>>,
 }
 
 #[derive(Default)]
 struct Changes {
-    /// Addresses that nobody has any more.
+    /// Addresses that are no longer in use.
     gone: HashSet<Ipv4Addr>,
-    /// UDP: who may answer for a service's address.
+    /// The valid UDP backends of each service address.
     services: HashMap<Ipv4Addr, HashSet<Ipv4Addr>>,
-    /// UDP: who may answer for a port.
+    /// The valid UDP targets of each port.
     ports: HashMap<SocketAddrV4, HashSet<SocketAddrV4>>,
 }
 
 impl Changes {
-    fn has(&self, flow: &Flow) -> bool {
-        let (to, by) = (flow.to.ip(), flow.by.ip());
-        let lost = |kept: Option<bool>| kept == Some(false);
+    fn is_stale(&self, flow: &Flow) -> bool {
+        let (to, reply_source) = (flow.to.ip(), flow.reply_source.ip());
+        let is_invalid = |valid: Option<bool>| valid == Some(false);
         self.gone.contains(to)
-            || self.gone.contains(by)
+            || self.gone.contains(reply_source)
             || flow.protocol == PROTOCOL_UDP
-                && (lost(self.services.get(to).map(|kept| kept.contains(by)))
-                    || lost(self.ports.get(&flow.to).map(|kept| kept.contains(&flow.by))))
+                && (is_invalid(
+                    self.services
+                        .get(to)
+                        .map(|valid| valid.contains(reply_source)),
+                ) || is_invalid(
+                    self.ports
+                        .get(&flow.to)
+                        .map(|valid| valid.contains(&flow.reply_source)),
+                ))
     }
 }
 
 impl Stale {
-    /// Nobody has these addresses any more.
+    /// Records addresses that are no longer in use.
     pub fn addresses(&mut self, sandbox: &str, gone: impl IntoIterator<Item = Ipv4Addr>) {
         let mut gone = gone.into_iter().peekable();
         if gone.peek().is_some() {
-            self.of(sandbox).gone.extend(gone);
+            self.changes_for(sandbox).gone.extend(gone);
         }
     }
 
-    /// A service has these backends now.
+    /// Records the new backends of a service.
     pub fn service(&mut self, sandbox: &str, address: Ipv4Addr, backends: &[Ipv4Addr]) {
-        let kept = backends.iter().copied().collect();
-        self.of(sandbox).services.insert(address, kept);
+        let valid = backends.iter().copied().collect();
+        self.changes_for(sandbox).services.insert(address, valid);
     }
 
-    /// A UDP port of the sandbox's own address has these targets now.
+    /// Records the new targets of a UDP port on the sandbox's own address.
     pub fn port(&mut self, sandbox: &str, port: SocketAddrV4, targets: &[SocketAddrV4]) {
-        let kept = targets.iter().copied().collect();
-        self.of(sandbox).ports.insert(port, kept);
+        let valid = targets.iter().copied().collect();
+        self.changes_for(sandbox).ports.insert(port, valid);
     }
 
-    /// A UDP port of this machine leads to this address of a sandbox now, or to none.
+    /// Records the new destination of a UDP port on the host, or `None` if it has none.
     pub fn published(&mut self, port: Port, sandbox: Option<SocketAddrV4>) {
         self.host.insert(port, sandbox);
     }
 
-    /// Has the kernel forget all of them.
+    /// Deletes all stale conntrack entries.
     pub fn forget(self, host: &mut Host, sandboxes: &mut Sandboxes) -> Result<(), Failure> {
-        let failed = |error: SandboxError| error.failure("forgetting flows to where nobody is");
+        let failed = |error: SandboxError| error.failure("deleting stale conntrack entries");
         for (name, changes) in &self.sandboxes {
             if let Some(sandbox) = sandboxes.get(name).map_err(|error| failed(error.into()))? {
                 sandbox
@@ -91,23 +100,28 @@ impl Stale {
             return Ok(());
         }
         let mut changes = Changes::default();
-        for own in link::own_addresses(&mut host.socket)? {
-            let open = |port: &Port| port.address.is_none_or(|address| address == own);
-            for (port, sandbox) in self.host.iter().filter(|(port, _)| open(port)) {
-                let at = SocketAddrV4::new(own, port.number);
-                changes.ports.entry(at).or_default().extend(sandbox);
+        for host_address in link::own_addresses(&mut host.socket)? {
+            let is_on_address =
+                |port: &Port| port.address.is_none_or(|address| address == host_address);
+            for (port, sandbox) in self.host.iter().filter(|(port, _)| is_on_address(port)) {
+                let destination = SocketAddrV4::new(host_address, port.number);
+                changes
+                    .ports
+                    .entry(destination)
+                    .or_default()
+                    .extend(sandbox);
             }
         }
         forget(host.filter.socket()?, &changes)
     }
 
-    fn of(&mut self, sandbox: &str) -> &mut Changes {
+    fn changes_for(&mut self, sandbox: &str) -> &mut Changes {
         self.sandboxes.entry(sandbox.to_owned()).or_default()
     }
 }
 
 fn forget(socket: &mut NetlinkSocket, changes: &Changes) -> Result<(), NetlinkError> {
     let mut found = flows::all(socket)?;
-    found.retain(|flow| changes.has(flow));
+    found.retain(|flow| changes.is_stale(flow));
     flows::forget(socket, &found)
 }

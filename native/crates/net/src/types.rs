@@ -1,14 +1,15 @@
-//! The words of network operations: MAC addresses, addresses with a prefix, interface names.
+//! Value types for network operations: MAC addresses, IP addresses with a prefix length, and
+//! interface names.
 
 use crate::netlink::constants::{AF_INET, AF_INET6};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::str::FromStr;
 
-/// Longest name of an interface (IFNAMSIZ without its NUL).
+/// The maximum length of an interface name (IFNAMSIZ without the NUL).
 const INTERFACE_NAME_BYTES_MAX: usize = 15;
 
-/// The least MTU that IPv4 allows, and the largest that a link accepts.
+/// From the smallest MTU that IPv4 allows to the largest that a link accepts.
 const MTU_RANGE: std::ops::RangeInclusive<u32> = 68..=65535;
 
 /// Returns the MTU if a link accepts it.
@@ -48,7 +49,7 @@ impl FromStr for Mac {
             ));
         }
         if mac[0] & 1 != 0 || mac == [0; 6] {
-            return Err(format!("{text:?} is not the address of one interface"));
+            return Err(format!("{text:?} is not a unicast MAC address"));
         }
         Ok(Self(mac))
     }
@@ -70,7 +71,7 @@ pub trait Address: Copy + Ord + FromStr + fmt::Display + Into<IpAddr> {
     const ANY: Self;
     type Socket: Copy + Eq + Into<SocketAddr>;
 
-    /// The address that a value of the kernel begins with.
+    /// Reads an address from the start of `bytes`.
     fn from_bytes(bytes: &[u8]) -> Option<Self>;
     fn with_port(self, port: u16) -> Self::Socket;
 
@@ -115,7 +116,7 @@ impl Address for Ipv6Addr {
     }
 }
 
-/// The bytes of an address, as the kernel has them.
+/// Returns the bytes of an address in network order.
 pub fn octets(address: impl Into<IpAddr>) -> Vec<u8> {
     match address.into() {
         IpAddr::V4(address) => address.octets().to_vec(),
@@ -123,7 +124,7 @@ pub fn octets(address: impl Into<IpAddr>) -> Vec<u8> {
     }
 }
 
-/// An address and the length of its network's prefix: `10.0.1.3/24`, `fd00::2/64`.
+/// An address with a prefix length, such as `10.0.1.3/24` or `fd00::2/64`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cidr<A = Ipv4Addr> {
     pub address: A,
@@ -138,7 +139,7 @@ impl<A: Address> Cidr<A> {
         }
     }
 
-    /// One address by itself, of no network.
+    /// Returns the single-host prefix (/32 or /128) of an address.
     pub fn single(address: A) -> Self {
         Self::new(address, A::BITS)
     }
@@ -149,7 +150,7 @@ impl<A: Address> Cidr<A> {
 }
 
 impl Cidr {
-    /// Whether an address is of this network.
+    /// Returns whether an address is in this network.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         let shift = 32 - u32::from(self.prefix_length);
         let network = |address: Ipv4Addr| address.to_bits().checked_shr(shift);
@@ -170,12 +171,12 @@ impl<A: Address> FromStr for Cidr<A> {
             let length = length.parse().ok().filter(|length| *length <= A::BITS)?;
             Some(Self::new(address.parse().ok()?, length))
         });
-        let wanted = if A::IS_IPV6 {
+        let expected = if A::IS_IPV6 {
             "IPv6 address with a prefix length (write it as fd00::2/64)"
         } else {
             "IPv4 address with a prefix length (write it as 10.0.1.3/24)"
         };
-        parsed.ok_or_else(|| format!("{text:?} is not an {wanted}"))
+        parsed.ok_or_else(|| format!("{text:?} is not an {expected}"))
     }
 }
 
@@ -185,7 +186,7 @@ impl<A: Address> fmt::Display for Cidr<A> {
     }
 }
 
-/// Reads an address of either family.
+/// Parses an IPv4 or IPv6 address.
 pub fn address(text: &str) -> Result<IpAddr, String> {
     if text.contains(':') {
         Ipv6Addr::read(text).map(IpAddr::from)
@@ -194,25 +195,26 @@ pub fn address(text: &str) -> Result<IpAddr, String> {
     }
 }
 
-/// Checks the name of an interface as the kernel does, and refuses `%`, which it would fill in by itself.
+/// Validates an interface name as the kernel does. It also rejects `%`, which the kernel would
+/// treat as a template.
 pub fn interface_name(text: &str) -> Result<&str, String> {
-    let good = !text.is_empty()
+    let is_valid = !text.is_empty()
         && text.len() <= INTERFACE_NAME_BYTES_MAX
         && text != "."
         && text != ".."
         && text
             .bytes()
             .all(|byte| byte.is_ascii_graphic() && byte != b'/' && byte != b':' && byte != b'%');
-    if good {
+    if is_valid {
         Ok(text)
     } else {
         Err(format!(
-            "{text:?} cannot name an interface (1 to {INTERFACE_NAME_BYTES_MAX} letters, digits or marks but / : %)"
+            "{text:?} is not a valid interface name (1 to {INTERFACE_NAME_BYTES_MAX} printable ASCII characters other than space, /, : and %)"
         ))
     }
 }
 
-/// The MAC that stands for an IPv4 address: `02:42` and its four bytes.
+/// Derives a MAC address from an IPv4 address: `02:42` followed by its four bytes.
 pub fn derive_mac(address: Ipv4Addr) -> Mac {
     let [a, b, c, d] = address.octets();
     Mac([0x02, 0x42, a, b, c, d])
@@ -264,8 +266,8 @@ mod tests {
     }
 
     #[test]
-    fn interface_names_are_those_of_the_kernel() {
-        for (name, good) in [
+    fn interface_names_follow_the_kernels_rules() {
+        for (name, is_valid) in [
             ("eth0", true),
             ("v0123456789abcd", true),
             ("v0123456789abcde", false),
@@ -275,7 +277,7 @@ mod tests {
             ("..", false),
             ("a b", false),
         ] {
-            assert_eq!(interface_name(name).is_ok(), good, "{name}");
+            assert_eq!(interface_name(name).is_ok(), is_valid, "{name}");
         }
     }
 }

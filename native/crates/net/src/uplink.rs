@@ -120,13 +120,15 @@ pub fn add(
         let pair = pair.u32(nl::IFLA_GROUP, GROUP).u32(nl::IFLA_MTU, MTU);
         host.socket.request(&pair)?;
     }
-    namespace::inside(&sandbox.namespace, settings::of_sandbox)?;
+    namespace::inside(&sandbox.namespace, settings::configure_sandbox)?;
     let outer = require(&mut host.socket, device)?;
     let inner = require(&mut sandbox.socket, GATEWAY)?.index;
     let gateway = match &bridge {
         Some(bridge) => join_bridge(host, (&outer, bridge), sandbox, (inner, address))?,
         None => {
-            namespace::inside(&host.namespace, || settings::of_host(device))?;
+            namespace::inside(&host.namespace, || {
+                settings::configure_host_interface(device)
+            })?;
             connect(&mut sandbox.socket, inner, address, HOST_ADDRESS)?;
             connect(&mut host.socket, outer.index, HOST_ADDRESS, address)?;
             HOST_ADDRESS

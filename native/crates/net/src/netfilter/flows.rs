@@ -15,7 +15,7 @@ pub struct Flow {
     /// The original destination.
     pub to: SocketAddrV4,
     /// The address that replies, which is the destination after NAT.
-    pub by: SocketAddrV4,
+    pub reply_source: SocketAddrV4,
     /// The raw reply tuple, which identifies the entry for deletion. The original tuple is not
     /// used, because a client may soon reuse its port for a new connection that must be kept.
     reply: Vec<u8>,
@@ -27,11 +27,11 @@ pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
         let attributes = Attributes::new(body.get(4..)?);
         let reply = attributes.get(nf::CTA_TUPLE_REPLY)?;
         let (protocol, _, to) = tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
-        let (_, by, _) = tuple(Attributes::new(reply))?;
+        let (_, reply_source, _) = tuple(Attributes::new(reply))?;
         Some(Flow {
             protocol,
             to,
-            by,
+            reply_source,
             reply: reply.to_vec(),
         })
     })

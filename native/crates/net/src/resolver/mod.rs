@@ -89,15 +89,15 @@ impl Resolver {
         {
             let mut tables = lock(&self.tables);
             for zone in update.zones {
-                let doing = format!(
+                let operation = format!(
                     "updating the names of network {:?} ({})",
                     zone.network_name, zone.network_id
                 );
-                failures.extend(report_upsert(&doing, tables.put_zone(zone)));
+                failures.extend(report_upsert(&operation, tables.put_zone(zone)));
             }
             for client in update.clients {
-                let doing = format!("updating DNS client {}", client.container_id);
-                failures.extend(report_upsert(&doing, tables.put_client(client)));
+                let operation = format!("updating DNS client {}", client.container_id);
+                failures.extend(report_upsert(&operation, tables.put_client(client)));
             }
             for id in &update.remove_zones {
                 tables.remove_zone(id);
@@ -156,20 +156,20 @@ impl Resolver {
         let Some(path) = (self.container_netns)(id) else {
             return Ok(());
         };
-        let doing = format!("listening at {} for container {id}", sockets::ADDRESS);
+        let operation = format!("listening at {} for container {id}", sockets::ADDRESS);
         let namespace = match namespace::open(&path) {
             // The container exited after its path was looked up. Its exit is reported elsewhere.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
                 return Ok(());
             }
-            other => File::from(other.doing(&doing)?),
+            other => File::from(other.doing(&operation)?),
         };
-        let inode = namespace.metadata().doing(&doing)?.ino();
+        let inode = namespace.metadata().doing(&operation)?.ino();
         if listening.get(id) == Some(&inode) {
             return Ok(());
         }
         let namespace = namespace.into();
-        let (udp, tcp) = sockets::listen(&namespace).doing(&doing)?;
+        let (udp, tcp) = sockets::listen(&namespace).doing(&operation)?;
         self.server
             .send(Command::Open(id.to_owned(), namespace, udp, tcp));
         listening.insert(id.to_owned(), inode);
@@ -196,30 +196,30 @@ impl Resolver {
 /// running. Cores of the first release did not set this up. The caller's own namespace is skipped,
 /// and a missing namespace is not an error.
 pub fn hold_lookups(path: &Path) -> Result<(), Failure> {
-    let doing = format!("holding name lookups in {}", path.display());
+    let operation = format!("holding name lookups in {}", path.display());
     let namespace = match namespace::open(path) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
             return Ok(());
         }
-        other => File::from(other.doing(&doing)?),
+        other => File::from(other.doing(&operation)?),
     };
-    let own_namespace = std::fs::metadata("/proc/self/ns/net").doing(&doing)?;
-    if namespace.metadata().doing(&doing)?.ino() == own_namespace.ino() {
+    let own_namespace = std::fs::metadata("/proc/self/ns/net").doing(&operation)?;
+    if namespace.metadata().doing(&operation)?.ino() == own_namespace.ino() {
         return Ok(());
     }
-    sockets::hold(&namespace.into()).doing(&doing)
+    sockets::hold(&namespace.into()).doing(&operation)
 }
 
 /// Logs the entries that an upsert skipped, or returns the failure if it was rejected entirely.
-fn report_upsert(doing: &str, outcome: Result<Vec<String>, String>) -> Option<Failure> {
+fn report_upsert(operation: &str, outcome: Result<Vec<String>, String>) -> Option<Failure> {
     match outcome {
         Ok(skipped) => {
             for reason in skipped {
-                eprintln!("shoal-core: resolver: {doing}: skipped: {reason}");
+                eprintln!("shoal-core: resolver: {operation}: skipped: {reason}");
             }
             None
         }
-        Err(message) => Some(Failure::invalid(doing, message)),
+        Err(message) => Some(Failure::invalid(operation, message)),
     }
 }
 

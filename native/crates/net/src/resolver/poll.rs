@@ -42,10 +42,10 @@ impl Poll {
     }
 
     /// Waits until a socket is ready or the timeout expires. `None` waits indefinitely.
-    pub fn wait(&self, time: Option<Duration>) -> io::Result<Vec<Readiness>> {
-        let time = time.and_then(|time| Timespec::try_from(time).ok());
+    pub fn wait(&self, timeout: Option<Duration>) -> io::Result<Vec<Readiness>> {
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS_MAX);
-        match epoll::wait(&self.epoll, spare_capacity(&mut events), time.as_ref()) {
+        match epoll::wait(&self.epoll, spare_capacity(&mut events), timeout.as_ref()) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }

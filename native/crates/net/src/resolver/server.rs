@@ -161,11 +161,14 @@ impl EventLoop {
     fn run(&mut self, commands: &Receiver<Command>, waker: &Waker) {
         loop {
             let now = Instant::now();
-            let time = self
+            let timeout = self
                 .deadlines
                 .first()
                 .map(|(deadline, _)| deadline.saturating_duration_since(now));
-            let ready = self.poll.wait(time).expect("the epoll descriptor is valid");
+            let ready = self
+                .poll
+                .wait(timeout)
+                .expect("the epoll descriptor is valid");
             for event in ready {
                 if event.token == WAKE_TOKEN {
                     waker.clear();

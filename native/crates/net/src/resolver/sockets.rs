@@ -1,4 +1,5 @@
-//! The sockets of the resolver: listening ones inside a container's namespace, and asking ones there or in the host's.
+//! The resolver's sockets: listeners in a container's namespace, and sockets for upstream queries
+//! in that namespace or the host's.
 
 use crate::link;
 use crate::namespace;
@@ -20,48 +21,53 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::OwnedFd;
 
-/// Where containers ask.
+/// The resolver's address inside each container.
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
-/// The port that they ask. It stays free for a name server of the container's own: ours listens at another, to which questions are led.
+/// The DNS port. The resolver listens on another port and redirects queries to it, so that a
+/// container can run its own DNS server.
 const PORT: u16 = 53;
 const ICMP_UNREACHABLE: u8 = 3;
 
-/// Opens both sockets inside a namespace, whose loopback is brought up when it is not.
+/// Opens the UDP and TCP listeners in a namespace, bringing up its loopback device if necessary.
 pub fn listen(namespace: &OwnedFd) -> io::Result<(UdpSocket, TcpListener)> {
     namespace::inside(namespace, || {
         let mut socket = NetlinkSocket::open()?;
-        if let Some(lo) = link::find(&mut socket, "lo").map_err(kernel)?
+        if let Some(lo) = link::find(&mut socket, "lo").map_err(to_io_error)?
             && !lo.up
         {
-            socket.request(&link::change(lo.index)).map_err(kernel)?;
+            socket
+                .request(&link::change(lo.index))
+                .map_err(to_io_error)?;
         }
         let udp = UdpSocket::bind((ADDRESS, 0))?;
         let tcp = TcpListener::bind((ADDRESS, 0))?;
         let ports = (udp.local_addr()?.port(), tcp.local_addr()?.port());
-        let led = Filter::open().commit(AF_INET, |change| lead_questions(change, ports));
-        led.map_err(kernel)?;
+        let redirected = Filter::open().commit(AF_INET, |change| redirect_queries(change, ports));
+        redirected.map_err(to_io_error)?;
         udp.set_nonblocking(true)?;
         tcp.set_nonblocking(true)?;
         Ok((udp, tcp))
     })
 }
 
-fn kernel(error: NetlinkError) -> io::Error {
+fn to_io_error(error: NetlinkError) -> io::Error {
     io::Error::new(
         io::Error::from_raw_os_error(error.errno).kind(),
         error.to_string(),
     )
 }
 
-/// Has questions go unanswered instead of refused while nothing listens for them in this namespace.
+/// Makes queries time out instead of being refused while no resolver is listening in this
+/// namespace.
 pub fn hold(namespace: &OwnedFd) -> io::Result<()> {
     namespace::inside(namespace, || {
         let changed = Filter::open().commit(AF_INET, drop_refusals);
-        changed.map_err(kernel)
+        changed.map_err(to_io_error)
     })
 }
 
-/// A question that comes while the core restarts is asked again after silence, but fails for good after a refusal.
+/// Drops the resolver address's ICMP unreachable messages. While the core restarts, a client
+/// retries after a timeout but gives up after a refusal.
 fn drop_refusals(transaction: &mut Transaction) {
     transaction.table();
     transaction.base_chain("refusals", OUTBOUND_BEFORE_CONNTRACK);
@@ -76,9 +82,9 @@ fn drop_refusals(transaction: &mut Transaction) {
     });
 }
 
-/// Changes the ports of questions and answers on their way, in the calling thread's namespace. Without the kernel's memory of connections, which would
-/// slow down all that the container sends.
-fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
+/// Adds rules that rewrite the ports of queries and responses in the calling thread's namespace.
+/// They are stateless, because connection tracking would slow down all of the container's traffic.
+fn redirect_queries(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
     drop_refusals(transaction);
     transaction.base_chain("questions", OUTBOUND_AFTER_CONNTRACK);
     transaction.base_chain("answers", OUTBOUND_BEFORE_CONNTRACK);
@@ -99,7 +105,8 @@ fn lead_questions(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
     }
 }
 
-/// A UDP socket of its own port for one question, so that an answer cannot be guessed by its port.
+/// Opens a UDP socket with a fresh source port for one query, which makes forged responses harder
+/// to send.
 pub fn udp_to(server: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -111,7 +118,7 @@ pub fn udp_to(server: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// Begins a TCP connection; it can be written to when it is there.
+/// Starts a non-blocking TCP connection. The socket becomes writable once it is established.
 pub fn tcp_to(server: SocketAddr) -> io::Result<TcpStream> {
     let family = match server {
         SocketAddr::V4(_) => AddressFamily::INET,
@@ -125,10 +132,10 @@ pub fn tcp_to(server: SocketAddr) -> io::Result<TcpStream> {
     }
 }
 
-/// Bytes nobody can foretell.
+/// Returns cryptographically secure random bytes.
 pub fn random_bytes<const COUNT: usize>() -> io::Result<[u8; COUNT]> {
     let mut bytes = [0; COUNT];
-    // Requests up to 256 bytes are never cut short.
+    // getrandom always fills requests of up to 256 bytes.
     getrandom(&mut bytes, GetRandomFlags::empty())?;
     Ok(bytes)
 }

@@ -1,4 +1,5 @@
-//! The resolver's tables on disk, so that a restarted core answers before anybody tells it anything.
+//! Persists the resolver's tables, so that a restarted core can answer queries before the daemon
+//! resends them.
 
 use super::zones::{ClientMessage, ZoneMessage, Zones};
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 const FILE: &str = "resolver.json";
 const VERSION: u32 = 1;
 
-/// Where the tables are kept.
+/// The file that stores the tables.
 pub struct StateFile {
     directory: PathBuf,
 }
@@ -33,7 +34,8 @@ impl StateFile {
         })
     }
 
-    /// The saved tables. A file that cannot be understood is set aside and told on stderr: what it held is sent again by the agent.
+    /// Loads the saved tables. An unreadable file is renamed and reported on stderr; the agent
+    /// later resends its contents.
     pub fn load(&self) -> io::Result<Zones> {
         let path = self.directory.join(FILE);
         let bytes = match fs::read(&path) {
@@ -44,50 +46,51 @@ impl StateFile {
             Err(error) => return Err(error),
         };
         match decode(&bytes) {
-            Ok(directory) => Ok(directory),
-            Err(why) => {
-                let aside = self.directory.join(format!("{FILE}.unreadable"));
-                fs::rename(&path, &aside)?;
+            Ok(zones) => Ok(zones),
+            Err(reason) => {
+                let backup_path = self.directory.join(format!("{FILE}.unreadable"));
+                fs::rename(&path, &backup_path)?;
                 eprintln!(
-                    "shoal-core: resolver: {} is unreadable ({why}); it is now {} and names come back with the agent",
+                    "shoal-core: resolver: {} is unreadable ({reason}); it was renamed to {}, and the agent will resend the names",
                     path.display(),
-                    aside.display()
+                    backup_path.display()
                 );
                 Ok(Zones::default())
             }
         }
     }
 
-    /// The tables as bytes.
-    pub fn encode(directory: &Zones) -> Vec<u8> {
+    /// Serializes the tables.
+    pub fn encode(tables: &Zones) -> Vec<u8> {
         let written = Tables {
             version: VERSION,
-            zones: directory.zones().collect(),
-            clients: directory.clients().collect(),
+            zones: tables.zones().collect(),
+            clients: tables.clients().collect(),
         };
         serde_json::to_vec(&written).expect("tables are strings and numbers")
     }
 
-    /// Replaces the file in one step. Not synced: it need not outlive the containers, which a power cut ends.
+    /// Replaces the file atomically. It is not synced, because a power loss also ends the
+    /// containers that it describes.
     pub fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        let fresh = self.directory.join(format!("{FILE}.new"));
-        fs::write(&fresh, bytes)?;
-        fs::rename(&fresh, self.directory.join(FILE))
+        let temp_path = self.directory.join(format!("{FILE}.new"));
+        fs::write(&temp_path, bytes)?;
+        fs::rename(&temp_path, self.directory.join(FILE))
     }
 }
 
 fn decode(bytes: &[u8]) -> Result<Zones, String> {
-    let read: Tables<ZoneMessage, ClientMessage> =
+    let saved: Tables<ZoneMessage, ClientMessage> =
         serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-    if read.version != VERSION {
-        return Err(format!("version {} instead of {VERSION}", read.version));
+    if saved.version != VERSION {
+        return Err(format!("version {} instead of {VERSION}", saved.version));
     }
-    let mut directory = Zones::default();
-    for zone in read.zones {
-        directory.put_zone(zone)?;
+    let mut tables = Zones::default();
+    for zone in saved.zones {
+        tables.put_zone(zone)?;
     }
-    for client in read.clients {
-        directory.put_client(client)?;
+    for client in saved.clients {
+        tables.put_client(client)?;
     }
-    Ok(directory)
+    Ok(tables)
 }

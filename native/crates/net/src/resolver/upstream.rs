@@ -1,4 +1,5 @@
-//! One question that is asked of other name servers, one after the other, by the way it came: UDP or TCP.
+//! Forwards a query to the upstream servers, one after another, over the transport on which it
+//! arrived (UDP or TCP).
 
 use super::packet::{Code, MESSAGE_BYTES_MAX, Query};
 use super::sockets;
@@ -10,30 +11,30 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A server is given up after this long, below the 5 s after which libc asks again.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(4);
+/// The timeout for each server. It is below the 5 s after which libc retries.
+const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Where the answer goes.
+/// Where to send the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplyTo {
     Datagram { socket: u64, peer: SocketAddr },
     Connection { token: u64 },
 }
 
-/// A question on its way.
+/// A client query that is being forwarded.
 pub struct Pending {
     pub container: String,
     pub query: Query,
     pub reply_to: ReplyTo,
     packet: Vec<u8>,
     servers: std::vec::IntoIter<SocketAddr>,
-    /// Where the servers are asked from; none: the host's.
+    /// The namespace to send from, or `None` for the host's.
     namespace: Option<Arc<OwnedFd>>,
-    /// Refusal of a server that could not answer; the client gets it when no other server can.
+    /// The last SERVFAIL or REFUSED response, which the client receives if no other server answers.
     refusal: Option<Vec<u8>>,
 }
 
-/// A question at one server.
+/// A query in flight to one upstream server.
 pub struct UpstreamQuery {
     pub pending: Pending,
     pub deadline: Instant,
@@ -50,12 +51,12 @@ enum Socket {
     },
 }
 
-/// Outcome of reading a socket that is ready.
+/// The result of handling a ready upstream socket.
 #[derive(Debug)]
 pub enum Progress {
     Wait,
     Answer(Vec<u8>),
-    /// This server failed or refused; the next may do.
+    /// This server failed or refused the query, so the next one should be tried.
     Failed,
 }
 
@@ -79,17 +80,18 @@ impl Pending {
         }
     }
 
-    /// Answer to the client when no server answers.
+    /// Returns the response for the client when no server answers.
     pub fn failed(&self) -> Vec<u8> {
         self.refusal.clone().unwrap_or_else(|| self.query.failed())
     }
 
-    /// Asks the next server that can be sent to; gives what the client is told when no server is left.
+    /// Sends the query to the next reachable server. If none is left, returns the response for the
+    /// client as the error.
     pub fn ask(mut self, now: Instant) -> Result<UpstreamQuery, Vec<u8>> {
         while let Some(server) = self.servers.next() {
             if let Ok((id, socket)) = self.send(server) {
                 return Ok(UpstreamQuery {
-                    deadline: now + ANSWER_TIME_MAX,
+                    deadline: now + UPSTREAM_TIMEOUT,
                     pending: self,
                     id,
                     socket,
@@ -99,8 +101,8 @@ impl Pending {
         Err(self.failed())
     }
 
-    /// Opens a socket where the servers are asked from.
-    fn visit<T: Send>(&self, open: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    /// Runs `open` in the namespace that upstream queries are sent from.
+    fn in_namespace<T: Send>(&self, open: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         match &self.namespace {
             Some(namespace) => namespace::inside(namespace.as_ref(), open),
             None => open(),
@@ -112,12 +114,12 @@ impl Pending {
         let message = self.query.forward(&self.packet, id);
         let socket = match self.reply_to {
             ReplyTo::Datagram { .. } => {
-                let socket = self.visit(|| sockets::udp_to(server))?;
+                let socket = self.in_namespace(|| sockets::udp_to(server))?;
                 socket.send(&message)?;
                 Socket::Udp(socket)
             }
             ReplyTo::Connection { .. } => Socket::Tcp {
-                stream: self.visit(|| sockets::tcp_to(server))?,
+                stream: self.in_namespace(|| sockets::tcp_to(server))?,
                 output: framed(&message),
                 input: Vec::new(),
             },
@@ -134,10 +136,11 @@ impl UpstreamQuery {
         }
     }
 
-    /// Goes on when the socket is ready. `buffer` is room for one datagram.
+    /// Makes progress after the socket has become ready. `buffer` must be able to hold one
+    /// datagram.
     pub fn advance(&mut self, buffer: &mut [u8]) -> Progress {
         match self.try_advance(buffer) {
-            Ok(Some(answer)) if refuses(&answer) => {
+            Ok(Some(answer)) if is_refusal(&answer) => {
                 self.pending.refusal = Some(answer);
                 Progress::Failed
             }
@@ -156,9 +159,10 @@ impl UpstreamQuery {
     fn try_advance(&mut self, buffer: &mut [u8]) -> io::Result<Option<Vec<u8>>> {
         match &mut self.socket {
             Socket::Udp(socket) => {
-                let got = socket.recv(buffer)?;
-                // One that does not match is a forgery or an echo; the true one may follow.
-                Ok(self.pending.query.accept(&buffer[..got], self.id))
+                let received = socket.recv(buffer)?;
+                // Ignore a packet that does not match, which is forged or stale. The real response
+                // may still arrive.
+                Ok(self.pending.query.accept(&buffer[..received], self.id))
             }
             Socket::Tcp {
                 stream,
@@ -172,8 +176,8 @@ impl UpstreamQuery {
                         return Ok(None);
                     }
                 }
-                let got = stream.read(buffer)?;
-                input.extend_from_slice(&buffer[..got]);
+                let received = stream.read(buffer)?;
+                input.extend_from_slice(&buffer[..received]);
                 match unframed(input) {
                     Some(message) => self
                         .pending
@@ -181,7 +185,7 @@ impl UpstreamQuery {
                         .accept(message, self.id)
                         .map(Some)
                         .ok_or_else(|| io::ErrorKind::InvalidData.into()),
-                    None if got == 0 => Err(io::ErrorKind::UnexpectedEof.into()),
+                    None if received == 0 => Err(io::ErrorKind::UnexpectedEof.into()),
                     None => Ok(None),
                 }
             }
@@ -198,25 +202,26 @@ impl AsFd for UpstreamQuery {
     }
 }
 
-/// Whether a server could not or would not answer, which another may do. That a name does not exist is an answer.
-fn refuses(answer: &[u8]) -> bool {
+/// Returns whether a response is SERVFAIL or REFUSED, so that another server should be tried.
+/// NXDOMAIN is a final answer.
+fn is_refusal(answer: &[u8]) -> bool {
     let code = answer.get(3).map_or(0, |byte| u16::from(byte & 0xf));
     [Code::ServerFailure, Code::Refused]
         .iter()
         .any(|refusal| refusal.number() == code)
 }
 
-/// A message with the length that goes before it on TCP.
+/// Prefixes a message with its length, as DNS over TCP requires.
 pub fn framed(message: &[u8]) -> Vec<u8> {
     let message = &message[..message.len().min(MESSAGE_BYTES_MAX)];
-    let length = u16::try_from(message.len()).expect("cut to the limit");
+    let length = u16::try_from(message.len()).expect("the message was truncated to the limit");
     let mut bytes = Vec::with_capacity(2 + message.len());
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(message);
     bytes
 }
 
-/// The first whole message of a TCP stream.
+/// Returns the first complete message in a TCP stream.
 pub fn unframed(stream: &[u8]) -> Option<&[u8]> {
     let header = stream.get(..2)?;
     stream.get(2..2 + usize::from(u16::from_be_bytes([header[0], header[1]])))

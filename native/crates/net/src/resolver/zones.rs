@@ -1,4 +1,5 @@
-//! Zones and clients: who may ask, and what the names mean, and the answer to one question. No I/O.
+//! The resolver's tables of zones and clients, and the logic that answers a query from them. This
+//! module does no I/O.
 
 use super::packet::{
     CLASS_ANY, CLASS_IN, Code, Query, Record, TYPE_A, TYPE_AAAA, TYPE_ANY, TYPE_PTR, is_valid_name,
@@ -8,17 +9,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 
-/// Most names of one network.
+/// The maximum number of names in one network.
 pub const RECORDS_MAX: usize = 200_000;
-/// Most networks that one node has tasks on.
+/// The maximum number of networks on one node.
 pub const ZONES_MAX: usize = 10_000;
-/// Most containers of one node that ask.
+/// The maximum number of client containers on one node.
 pub const CLIENTS_MAX: usize = 10_000;
-/// Most servers that other names are asked of; more are ignored, as libc does.
+/// The maximum number of upstream servers per client. Additional ones are ignored, as in libc.
 pub const UPSTREAMS_MAX: usize = 3;
 const DNS_PORT: u16 = 53;
 
-/// Names of one network (ResolverZone of src/wire/native.ts).
+/// The names of one network (`ResolverZone` in src/wire/native.ts).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ZoneMessage {
@@ -35,14 +36,15 @@ pub struct RecordMessage {
     pub ttl_seconds: u32,
 }
 
-/// One container that asks (ResolverClient of src/wire/native.ts).
+/// A container that uses the resolver (`ResolverClient` in src/wire/native.ts).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientMessage {
     pub container_id: String,
     pub network_ids: Vec<String>,
     pub upstreams: Vec<String>,
-    /// The upstreams are asked from the container's own namespace. Tables of earlier releases lack it.
+    /// Whether upstream queries are sent from the container's own namespace. Tables saved by older
+    /// releases lack this field.
     #[serde(default)]
     pub inside: bool,
 }
@@ -58,7 +60,7 @@ struct Zone {
     message: ZoneMessage,
     network_name: String,
     names: HashMap<String, Name>,
-    /// Address to the name that tells most about it.
+    /// The most specific name of each address, for reverse lookups.
     reverse: HashMap<IpAddr, String>,
 }
 
@@ -72,16 +74,16 @@ struct Client {
     upstreams: Vec<SocketAddr>,
 }
 
-/// Servers that may know a name which is not ours.
+/// The servers to forward a query to when the name is not in any zone.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Upstreams {
     /// Never empty.
     pub servers: Vec<SocketAddr>,
-    /// Asked from the container's own namespace.
+    /// Whether to query them from the container's own namespace.
     pub inside: bool,
 }
 
-/// Treatment of a question.
+/// How to handle a query.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer {
     Reply { code: Code, records: Vec<Record> },
@@ -89,33 +91,39 @@ pub enum Answer {
 }
 
 impl Zones {
-    /// Puts a zone. A name that cannot be one is left out and told: it keeps no other from working.
+    /// Adds or replaces a zone. Invalid entries are skipped so that the others still work, and a
+    /// message is returned for each.
     pub fn put_zone(&mut self, message: ZoneMessage) -> Result<Vec<String>, String> {
         if self.zones.len() >= ZONES_MAX && !self.zones.contains_key(&message.network_id) {
-            return Err(format!("there are already {ZONES_MAX} zones, the limit"));
+            return Err(format!("the limit of {ZONES_MAX} zones has been reached"));
         }
-        let (zone, left_out) = Zone::new(message)?;
+        let (zone, skipped) = Zone::new(message)?;
         self.zones.insert(zone.message.network_id.clone(), zone);
-        Ok(left_out)
+        Ok(skipped)
     }
 
-    /// Puts a client. A server that cannot be one is left out and told.
+    /// Adds or replaces a client. Invalid upstream servers are skipped, and a message is returned
+    /// for each.
     pub fn put_client(&mut self, message: ClientMessage) -> Result<Vec<String>, String> {
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&message.container_id) {
             return Err(format!(
-                "there are already {CLIENTS_MAX} clients, the limit"
+                "the limit of {CLIENTS_MAX} clients has been reached"
             ));
         }
-        let mut left_out = Vec::new();
+        let mut skipped = Vec::new();
         let upstreams = message
             .upstreams
             .iter()
-            .filter_map(|text| upstream(text).map_err(|why| left_out.push(why)).ok())
+            .filter_map(|text| {
+                parse_upstream(text)
+                    .map_err(|reason| skipped.push(reason))
+                    .ok()
+            })
             .take(UPSTREAMS_MAX)
             .collect();
         self.clients
             .insert(message.container_id.clone(), Client { message, upstreams });
-        Ok(left_out)
+        Ok(skipped)
     }
 
     pub fn remove_zone(&mut self, network_id: &str) -> bool {
@@ -138,7 +146,8 @@ impl Zones {
         self.zones.values().map(|zone| &zone.message)
     }
 
-    /// Answers a client's question from its networks, in their order. `random` spreads load over the addresses.
+    /// Answers a query from the client's networks, searched in order. `random` shuffles the
+    /// addresses to spread load.
     pub fn answer(
         &self,
         container_id: &str,
@@ -153,9 +162,12 @@ impl Zones {
             return reply(Code::NotImplemented, Vec::new());
         }
         if let Some(address) = query.reverse_address() {
-            if let Some(name) = self.networks(client).find_map(|zone| zone.name_of(address)) {
-                let wanted = matches!(query.kind, TYPE_PTR | TYPE_ANY);
-                let records = wanted
+            if let Some(name) = self
+                .networks(client)
+                .find_map(|zone| zone.reverse_name(address))
+            {
+                let is_ptr_query = matches!(query.kind, TYPE_PTR | TYPE_ANY);
+                let records = is_ptr_query
                     .then_some(Record::Pointer {
                         name,
                         ttl_seconds: 0,
@@ -168,7 +180,8 @@ impl Zones {
             .networks(client)
             .find_map(|zone| zone.find(&query.name))
         {
-            // Another type of a name that exists is an empty answer, not a missing name: a client that asks AAAA first must go on to A.
+            // If the name exists without records of this type, return an empty answer rather than
+            // NXDOMAIN. A client that queries AAAA first must still try A.
             let mut addresses = name.addresses.clone();
             addresses.retain(|address| match query.kind {
                 TYPE_A => address.is_ipv4(),
@@ -214,12 +227,13 @@ impl Zone {
         let network_name = message.network_name.to_ascii_lowercase();
         let mut names: HashMap<String, Name> = HashMap::with_capacity(message.records.len());
         let mut best: HashMap<IpAddr, (bool, usize, Reverse<bool>, usize)> = HashMap::new();
-        let mut left_out = Vec::new();
-        let name_of = |of: &RecordMessage| of.name.trim_end_matches('.').to_ascii_lowercase();
+        let mut skipped = Vec::new();
+        let normalized_name =
+            |entry: &RecordMessage| entry.name.trim_end_matches('.').to_ascii_lowercase();
         for (index, record) in message.records.iter().enumerate() {
-            let name = name_of(record);
+            let name = normalized_name(record);
             if !is_valid_name(&name) {
-                left_out.push(format!("{:?} is not a DNS name", record.name));
+                skipped.push(format!("{:?} is not a DNS name", record.name));
                 continue;
             }
             let addresses: Vec<IpAddr> = record
@@ -227,12 +241,15 @@ impl Zone {
                 .iter()
                 .filter_map(|text| {
                     text.parse()
-                        .map_err(|_| left_out.push(format!("of {name}: {text:?} is no address")))
+                        .map_err(|_| {
+                            skipped.push(format!("{name}: {text:?} is not a valid address"))
+                        })
                         .ok()
                 })
                 .collect();
             for address in &addresses {
-                // The name that tells most has the fewest addresses beside this one, and is not a list of tasks; the task's own comes before its aliases.
+                // Prefer names that are not task lists, then those with the fewest addresses, then
+                // a task's own name over its aliases.
                 let rank = (
                     name.starts_with("tasks."),
                     addresses.len(),
@@ -240,7 +257,7 @@ impl Zone {
                     index,
                 );
                 best.entry(*address)
-                    .and_modify(|held| *held = rank.min(*held))
+                    .and_modify(|current| *current = rank.min(*current))
                     .or_insert(rank);
             }
             names.insert(
@@ -253,7 +270,7 @@ impl Zone {
         }
         let reverse = best
             .into_iter()
-            .map(|(address, (.., index))| (address, name_of(&message.records[index])))
+            .map(|(address, (.., index))| (address, normalized_name(&message.records[index])))
             .collect();
         let zone = Self {
             message,
@@ -261,19 +278,23 @@ impl Zone {
             names,
             reverse,
         };
-        Ok((zone, left_out))
+        Ok((zone, skipped))
     }
 
-    /// `name`, or `name.NETWORK`.
-    fn find(&self, asked: &str) -> Option<&Name> {
-        self.names.get(asked).or_else(|| {
-            self.names
-                .get(asked.strip_suffix(&self.network_name)?.strip_suffix('.')?)
+    /// Looks up `name` or `name.NETWORK`.
+    fn find(&self, query_name: &str) -> Option<&Name> {
+        self.names.get(query_name).or_else(|| {
+            self.names.get(
+                query_name
+                    .strip_suffix(&self.network_name)?
+                    .strip_suffix('.')?,
+            )
         })
     }
 
-    /// `name.NETWORK` of an address, when it can be written as a DNS name.
-    fn name_of(&self, address: IpAddr) -> Option<String> {
+    /// Returns the name of an address as `name.NETWORK`, or just `name` if that would not be a
+    /// valid DNS name.
+    fn reverse_name(&self, address: IpAddr) -> Option<String> {
         let name = self.reverse.get(&address)?;
         let full = format!("{name}.{}", self.network_name);
         Some(if is_valid_name(&full) {
@@ -284,7 +305,8 @@ impl Zone {
     }
 }
 
-/// Whether a name is a task's: `SERVICE.SLOT.ID`, or `SERVICE.NODE.ID` of a global service.
+/// Returns whether a name is a task name: `SERVICE.SLOT.ID`, or `SERVICE.NODE.ID` for a global
+/// service.
 fn is_task(name: &str) -> bool {
     const ID_DIGITS: usize = 25;
     let mut labels = name.rsplitn(3, '.');
@@ -294,8 +316,9 @@ fn is_task(name: &str) -> bool {
         && labels.count() == 2
 }
 
-/// Reads an address of a name server, with or without a port: `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1`, `[2001:db8::1]:53`.
-fn upstream(text: &str) -> Result<SocketAddr, String> {
+/// Parses a name server address with an optional port: `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1`
+/// or `[2001:db8::1]:53`.
+fn parse_upstream(text: &str) -> Result<SocketAddr, String> {
     text.parse()
         .map(|address: IpAddr| SocketAddr::new(address, DNS_PORT))
         .or_else(|_| text.parse())
@@ -354,8 +377,8 @@ mod tests {
     }
 
     fn two_networks() -> Zones {
-        let mut directory = Zones::default();
-        directory
+        let mut tables = Zones::default();
+        tables
             .put_zone(zone(
                 "n1",
                 "Front",
@@ -369,24 +392,22 @@ mod tests {
                 ],
             ))
             .unwrap();
-        directory
+        tables
             .put_zone(zone(
                 "n2",
                 "back",
                 &[("web", &["10.0.2.2"]), ("db", &["10.0.2.9", "fd00::9"])],
             ))
             .unwrap();
-        directory
-            .put_client(client("a", &["n1", "n2"], &[]))
-            .unwrap();
-        directory
+        tables.put_client(client("a", &["n1", "n2"], &[])).unwrap();
+        tables
             .put_client(client("b", &["n2"], &["192.0.2.1", "192.0.2.2:5353"]))
             .unwrap();
-        directory
+        tables
     }
 
-    fn ask(directory: &Zones, who: &str, name: &str, kind: u16) -> String {
-        match directory.answer(who, &query(name, kind), &mut || 0) {
+    fn ask(tables: &Zones, client_id: &str, name: &str, kind: u16) -> String {
+        match tables.answer(client_id, &query(name, kind), &mut || 0) {
             Answer::Forward(upstreams) => format!(
                 "forward {}",
                 upstreams
@@ -416,9 +437,9 @@ mod tests {
     }
 
     #[test]
-    fn questions_have_these_answers() {
-        let directory = two_networks();
-        for (who, name, kind, answer) in [
+    fn queries_get_the_expected_answers() {
+        let tables = two_networks();
+        for (client_id, name, kind, answer) in [
             ("a", "web", 1, "NoError 10.0.1.2/5"),
             ("a", "WEB.", 1, "NoError 10.0.1.2/5"),
             ("a", "web.front", 1, "NoError 10.0.1.2/5"),
@@ -455,46 +476,44 @@ mod tests {
             ("gone", "web", 1, "Refused"),
         ] {
             assert_eq!(
-                ask(&directory, who, name, kind),
+                ask(&tables, client_id, name, kind),
                 answer,
-                "{who} asks {name} {kind}"
+                "{client_id} asks {name} {kind}"
             );
         }
     }
 
     #[test]
-    fn a_zone_replaces_the_one_of_its_network() {
-        let mut directory = two_networks();
-        directory
+    fn putting_a_zone_replaces_the_existing_one() {
+        let mut tables = two_networks();
+        tables
             .put_zone(zone("n2", "back", &[("db", &["10.0.2.8"])]))
             .unwrap();
-        assert_eq!(ask(&directory, "b", "db", 1), "NoError 10.0.2.8/5");
-        assert!(directory.remove_zone("n2") && !directory.remove_zone("n2"));
+        assert_eq!(ask(&tables, "b", "db", 1), "NoError 10.0.2.8/5");
+        assert!(tables.remove_zone("n2") && !tables.remove_zone("n2"));
     }
 
     #[test]
-    fn wrong_values_are_left_out_and_told() {
-        let mut directory = two_networks();
+    fn invalid_values_are_skipped_and_reported() {
+        let mut tables = two_networks();
         let records = [
             ("db", &["10.0.2.300", "10.0.2.9"] as &[&str]),
             ("a..b", &["10.0.2.1"]),
             ("", &["10.0.2.1"]),
             ("web", &["10.0.2.2"]),
         ];
-        let left_out = directory.put_zone(zone("n2", "back", &records)).unwrap();
+        let skipped = tables.put_zone(zone("n2", "back", &records)).unwrap();
         assert_eq!(
-            left_out,
+            skipped,
             [
-                "of db: \"10.0.2.300\" is no address",
+                "db: \"10.0.2.300\" is not a valid address",
                 "\"a..b\" is not a DNS name",
                 "\"\" is not a DNS name"
             ]
         );
         let servers = ["dns.example", "2001:db8::1", "[2001:db8::1]:5353", "::1"];
-        let left_out = directory
-            .put_client(client("b", &["n2"], &servers))
-            .unwrap();
-        assert_eq!(left_out.len(), 1, "{left_out:?}");
+        let skipped = tables.put_client(client("b", &["n2"], &servers)).unwrap();
+        assert_eq!(skipped.len(), 1, "{skipped:?}");
         for (name, answer) in [
             ("db", "NoError 10.0.2.9/5"),
             ("web", "NoError 10.0.2.2/5"),
@@ -503,25 +522,25 @@ mod tests {
                 "forward [2001:db8::1]:53 [2001:db8::1]:5353 [::1]:53",
             ),
         ] {
-            assert_eq!(ask(&directory, "b", name, 1), answer);
+            assert_eq!(ask(&tables, "b", name, 1), answer);
         }
     }
 
     #[test]
     fn every_address_comes_first_sometimes() {
-        let mut directory = Zones::default();
-        directory
+        let mut tables = Zones::default();
+        tables
             .put_zone(zone(
                 "n",
                 "n",
                 &[("web", &["10.0.0.1", "10.0.0.2", "10.0.0.3"])],
             ))
             .unwrap();
-        directory.put_client(client("a", &["n"], &[])).unwrap();
+        tables.put_client(client("a", &["n"], &[])).unwrap();
         let mut counter = 0u32;
         let mut first = std::collections::BTreeSet::new();
         for _ in 0..60 {
-            let answer = directory.answer("a", &query("web", 1), &mut || {
+            let answer = tables.answer("a", &query("web", 1), &mut || {
                 counter = counter.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                 counter >> 16
             });
