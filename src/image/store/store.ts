@@ -1,4 +1,4 @@
-/** The image store: operations on this node's images over their catalog, each whole or not at all. */
+/** The image store. Implements atomic operations on this node's images on top of the catalog. */
 
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
@@ -61,22 +61,30 @@ import { sharedBlobs } from "./shared-blobs.ts";
 import { pullImage } from "./transfer/pull.ts";
 import { pushImage, tagsToPush } from "./transfer/push.ts";
 
-/** Files of images that are kept in memory: every start of a container reads who its users are. */
-const filesKeptMax = 128;
-const fileKeptBytesMax = 16 * 1024;
+/**
+ * Limits of the in-memory file cache. It exists because every container start reads the image's
+ * user database.
+ */
+const cachedFilesMax = 128;
+const cachedFileBytesMax = 16 * 1024;
 
 export interface ImageStoreOptions extends CatalogOptions {
-  /** Layers of one image that are pushed at once. Absent or 0: the default. */
+  /**
+   * Maximum number of layers of one image to push concurrently. If absent or 0, the default
+   * applies.
+   */
   readonly uploadsMax?: number;
   readonly pack: Pack;
-  /** As `uname -m`. */
+  /** The CPU architecture, as reported by `uname -m`. */
   readonly machine: string;
 }
 
-/** Opens the images of a data root. Throws naming the file that is damaged. */
+/**
+ * Opens the image store of a data root. Throws an error with the file name if a file is corrupt.
+ */
 export async function openImageStore(options: ImageStoreOptions): Promise<ImageStore> {
   const temporaryRoot = join(options.dataRoot, "images", "tmp");
-  // Left by a build that a crash ended.
+  // Remove the leftovers of builds that were interrupted by a crash.
   for (const name of await ownEntries(temporaryRoot, "images/tmp")) {
     await unmountAllBelow(join(temporaryRoot, name));
     await removeTree(join(temporaryRoot, name));
@@ -91,7 +99,10 @@ class DiskImageStore implements ImageStore {
   readonly #catalog: ImageCatalog;
   readonly #temporaryRoot: string;
   readonly #platform: Platform;
-  /** By image and path; an image never changes. Null: it has no such file. */
+  /**
+   * Cached files, keyed by image ID and path. Images are immutable, so entries never go stale. Null
+   * means that the file does not exist.
+   */
   readonly #files = new Map<string, Promise<Uint8Array | null>>();
   #listener: (event: ImageEvent) => void = () => {};
   #pruning = false;
@@ -122,23 +133,24 @@ class DiskImageStore implements ImageStore {
 
   layerDirectories(image: Image): readonly string[] {
     const { diffIds } = image;
-    // Of equal layers the uppermost covers the others, and overlayfs refuses a directory given twice.
+    // overlayfs rejects a duplicate directory. Keep the topmost of identical layers, which hides
+    // the others.
     return diffIds
-      .filter((diffId, at) => !diffIds.includes(diffId, at + 1))
+      .filter((diffId, index) => !diffIds.includes(diffId, index + 1))
       .map((diffId) => this.#catalog.layers.directory(diffId));
   }
 
   async readFile(image: Image, path: string): Promise<Uint8Array | null> {
     const key = `${image.id} ${path}`;
-    const known = this.#files.get(key);
-    if (known !== undefined) return await known;
-    // Kept while it is read, as the tasks of a service all ask at once.
+    const cached = this.#files.get(key);
+    if (cached !== undefined) return await cached;
+    // Cache the promise, because the tasks of a service request the file at the same time.
     const reading = readLayeredFile(this.layerDirectories(image), path);
-    if (this.#files.size >= filesKeptMax) this.#files.clear();
+    if (this.#files.size >= cachedFilesMax) this.#files.clear();
     this.#files.set(key, reading);
     try {
       const file = await reading;
-      if ((file?.byteLength ?? 0) > fileKeptBytesMax) this.#files.delete(key);
+      if ((file?.byteLength ?? 0) > cachedFileBytesMax) this.#files.delete(key);
       return file;
     } catch (error) {
       this.#files.delete(key);
@@ -156,15 +168,15 @@ class DiskImageStore implements ImageStore {
 
   async history(reference: string, platform: string | null): Promise<readonly ImageStep[]> {
     const image = await this.get(reference, platform);
-    const made = [image];
+    const lineage = [image];
     for (let id = this.#catalog.record(image.id)?.parent ?? null; id !== null; ) {
       if (!this.#catalog.has(id)) break;
-      made.push(this.#catalog.image(id));
+      lineage.push(this.#catalog.image(id));
       id = this.#catalog.record(id)?.parent ?? null;
     }
     const layers = this.#catalog.record(image.id)?.layers ?? [];
     const bytes = layers.map(displayBytes);
-    return computeHistory(image, bytes, made);
+    return computeHistory(image, bytes, lineage);
   }
 
   async contents(reference: string): Promise<ImageContents> {
@@ -211,10 +223,10 @@ class DiskImageStore implements ImageStore {
     const catalog = this.#catalog;
     const reference = withDefaultTag(parseReference(text));
     const name = familiarReference(reference);
-    const plain = { id: "", current: null, total: null };
+    const statusLine = { id: "", current: null, total: null };
     if (reference.digest !== null && catalog.has(reference.digest)) {
-      // Pinned by the image's own id, which no registry knows.
-      yield { ...plain, status: `Status: Image is up to date for ${name}` };
+      // The reference is pinned by image ID, which a registry cannot resolve.
+      yield { ...statusLine, status: `Status: Image is up to date for ${name}` };
       return;
     }
     const wanted = parsePlatform(platform ?? "", this.#platform);
@@ -223,8 +235,8 @@ class DiskImageStore implements ImageStore {
     let done = false;
     try {
       const { clock } = this.#options;
-      const parts = { catalog, clock, hold };
-      const pulled = yield* pullImage(parts, reference, source, {
+      const context = { catalog, clock, hold };
+      const pulled = yield* pullImage(context, reference, source, {
         platform: wanted,
         signal,
         verifiesDigest,
@@ -235,7 +247,7 @@ class DiskImageStore implements ImageStore {
         const image = await catalog.keep(configBytes, config, { blobs, manifests, parent: null });
         withoutName?.(image);
         if (withoutName !== undefined) return { id: image, newer: true };
-        // A pinned name gives no tag, as in docker.
+        // As in Docker, pulling by digest does not create a tag.
         const tag = reference.digest === null ? reference.tag : null;
         catalog.names.set(
           { ...reference, tag },
@@ -248,11 +260,11 @@ class DiskImageStore implements ImageStore {
       });
       done = true;
       this.#listener({ action: "pull", imageId: id, name });
-      yield { ...plain, status: `Digest: ${digest}` };
+      yield { ...statusLine, status: `Digest: ${digest}` };
       const outcome = newer ? "Downloaded newer image" : "Image is up to date";
-      yield { ...plain, status: `Status: ${outcome} for ${name}` };
+      yield { ...statusLine, status: `Status: ${outcome} for ${name}` };
       const problem = platform && platformProblem(config, name, wanted);
-      if (problem) yield { ...plain, status: `WARNING: ${problem}` };
+      if (problem) yield { ...statusLine, status: `WARNING: ${problem}` };
     } catch (error) {
       if (isDiskFull(error)) unwanted = hold.digests();
       throw diskError(error, `pulling ${name}`);
@@ -273,25 +285,25 @@ class DiskImageStore implements ImageStore {
     const { pack, clock, uploadsMax } = this.#options;
     const catalog = this.#catalog;
     const reference = parseReference(text);
-    const plain = { id: "", current: null, total: null };
-    yield { ...plain, status: `The push refers to repository [${canonicalName(reference)}]` };
+    const statusLine = { id: "", current: null, total: null };
+    yield { ...statusLine, status: `The push refers to repository [${canonicalName(reference)}]` };
     for (const tag of tagsToPush(catalog, reference)) {
-      const named = { ...reference, tag };
+      const tagged = { ...reference, tag };
       const hold = catalog.holds.begin();
       const directory = await this.#temporaryDirectory();
-      const parts = { catalog, pack, clock, random: systemRandom, hold, directory, signal };
+      const context = { catalog, pack, clock, random: systemRandom, hold, directory, signal };
       try {
-        const pushed = yield* pushImage({ ...parts, uploadsMax }, named, target);
+        const pushed = yield* pushImage({ ...context, uploadsMax }, tagged, target);
         this.#listener({
           action: "push",
-          imageId: catalog.lookUp(named) ?? "",
-          name: familiarReference(named),
+          imageId: catalog.lookUp(tagged) ?? "",
+          name: familiarReference(tagged),
         });
         const { digest, size } = pushed;
-        yield { ...plain, status: `${tag}: digest: ${digest} size: ${size}` };
+        yield { ...statusLine, status: `${tag}: digest: ${digest} size: ${size}` };
         yield pushed;
       } catch (error) {
-        throw diskError(error, `pushing ${familiarReference(named)}`);
+        throw diskError(error, `pushing ${familiarReference(tagged)}`);
       } finally {
         this.#release(hold);
         await removeRecursively(directory);
@@ -309,10 +321,10 @@ class DiskImageStore implements ImageStore {
       const spooled = await spoolArchive(archive, directory, async (file, destination) => {
         await this.#options.unpack(file, null, destination, null);
       });
-      const fitting = await (platforms.length === 0
+      const candidates = await (platforms.length === 0
         ? readArchive(spooled, this.#platform)
         : readArchiveFor(spooled, platforms));
-      const loaded = await this.#catalog.runExclusive(() => this.#store(fitting));
+      const loaded = await this.#catalog.runExclusive(() => this.#storeCandidates(candidates));
       for (const { id, tags } of loaded) {
         for (const name of tags.length > 0 ? tags : [id]) {
           this.#listener({ action: "load", imageId: id, name });
@@ -333,10 +345,11 @@ class DiskImageStore implements ImageStore {
     const found = new Map<string, Image>();
     for (const reference of references) {
       const parsed = referenceOrNull(reference);
-      const whole = parsed !== null && parsed.tag === null && parsed.digest === null;
-      const named = whole ? this.#catalog.names.tagsIn(parsed) : [];
-      // An id gives no name, nor does a digest.
-      const tags = parsed !== null && parsed.tag !== null ? [familiarReference(parsed)] : named;
+      const isRepository = parsed !== null && parsed.tag === null && parsed.digest === null;
+      const repositoryTags = isRepository ? this.#catalog.names.tagsIn(parsed) : [];
+      // An image ID or digest reference adds no tag to the archive.
+      const tags =
+        parsed !== null && parsed.tag !== null ? [familiarReference(parsed)] : repositoryTags;
       for (const tag of tags.length > 0 ? tags : [reference]) {
         const image = await this.get(tag);
         const { id } = image;
@@ -381,7 +394,7 @@ class DiskImageStore implements ImageStore {
   }
 
   async importRoot(archive: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<string> {
-    const reference = newName(options.reference);
+    const reference = parseOptionalName(options.reference);
     if (reference?.digest) throw failure("invalid", "cannot import digest reference");
     const platform = parsePlatform(options.platform ?? "", this.#platform);
     if (platform.os !== "linux") {
@@ -390,7 +403,7 @@ class DiskImageStore implements ImageStore {
         `importing an image for ${platform.os}: operating system is not supported`,
       );
     }
-    const id = await this.#make("importing the image", {
+    const id = await this.#createImage("importing the image", {
       layer: archive,
       parent: null,
       platform,
@@ -409,17 +422,23 @@ class DiskImageStore implements ImageStore {
 
   async commit(
     layer: AsyncIterable<Uint8Array> | null,
-    { parentId, reference: name, ...more }: CommitOptions,
+    { parentId, reference: name, ...settings }: CommitOptions,
   ): Promise<string> {
     const parent = this.#catalog.get(parentId);
-    const reference = newName(name);
+    const reference = parseOptionalName(name);
     if (reference?.digest) {
       throw failure("invalid", "refusing to create a tag with a digest reference");
     }
     const { os, architecture, variant } = parent;
     const platform = { os, architecture, variant };
-    const doing = "making an image of the container";
-    const id = await this.#make(doing, { ...more, layer, parent, platform, reference });
+    const operation = "creating an image from the container";
+    const id = await this.#createImage(operation, {
+      ...settings,
+      layer,
+      parent,
+      platform,
+      reference,
+    });
     this.#listener({ action: "create", imageId: id, name: id });
     if (reference !== null) {
       this.#listener({ action: "tag", imageId: id, name: familiarReference(reference) });
@@ -428,7 +447,7 @@ class DiskImageStore implements ImageStore {
   }
 
   async tag(reference: string, target: string): Promise<void> {
-    const parsed = checkedName(target);
+    const parsed = parseTargetName(target);
     if (parsed.digest !== null) {
       throw failure("invalid", "refusing to create a tag with a digest reference");
     }
@@ -446,7 +465,7 @@ class DiskImageStore implements ImageStore {
       const { id } = await this.get(reference, options.platform ?? null);
       const parsed = referenceOrNull(reference);
       const byName = parsed !== null && catalog.names.lookUp(parsed) === id;
-      // Beside a digest a tag says nothing.
+      // If the reference has a digest, its tag is ignored.
       const exact = parsed?.digest ? { ...parsed, tag: null } : parsed;
       const name = byName && exact !== null ? familiarReference(withDefaultTag(exact)) : null;
       const removed: RemovedImage[] = [];
@@ -477,7 +496,7 @@ class DiskImageStore implements ImageStore {
         const { id, tags } = image;
         if ((danglingOnly && tags.length > 0) || !fits(image)) continue;
         for (const name of prunedReferences(this.#catalog.relations, id)) {
-          // The name before may have taken it along, or a container has come.
+          // Removing the previous name may have removed this one too.
           if (this.#catalog.find(name)?.id !== id) continue;
           try {
             removed.push(...(await this.remove(name, { force: false, prune: true })));
@@ -492,13 +511,13 @@ class DiskImageStore implements ImageStore {
     }
   }
 
-  /** Removes what was made only for this hold. */
+  /** Releases a hold and removes the blobs that only it needed. */
   #release(hold: Hold): void {
-    const made = hold.digests();
+    const digests = hold.digests();
     hold.release();
     const { log } = this.#options;
     this.#catalog
-      .runExclusive(() => this.#catalog.dropUnused(made))
+      .runExclusive(() => this.#catalog.dropUnused(digests))
       .catch((error: unknown) => log.warn({ error: messageOf(error) }, "removing blobs failed"));
   }
 
@@ -508,20 +527,23 @@ class DiskImageStore implements ImageStore {
     return directory;
   }
 
-  async #make(doing: string, image: NewImage): Promise<Digest> {
+  async #createImage(operation: string, image: NewImage): Promise<Digest> {
     const { unpack, pack, clock } = this.#options;
     const directory = await this.#temporaryDirectory();
     try {
       return await createImage({ catalog: this.#catalog, unpack, pack, clock, directory }, image);
     } catch (error) {
-      throw diskError(error, doing);
+      throw diskError(error, operation);
     } finally {
       await removeRecursively(directory);
     }
   }
 
-  /** Unpacks what is new, then keeps every image and its names. Nothing counts until its record is there. */
-  async #store(
+  /**
+   * Unpacks new layers, then stores every image and its names. An image exists only once its record
+   * has been written.
+   */
+  async #storeCandidates(
     candidates: readonly ArchivedCandidate[],
   ): Promise<readonly { readonly id: Digest; readonly tags: readonly string[] }[]> {
     const { content, layers, names, holds } = this.#catalog;
@@ -530,9 +552,9 @@ class DiskImageStore implements ImageStore {
     try {
       const archives = new Map<Digest, string>();
       for (const candidate of candidates) {
-        for (const [at, diffId] of candidate.config.diffIds.entries()) {
+        for (const [index, diffId] of candidate.config.diffIds.entries()) {
           hold.add(diffId);
-          archives.set(diffId, candidate.layers[at]?.path ?? "");
+          archives.set(diffId, candidate.layers[index]?.path ?? "");
         }
       }
       await layers.ensureAll(archives);
@@ -566,14 +588,14 @@ class DiskImageStore implements ImageStore {
   }
 }
 
-/** The name that a new image gets; without a tag it is `latest`. */
-function newName(text: string | null): Reference | null {
-  return text === null ? null : checkedName(text);
+/** Parses the optional name of a new image. The tag defaults to `latest`. */
+function parseOptionalName(text: string | null): Reference | null {
+  return text === null ? null : parseTargetName(text);
 }
 
-function checkedName(text: string): Reference {
+function parseTargetName(text: string): Reference {
   const reference = withDefaultTag(parseReference(text));
-  // `sha256:abc` would read as an image ID.
+  // `sha256:abc` would be mistaken for an image ID.
   if (familiarName(reference) === "sha256") {
     throw failure("invalid", "refusing to create an ambiguous tag using digest algorithm as name");
   }

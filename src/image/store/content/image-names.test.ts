@@ -113,7 +113,7 @@ test("responds when a search fails, and closes the session on a malformed reques
   wire.say(null as never);
   expect(heard).toEqual([null]);
   wire.say(question(2, 5 as never));
-  expect(wire.closed()).toBe("find-image: the name and the platform are strings");
+  expect(wire.closed()).toBe("find-image: the name and the platform must be strings");
 });
 
 test("the leader queries the other managers that are not down", () => {

@@ -1,15 +1,18 @@
-/** Progress of work that runs side by side as one sequence of lines, no faster than a reader wants it. */
+/**
+ * Merges the progress of concurrent transfers into one sequence of lines, and limits the rate of
+ * updates.
+ */
 
 import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { PullProgress } from "../../format/registry.ts";
 
-/** Shortest time between two lines of one layer that only count on. */
-const lineEveryMs = 100;
+/** Minimum interval between byte count updates for one layer. */
+const updateIntervalMs = 100;
 
 export class ProgressLines {
   readonly #clock: Clock;
-  #waiting: PullProgress[] = [];
+  #queue: PullProgress[] = [];
   readonly #last = new Map<string, { readonly status: string; readonly at: number }>();
   #wake = () => {};
   #end: { readonly error: unknown } | null = null;
@@ -21,43 +24,46 @@ export class ProgressLines {
   push(line: PullProgress): void {
     const last = this.#last.get(line.id);
     const now = this.#clock.now();
-    const counts = last?.status === line.status && line.current !== null;
-    if (counts && now - last.at < lineEveryMs && line.current !== line.total) return;
+    const isCountUpdate = last?.status === line.status && line.current !== null;
+    if (isCountUpdate && now - last.at < updateIntervalMs && line.current !== line.total) return;
     this.#last.set(line.id, { status: line.status, at: now });
-    // A reader that is slow gets the newest count only.
-    if (counts) {
-      this.#waiting = this.#waiting.filter(
-        (each) => each.id !== line.id || each.status !== line.status,
+    // Replace queued updates, so that a slow reader gets only the latest count.
+    if (isCountUpdate) {
+      this.#queue = this.#queue.filter(
+        (queued) => queued.id !== line.id || queued.status !== line.status,
       );
     }
-    this.#waiting.push(line);
+    this.#queue.push(line);
     this.#wake();
   }
 
-  /** The lines of jobs that `stop` ends. The first failure stops the others, and so does a reader that leaves; no job goes on afterwards. */
+  /**
+   * Yields lines until all jobs finish. The first failure, or the reader stopping early, aborts the
+   * jobs through `stop`. All jobs have settled when the generator ends.
+   */
   async *untilAll(
     jobs: readonly Promise<void>[],
     stop: AbortController,
-    what: "pull" | "push",
+    operation: "pull" | "push",
   ): AsyncGenerator<PullProgress> {
     const settled = Promise.all(jobs.map((job) => job.catch((error) => stop.abort(error))));
     try {
       yield* this.until(settled.then(() => stop.signal.throwIfAborted()));
     } finally {
-      stop.abort(failure("unavailable", `the ${what} was cancelled`));
+      stop.abort(failure("unavailable", `the ${operation} was cancelled`));
       await settled;
     }
   }
 
-  /** The lines until `work` ends; its failure is thrown after them. */
+  /** Yields lines until `work` settles, then rethrows its error if it failed. */
   async *until(work: Promise<unknown>): AsyncGenerator<PullProgress> {
-    const ended = (error: unknown) => {
+    const onSettled = (error: unknown) => {
       this.#end = { error };
       this.#wake();
     };
-    work.then(() => ended(null), ended);
+    work.then(() => onSettled(null), onSettled);
     for (;;) {
-      const next = this.#waiting.shift();
+      const next = this.#queue.shift();
       if (next !== undefined) yield next;
       else if (this.#end !== null) break;
       else {

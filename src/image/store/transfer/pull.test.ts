@@ -56,14 +56,14 @@ const short = (digest: string) => digest.slice(7, 19);
 
 const oci = "application/vnd.oci.image";
 
-/** A registry in memory that counts what it is asked, and fails as it is told. */
+/** An in-memory registry that counts requests and can inject failures. */
 class TestSource implements BlobSource {
   readonly blobs = new Map<string, Buffer>();
   readonly tags = new Map<string, { readonly digest: string; readonly mediaType: string }>();
   readonly asked: { readonly digest: string; readonly offset: number }[] = [];
-  /** Bytes of a blob that come before the connection ends, for each of the next answers. */
+  /** For each upcoming response, the number of bytes sent before the connection drops. */
   cuts: number[] = [];
-  /** Called before a blob's first byte. */
+  /** Called before the first byte of a blob is sent. */
   onBlob: (digest: string) => Promise<void> | void = () => {};
 
   put(mediaType: string, body: Uint8Array | string): Descriptor {
@@ -130,7 +130,7 @@ const statusesOf = (lines: readonly PullProgress[], id: string) => [
 ];
 
 describe("pull", () => {
-  test("the platform of an index, docker's lines, both names, and every blob as it came", async () => {
+  test("selects the platform from an index, prints Docker's progress, records both names and keeps the original blobs", async () => {
     const source = new TestSource();
     const [below, above] = [
       await layerOf("a", randomBytes(5_000)),
@@ -192,7 +192,7 @@ describe("pull", () => {
     ]);
   });
 
-  test("goes on after cuts and after a cancelled pull, and asks for no byte twice", async () => {
+  test("resumes after dropped connections and a cancelled pull without downloading any byte twice", async () => {
     const source = new TestSource();
     source.tags.set("1", await source.image([await layerOf("a", randomBytes(20_000))]));
     const [layer = ""] = [...source.blobs.keys()].filter(
@@ -200,7 +200,8 @@ describe("pull", () => {
     );
     const cancel = new AbortController();
     source.onBlob = (digest) => {
-      // The configuration comes whole; the layer is cut once, then its pull is cancelled.
+      // The configuration downloads normally. The layer is interrupted once, and then its pull is
+      // cancelled.
       if (digest !== layer) return;
       const times = source.asked.filter((each) => each.digest === layer).length;
       if (times === 1) source.cuts = [5_000];
@@ -217,7 +218,7 @@ describe("pull", () => {
     expect(await readdir(join(root, "images", "incoming"))).toEqual([]);
   });
 
-  test("an image keeps id and digest when one of its layers came in another archive before", async () => {
+  test("keeps an image's ID and digest when one of its layers already exists from a different archive", async () => {
     const source = new TestSource();
     const [base, top] = [await layerOf("a", randomBytes(500)), await layerOf("b", randomBytes(9))];
     const second = await source.image([base, top], "amd64", 0);
@@ -231,7 +232,7 @@ describe("pull", () => {
     expect(unpacked.filter((one) => one === digestOf(base))).toHaveLength(2);
   });
 
-  test("the remains of a daemon that was killed go a day after the next start", async () => {
+  test("removes the leftovers of a killed daemon a day after the next start", async () => {
     const part = `${root}/images/incoming/${"a".repeat(64)}.part`;
     const layer = `${root}/layers/sha256/${"b".repeat(64)}`;
     await writeFile(part, "half");
@@ -255,7 +256,7 @@ describe("pull", () => {
       .toEqual([]);
   });
 
-  test("a digest that is here is still refused for a repository that does not have it", async () => {
+  test("rejects a locally stored digest if the repository does not have it", async () => {
     const source = new TestSource();
     const image = await source.image([await layerOf("a", randomBytes(9))]);
     source.tags.set("1", image);
@@ -266,7 +267,7 @@ describe("pull", () => {
     expect((await store.get("a:1")).digests).toEqual([`a@${image.digest}`]);
   });
 
-  test("a pull without a name leaves the tag with the image that has it", async () => {
+  test("an untagged pull does not move the existing tag", async () => {
     const source = new TestSource();
     const layers = [await layerOf("a", randomBytes(9))];
     source.tags.set("1", await source.image(layers));
@@ -280,7 +281,7 @@ describe("pull", () => {
     expect((await store.get("a:1")).architecture).toBe("amd64");
   });
 
-  test("two pulls of one blob fetch it once", async () => {
+  test("concurrent pulls download a shared blob once", async () => {
     const source = new TestSource();
     source.tags.set("1", await source.image([await layerOf("a", randomBytes(3_000))]));
     await Promise.all([pull(source, "a:1"), pull(source, "b:1")]);
@@ -288,7 +289,7 @@ describe("pull", () => {
     expect((await store.get("b:1")).tags).toEqual(["a:1", "b:1"]);
   });
 
-  test("wrong bytes are asked for once more only when they came in pieces", async () => {
+  test("retries after a digest mismatch only if the download was resumed", async () => {
     const source = new TestSource();
     source.tags.set("1", await source.image([await layerOf("a", randomBytes(3_000))]));
     const [layer = ""] = [...source.blobs.keys()].filter(
@@ -327,7 +328,7 @@ describe("pull", () => {
       async (source) => source.put("", JSON.stringify({ schemaVersion: 1, fsLayers: [] })),
       "schema 1 is not supported",
     ],
-  ])("%s is refused", async (_name, make, message) => {
+  ])("rejects %s", async (_name, make, message) => {
     const source = new TestSource();
     source.tags.set("1", await make(source));
     await expect(pull(source)).rejects.toThrow(message);

@@ -1,4 +1,7 @@
-/** An image from a registry or another node: from its name to its manifest, then configuration and layers side by side, told in docker's words. */
+/**
+ * Pulls an image from a registry or another node. Resolves the manifest, fetches the configuration,
+ * and then fetches the layers in parallel. Progress uses Docker's wording.
+ */
 
 import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -21,29 +24,29 @@ import { computeDigest } from "../content/content-store.ts";
 import type { Hold } from "../holds.ts";
 import { ProgressLines } from "./progress-lines.ts";
 
-/** Largest manifest or index that a registry may send, in bytes. */
+/** Maximum size of a manifest or index, in bytes. */
 const manifestBytesMax: number = 4 * 1024 * 1024;
 
-export interface PullParts {
+export interface PullContext {
   readonly catalog: ImageCatalog;
   readonly clock: Clock;
-  /** Keeps what this pull brought from being cleaned away. */
+  /** Protects the pulled content from cleanup. */
   readonly hold: Hold;
 }
 export interface PulledImage {
   readonly configBytes: Uint8Array;
   readonly config: ConfigFile;
-  /** As diffIds, lowest first. */
+  /** The layer blobs in the order of `diffIds`, lowest first. */
   readonly blobs: readonly Descriptor[];
-  /** Of what the name stands for: an index, or the manifest itself. */
+  /** The digest that the reference resolves to, which is that of an index or of the manifest. */
   readonly digest: Digest;
-  /** Indexes and the manifest, outermost first; they are in the content store. */
+  /** The digests of the indexes and the manifest in the content store, outermost first. */
   readonly manifests: readonly Digest[];
 }
 
-/** Yields progress; returns the image, whose layers are unpacked and held. */
+/** Yields progress and returns the image. Its layers are unpacked and added to the hold. */
 export async function* pullImage(
-  parts: PullParts,
+  context: PullContext,
   reference: Reference,
   source: BlobSource,
   options: {
@@ -54,10 +57,12 @@ export async function* pullImage(
 ): AsyncGenerator<PullProgress, PulledImage> {
   const { platform, signal } = options;
   const wanted = reference.digest ?? reference.tag ?? "latest";
-  const isTrusted = !options.verifiesDigest || parts.catalog.names.lookUp(reference) !== undefined;
-  if (!isTrusted && parts.catalog.content.has(wanted)) await askManifest(source, wanted, signal);
-  const found = await findManifest(parts, wanted, source, platform, signal);
-  yield { ...plain, id: wanted, status: `Pulling from ${reference.path}` };
+  const isTrusted =
+    !options.verifiesDigest || context.catalog.names.lookUp(reference) !== undefined;
+  if (!isTrusted && context.catalog.content.has(wanted))
+    await fetchManifest(source, wanted, signal);
+  const found = await findManifest(context, wanted, source, platform, signal);
+  yield { ...statusLine, id: wanted, status: `Pulling from ${reference.path}` };
   const manifest = parseOciManifest(found.bytes, `manifest ${found.digest}`);
   checkImageTypes(manifest);
   if (manifest.config.size > configBytesMax) {
@@ -66,9 +71,9 @@ export async function* pullImage(
       `configuration ${manifest.config.digest} has more than ${configBytesMax} bytes`,
     );
   }
-  parts.hold.add(manifest.config.digest);
-  await parts.catalog.fetcher.fetch(manifest.config, source, signal, () => {});
-  const configBytes = await parts.catalog.content.get(manifest.config.digest);
+  context.hold.add(manifest.config.digest);
+  await context.catalog.fetcher.fetch(manifest.config, source, signal, () => {});
+  const configBytes = await context.catalog.content.get(manifest.config.digest);
   const config = parseConfig(configBytes, `configuration ${manifest.config.digest}`);
   if (config.os !== "" && config.os !== "linux") {
     throw failure(
@@ -79,19 +84,19 @@ export async function* pullImage(
   if (config.diffIds.length !== manifest.layers.length) {
     throw failure(
       "invalid",
-      `manifest ${found.digest}: it has ${manifest.layers.length} layers, its configuration ${config.diffIds.length}`,
+      `manifest ${found.digest}: it has ${manifest.layers.length} layers, but its configuration lists ${config.diffIds.length}`,
     );
   }
-  for (const diffId of config.diffIds) parts.hold.add(diffId);
-  if (!parts.catalog.has(manifest.config.digest)) {
-    yield* pullLayers(parts, config.diffIds, manifest.layers, source, signal);
+  for (const diffId of config.diffIds) context.hold.add(diffId);
+  if (!context.catalog.has(manifest.config.digest)) {
+    yield* pullLayers(context, config.diffIds, manifest.layers, source, signal);
   }
   const { manifests } = found;
   const blobs = manifest.layers.map(({ mediaType, digest, size }) => ({ mediaType, digest, size }));
   return { configBytes, config, blobs, digest: manifests[0] ?? found.digest, manifests };
 }
 
-const plain = { id: "", current: null, total: null } as const;
+const statusLine = { id: "", current: null, total: null } as const;
 
 interface FoundManifest {
   readonly digest: Digest;
@@ -99,9 +104,9 @@ interface FoundManifest {
   readonly manifests: readonly Digest[];
 }
 
-/** Follows indexes down to the manifest that suits the platform. */
+/** Follows indexes to the manifest that matches the platform. */
 async function findManifest(
-  { catalog: { content }, hold }: PullParts,
+  { catalog: { content }, hold }: PullContext,
   wanted: string,
   source: BlobSource,
   platform: Platform,
@@ -110,17 +115,17 @@ async function findManifest(
   const manifests: Digest[] = [];
   let next = wanted;
   for (let depth = 0; depth <= indexDepthMax; depth++) {
-    const here = content.has(next);
-    const { bytes, mediaType } = here
+    const isStored = content.has(next);
+    const { bytes, mediaType } = isStored
       ? { bytes: await content.get(next), mediaType: "" }
-      : await askManifest(source, next, signal);
+      : await fetchManifest(source, next, signal);
     const digest = computeDigest(bytes);
     if (next.startsWith("sha256:") && next !== digest) {
-      throw failure("invalid", `manifest verification failed for digest ${next}: ${digest} came`);
+      throw failure("invalid", `manifest verification failed for digest ${next}: got ${digest}`);
     }
     const kind = manifestKind(bytes, mediaType, `manifest ${digest}`);
     hold.add(digest);
-    if (!here) await content.put(bytes);
+    if (!isStored) await content.put(bytes);
     manifests.push(digest);
     if (kind === "manifest") return { digest, bytes, manifests };
     const chosen = bestPlatformMatch(platform, parseIndex(bytes, `index ${digest}`));
@@ -135,7 +140,7 @@ async function findManifest(
   throw failure("invalid", `index ${manifests[0]} is nested too deep`);
 }
 
-async function askManifest(source: BlobSource, reference: string, signal: AbortSignal) {
+async function fetchManifest(source: BlobSource, reference: string, signal: AbortSignal) {
   const { descriptor, bytes } = await source.manifest(reference, signal);
   if (bytes.byteLength > manifestBytesMax) {
     throw failure("invalid", `manifest ${reference} has more than ${manifestBytesMax} bytes`);
@@ -143,58 +148,59 @@ async function askManifest(source: BlobSource, reference: string, signal: AbortS
   return { bytes, mediaType: descriptor.mediaType };
 }
 
-/** Fetches and unpacks every layer that is not here, each as soon as it has come. */
+/** Downloads the missing layers, and unpacks each as soon as its download completes. */
 async function* pullLayers(
-  { catalog: { content, fetcher, layers }, hold, clock }: PullParts,
+  { catalog: { content, fetcher, layers }, hold, clock }: PullContext,
   diffIds: readonly Digest[],
   blobs: readonly Descriptor[],
   source: BlobSource,
-  outer: AbortSignal,
+  callerSignal: AbortSignal,
 ): AsyncGenerator<PullProgress> {
   const stop = new AbortController();
-  const signal = AbortSignal.any([outer, stop.signal]);
+  const signal = AbortSignal.any([callerSignal, stop.signal]);
   const lines = new ProgressLines(clock);
-  const wanted = new Map(diffIds.map((diffId, at) => [diffId, blobs[at]]));
+  const wanted = new Map(diffIds.map((diffId, index) => [diffId, blobs[index]]));
   const work: Promise<void>[] = [];
   for (const [diffId, blob] of wanted) {
     if (blob === undefined) continue;
     const id = digestHex(blob.digest).slice(0, 12);
-    const say = (status: string, current: number | null = null) =>
+    const report = (status: string, current: number | null = null) =>
       lines.push({ id, status, current, total: current === null ? null : blob.size });
     hold.add(diffId);
     hold.add(blob.digest);
-    // A layer that came in another archive is fetched all the same: without this blob a push or save would change the image.
+    // Download the blob even if the layer exists from a different archive. Without it, a push or
+    // save would change the image.
     if (layers.bytes(diffId) !== null && content.has(blob.digest)) {
-      say("Already exists");
+      report("Already exists");
       continue;
     }
-    say("Pulling fs layer");
+    report("Pulling fs layer");
     const pull = async () => {
       let complete = false;
-      const tell = (state: FetchState) => {
-        if (!complete) tellState(state, say);
+      const onState = (state: FetchState) => {
+        if (!complete) reportState(state, report);
         complete ||= state.status === "complete";
       };
       const extract = async (archive: string) => {
-        tell({ status: "complete", current: blob.size });
-        say("Extracting", 0);
+        onState({ status: "complete", current: blob.size });
+        report("Extracting", 0);
         return await layers.ensure(diffId, archive, blob.digest);
       };
-      // Unpacking reads every byte, so it checks the digest, too.
+      // Unpacking reads every byte, so it also verifies the digest.
       const verify = async (archive: string) =>
         (await extract(archive)) || (await layers.check(diffId, archive, blob.digest));
-      if (!content.has(blob.digest)) await fetcher.fetch(blob, source, signal, tell, verify);
+      if (!content.has(blob.digest)) await fetcher.fetch(blob, source, signal, onState, verify);
       signal.throwIfAborted();
       await extract(content.path(blob.digest));
-      say("Extracting", blob.size);
-      say("Pull complete");
+      report("Extracting", blob.size);
+      report("Pull complete");
     };
     work.push(pull());
   }
   yield* lines.untilAll(work, stop, "pull");
 }
 
-/** Docker's word for where a blob stands. */
+/** Docker's status text for each download state. */
 const statuses: Readonly<Record<Exclude<FetchState["status"], "retrying">, string>> = {
   waiting: "Waiting",
   downloading: "Downloading",
@@ -202,10 +208,10 @@ const statuses: Readonly<Record<Exclude<FetchState["status"], "retrying">, strin
   complete: "Download complete",
 };
 
-function tellState(
+function reportState(
   { status, current }: FetchState,
-  say: (status: string, current?: number | null) => void,
+  report: (status: string, current?: number | null) => void,
 ): void {
-  if (status === "retrying") say(`Retrying in ${current} second${current === 1 ? "" : "s"}`);
-  else say(statuses[status], status === "downloading" ? current : null);
+  if (status === "retrying") report(`Retrying in ${current} second${current === 1 ? "" : "s"}`);
+  else report(statuses[status], status === "downloading" ? current : null);
 }

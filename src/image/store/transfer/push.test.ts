@@ -1,4 +1,7 @@
-/** Goal: what is pushed comes back with the same ids and digests, and nothing is sent twice. How: an image store and Debian's docker-registry on loopback. */
+/**
+ * Verifies that a pushed image is pulled back with the same IDs and digests, and that nothing is
+ * uploaded twice. Uses an image store and Debian's docker-registry on loopback.
+ */
 import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -27,7 +30,7 @@ import { openImageStore } from "../store.ts";
 const { signal } = new AbortController();
 const digestOf = (bytes: Uint8Array | string) =>
   `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
-/** Seconds pass at once. */
+/** A clock on which retry delays elapse immediately. */
 const clock: Clock = {
   now: systemClock.now,
   wakeAt: (_at, callback) => systemClock.wakeAt(after(systemClock.now(), 0), callback),
@@ -75,7 +78,7 @@ async function openStore(): Promise<ImageStore> {
   });
 }
 
-/** Loads an image of two layers, the upper one with `size` bytes that do not compress; answers its id. */
+/** Loads a two-layer image whose top layer has `size` incompressible bytes, and returns its ID. */
 async function loaded(tag: string, size = 1_000): Promise<string> {
   const file = (name: string, body: Uint8Array | string) => ({
     header: { name, size: Buffer.byteLength(body), type: "file" as const },
@@ -112,7 +115,7 @@ async function pull(to: ImageStore, name: string): Promise<void> {
 const countOf = (lines: readonly string[], status: string) =>
   lines.filter((line) => line === status).length;
 
-test.skipIf(!hasDebianRegistry)("an image goes there once, and comes back as it was", async () => {
+test.skipIf(!hasDebianRegistry)("uploads an image once and pulls it back unchanged", async () => {
   const name = `${registry.host}/a/first:1`;
   const id = await loaded(name);
   const first = await push(store, name);
@@ -140,7 +143,7 @@ test.skipIf(!hasDebianRegistry)("an image goes there once, and comes back as it 
   expect(third.at(-1)).toBe(told?.replace("1:", "x:"));
 });
 
-test.skipIf(!hasDebianRegistry)("all tags of a repository", async () => {
+test.skipIf(!hasDebianRegistry)("pushes all tags of a repository", async () => {
   const name = `${registry.host}/tags/all`;
   await loaded(`${name}:v1`);
   await store.tag(`${name}:v1`, `${name}:v2`);
@@ -148,7 +151,7 @@ test.skipIf(!hasDebianRegistry)("all tags of a repository", async () => {
   expect(lines.filter((line) => /^v[12]: digest/.test(line))).toHaveLength(2);
 });
 
-test.skipIf(!hasDebianRegistry)("a broken line costs time, not the image", async () => {
+test.skipIf(!hasDebianRegistry)("completes a push despite a dropped connection", async () => {
   const size = 8_000_000;
   const port = Number(registry.host.split(":")[1]);
   const proxy = await cuttingProxy(port, 5_000_000);
@@ -157,12 +160,12 @@ test.skipIf(!hasDebianRegistry)("a broken line costs time, not the image", async
   const lines = await push(store, name);
   proxy.server.close();
   expect(countOf(lines, "Pushed")).toBe(2);
-  // This registry forgets an upload that was cut, so the layer is sent again.
+  // This registry discards an interrupted upload, so the layer is sent again.
   expect(proxy.sent()).toBeGreaterThan(size);
   await pull(await openStore(), `${registry.host}/cut/it:1`);
 });
 
-test("refuses what is not here, in docker's words", async () => {
+test("rejects a missing image with Docker's message", async () => {
   await loaded("here:1");
   await expect(push(store, "none:1")).rejects.toThrow(
     "An image does not exist locally with the tag: none",
@@ -170,7 +173,7 @@ test("refuses what is not here, in docker's words", async () => {
   await expect(push(store, "here:2")).rejects.toThrow("tag does not exist: here:2");
 });
 
-/** Forwards to a port of loopback, and cuts the connection that brings the byte `cutAt`. */
+/** Proxies to a loopback port, and drops the connection that carries byte number `cutAt`. */
 async function cuttingProxy(port: number, cutAt: number) {
   let sent = 0;
   let cut = false;
@@ -183,7 +186,7 @@ async function cuttingProxy(port: number, cutAt: number) {
       to.write(chunk);
       if (cut || sent < cutAt) return;
       cut = true;
-      // The bytes that came so far still reach the registry.
+      // The bytes received so far still reach the registry.
       to.end();
       from.destroy();
     });

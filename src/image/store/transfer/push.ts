@@ -1,4 +1,7 @@
-/** Images to a registry: layers side by side, then configuration and manifest, told in docker's words. */
+/**
+ * Pushes an image to a registry: the layers in parallel, then the configuration and the manifest.
+ * Progress uses Docker's wording.
+ */
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { createGzip } from "node:zlib";
@@ -27,29 +30,29 @@ import { ensureLayerBlobs, type Pack } from "../layers/layer-blobs.ts";
 import { readHead } from "../save.ts";
 import { ProgressLines } from "./progress-lines.ts";
 
-/** The default number of layers of one image that are sent at the same time. */
+/** The default number of layers of one image that are uploaded concurrently. */
 const defaultUploadsMax = 5;
 const dockerTypes = {
   manifest: "application/vnd.docker.distribution.manifest.v2+json",
   config: "application/vnd.docker.container.image.v1+json",
   layer: "application/vnd.docker.image.rootfs.diff.tar.gzip",
 } as const;
-/** Docker's own manifests know no zstd. */
+/** OCI media types are used for zstd layers, which Docker manifests do not support. */
 const ociTypes = {
   manifest: "application/vnd.oci.image.manifest.v1+json",
   config: "application/vnd.oci.image.config.v1+json",
   layer: "application/vnd.oci.image.layer.v1.tar",
 } as const;
 
-export interface PushParts {
+export interface PushContext {
   readonly catalog: ImageCatalog;
   readonly pack: Pack;
   readonly uploadsMax?: number | undefined;
   readonly clock: Clock;
   readonly random: Random;
-  /** Keeps the blobs that are sent from being cleaned away. */
+  /** Protects the blobs being uploaded from cleanup. */
   readonly hold: Hold;
-  /** For archives that are made for this push. */
+  /** A temporary directory for archives created during this push. */
   readonly directory: string;
   readonly signal: AbortSignal;
 }
@@ -58,7 +61,10 @@ interface Manifest {
   readonly bytes: Uint8Array;
 }
 
-/** The tags that a push of `reference` means: its own, or all of its repository. Throws in docker's words when there is none. */
+/**
+ * Returns the tags to push: the reference's tag, or all tags of its repository. Throws Docker's
+ * error if there are none.
+ */
 export function tagsToPush(catalog: ImageCatalog, reference: Reference): readonly string[] {
   const all = catalog.names.tagsIn(reference);
   if (all.length === 0) {
@@ -73,43 +79,46 @@ export function tagsToPush(catalog: ImageCatalog, reference: Reference): readonl
   throw failure("not-found", `tag does not exist: ${familiarName(reference)}:${tag}`);
 }
 
-/** Sends the image that `reference` names with its tag. From then on the image keeps the manifest that it has there. */
+/**
+ * Pushes the image that the tagged `reference` names. The pushed manifest is then stored with the
+ * local image.
+ */
 export async function* pushImage(
-  parts: PushParts,
+  context: PushContext,
   reference: Reference & { readonly tag: string },
   target: ImageTarget,
 ): AsyncGenerator<PullProgress, PushedTag> {
-  const { catalog, pack, hold, directory } = parts;
+  const { catalog, pack, hold, directory } = context;
   const id = catalog.lookUp(reference);
   if (id === undefined)
     throw failure("not-found", `tag does not exist: ${familiarReference(reference)}`);
   const record = await ensureLayerBlobs(catalog, pack, id, hold, directory);
   const { config, layers, manifest } = await loadImageContents(catalog.content, record, () => {});
-  const sender = new Sender(parts, target, reference);
+  const uploader = new Uploader(context, target, reference);
   const blobs = new Map<Digest, Descriptor>();
-  yield* sender.layers(
+  yield* uploader.layers(
     new Map(layers.map(({ diffId, blob }) => [diffId, blob])),
     async (diffId, blob) => {
-      const packed = manifest === null ? await compressed(parts, blob) : blob;
-      blobs.set(diffId, packed);
-      return packed;
+      const uploadBlob = manifest === null ? await ensureCompressed(context, blob) : blob;
+      blobs.set(diffId, uploadBlob);
+      return uploadBlob;
     },
   );
-  const inOrder = layers.map(({ diffId, blob }) => blobs.get(diffId) ?? blob);
-  const whole = manifest ?? manifestOf(config, inOrder);
-  await sender.send(config, () => {});
-  await sender.manifest(reference.tag, whole);
-  const { digest, size } = whole.descriptor;
+  const orderedBlobs = layers.map(({ diffId, blob }) => blobs.get(diffId) ?? blob);
+  const finalManifest = manifest ?? createManifest(config, orderedBlobs);
+  await uploader.send(config, () => {});
+  await uploader.manifest(reference.tag, finalManifest);
+  const { digest, size } = finalManifest.descriptor;
   hold.add(digest);
-  await catalog.content.put(whole.bytes);
+  await catalog.content.put(finalManifest.bytes);
   if (record.id === id) {
     await catalog.runExclusive(async () => {
-      // Removed meanwhile: then there is nothing to keep it for.
+      // The image may have been removed during the push.
       if (!catalog.has(id)) return;
       if (manifest === null) {
         const configBytes = await catalog.content.get(id);
-        const from = { blobs: inOrder, manifests: [digest], parent: record.parent };
-        await catalog.keep(configBytes, parseStoredConfig(configBytes, id), from);
+        const origin = { blobs: orderedBlobs, manifests: [digest], parent: record.parent };
+        await catalog.keep(configBytes, parseStoredConfig(configBytes, id), origin);
       }
       catalog.names.set({ ...reference, tag: null }, id, digest);
       await catalog.names.save();
@@ -118,39 +127,42 @@ export async function* pushImage(
   return { tag: reference.tag, digest, size };
 }
 
-/** Sends the parts of an image to one repository. */
-class Sender {
-  readonly #parts: PushParts;
+/** Uploads the parts of an image to one repository. */
+class Uploader {
+  readonly #context: PushContext;
   readonly #target: ImageTarget;
   readonly #reference: Reference;
 
-  constructor(parts: PushParts, target: ImageTarget, reference: Reference) {
-    this.#parts = parts;
+  constructor(context: PushContext, target: ImageTarget, reference: Reference) {
+    this.#context = context;
     this.#target = target;
     this.#reference = reference;
   }
 
-  /** Sends the layers side by side, uppermost first; `prepare` gives the blob that a layer is sent as. The first failure ends the others. */
+  /**
+   * Uploads the layers in parallel, topmost first. `prepare` returns the blob to upload for a
+   * layer. The first failure aborts the others.
+   */
   async *layers(
     layers: ReadonlyMap<Digest, Descriptor>,
     prepare: (diffId: Digest, blob: Descriptor) => Promise<Descriptor>,
   ): AsyncGenerator<PullProgress> {
-    const lines = new ProgressLines(this.#parts.clock);
+    const lines = new ProgressLines(this.#context.clock);
     const stop = new AbortController();
-    const signal = AbortSignal.any([this.#parts.signal, stop.signal]);
-    const slots = new Semaphore(this.#parts.uploadsMax || defaultUploadsMax);
+    const signal = AbortSignal.any([this.#context.signal, stop.signal]);
+    const slots = new Semaphore(this.#context.uploadsMax || defaultUploadsMax);
     const jobs = [...layers].reverse().map(([diffId, blob]) => {
       const id = digestHex(diffId).slice(0, 12);
-      const say = (status: string, current: number | null = null, total: number | null = null) =>
+      const report = (status: string, current: number | null = null, total: number | null = null) =>
         lines.push({ id, status, current, total });
-      say("Preparing");
+      report("Preparing");
       return async () => {
-        if (slots.full) say("Waiting");
+        if (slots.full) report("Waiting");
         const release = await slots.acquire(signal);
         try {
-          await this.send(await prepare(diffId, blob), say, signal);
+          await this.send(await prepare(diffId, blob), report, signal);
         } catch (error) {
-          // Before its place is free, so that no layer that waits begins.
+          // Abort before releasing the slot, so that no waiting layer starts.
           stop.abort(error);
           throw error;
         } finally {
@@ -164,40 +176,40 @@ class Sender {
 
   async send(
     blob: Descriptor,
-    say: (status: string, current?: number, total?: number) => void,
-    signal: AbortSignal = this.#parts.signal,
+    report: (status: string, current?: number, total?: number) => void,
+    signal: AbortSignal = this.#context.signal,
   ): Promise<void> {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#context;
     let upload: Upload | null = null;
     let sent = 0;
     const attempt = async () => {
       // A registry may finish storing a layer after the attempt that sent it has timed out.
       if (await this.#target.has(blob.digest, signal)) {
-        return say(upload === null ? "Layer already exists" : "Pushed");
+        return report(upload === null ? "Layer already exists" : "Pushed");
       }
       if (upload === null) {
-        const from = repositoryWith(catalog, this.#reference, blob.digest);
+        const from = findMountSource(catalog, this.#reference, blob.digest);
         upload = await this.#target.begin(blob.digest, from, signal);
-        if (upload === null) return say(`Mounted from ${from}`);
+        if (upload === null) return report(`Mounted from ${from}`);
       }
       const open = (offset: number) => catalog.content.open(blob.digest, offset);
-      say("Pushing", 0, blob.size);
-      const tell = (bytes: number) => {
+      report("Pushing", 0, blob.size);
+      const onProgress = (bytes: number) => {
         sent = bytes;
-        say("Pushing", bytes, blob.size);
+        report("Pushing", bytes, blob.size);
       };
-      await upload.send(blob, open, tell, signal);
-      say("Pushed");
+      await upload.send(blob, open, onProgress, signal);
+      report("Pushed");
     };
-    const wait = (seconds: number) =>
-      say(`Retrying in ${seconds} second${seconds === 1 ? "" : "s"}`);
-    await retryTransfer({ ...this.#parts, signal }, wait, () => sent, attempt);
+    const onCountdown = (seconds: number) =>
+      report(`Retrying in ${seconds} second${seconds === 1 ? "" : "s"}`);
+    await retryTransfer({ ...this.#context, signal }, onCountdown, () => sent, attempt);
   }
 
   async manifest(tag: string, manifest: Manifest): Promise<void> {
-    const put = () => this.#target.putManifest(tag, manifest, this.#parts.signal);
+    const put = () => this.#target.putManifest(tag, manifest, this.#context.signal);
     await retryTransfer(
-      this.#parts,
+      this.#context,
       () => {},
       () => 0,
       put,
@@ -205,16 +217,19 @@ class Sender {
   }
 }
 
-/** Another repository of the same registry that has the blob, as far as this node's images tell; alike names first. */
-function repositoryWith(
+/**
+ * Finds another repository in the same registry to mount the blob from, based on local images.
+ * Prefers one with the same owner.
+ */
+function findMountSource(
   catalog: ImageCatalog,
   { domain, path }: Reference,
   digest: Digest,
 ): string | null {
-  const having = catalog
+  const imagesWithBlob = catalog
     .list()
     .filter(({ id }) => catalog.record(id)?.layers.some(({ blob }) => blob?.digest === digest));
-  const paths = having
+  const paths = imagesWithBlob
     .flatMap(({ digests }) => digests.map(parseReference))
     .filter((other) => other.domain === domain && other.path !== path)
     .map((other) => other.path);
@@ -222,16 +237,19 @@ function repositoryWith(
   return paths.find((other) => other.split("/")[0] === owner) ?? paths[0] ?? null;
 }
 
-/** The layer as registries want it: one that is here as a plain tar is packed with gzip, whose bytes are the same each time. */
-async function compressed(
-  { catalog: { content }, hold, directory }: PushParts,
+/**
+ * Returns the compressed blob of a layer. An uncompressed tar is gzipped, which produces the same
+ * bytes each time.
+ */
+async function ensureCompressed(
+  { catalog: { content }, hold, directory }: PushContext,
   blob: Descriptor,
 ): Promise<Descriptor> {
   const kind = detectCompression(await readHead(await content.open(blob.digest, 0)));
   if (kind === "zstd") return { ...blob, mediaType: `${ociTypes.layer}+zstd` };
   if (kind !== "none") return { ...blob, mediaType: dockerTypes.layer };
   const gzip = createGzip();
-  // A failure of the reading side reaches the one that spools.
+  // A read error surfaces in `spoolFile`.
   pipeline(await content.open(blob.digest, 0), gzip, () => {});
   const path = join(directory, `${digestHex(blob.digest)}.gz`);
   const { digest, size } = await spoolFile(path, gzip);
@@ -240,8 +258,8 @@ async function compressed(
   return { mediaType: dockerTypes.layer, digest, size };
 }
 
-/** The manifest of an image that was made here. */
-function manifestOf({ digest, size }: Descriptor, layers: readonly Descriptor[]): Manifest {
+/** Creates the manifest for an image that has none. */
+function createManifest({ digest, size }: Descriptor, layers: readonly Descriptor[]): Manifest {
   const isDocker = layers.every(({ mediaType }) => mediaType === dockerTypes.layer);
   const types = isDocker ? dockerTypes : ociTypes;
   const manifest = {

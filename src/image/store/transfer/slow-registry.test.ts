@@ -1,4 +1,7 @@
-/** Goal: transfers succeed with a registry that takes minutes to answer. How: a mock on loopback that withholds responses, a short timeout, and a fake clock. */
+/**
+ * Verifies that transfers succeed with a registry that takes minutes to respond. Uses a mock on
+ * loopback that withholds responses, a short timeout and a fake clock.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import type { ServerResponse } from "node:http";
@@ -32,10 +35,10 @@ let registry: TestServer;
 let answer: (asked: RecordedRequest, response: ServerResponse) => void;
 let client: RegistryClient;
 let store: ImageStore;
-/** The waits that never end, in ms. */
+/** The durations of the timers that never fire, in milliseconds. */
 let timers: number[];
 
-/** Pauses between retries end at once, and longer waits never do. */
+/** A clock on which retry delays elapse immediately and longer timers never fire. */
 const clock: Clock = {
   now: () => 0 as InstantMs,
   wakeAt(ms, callback) {
@@ -85,7 +88,7 @@ test("a download waits for its first byte as long as the client allows, and long
   await store.blobs.fetch({ ...layer, size: tar.byteLength }, source, signal);
   expect(store.blobs.has(layer.digest)).toBe(true);
   expect(waits.mock.results.map(({ value }) => value)).toEqual([600, 1_200]);
-  // The 30 s limit on silence within a download starts with the first byte.
+  // The 30 s idle timeout of a download starts at the first byte.
   expect(timersBeforeFirstByte).not.toContain(30_000);
   expect(timers).toContain(30_000);
 });
