@@ -79,11 +79,11 @@ describe("configurations", () => {
     ["not json", new TextEncoder().encode("{"), "c is not valid JSON"],
     ["no rootfs", bytes({}), "c: rootfs is missing"],
     ["bad digest", bytes({ rootfs: { diff_ids: ["sha256:1"] } }), "is not a sha256 digest"],
-    ["digests no list", bytes({ rootfs: { diff_ids: 1 } }), "is not a list of strings"],
+    ["digests that are not a list", bytes({ rootfs: { diff_ids: 1 } }), "is not a list of strings"],
     [
       "too many layers",
       bytes({ rootfs: { diff_ids: Array(200).fill(digest) } }),
-      "more than 127 can be mounted",
+      "at most 127 can be mounted",
     ],
   ])("%s", (_name, text, message) => {
     expect(() => parseConfig(text, "c")).toThrow(message);
@@ -114,7 +114,7 @@ describe("manifests", () => {
     const item = { mediaType: "m", digest, size: 3 };
     expect(parseIndex(bytes({ manifests: [item] }), "i")[0]).toMatchObject({ digest, size: 3 });
     const broken = { manifests: [{ ...item, size: -1 }] };
-    expect(() => parseIndex(bytes(broken), "i")).toThrow("i: manifest 0: size -1 is wrong");
+    expect(() => parseIndex(bytes(broken), "i")).toThrow("i: manifest 0: size -1 is invalid");
     expect(() => parseOciManifest(bytes({ config: item }), "m")).toThrow("layers are missing");
   });
 
