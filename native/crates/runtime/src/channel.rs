@@ -1,5 +1,5 @@
-//! The messages between a container's parent and its first process, over one message socket. End of file after the start means that the
-//! program is running.
+//! The messages that a container's init process and its parent exchange over a message socket.
+//! After the start message, EOF means that the container's command has been executed.
 
 use crate::cgroup::self_attach;
 use crate::lookup::StartError;
@@ -10,62 +10,69 @@ use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Longest report.
+/// The maximum size of a message from init.
 pub const REPORT_BYTES_MAX: usize = 16 * 1024;
 
-/// Longest that a process that has failed waits for the end of the one between it and the parent, in ms: it has one message to send.
-const TELL_TIMEOUT_MS: i32 = 10_000;
+/// How long a failed process waits for the intermediate process to exit. The intermediate process
+/// only has to send one message.
+const INTERMEDIATE_EXIT_TIMEOUT_MS: i32 = 10_000;
 
-/// Messages of init to its parent.
+/// A message from init to its parent.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "init", rename_all = "lowercase")]
 pub enum InitMessage {
-    /// The process that was cloned first has made init, and ends.
+    /// The intermediate process has cloned init and is about to exit.
     Born { pid: i32 },
-    /// Namespaces and mounts are there: time for network devices and the host's hooks, to be answered by `Hooked`.
+    /// Namespaces and mounts are ready. The parent sets up network devices, runs the host-side
+    /// hooks, and replies with `HooksDone`.
     Mounted,
-    /// The source of the mount with this index is wanted as init's mount namespace has it, its owners mapped; answered by `Source`.
+    /// Requests the ID-mapped source of the mount at this index, as seen in init's mount namespace.
+    /// The parent replies with `Source`.
     Source { index: usize },
-    /// Everything but the start is done.
+    /// Setup is complete, and init is ready to start.
     Ready,
-    /// The filter is loaded and its listener has this number in init, to be taken and answered by `Notified`.
+    /// The seccomp filter is loaded, and its listener is descriptor `number` in init. The parent
+    /// takes the listener and replies with `Notified`.
     Listening { number: i32 },
-    /// Nothing more will happen; init ends with this code.
+    /// Init has failed and exits with this code.
     Failed { failure: Failure, exit_code: i32 },
 }
 
-/// Longest that building a container's root may take, without the host's hooks, and entering a container.
+/// The timeout for setting up a container's root filesystem (excluding host-side hooks), and for
+/// entering a container.
 pub const CREATE_TIMEOUT_MS: i32 = 30_000;
 
-/// Messages of the parent to init, one byte each, in this order.
+/// A one-byte message from the parent to init. Messages are sent in the order listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ParentMessage {
-    /// The ids of init's user namespace are set.
+    /// The ID mappings of init's user namespace have been written.
     Mapped = b'm',
-    /// With descriptors: the process puts itself into its groups by them.
+    /// The process is in its cgroups, or must join them through the descriptors that accompany this
+    /// message.
     Attached = b'a',
-    /// As `Attached`; the last descriptor is the tree of the groups' view.
+    /// Like `Attached`, but the last descriptor is the mount tree for the container's view of its
+    /// cgroups.
     AttachedWithView = b'v',
-    /// With the descriptor of a detached tree.
+    /// Carries the descriptor of a detached mount tree.
     Source = b't',
-    /// Network devices and the host's hooks are done.
-    Hooked = b'h',
+    /// Network devices are set up, and the host-side hooks have run.
+    HooksDone = b'h',
     Start = b's',
-    /// The agent has the filter's listener.
+    /// The seccomp agent has received the listener.
     Notified = b'n',
 }
 
 impl ParentMessage {
-    /// Sends it.
+    /// Sends this message.
     ///
     /// # Errors
-    /// The kernel's, as when init is gone.
+    /// Returns the socket error, for example if init has exited.
     pub fn send(self, channel: BorrowedFd<'_>) -> io::Result<()> {
         socket::send(channel, &[self as u8])
     }
 
-    /// Sends it with descriptors.
+    /// Sends this message with file descriptors.
     pub(crate) fn send_with(
         self,
         channel: BorrowedFd<'_>,
@@ -74,41 +81,43 @@ impl ParentMessage {
         socket::send_with_fds(channel, &[self as u8], fds)
     }
 
-    /// Whether these bytes are it.
+    /// Returns whether `bytes` is the encoding of this message.
     pub(crate) fn is(self, bytes: &[u8]) -> bool {
         bytes == [self as u8]
     }
 }
 
-/// Written by init to the `exec` pipe of `create::StartGate::Immediately` when there will be no program.
+/// Init writes this to the `exec` pipe of `create::StartGate::Immediately` if the command cannot be
+/// executed.
 pub(crate) const NO_PROGRAM: &[u8] = b"x";
 
-/// The agent that answers notifications of a filter, and what it is told of the container.
+/// The agent that handles seccomp notifications, and the container state that is sent to it.
 #[derive(Clone, Copy)]
 pub struct Agent<'a> {
-    /// Names its socket and the metadata for it.
+    /// The seccomp configuration, which holds the agent's socket path and metadata.
     pub seccomp: &'a Seccomp,
     pub state: &'a State,
 }
 
-/// The agent of a process that has such a filter.
+/// A process whose seccomp filter sends notifications, and the agent that handles them.
 pub struct Listener<'a> {
     pub pid: i32,
     pub pidfd: BorrowedFd<'a>,
     pub agent: Agent<'a>,
 }
 
-/// Sends a message to the parent; ends this process when that is gone.
+/// Sends a message to the parent. Exits this process if the parent is gone.
 pub(crate) fn send(channel: BorrowedFd<'_>, report: &InitMessage) {
     let mut bytes = encode(report);
     if let InitMessage::Failed { failure, exit_code } = report
         && bytes.len() > REPORT_BYTES_MAX
     {
-        // A value of the configuration can be longer than a message: what was being done is kept, the value is cut.
-        let short = |text: &str| text.chars().take(REPORT_BYTES_MAX / 32).collect::<String>();
+        // An error can quote a configuration value that exceeds the message size, so truncate the
+        // texts.
+        let truncate = |text: &str| text.chars().take(REPORT_BYTES_MAX / 32).collect::<String>();
         let failure = Failure {
-            message: short(&failure.message),
-            doing: short(&failure.doing),
+            message: truncate(&failure.message),
+            doing: truncate(&failure.doing),
             ..failure.clone()
         };
         let exit_code = *exit_code;
@@ -119,12 +128,13 @@ pub(crate) fn send(channel: BorrowedFd<'_>, report: &InitMessage) {
     }
 }
 
-/// The bytes of a report.
+/// Serializes a message from init.
 pub(crate) fn encode(report: &InitMessage) -> Vec<u8> {
     serde_json::to_vec(report).expect("a report is plain data")
 }
 
-/// Waits for this message of the parent; ends this process when that is gone.
+/// Waits for the given message from the parent. Exits this process on any other message, or if the
+/// parent is gone.
 pub(crate) fn expect(channel: BorrowedFd<'_>, message: ParentMessage) {
     let mut buffer = [0u8; 8];
     match socket::receive(channel, &mut buffer) {
@@ -133,24 +143,26 @@ pub(crate) fn expect(channel: BorrowedFd<'_>, message: ParentMessage) {
     }
 }
 
-/// Waits for the parent's `Attached`, and does what is left of it for this process to do: it puts itself into the groups that came with
-/// the word (`cgroup::self_attach`). Gives the view of them if one came too. Ends this process when there is no parent any more.
-pub(crate) fn join_groups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, Failure> {
+/// Waits for the parent's `Attached` message and joins the cgroups whose descriptors accompany it
+/// (`cgroup::self_attach`). Returns the cgroup mount tree, if one was sent. Exits this process if
+/// the parent is gone.
+pub(crate) fn join_cgroups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, Failure> {
     let mut buffer = [0u8; 8];
     let Ok((length, mut attach_fds)) = socket::receive_with_fds(channel, &mut buffer) else {
         process::exit_now(1);
     };
     let view = match &buffer[..length] {
-        word if ParentMessage::Attached.is(word) => None,
-        word if ParentMessage::AttachedWithView.is(word) => attach_fds.pop(),
+        received if ParentMessage::Attached.is(received) => None,
+        received if ParentMessage::AttachedWithView.is(received) => attach_fds.pop(),
         _ => process::exit_now(1),
     };
     self_attach::enter(attach_fds)?;
     Ok(view)
 }
 
-/// Has the parent make the tree of a bind. Ends this process when there is no parent any more.
-pub(crate) fn ask_source(channel: BorrowedFd<'_>, index: usize) -> Result<OwnedFd, Failure> {
+/// Requests the mount tree of a bind mount from the parent. Exits this process if the parent is
+/// gone.
+pub(crate) fn request_source(channel: BorrowedFd<'_>, index: usize) -> Result<OwnedFd, Failure> {
     send(channel, &InitMessage::Source { index });
     let mut buffer = [0u8; 8];
     match socket::receive_with_fds(channel, &mut buffer) {
@@ -163,8 +175,9 @@ pub(crate) fn ask_source(channel: BorrowedFd<'_>, index: usize) -> Result<OwnedF
     }
 }
 
-/// Says that the process is in its groups, or by what it is to put itself there, with the view of them if there is one already.
-pub(crate) fn tell_attached(
+/// Sends `Attached` with the descriptors through which the process joins its cgroups, and the
+/// cgroup mount tree if there is one.
+pub(crate) fn send_attached(
     channel: BorrowedFd<'_>,
     attach_fds: &[OwnedFd],
     view: Option<&OwnedFd>,
@@ -177,28 +190,34 @@ pub(crate) fn tell_attached(
     message.send_with(channel, &fds)
 }
 
-/// Stands for this process, which is about to clone the one that goes on. Ends it where that cannot be had.
-pub(crate) fn pin_between(channel: BorrowedFd<'_>) -> OwnedFd {
+/// Opens a pidfd for this intermediate process before it clones the final process. Exits on
+/// failure.
+pub(crate) fn open_intermediate_pidfd(channel: BorrowedFd<'_>) -> OwnedFd {
     process::pidfd(std::process::id().cast_signed()).unwrap_or_else(|error| {
-        exit_with_error(channel, Failure::io("pinning the process between", &error))
+        exit_with_error(
+            channel,
+            Failure::io("opening a pidfd for the intermediate process", &error),
+        )
     })
 }
 
-/// Waits until the process that made this one, and tells of it, has ended. What this one says of itself must come after that:
-/// who hears first that it has failed would not know whom to wait for.
-pub(crate) fn await_told(parent: BorrowedFd<'_>) {
-    // A parent that does not end is ended by whoever waits for its report.
-    drop(process::readable(&parent, TELL_TIMEOUT_MS));
+/// Waits for the intermediate process to report this process's PID and exit. This process must not
+/// send anything earlier, because a parent that received a failure first would not know which PID
+/// to reap.
+pub(crate) fn await_intermediate_exit(parent: BorrowedFd<'_>) {
+    // If the intermediate process hangs, the process that is waiting for its message kills it.
+    drop(process::readable(&parent, INTERMEDIATE_EXIT_TIMEOUT_MS));
 }
 
-/// Says why there will be no program, and ends this process.
+/// Reports a start failure to the parent and exits this process.
 pub(crate) fn exit_with_error(channel: BorrowedFd<'_>, failed: impl Into<StartError>) -> ! {
     let StartError { failure, exit_code } = failed.into();
     send(channel, &InitMessage::Failed { failure, exit_code });
     process::exit_now(exit_code)
 }
 
-/// The next report; None at the end of the channel. Fails when none comes within `timeout_ms` (-1: never).
+/// Receives the next message from init, or `None` at EOF. Fails if none arrives within `timeout_ms`
+/// (-1 disables the timeout).
 pub fn next_report(channel: BorrowedFd<'_>, timeout_ms: i32) -> io::Result<Option<InitMessage>> {
     if timeout_ms >= 0 && !process::readable(&channel, timeout_ms)? {
         return Err(io::ErrorKind::TimedOut.into());
@@ -206,58 +225,61 @@ pub fn next_report(channel: BorrowedFd<'_>, timeout_ms: i32) -> io::Result<Optio
     Ok(serde_json::from_slice(&socket::receive_whole(channel)?).ok())
 }
 
-/// Hears of the process that `first` has made, and waits for the end of `first`. None when that ends without a word.
-pub(crate) fn await_born(
+/// Receives the PID of the process that `intermediate` cloned, and reaps `intermediate`. Returns
+/// `None` if it exited without reporting a PID.
+pub(crate) fn await_child_pid(
     channel: &OwnedFd,
-    first: i32,
-    task: &str,
+    intermediate: i32,
+    operation: &str,
 ) -> Result<Option<i32>, Failure> {
     let report = next_report(channel.as_fd(), CREATE_TIMEOUT_MS);
-    // It ends right after its report; a late one is ended.
+    // The intermediate process exits right after it reports. Kill it if no report arrived.
     if report.is_err() {
-        drop(process::signal(first, libc::SIGKILL));
+        drop(process::signal(intermediate, libc::SIGKILL));
     }
-    drop(process::wait(first, 0));
-    match report.doing(task)? {
+    drop(process::wait(intermediate, 0));
+    match report.doing(operation)? {
         Some(InitMessage::Born { pid }) => Ok(Some(pid)),
         Some(InitMessage::Failed { failure, .. }) => Err(failure),
         _ => Ok(None),
     }
 }
 
-/// Waits until the program runs, or gives the reason why it never will. A filter's listener is handed on, which kills the process where
-/// that does not work: nobody would ever answer it.
+/// Waits until the command has been executed, or returns the reason why it failed. Forwards the
+/// seccomp listener to the agent, if there is one. If forwarding fails, the process is killed,
+/// because its notifications would never be answered.
 pub fn await_exec(
     channel: BorrowedFd<'_>,
     listener: Option<&Listener<'_>>,
 ) -> Result<(), StartError> {
-    let task = "starting the program";
+    let operation = "starting the program";
     loop {
-        match next_report(channel, -1).doing(task)? {
+        match next_report(channel, -1).doing(operation)? {
             None => return Ok(()),
             Some(InitMessage::Failed { failure, exit_code }) => {
                 return Err(StartError { failure, exit_code });
             }
-            Some(InitMessage::Listening { number }) => hand_on(channel, listener, number)?,
+            Some(InitMessage::Listening { number }) => forward_listener(channel, listener, number)?,
             Some(other) => {
-                let why = format!("init said {other:?} out of turn");
-                return Err(Failure::system(task, why).into());
+                let reason = format!("unexpected message from init: {other:?}");
+                return Err(Failure::system(operation, reason).into());
             }
         }
     }
 }
 
-/// Gives the listener with this number in the process to its agent, and lets the process go on.
-pub fn hand_on(
+/// Forwards the seccomp listener (descriptor `number` in the process) to the agent, and lets the
+/// process continue.
+pub fn forward_listener(
     channel: BorrowedFd<'_>,
     listener: Option<&Listener<'_>>,
     number: i32,
 ) -> Result<(), Failure> {
     let Some(listener) = listener else {
-        // The process waits for our word, and ends with the channel.
+        // The process is waiting for a reply and exits when the channel closes.
         return Err(Failure::invalid(
             "reading linux.seccomp.listenerPath",
-            "a filter that notifies needs one; name the agent's socket",
+            "required for a filter that sends notifications; set it to the agent's socket",
         ));
     };
     let forwarded = shoal_seccomp::notify::forward(
@@ -274,5 +296,5 @@ pub fn hand_on(
     forwarded?;
     ParentMessage::Notified
         .send(channel)
-        .doing("telling the process of its listener")
+        .doing("confirming the seccomp listener to the process")
 }

@@ -1,39 +1,42 @@
-//! A terminal of the container's own: opened in its devpts by descriptor, so that no path of the image is trusted (CVE-2025-52565), its
-//! master sent to whoever listens on the console socket.
+//! Allocates a container's pseudo-terminal and sends the master over the console socket. The
+//! terminal is opened through a descriptor of the container's devpts, so that no path in the image
+//! is trusted (CVE-2025-52565).
 
 use crate::sys::{file, process, socket};
 use shoal_protocol::{Failure, oci::ConsoleSize};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Magic number of devpts (<linux/magic.h>).
+/// The filesystem magic number of devpts (<linux/magic.h>).
 const DEVPTS_SUPER_MAGIC: i64 = 0x1cd1;
-/// Device of every ptmx.
+/// The major and minor number of a ptmx device.
 const PTMX: (u32, u32) = (5, 2);
-/// Resolution of the few paths below the root that must be what they seem.
+/// openat2 flags that forbid symlinks, magic links and escaping the root.
 const STRICT: u64 = libc::RESOLVE_BENEATH | file::NO_SYMLINKS | libc::RESOLVE_NO_MAGICLINKS;
-/// The word that goes with the master's descriptor, as runc sends it: the name under which it was opened.
+/// The name that is sent along with the master descriptor, as runc does.
 const MASTER_NAME: &[u8] = b"/dev/ptmx";
 
-/// Opens a terminal in the devpts at /dev/pts below `root`, sends its master over `socket`, and makes it the controlling terminal of this
-/// session and its standard streams. Gives the slave.
+/// Opens a terminal in the devpts at /dev/pts under `root` and sends its master over `socket`. The
+/// slave becomes this session's controlling terminal and standard streams, and is returned.
 pub(crate) fn open(
     root: BorrowedFd<'_>,
     size: Option<&ConsoleSize>,
     socket: BorrowedFd<'_>,
 ) -> Result<OwnedFd, Failure> {
-    let io =
-        |what: &str, error: io::Error| Failure::io(format!("{what} for process.terminal"), &error);
+    let to_failure = |operation: &str, error: io::Error| {
+        Failure::io(format!("{operation} for process.terminal"), &error)
+    };
     let pts = file::openat2(root, "dev/pts", libc::O_PATH | libc::O_DIRECTORY, STRICT)
-        .map_err(|error| io("opening /dev/pts", error))?;
-    let kind = file::file_system(pts.as_fd()).map_err(|error| io("looking at /dev/pts", error))?;
+        .map_err(|error| to_failure("opening /dev/pts", error))?;
+    let kind =
+        file::file_system(pts.as_fd()).map_err(|error| to_failure("inspecting /dev/pts", error))?;
     if kind != DEVPTS_SUPER_MAGIC {
         return Err(Failure::invalid(
             "opening /dev/pts for process.terminal",
             "it is not a devpts; add one to mounts",
         ));
     }
-    let act = || -> io::Result<(OwnedFd, OwnedFd)> {
+    let allocate = || -> io::Result<(OwnedFd, OwnedFd)> {
         let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_NOFOLLOW;
         let master = file::openat(pts.as_fd(), "ptmx", flags, 0)?;
         let stat = file::stat(master.as_fd())?;
@@ -50,8 +53,8 @@ pub(crate) fn open(
         }
         Ok((master, slave))
     };
-    let (master, slave) = act().map_err(|error| io("making a terminal", error))?;
+    let (master, slave) = allocate().map_err(|error| to_failure("allocating a terminal", error))?;
     socket::send_with_fds(socket, MASTER_NAME, &[master.as_fd()])
-        .map_err(|error| io("sending the master to the console socket", error))?;
+        .map_err(|error| to_failure("sending the master to the console socket", error))?;
     Ok(slave)
 }

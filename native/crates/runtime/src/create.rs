@@ -298,7 +298,7 @@ fn clone_init(args: InitArgs<'_>, channel: &OwnedFd, born: &mut Vec<i32>) -> Res
         born.push(first);
         return Ok(first);
     }
-    let pid = channel::await_born(channel, first, "cloning init")?.ok_or_else(wordless)?;
+    let pid = channel::await_child_pid(channel, first, "cloning init")?.ok_or_else(wordless)?;
     born.push(pid);
     Ok(pid)
 }
@@ -339,7 +339,7 @@ fn settle(
         plan.files.view(&Kernel, context)
     };
     // Init that has already failed has closed its end; its report is still to be read.
-    drop(channel::tell_attached(
+    drop(channel::send_attached(
         channel.as_fd(),
         &attach_fds,
         view.as_ref(),
@@ -410,7 +410,7 @@ fn await_ready(
                     *moved = Some(net_devices::move_in(pid, devices)?);
                 }
                 run_host_hooks(plan, options, pid)?;
-                ParentMessage::Hooked.send(channel.as_fd()).doing(task)?;
+                ParentMessage::HooksDone.send(channel.as_fd()).doing(task)?;
             }
             Ok(Some(InitMessage::Source { index })) => {
                 let tree = other_mount_ns::idmapped(&plan.files.mounts, index, pid)?;

@@ -162,7 +162,7 @@ fn enter(options: &ExecOptions<'_>, born: &mut Vec<i32>) -> Result<ExecProcess, 
     let pid = if between {
         born.clear();
         let task = "entering the container";
-        let pid = channel::await_born(&channel, first, task)?.ok_or_else(|| {
+        let pid = channel::await_child_pid(&channel, first, task)?.ok_or_else(|| {
             let why = "the process ended without a word; was it killed for memory?";
             Failure::system(task, why)
         })?;
@@ -215,7 +215,7 @@ fn settle(options: &ExecOptions<'_>, pid: i32, channel: &OwnedFd) -> Result<(), 
         Vec::new()
     };
     // A process that has failed has closed its end; its report is still to be read.
-    drop(channel::tell_attached(channel.as_fd(), &attach_fds, None));
+    drop(channel::send_attached(channel.as_fd(), &attach_fds, None));
     Ok(())
 }
 
@@ -227,7 +227,9 @@ fn run(args: &ExecArgs<'_>) -> ! {
     kept.extend(args.root.iter().chain(&args.null).map(AsRawFd::as_raw_fd));
     kept.extend(streams::preserved(args.options.preserve_fds));
     streams::close_all_but(&mut kept);
-    let first = args.between().then(|| channel::pin_between(channel));
+    let first = args
+        .between()
+        .then(|| channel::open_intermediate_pidfd(channel));
     match go_in(args) {
         Ok(process::Side::Parent(pid)) => {
             channel::send(channel, &InitMessage::Born { pid });
@@ -236,7 +238,7 @@ fn run(args: &ExecArgs<'_>) -> ! {
         Ok(process::Side::Child) => {
             let Err(failed) = become_program(args);
             if let Some(first) = &first {
-                channel::await_told(first.as_fd());
+                channel::await_intermediate_exit(first.as_fd());
             }
             channel::exit_with_error(channel, failed)
         }
@@ -264,7 +266,7 @@ fn go_in(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
             .and_then(|()| process::change_root_to_working_directory())
             .doing("entering the container's root")?;
     }
-    channel::join_groups(args.channel.as_fd())?;
+    channel::join_cgroups(args.channel.as_fd())?;
     if let Some(affinity) = affinity {
         scheduling::apply_affinity("final", &affinity.last)?;
     }

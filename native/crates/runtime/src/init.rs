@@ -64,10 +64,10 @@ pub(crate) struct InitArgs<'a> {
 /// Runs as the process between parent and init: enters what holds only for children, clones init as its sibling, and ends.
 pub(crate) fn run_between(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
-    let first = channel::pin_between(channel);
+    let first = channel::open_intermediate_pidfd(channel);
     match enter_and_clone(args) {
         Ok(process::Side::Child) => {
-            channel::await_told(first.as_fd());
+            channel::await_intermediate_exit(first.as_fd());
             drop(first);
             run(args)
         }
@@ -222,7 +222,7 @@ fn files(args: &InitArgs<'_>) -> Result<(), Failure> {
         }
         (root, _) => Filesystem::begin(&Kernel, &plan.files, args.context, sources, root)?,
     };
-    let ask = |index| channel::ask_source(args.channel.as_fd(), index);
+    let ask = |index| channel::request_source(args.channel.as_fd(), index);
     files.ask(&ask);
     let mut enter = || enter_cgroup(args);
     let shown = is_shown(args);
@@ -267,7 +267,7 @@ fn enter_network(args: &InitArgs<'_>) -> Result<(), Failure> {
 }
 
 fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
-    let view = channel::join_groups(args.channel.as_fd())?;
+    let view = channel::join_cgroups(args.channel.as_fd())?;
     // Here the parent has done what it does to this process from outside.
     affinity::reset();
     if args.plan.makes(libc::CLONE_NEWCGROUP) {
@@ -295,7 +295,7 @@ fn run_creation_hooks(args: &InitArgs<'_>, root: BorrowedFd<'_>) -> Result<(), F
     let wanted = &args.plan.spec.hooks;
     if is_shown_to_parent(args) {
         channel::send(args.channel.as_fd(), &InitMessage::Mounted);
-        channel::expect(args.channel.as_fd(), ParentMessage::Hooked);
+        channel::expect(args.channel.as_fd(), ParentMessage::HooksDone);
     }
     let Some(state) = args.state.filter(|_| !wanted.create_container.is_empty()) else {
         return Ok(());

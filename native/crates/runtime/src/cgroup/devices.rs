@@ -159,7 +159,7 @@ fn parse_rule(index: usize, rule: &DeviceRule, rules: &mut Vec<Rule>) -> Result<
 pub fn is_default(written: &str) -> bool {
     let matches_entry = |rule: &Rule| {
         rule.devices
-            .is_some_and(|devices| line(&devices, rule.rights) == written)
+            .is_some_and(|devices| format_entry(&devices, rule.rights) == written)
     };
     written == "a" || DEFAULTS.iter().any(matches_entry)
 }
@@ -212,8 +212,8 @@ impl List {
                     "reading linux.resources.devices",
                     format!(
                         "cgroup v1 cannot exclude {:?} from the earlier rule {:?}",
-                        line(devices, rights),
-                        line(existing, *current)
+                        format_entry(devices, rights),
+                        format_entry(existing, *current)
                     ),
                 ));
             }
@@ -292,12 +292,12 @@ fn subtract(entries: &[(Devices, u8)], excluded: &[(Devices, u8)]) -> Vec<String
                 .map_or(0, |(_, rights)| *rights);
             Some(rights & !current)
                 .filter(|missing| *missing != 0)
-                .map(|missing| line(devices, missing))
+                .map(|missing| format_entry(devices, missing))
         })
         .collect()
 }
 
-fn line(devices: &Devices, rights: u8) -> String {
+fn format_entry(devices: &Devices, rights: u8) -> String {
     let kind = match devices.kind {
         Kind::Char => 'c',
         Kind::Block => 'b',

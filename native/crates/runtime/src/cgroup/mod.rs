@@ -228,7 +228,7 @@ pub fn runc_compatible_driver(layout: &Layout, existing: Existing) -> Box<dyn Dr
     new_driver(layout, true, existing)
 }
 
-fn new_driver(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Driver> {
+fn new_driver(layout: &Layout, runc_compatible: bool, existing: Existing) -> Box<dyn Driver> {
     let v2 = |mount: &PathBuf, role, existing| v2::V2 {
         mount: mount.clone(),
         files: &CgroupFs,
@@ -243,7 +243,7 @@ fn new_driver(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Drive
             && ebpf::available()
     };
     if let (Mode::V2, Some(mount)) = (layout.mode, &layout.unified) {
-        let role = v2::V2Role::Everything {
+        let role = v2::V2Role::Standalone {
             devices: uses_ebpf(),
         };
         return Box::new(v2(mount, role, existing));
@@ -252,7 +252,7 @@ fn new_driver(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Drive
         Existing::Join => Existing::Join,
         _ => Existing::Replace,
     };
-    let role = || v2::V2Role::BesideV1 {
+    let role = || v2::V2Role::Hybrid {
         devices: uses_ebpf(),
     };
     let unified_driver = |mount| v2(mount, role(), unified_existing);
@@ -260,7 +260,7 @@ fn new_driver(layout: &Layout, named: bool, existing: Existing) -> Box<dyn Drive
         hierarchies: layout.hierarchies.clone(),
         files: &CgroupFs,
         unified: layout.unified.as_ref().map(unified_driver),
-        named,
+        runc_compatible,
         existing,
     })
 }

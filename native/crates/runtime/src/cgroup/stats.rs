@@ -1,10 +1,11 @@
-//! Resource usage of a container, in the shape of the `data` of runc's `events --stats` (its types/events.go), which containerd reads.
+//! Container resource usage, in the format of the `data` field of runc's `events --stats`
+//! (types/events.go in runc), which containerd reads.
 
 use serde::Serialize;
 use shoal_protocol::oci::is_default;
 use std::collections::BTreeMap;
 
-/// Everything that the kernel counts for one container. Times are nanoseconds, sizes are bytes.
+/// The resource usage of one container. Times are in nanoseconds, and sizes are in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Stats {
     pub cpu: Cpu,
@@ -13,13 +14,13 @@ pub struct Stats {
     pub pids: Pids,
     pub blkio: BlkIo,
     pub hugetlb: BTreeMap<String, HugeTlb>,
-    /// Filled by who has put the container into resctrl.
+    /// Intel RDT statistics. The caller that assigned the container to resctrl fills these in.
     pub intel_rdt: serde_json::Map<String, serde_json::Value>,
-    /// Always empty: networks are counted by their owner.
+    /// Always empty, because the runtime does not manage the container's network interfaces.
     pub network_interfaces: Vec<()>,
 }
 
-/// Time on processors.
+/// CPU statistics.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Cpu {
     pub usage: CpuUsage,
@@ -28,7 +29,7 @@ pub struct Cpu {
     pub psi: Option<Pressure>,
 }
 
-/// Nanoseconds; the lists have one entry a processor (v1 only).
+/// CPU time in nanoseconds. The per-CPU lists are only available on cgroup v1.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct CpuUsage {
     #[serde(skip_serializing_if = "is_default")]
@@ -43,7 +44,7 @@ pub struct CpuUsage {
     pub user: u64,
 }
 
-/// How often and how long (nanoseconds) the quota held the container back.
+/// How often and for how long (in nanoseconds) the CPU quota throttled the container.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Throttling {
@@ -55,7 +56,7 @@ pub struct Throttling {
     pub throttled_time: u64,
 }
 
-/// Processors and memory nodes that may be used, and the v1 switches.
+/// The allowed CPUs and memory nodes, and the cgroup v1 cpuset flags.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct CpuSet {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -73,18 +74,19 @@ pub struct CpuSet {
     pub sched_relax_domain_level: i64,
 }
 
-/// Bytes; `swap` is memory plus swap on both layouts.
+/// Memory statistics in bytes. On both v1 and v2, `swap` is memory plus swap.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Memory {
-    /// Page cache.
+    /// The size of the page cache.
     #[serde(skip_serializing_if = "is_default")]
     pub cache: u64,
-    pub usage: Amount,
-    pub swap: Amount,
-    pub kernel: Amount,
+    pub usage: MemoryData,
+    pub swap: MemoryData,
+    pub kernel: MemoryData,
     #[serde(rename = "kernelTCP")]
-    pub kernel_tcp: Amount,
-    /// `memory.stat` as the kernel has it; Docker's usage is `usage` less `total_inactive_file` (v1) or `inactive_file` (v2).
+    pub kernel_tcp: MemoryData,
+    /// The raw contents of `memory.stat`. Docker reports `usage` minus `total_inactive_file` (v1)
+    /// or `inactive_file` (v2) as the memory usage.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub raw: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,20 +94,20 @@ pub struct Memory {
     pub event_count: MemoryEvents,
 }
 
-/// One kind of memory: no limit is the largest number.
+/// The usage and limit of one kind of memory. Unlimited is represented by the maximum value.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct Amount {
+pub struct MemoryData {
     pub limit: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub usage: u64,
-    /// The most that was ever used.
+    /// The peak usage.
     #[serde(skip_serializing_if = "is_default")]
     pub max: u64,
-    /// How often the limit was met.
+    /// The number of times that usage reached the limit.
     pub failcnt: u64,
 }
 
-/// How often each boundary of memory was met.
+/// Counters of memory events, such as reaching a limit or an OOM kill.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct MemoryEvents {
     #[serde(skip_serializing_if = "is_default")]
@@ -122,7 +124,7 @@ pub struct MemoryEvents {
     pub oom_group_kill: u64,
 }
 
-/// Tasks; limit 0 is none.
+/// The number of tasks and its limit. A limit of 0 means unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Pids {
     #[serde(skip_serializing_if = "is_default")]
@@ -131,7 +133,8 @@ pub struct Pids {
     pub limit: u64,
 }
 
-/// Block devices. Only filled where the container has a group of its own for them.
+/// Block I/O statistics. These are only available if the container has its own cgroup for block
+/// I/O.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BlkIo {
@@ -143,7 +146,7 @@ pub struct BlkIo {
     pub psi: Option<Pressure>,
 }
 
-/// One counter of one device: `op` is Read, Write, Sync, Async, Discard or Total.
+/// One counter for one block device. `op` is Read, Write, Sync, Async, Discard or Total.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct BlkIoEntry {
     #[serde(skip_serializing_if = "is_default")]
@@ -156,7 +159,7 @@ pub struct BlkIoEntry {
     pub value: u64,
 }
 
-/// Huge pages of one size, in bytes.
+/// The usage of one huge page size, in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct HugeTlb {
     #[serde(skip_serializing_if = "is_default")]
@@ -166,24 +169,26 @@ pub struct HugeTlb {
     pub failcnt: u64,
 }
 
-/// How much of the time some or all tasks waited for something (PSI).
+/// Pressure stall information (PSI): how much of the time some or all tasks were stalled on a
+/// resource.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Pressure {
-    pub some: Waited,
-    pub full: Waited,
+    pub some: PsiData,
+    pub full: PsiData,
 }
 
-/// Percent over 10, 60 and 300 seconds, and microseconds in all.
+/// The stall percentage, averaged over 10, 60 and 300 seconds, and the total stall time in
+/// microseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct Waited {
+pub struct PsiData {
     pub avg10: f64,
     pub avg60: f64,
     pub avg300: f64,
     pub total: u64,
 }
 
-/// `key N` lines.
-pub fn table(text: &str) -> BTreeMap<String, u64> {
+/// Parses a flat-keyed file (`key N` lines).
+pub fn parse_flat_keyed(text: &str) -> BTreeMap<String, u64> {
     text.lines()
         .filter_map(|line| {
             let (key, value) = line.split_once(' ')?;
@@ -192,26 +197,26 @@ pub fn table(text: &str) -> BTreeMap<String, u64> {
         .collect()
 }
 
-/// One number; `max` is the largest.
-pub fn number(text: &str) -> u64 {
+/// Parses a single number. `max` is parsed as `u64::MAX`.
+pub fn parse_number(text: &str) -> u64 {
     match text.trim() {
         "max" => u64::MAX,
         digits => digits.parse().unwrap_or(0),
     }
 }
 
-/// Numbers with blanks between.
-pub fn numbers(text: &str) -> Vec<u64> {
+/// Parses whitespace-separated numbers.
+pub fn parse_numbers(text: &str) -> Vec<u64> {
     text.split_whitespace()
         .filter_map(|digits| digits.parse().ok())
         .collect()
 }
 
-/// Most processors and memory nodes that a list may name.
+/// The maximum number of CPUs or memory nodes in a list.
 const LIST_MAX: usize = 8192;
 
-/// A list like `0-3,7`.
-pub fn list(text: &str) -> Vec<u16> {
+/// Parses a list of ranges such as `0-3,7`.
+pub fn parse_ranges(text: &str) -> Vec<u16> {
     text.trim()
         .split(',')
         .filter_map(|part| {
@@ -223,12 +228,12 @@ pub fn list(text: &str) -> Vec<u16> {
         .collect()
 }
 
-/// A `*.pressure` file.
-pub fn pressure(text: &str) -> Option<Pressure> {
+/// Parses a `*.pressure` file.
+pub fn parse_pressure(text: &str) -> Option<Pressure> {
     let mut pressure = Pressure::default();
     for line in text.lines() {
         let mut fields = line.split(' ');
-        let waited = match fields.next()? {
+        let psi_data = match fields.next()? {
             "some" => &mut pressure.some,
             "full" => &mut pressure.full,
             _ => continue,
@@ -236,10 +241,10 @@ pub fn pressure(text: &str) -> Option<Pressure> {
         for field in fields {
             let (key, value) = field.split_once('=')?;
             match key {
-                "avg10" => waited.avg10 = value.parse().ok()?,
-                "avg60" => waited.avg60 = value.parse().ok()?,
-                "avg300" => waited.avg300 = value.parse().ok()?,
-                "total" => waited.total = value.parse().ok()?,
+                "avg10" => psi_data.avg10 = value.parse().ok()?,
+                "avg60" => psi_data.avg60 = value.parse().ok()?,
+                "avg300" => psi_data.avg300 = value.parse().ok()?,
+                "total" => psi_data.total = value.parse().ok()?,
                 _ => {}
             }
         }

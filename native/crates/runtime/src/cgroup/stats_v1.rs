@@ -1,17 +1,18 @@
-//! Reading what a container uses from control groups v1.
+//! Reads container resource usage from cgroup v1.
 
 use super::files::Files;
 use super::stats::{
-    Amount, BlkIo, BlkIoEntry, CpuSet, CpuUsage, HugeTlb, Memory, Pids, Stats, Throttling, list,
-    number, numbers, table,
+    BlkIo, BlkIoEntry, CpuSet, CpuUsage, HugeTlb, Memory, MemoryData, Pids, Stats, Throttling,
+    parse_flat_keyed, parse_number, parse_numbers, parse_ranges,
 };
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Nanoseconds of one tick of the counters that are kept in USER_HZ (100 on every architecture that Linux has).
+/// The length of a USER_HZ tick in nanoseconds. USER_HZ is 100 on all supported architectures.
 const TICK_NS: u64 = 10_000_000;
 
-/// Reads every group that is there; `dir` gives a controller's, if it has one. What is missing stays zero.
+/// Reads statistics from all of a container's cgroups. `dir` returns a controller's directory, if
+/// any. Values for missing controllers are zero.
 pub fn read(files: &dyn Files, dir: &dyn Fn(&str) -> Option<PathBuf>) -> Stats {
     let mut stats = Stats::default();
     if let Some(dir) = dir("cpuacct") {
@@ -39,22 +40,22 @@ pub fn read(files: &dyn Files, dir: &dyn Fn(&str) -> Option<PathBuf>) -> Stats {
 }
 
 fn usage(files: &dyn Files, dir: &Path) -> CpuUsage {
-    let whole = |name: &str| number(&files.text(dir, name));
+    let read_number = |name: &str| parse_number(&files.text(dir, name));
     let mut usage = CpuUsage {
-        total: whole("cpuacct.usage"),
-        percpu: numbers(&files.text(dir, "cpuacct.usage_percpu")),
-        kernel: whole("cpuacct.usage_sys"),
-        user: whole("cpuacct.usage_user"),
+        total: read_number("cpuacct.usage"),
+        percpu: parse_numbers(&files.text(dir, "cpuacct.usage_percpu")),
+        kernel: read_number("cpuacct.usage_sys"),
+        user: read_number("cpuacct.usage_user"),
         ..CpuUsage::default()
     };
     if usage.kernel == 0 && usage.user == 0 {
-        // Kernels before 4.8 count the two apart only in ticks.
-        let ticks = table(&files.text(dir, "cpuacct.stat"));
-        let of = |key: &str| ticks.get(key).map_or(0, |count| count * TICK_NS);
-        (usage.user, usage.kernel) = (of("user"), of("system"));
+        // Kernels before 4.8 report user and system time separately only in ticks.
+        let ticks = parse_flat_keyed(&files.text(dir, "cpuacct.stat"));
+        let value = |key: &str| ticks.get(key).map_or(0, |count| count * TICK_NS);
+        (usage.user, usage.kernel) = (value("user"), value("system"));
     }
     for line in files.text(dir, "cpuacct.usage_all").lines().skip(1) {
-        if let [_, user, kernel] = numbers(line)[..] {
+        if let [_, user, kernel] = parse_numbers(line)[..] {
             usage.percpu_user.push(user);
             usage.percpu_kernel.push(kernel);
         }
@@ -63,28 +64,28 @@ fn usage(files: &dyn Files, dir: &Path) -> CpuUsage {
 }
 
 fn throttling(files: &dyn Files, dir: &Path) -> Throttling {
-    let read = table(&files.text(dir, "cpu.stat"));
-    let of = |key: &str| read.get(key).copied().unwrap_or(0);
+    let counters = parse_flat_keyed(&files.text(dir, "cpu.stat"));
+    let value = |key: &str| counters.get(key).copied().unwrap_or(0);
     Throttling {
-        periods: of("nr_periods"),
-        throttled_periods: of("nr_throttled"),
-        throttled_time: of("throttled_time"),
+        periods: value("nr_periods"),
+        throttled_periods: value("nr_throttled"),
+        throttled_time: value("throttled_time"),
     }
 }
 
 fn cpuset(files: &dyn Files, dir: &Path) -> CpuSet {
-    let of = |name: &str| number(&files.text(dir, &format!("cpuset.{name}")));
+    let value = |name: &str| parse_number(&files.text(dir, &format!("cpuset.{name}")));
     CpuSet {
-        cpus: list(&files.text(dir, "cpuset.cpus")),
-        cpu_exclusive: of("cpu_exclusive"),
-        mems: list(&files.text(dir, "cpuset.mems")),
-        mem_hardwall: of("mem_hardwall"),
-        mem_exclusive: of("mem_exclusive"),
-        memory_migrate: of("memory_migrate"),
-        memory_spread_page: of("memory_spread_page"),
-        memory_spread_slab: of("memory_spread_slab"),
-        memory_pressure: of("memory_pressure"),
-        sched_load_balance: of("sched_load_balance"),
+        cpus: parse_ranges(&files.text(dir, "cpuset.cpus")),
+        cpu_exclusive: value("cpu_exclusive"),
+        mems: parse_ranges(&files.text(dir, "cpuset.mems")),
+        mem_hardwall: value("mem_hardwall"),
+        mem_exclusive: value("mem_exclusive"),
+        memory_migrate: value("memory_migrate"),
+        memory_spread_page: value("memory_spread_page"),
+        memory_spread_slab: value("memory_spread_slab"),
+        memory_pressure: value("memory_pressure"),
+        sched_load_balance: value("sched_load_balance"),
         sched_relax_domain_level: files
             .text(dir, "cpuset.sched_relax_domain_level")
             .trim()
@@ -95,15 +96,15 @@ fn cpuset(files: &dyn Files, dir: &Path) -> CpuSet {
 
 fn memory(files: &dyn Files, dir: &Path) -> Memory {
     let amount = |kind: &str| {
-        let of = |name: &str| number(&files.text(dir, &format!("memory.{kind}{name}")));
-        Amount {
-            limit: of("limit_in_bytes"),
-            usage: of("usage_in_bytes"),
-            max: of("max_usage_in_bytes"),
-            failcnt: of("failcnt"),
+        let value = |name: &str| parse_number(&files.text(dir, &format!("memory.{kind}{name}")));
+        MemoryData {
+            limit: value("limit_in_bytes"),
+            usage: value("usage_in_bytes"),
+            max: value("max_usage_in_bytes"),
+            failcnt: value("failcnt"),
         }
     };
-    let raw = table(&files.text(dir, "memory.stat"));
+    let raw = parse_flat_keyed(&files.text(dir, "memory.stat"));
     let mut memory = Memory {
         cache: raw.get("cache").copied().unwrap_or(0),
         usage: amount(""),
@@ -118,22 +119,23 @@ fn memory(files: &dyn Files, dir: &Path) -> Memory {
     memory
 }
 
-/// Tasks, alike on both layouts.
+/// Reads the task count and limit, which have the same format on v1 and v2.
 pub fn pids(files: &dyn Files, dir: &Path) -> Pids {
-    let limit = number(&files.text(dir, "pids.max"));
+    let limit = parse_number(&files.text(dir, "pids.max"));
     Pids {
-        current: number(&files.text(dir, "pids.current")),
+        current: parse_number(&files.text(dir, "pids.current")),
         limit: if limit == u64::MAX { 0 } else { limit },
     }
 }
 
 fn blkio(files: &dyn Files, dir: &Path) -> BlkIo {
-    // BFQ counts what it schedules, the throttle what passes it; with another scheduler only the second is not empty.
-    let entries = |what: &str| {
+    // Prefer the BFQ counters. With other I/O schedulers they are empty, so fall back to the
+    // throttle counters.
+    let entries = |counter: &str| {
         [
-            format!("blkio.bfq.{what}_recursive"),
-            format!("blkio.throttle.{what}_recursive"),
-            format!("blkio.throttle.{what}"),
+            format!("blkio.bfq.{counter}_recursive"),
+            format!("blkio.throttle.{counter}_recursive"),
+            format!("blkio.throttle.{counter}"),
         ]
         .iter()
         .map(|name| blkio_entries(&files.text(dir, name)))
@@ -147,7 +149,7 @@ fn blkio(files: &dyn Files, dir: &Path) -> BlkIo {
     }
 }
 
-/// `8:0 Read 123` lines; the last one, `Total 123`, is of no device.
+/// Parses lines such as `8:0 Read 123`. The final `Total 123` line has no device and is skipped.
 fn blkio_entries(text: &str) -> Vec<BlkIoEntry> {
     text.lines()
         .filter_map(|line| {
@@ -163,17 +165,18 @@ fn blkio_entries(text: &str) -> Vec<BlkIoEntry> {
         .collect()
 }
 
-/// Huge pages of every size that the machine has.
+/// Reads the usage of each huge page size that the host supports.
 pub fn hugetlb(
     files: &dyn Files,
     dir: &Path,
     usage: &str,
-    most: &str,
+    peak: &str,
 ) -> BTreeMap<String, HugeTlb> {
-    sizes()
+    huge_page_sizes()
         .into_iter()
         .filter_map(|size| {
-            let of = |name: &str| number(&files.text(dir, &format!("hugetlb.{size}.{name}")));
+            let value =
+                |name: &str| parse_number(&files.text(dir, &format!("hugetlb.{size}.{name}")));
             files
                 .read(&dir.join(format!("hugetlb.{size}.{usage}")))
                 .ok()?;
@@ -182,20 +185,20 @@ pub fn hugetlb(
                     &files.text(dir, &format!("hugetlb.{size}.events")),
                     "max",
                 ),
-                _ => of("failcnt"),
+                _ => value("failcnt"),
             };
-            let read = HugeTlb {
-                usage: of(usage),
-                max: of(most),
+            let page_stats = HugeTlb {
+                usage: value(usage),
+                max: value(peak),
                 failcnt,
             };
-            Some((size, read))
+            Some((size, page_stats))
         })
         .collect()
 }
 
-/// `2MB`, `1GB`: the names that the kernel's files have.
-fn sizes() -> Vec<String> {
+/// Returns the host's huge page sizes as they appear in cgroup file names, such as `2MB` and `1GB`.
+fn huge_page_sizes() -> Vec<String> {
     let Ok(entries) = std::fs::read_dir("/sys/kernel/mm/hugepages") else {
         return Vec::new();
     };

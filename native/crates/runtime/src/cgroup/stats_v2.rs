@@ -1,35 +1,37 @@
-//! Reading what a container uses from control groups v2, in v1's terms where the two differ.
+//! Reads container resource usage from cgroup v2, converting values to their v1 meaning where the
+//! two differ.
 
 use super::files::Files;
 use super::stats::{
-    Amount, BlkIo, BlkIoEntry, Memory, MemoryEvents, Stats, list, number, pressure, table,
+    BlkIo, BlkIoEntry, Memory, MemoryData, MemoryEvents, Stats, parse_flat_keyed, parse_number,
+    parse_pressure, parse_ranges,
 };
 use super::stats_v1::{hugetlb, pids};
 use std::path::Path;
 
-/// Nanoseconds of a microsecond.
-const US_NS: u64 = 1000;
+/// The number of nanoseconds in a microsecond.
+const NS_PER_US: u64 = 1000;
 
-/// Reads the group; what it has no controller for stays zero.
+/// Reads a cgroup's statistics. Values for controllers that are not enabled are zero.
 pub fn read(files: &dyn Files, dir: &Path) -> Stats {
     let text = |name: &str| files.text(dir, name);
     let psi = |name: &str| {
         Some(text(name))
             .filter(|text| !text.is_empty())
-            .and_then(|text| pressure(&text))
+            .and_then(|text| parse_pressure(&text))
     };
     let mut stats = Stats::default();
-    let cpu = table(&text("cpu.stat"));
-    let of = |key: &str| cpu.get(key).copied().unwrap_or(0);
-    stats.cpu.usage.total = of("usage_usec") * US_NS;
-    stats.cpu.usage.user = of("user_usec") * US_NS;
-    stats.cpu.usage.kernel = of("system_usec") * US_NS;
-    stats.cpu.throttling.periods = of("nr_periods");
-    stats.cpu.throttling.throttled_periods = of("nr_throttled");
-    stats.cpu.throttling.throttled_time = of("throttled_usec") * US_NS;
+    let cpu = parse_flat_keyed(&text("cpu.stat"));
+    let stat = |key: &str| cpu.get(key).copied().unwrap_or(0);
+    stats.cpu.usage.total = stat("usage_usec") * NS_PER_US;
+    stats.cpu.usage.user = stat("user_usec") * NS_PER_US;
+    stats.cpu.usage.kernel = stat("system_usec") * NS_PER_US;
+    stats.cpu.throttling.periods = stat("nr_periods");
+    stats.cpu.throttling.throttled_periods = stat("nr_throttled");
+    stats.cpu.throttling.throttled_time = stat("throttled_usec") * NS_PER_US;
     stats.cpu.psi = psi("cpu.pressure");
-    stats.cpuset.cpus = list(&text("cpuset.cpus.effective"));
-    stats.cpuset.mems = list(&text("cpuset.mems.effective"));
+    stats.cpuset.cpus = parse_ranges(&text("cpuset.cpus.effective"));
+    stats.cpuset.mems = parse_ranges(&text("cpuset.mems.effective"));
     stats.memory = memory(&text);
     stats.memory.psi = psi("memory.pressure");
     stats.pids = pids(files, dir);
@@ -40,28 +42,30 @@ pub fn read(files: &dyn Files, dir: &Path) -> Stats {
 }
 
 fn memory(text: &dyn Fn(&str) -> String) -> Memory {
-    let raw = table(&text("memory.stat"));
-    let of = |key: &str| raw.get(key).copied().unwrap_or(0);
-    let events = table(&text("memory.events"));
+    let raw = parse_flat_keyed(&text("memory.stat"));
+    let stat = |key: &str| raw.get(key).copied().unwrap_or(0);
+    let events = parse_flat_keyed(&text("memory.events"));
     let event = |key: &str| events.get(key).copied().unwrap_or(0);
-    let usage = Amount {
-        limit: number(&text("memory.max")),
-        usage: number(&text("memory.current")),
-        max: number(&text("memory.peak")),
+    let usage = MemoryData {
+        limit: parse_number(&text("memory.max")),
+        usage: parse_number(&text("memory.current")),
+        max: parse_number(&text("memory.peak")),
         failcnt: event("max"),
     };
-    // v1 counts memory and swap together.
-    let swap = Amount {
-        limit: usage.limit.saturating_add(number(&text("memory.swap.max"))),
-        usage: usage.usage + number(&text("memory.swap.current")),
-        max: number(&text("memory.swap.peak")),
+    // Report memory plus swap, as v1 does.
+    let swap = MemoryData {
+        limit: usage
+            .limit
+            .saturating_add(parse_number(&text("memory.swap.max"))),
+        usage: usage.usage + parse_number(&text("memory.swap.current")),
+        max: parse_number(&text("memory.swap.peak")),
         failcnt: 0,
     };
     Memory {
-        cache: of("file"),
-        kernel: Amount {
-            usage: of("kernel"),
-            ..Amount::default()
+        cache: stat("file"),
+        kernel: MemoryData {
+            usage: stat("kernel"),
+            ..MemoryData::default()
         },
         usage,
         swap,
@@ -78,9 +82,9 @@ fn memory(text: &dyn Fn(&str) -> String) -> Memory {
     }
 }
 
-/// `8:0 rbytes=1 wbytes=2 rios=3 wios=4 dbytes=5 dios=6` lines.
+/// Parses `io.stat` lines such as `8:0 rbytes=1 wbytes=2 rios=3 wios=4 dbytes=5 dios=6`.
 fn io(text: &str) -> BlkIo {
-    let mut read = BlkIo::default();
+    let mut blkio = BlkIo::default();
     for line in text.lines() {
         let mut fields = line.split_whitespace();
         let Some((major, minor)) = fields.next().and_then(|device| device.split_once(':')) else {
@@ -90,24 +94,24 @@ fn io(text: &str) -> BlkIo {
             continue;
         };
         for (key, value) in fields.filter_map(|field| field.split_once('=')) {
-            let (op, list) = match key {
-                "rbytes" => ("Read", &mut read.io_service_bytes_recursive),
-                "wbytes" => ("Write", &mut read.io_service_bytes_recursive),
-                "dbytes" => ("Discard", &mut read.io_service_bytes_recursive),
-                "rios" => ("Read", &mut read.io_serviced_recursive),
-                "wios" => ("Write", &mut read.io_serviced_recursive),
-                "dios" => ("Discard", &mut read.io_serviced_recursive),
+            let (op, entries) = match key {
+                "rbytes" => ("Read", &mut blkio.io_service_bytes_recursive),
+                "wbytes" => ("Write", &mut blkio.io_service_bytes_recursive),
+                "dbytes" => ("Discard", &mut blkio.io_service_bytes_recursive),
+                "rios" => ("Read", &mut blkio.io_serviced_recursive),
+                "wios" => ("Write", &mut blkio.io_serviced_recursive),
+                "dios" => ("Discard", &mut blkio.io_serviced_recursive),
                 _ => continue,
             };
-            list.push(BlkIoEntry {
+            entries.push(BlkIoEntry {
                 major,
                 minor,
                 op: op.to_owned(),
-                value: number(value),
+                value: parse_number(value),
             });
         }
     }
-    read
+    blkio
 }
 
 #[cfg(test)]

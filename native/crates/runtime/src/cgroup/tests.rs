@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn check_path_refuses_escapes() {
+fn check_path_rejects_escaping_paths() {
     assert!(check_path("/shoal/a").is_ok());
     for bad in ["", "a", "/", "/a/../..", "//"] {
         assert!(check_path(bad).is_err(), "{bad}");
@@ -9,7 +9,7 @@ fn check_path_refuses_escapes() {
 }
 
 #[test]
-fn keyed_reads_the_kernels_tables() {
+fn flat_keyed_value_parses_kernel_files() {
     let text = "oom_kill_disable 0\nunder_oom 0\noom_kill 3\n";
     assert_eq!(
         (
@@ -21,7 +21,7 @@ fn keyed_reads_the_kernels_tables() {
 }
 
 #[test]
-fn below_reads_what_exec_is_given() {
+fn sub_cgroup_parses_the_exec_flag() {
     let read = |text| SubCgroup::parse(text).map(|below| (below.controllers, below.path));
     assert_eq!(read("sub/a"), Ok((vec![], "sub/a".into())));
     assert_eq!(
@@ -32,7 +32,7 @@ fn below_reads_what_exec_is_given() {
 }
 
 #[test]
-fn denied_lets_a_container_without_limits_go_on_and_names_a_limit() {
+fn permission_errors_are_ignored_unless_a_limit_is_configured() {
     let failure = Failure::io(
         "making cgroup /x",
         &std::io::Error::from_raw_os_error(libc::EACCES),

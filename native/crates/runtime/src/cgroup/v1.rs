@@ -1,4 +1,5 @@
-//! Control groups v1 (and hybrid): one directory in each hierarchy that is needed, and in no other.
+//! The driver for cgroup v1 and hybrid hosts. It creates a cgroup only in the hierarchies that the
+//! container needs.
 
 mod prepare;
 
@@ -17,22 +18,25 @@ use shoal_protocol::{Failure, oci::Resources};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// Always used; each further one costs about 60 us a container. cpuset, blkio, hugetlb, net_* and rdma are used when a limit
-/// asks for them, perf_event never.
-const ALWAYS: [&str; 6] = ["memory", "pids", "cpu", "cpuacct", "devices", "freezer"];
+/// The controllers that every container uses. Each additional one costs about 60 us per container,
+/// so cpuset, blkio, hugetlb, net_* and rdma are used only if a limit needs them. perf_event is
+/// never used.
+const DEFAULT_CONTROLLERS: [&str; 6] = ["memory", "pids", "cpu", "cpuacct", "devices", "freezer"];
 
-/// How often the processes of a container are looked for that have been forked while others were moved; one that is ending
-/// stays where it is, so that there must be an end.
-const GATHER_ROUNDS: u32 = 8;
+/// The maximum number of passes when moving a container's processes, which may fork in the
+/// meantime. The bound is needed because an exiting process cannot be moved.
+const MOVE_ROUNDS_MAX: u32 = 8;
 
-/// The v1 driver.
+/// The cgroup v1 driver.
 pub struct V1 {
     pub hierarchies: Vec<Hierarchy>,
     pub files: &'static dyn Files,
-    /// The v2 mount beside (hybrid): a container that needs something which is only there is in a group there too.
+    /// The v2 hierarchy of a hybrid host. A container also gets a cgroup there if it needs a
+    /// feature that only v2 provides.
     pub unified: Option<v2::V2>,
-    /// For callers of the command line: every container has a group there, and be it for its name only.
-    pub named: bool,
+    /// Whether every container gets a v2 cgroup, even without limits, as callers of the OCI command
+    /// line expect.
+    pub runc_compatible: bool,
     pub existing: Existing,
 }
 
@@ -47,27 +51,29 @@ impl V1 {
         Some(join(&self.hierarchy(controller)?.mount, path))
     }
 
-    /// Every hierarchy that keeps a limit; in the others a container has a directory only where somebody asked for it.
-    fn used(&self) -> impl Iterator<Item = &Hierarchy> {
+    /// Returns the hierarchies that this driver manages. In other hierarchies, a container has a
+    /// cgroup only on explicit request.
+    fn managed_hierarchies(&self) -> impl Iterator<Item = &Hierarchy> {
         self.hierarchies.iter().filter(|hierarchy| {
-            ALWAYS
+            DEFAULT_CONTROLLERS
                 .iter()
                 .chain(&limits_v1::CONTROLLERS)
                 .any(|name| hierarchy.has(name))
         })
     }
 
-    /// Those in which a container with these limits has one.
-    fn wanted(&self, resources: &Resources) -> impl Iterator<Item = &Hierarchy> {
-        self.used().filter(|hierarchy| {
+    /// Returns the hierarchies in which a container with these limits needs a cgroup.
+    fn needed_hierarchies(&self, resources: &Resources) -> impl Iterator<Item = &Hierarchy> {
+        self.managed_hierarchies().filter(|hierarchy| {
             hierarchy.controllers.iter().any(|name| {
-                ALWAYS.contains(&name.as_str()) || !limits_v1::writes(name, resources).is_empty()
+                DEFAULT_CONTROLLERS.contains(&name.as_str())
+                    || !limits_v1::writes(name, resources).is_empty()
             })
         })
     }
 
-    /// The first controller of which a limit is asked that must be kept.
-    fn asked(resources: &Resources) -> Option<&'static str> {
+    /// Returns the first controller that has a required limit.
+    fn first_limited_controller(resources: &Resources) -> Option<&'static str> {
         limits_v1::CONTROLLERS.into_iter().find(|controller| {
             limits_v1::writes(controller, resources)
                 .iter()
@@ -75,23 +81,24 @@ impl V1 {
         })
     }
 
-    /// Refuses limits that no hierarchy of the machine can keep; returns those that the v2 mount keeps.
-    fn divide(&self, resources: &Resources) -> Result<Resources, Failure> {
-        let beside = |controller: &str| {
+    /// Returns the limits that the v2 hierarchy must enforce. Rejects limits that no hierarchy on
+    /// the host can enforce.
+    fn unified_limits(&self, resources: &Resources) -> Result<Resources, Failure> {
+        let unified_has = |controller: &str| {
             self.unified
                 .as_ref()
                 .is_some_and(|unified| unified.offers(controller))
         };
         for name in resources.unified.keys() {
             let controller = name.split('.').next().unwrap_or_default();
-            if self.hierarchy(controller).is_some() || !beside(controller) {
+            if self.hierarchy(controller).is_some() || !unified_has(controller) {
                 return Err(Failure::invalid(
                     "reading linux.resources.unified",
                     format!("invalid configuration: cannot use unified ({name}) on cgroup v1"),
                 ));
             }
         }
-        let mut part = Resources {
+        let mut unified_part = Resources {
             unified: resources.unified.clone(),
             ..Resources::default()
         };
@@ -104,74 +111,78 @@ impl V1 {
                 continue;
             }
             match controller {
-                "hugetlb" if beside("hugetlb") => {
-                    part.hugepage_limits = resources.hugepage_limits.clone();
+                "hugetlb" if unified_has("hugetlb") => {
+                    unified_part.hugepage_limits = resources.hugepage_limits.clone();
                 }
-                "rdma" if beside("rdma") => part.rdma = resources.rdma.clone(),
-                "blkio" if beside("io") => part.block_io = resources.block_io.clone(),
-                "memory" if beside("memory") => part.memory = resources.memory.clone(),
-                "pids" if beside("pids") => part.pids = resources.pids.clone(),
-                "cpu" | "cpuset" if beside("cpu") && beside("cpuset") => {
-                    part.cpu = resources.cpu.clone();
+                "rdma" if unified_has("rdma") => unified_part.rdma = resources.rdma.clone(),
+                "blkio" if unified_has("io") => unified_part.block_io = resources.block_io.clone(),
+                "memory" if unified_has("memory") => unified_part.memory = resources.memory.clone(),
+                "pids" if unified_has("pids") => unified_part.pids = resources.pids.clone(),
+                "cpu" | "cpuset" if unified_has("cpu") && unified_has("cpuset") => {
+                    unified_part.cpu = resources.cpu.clone();
                 }
                 _ => {
                     return Err(Failure::system(
                         format!("setting linux.resources.{}", write.field),
                         format!(
-                            "cannot set {controller} limit: container could not join or create cgroup: this machine has no {controller} hierarchy"
+                            "cannot set {controller} limit: container could not join or create cgroup: this host has no {controller} hierarchy"
                         ),
                     ));
                 }
             }
         }
-        Ok(part)
+        Ok(unified_part)
     }
 
     fn build(
         &self,
         path: &str,
         resources: &Resources,
-        part: &Resources,
+        unified_part: &Resources,
         rules: &List,
-        made: &mut CreatedDirs,
+        created: &mut CreatedDirs,
     ) -> Result<(), Failure> {
-        if self.named {
+        if self.runc_compatible {
             self.prepare_cpuset(path)?;
         }
-        for hierarchy in self.wanted(resources) {
-            self.make(hierarchy, path, resources, made)?;
+        for hierarchy in self.needed_hierarchies(resources) {
+            self.create_in_hierarchy(hierarchy, path, resources, created)?;
             if hierarchy.has("devices") {
                 self.allow_devices(&join(&hierarchy.mount, path), None, rules)?;
             }
         }
-        match self.needed_beside(part) {
-            Some(unified) => unified.build(path, part, made).or_else(|failure| {
-                // Nothing depends on the group there unless something was asked of it.
-                let nothing = *part == Resources::default() && super::is_denied(&failure);
-                if nothing { Ok(()) } else { Err(failure) }
-            }),
+        match self.unified_if_needed(unified_part) {
+            Some(unified) => unified
+                .build(path, unified_part, created)
+                .or_else(|failure| {
+                    // Ignore a permission error if the v2 cgroup has no limits to enforce.
+                    let is_ignorable =
+                        *unified_part == Resources::default() && super::is_denied(&failure);
+                    if is_ignorable { Ok(()) } else { Err(failure) }
+                }),
             None => Ok(()),
         }
     }
 
-    /// The v2 mount, if a container has a group there: for limits that v1 does not keep (`part`), for device rules, or to be frozen.
-    fn needed_beside(&self, part: &Resources) -> Option<&v2::V2> {
+    /// Returns the v2 driver if the container needs a v2 cgroup: for limits that v1 cannot enforce
+    /// (`unified_part`), for device rules, or for freezing.
+    fn unified_if_needed(&self, unified_part: &Resources) -> Option<&v2::V2> {
         self.unified.as_ref().filter(|unified| {
-            *part != Resources::default()
+            *unified_part != Resources::default()
                 || unified.limits_devices()
                 || self.hierarchy("freezer").is_none()
         })
     }
 
-    /// Makes the group in one hierarchy, with the limits of its controllers.
-    fn make(
+    /// Creates the cgroup in one hierarchy and applies the limits of that hierarchy's controllers.
+    fn create_in_hierarchy(
         &self,
         hierarchy: &Hierarchy,
         path: &str,
         resources: &Resources,
-        made: &mut CreatedDirs,
+        created: &mut CreatedDirs,
     ) -> Result<(), Failure> {
-        let dir = group::create(self.files, &hierarchy.mount, path, made)?;
+        let dir = group::create(self.files, &hierarchy.mount, path, created)?;
         if hierarchy.has("cpuset") {
             for dir in group::parents(&hierarchy.mount, path).iter().chain([&dir]) {
                 self.inherit_cpuset(dir)?;
@@ -184,25 +195,27 @@ impl V1 {
         Ok(())
     }
 
-    /// The v2 group beside, where there is one.
-    fn beside(&self, path: &str) -> Option<PathBuf> {
+    /// Returns the container's v2 cgroup directory, if it exists.
+    fn unified_dir(&self, path: &str) -> Option<PathBuf> {
         self.unified
             .as_ref()
             .map(|unified| join(&unified.mount, path))
             .filter(|dir| self.files.exists(&dir.join("cgroup.procs")))
     }
 
-    /// Where the group is frozen: its directory, and whether that is v1's.
+    /// Returns the directory that is used for freezing, and whether it is a v1 cgroup.
     fn freezer(&self, path: &str) -> Result<(PathBuf, bool), Failure> {
         if let Some(dir) = self.directory("freezer", path) {
             return Ok((dir, true));
         }
-        self.beside(path).map(|dir| (dir, false)).ok_or_else(|| {
-            Failure::system(
-                format!("freezing cgroup {path}"),
-                "this machine has no freezer hierarchy",
-            )
-        })
+        self.unified_dir(path)
+            .map(|dir| (dir, false))
+            .ok_or_else(|| {
+                Failure::system(
+                    format!("freezing cgroup {path}"),
+                    "this host has no freezer hierarchy",
+                )
+            })
     }
 }
 
@@ -214,37 +227,37 @@ impl Driver for V1 {
         access: Access,
     ) -> Result<(), Failure> {
         check::check(resources)?;
-        let part = self.divide(resources)?;
+        let unified_part = self.unified_limits(resources)?;
         let rules = List::new(&devices::rules(&resources.devices)?)?;
-        let mut made = CreatedDirs::new(self.existing);
-        self.build(path, resources, &part, &rules, &mut made)
+        let mut created = CreatedDirs::new(self.existing);
+        self.build(path, resources, &unified_part, &rules, &mut created)
             .or_else(|failure| {
-                made.undo(self.files);
-                denied(access, Self::asked(resources), failure)
+                created.undo(self.files);
+                denied(access, Self::first_limited_controller(resources), failure)
             })
     }
 
     fn clones_into(&self, resources: &Resources) -> bool {
-        // A value that cannot be divided is refused by the creation.
-        self.divide(resources)
-            .is_ok_and(|part| self.needed_beside(&part).is_some())
+        // Errors are ignored here, because `create_with` reports them.
+        self.unified_limits(resources)
+            .is_ok_and(|unified_part| self.unified_if_needed(&unified_part).is_some())
     }
 
     fn clone_target(&self, path: &str) -> Result<Option<OwnedFd>, Failure> {
         Ok(self.unified.as_ref().and_then(|unified| {
-            // A container that needs nothing of v2 has no group there.
+            // A container that needs no v2 features has no v2 cgroup.
             super::open_dir(&join(&unified.mount, path)).ok()
         }))
     }
 
     fn create_empty(&self, path: &str) -> Result<Option<OwnedFd>, Failure> {
-        let Some(unified) = self.unified.as_ref().filter(|_| self.named) else {
+        let Some(unified) = self.unified.as_ref().filter(|_| self.runc_compatible) else {
             return Ok(None);
         };
-        let mut made = CreatedDirs::default();
-        let dir = group::create(self.files, &unified.mount, path, &mut made);
-        match dir.inspect_err(|_| made.undo(self.files)) {
-            // It is only a name.
+        let mut created = CreatedDirs::default();
+        let dir = group::create(self.files, &unified.mount, path, &mut created);
+        match dir.inspect_err(|_| created.undo(self.files)) {
+            // This cgroup enforces nothing, so the container can run without it.
             Err(failure) if super::is_denied(&failure) => Ok(None),
             other => super::open_dir(&other?).map(Some),
         }
@@ -252,13 +265,14 @@ impl Driver for V1 {
 
     fn remove_empty(&self, path: &str) {
         if let Some(unified) = &self.unified {
-            // Somebody else's by now, if it cannot be removed.
+            // If it cannot be removed, another container is using it by now.
             drop(group::remove_tree(self.files, &join(&unified.mount, path)));
         }
     }
 
     fn attach_fds(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
-        // Frozen, a process would not come to the groups after that one.
+        // Join the freezer last. If it is frozen, the process could not go on to join the other
+        // cgroups.
         let (freezers, others): (Vec<_>, Vec<_>) = self
             .hierarchies
             .iter()
@@ -269,13 +283,14 @@ impl Driver for V1 {
             .map(|hierarchy| join(&hierarchy.mount, path));
         match self_attach::open(self.files, dirs) {
             Ok(fds) if !fds.is_empty() => {
-                if let (Some(unified), Some(_)) = (&self.unified, self.beside(path)) {
-                    // It was cloned into the group there where that could be done.
+                if let (Some(unified), Some(_)) = (&self.unified, self.unified_dir(path)) {
+                    // This does nothing if the process was already cloned into the v2 cgroup.
                     unified.attach(path, pid)?;
                 }
                 Ok(fds)
             }
-            // Without a right to them, or without any, it is as without descriptors, and the words are those of `attach`.
+            // If the files are missing or cannot be opened, fall back to `attach`, which reports
+            // any error.
             _ => self.attach(path, pid).map(|()| Vec::new()),
         }
     }
@@ -284,7 +299,7 @@ impl Driver for V1 {
         let mut entered = self.hierarchies.is_empty();
         for dir in self.directories(path) {
             match enter(self.files, &dir, pid) {
-                // It has no directory where no limit asked for one.
+                // The container has no cgroup in hierarchies that its limits do not need.
                 Err(failure) if failure.errno == Some(libc::ENOENT) => {}
                 other => {
                     other?;
@@ -306,37 +321,44 @@ impl Driver for V1 {
             if self.hierarchy(controller).is_none() {
                 return Err(Failure::invalid(
                     "reading --cgroup",
-                    format!("unknown controller {controller}: it has no hierarchy here"),
+                    format!("unknown controller {controller}: this host has no hierarchy for it"),
                 ));
             }
         }
         let for_all = below.iter().find(|below| below.controllers.is_empty());
-        let mut places: Vec<(PathBuf, bool)> = Vec::new();
+        let mut targets: Vec<(PathBuf, bool)> = Vec::new();
         for hierarchy in self.hierarchies.iter() {
-            let own = join(&hierarchy.mount, path);
+            let container_dir = join(&hierarchy.mount, path);
             let exact = below
                 .iter()
                 .find(|below| below.controllers.iter().any(|name| hierarchy.has(name)));
-            let Some(named) = exact.or(for_all) else {
-                places.push((own, false));
+            let Some(sub_cgroup) = exact.or(for_all) else {
+                targets.push((container_dir, false));
                 continue;
             };
-            let here = self.enlist(hierarchy, path, exact.is_some())?;
-            places.push((own.join(named.path.trim_matches('/')), here));
+            let has_cgroup = self.ensure_cgroup(hierarchy, path, exact.is_some())?;
+            targets.push((
+                container_dir.join(sub_cgroup.path.trim_matches('/')),
+                has_cgroup,
+            ));
         }
         if let Some(unified) = &self.unified {
-            let own = join(&unified.mount, path);
-            places.push(match for_all {
-                Some(named) => {
-                    let here = self.enlist_beside(unified, path)?;
-                    (own.join(named.path.trim_matches('/')), here)
+            let container_dir = join(&unified.mount, path);
+            targets.push(match for_all {
+                Some(sub_cgroup) => {
+                    let has_cgroup = self.ensure_unified_cgroup(unified, path)?;
+                    (
+                        container_dir.join(sub_cgroup.path.trim_matches('/')),
+                        has_cgroup,
+                    )
                 }
-                None => (own, false),
+                None => (container_dir, false),
             });
         }
-        for (dir, needed) in places {
+        for (dir, needed) in targets {
             match enter(self.files, &dir, pid) {
-                // A hierarchy in which the container has no group at all has none below either.
+                // If the container has no cgroup in this hierarchy, it has no sub-cgroup there
+                // either.
                 Err(failure) if failure.errno == Some(libc::ENOENT) && !needed => {}
                 other => other?,
             }
@@ -346,29 +368,29 @@ impl Driver for V1 {
 
     fn update(&self, path: &str, resources: &Resources) -> Result<(), Failure> {
         check::check(resources)?;
-        let part = self.divide(resources)?;
-        for hierarchy in self.used() {
+        let unified_part = self.unified_limits(resources)?;
+        for hierarchy in self.managed_hierarchies() {
             let dir = join(&hierarchy.mount, path);
             for controller in &hierarchy.controllers {
                 let writes = limits_v1::writes(controller, resources);
                 if writes.is_empty() {
                     continue;
                 }
-                self.enlist(hierarchy, path, true)?;
+                self.ensure_cgroup(hierarchy, path, true)?;
                 settings::apply(self.files, &dir, &writes)?;
             }
         }
         if !resources.devices.is_empty()
             && let Some(dir) = self.directory("devices", path)
         {
-            let wanted = List::new(&devices::rules(&resources.devices)?)?;
-            let held = self.files.text(&dir, "devices.list");
-            self.allow_devices(&dir, List::parse(&held).as_ref(), &wanted)?;
+            let desired = List::new(&devices::rules(&resources.devices)?)?;
+            let current = self.files.text(&dir, "devices.list");
+            self.allow_devices(&dir, List::parse(&current).as_ref(), &desired)?;
         }
         match &self.unified {
-            Some(unified) if part != Resources::default() => {
-                self.enlist_beside(unified, path)?;
-                unified.update(path, &part)
+            Some(unified) if unified_part != Resources::default() => {
+                self.ensure_unified_cgroup(unified, path)?;
+                unified.update(path, &unified_part)
             }
             _ => Ok(()),
         }
@@ -398,7 +420,7 @@ impl Driver for V1 {
 
     fn stats(&self, path: &str) -> Stats {
         let mut stats = stats_v1::read(self.files, &|controller| self.directory(controller, path));
-        if let Some(dir) = self.beside(path)
+        if let Some(dir) = self.unified_dir(path)
             && self.hierarchy("hugetlb").is_none()
         {
             stats.hugetlb = stats_v1::hugetlb(self.files, &dir, "current", "peak");
@@ -434,7 +456,7 @@ impl Driver for V1 {
 
     fn cgroup_mounts(&self, resources: &Resources) -> Option<Vec<(String, String)>> {
         Some(
-            self.wanted(resources)
+            self.needed_hierarchies(resources)
                 .filter_map(|hierarchy| {
                     let name = hierarchy.mount.file_name()?.to_string_lossy().into_owned();
                     Some((name, hierarchy.controllers.join(",")))
@@ -450,49 +472,56 @@ impl Driver for V1 {
 }
 
 impl V1 {
-    /// Gives a container a group in one more hierarchy, with all of its processes; whether it has one there then. Without a
-    /// right to make it, that is an error where it is `required`.
-    fn enlist(&self, hierarchy: &Hierarchy, path: &str, required: bool) -> Result<bool, Failure> {
+    /// Creates the container's cgroup in an additional hierarchy and moves its processes there.
+    /// Returns whether the cgroup exists afterwards. A permission error is fatal only if `required`
+    /// is set.
+    fn ensure_cgroup(
+        &self,
+        hierarchy: &Hierarchy,
+        path: &str,
+        required: bool,
+    ) -> Result<bool, Failure> {
         let dir = join(&hierarchy.mount, path);
         if self.files.exists(&dir.join("cgroup.procs")) {
             return Ok(true);
         }
-        let mut made = CreatedDirs::default();
-        let enlisted = self
-            .make(hierarchy, path, &Resources::default(), &mut made)
-            .and_then(|()| self.gather(&dir, path));
-        match enlisted.inspect_err(|_| made.undo(self.files)) {
+        let mut created = CreatedDirs::default();
+        let result = self
+            .create_in_hierarchy(hierarchy, path, &Resources::default(), &mut created)
+            .and_then(|()| self.move_processes(&dir, path));
+        match result.inspect_err(|_| created.undo(self.files)) {
             Err(failure) if !required && super::is_denied(&failure) => Ok(false),
             other => other.map(|()| true),
         }
     }
 
-    /// As `enlist`, in the v2 mount beside.
-    fn enlist_beside(&self, unified: &v2::V2, path: &str) -> Result<bool, Failure> {
-        if self.beside(path).is_some() {
+    /// Like `ensure_cgroup`, but for the v2 hierarchy.
+    fn ensure_unified_cgroup(&self, unified: &v2::V2, path: &str) -> Result<bool, Failure> {
+        if self.unified_dir(path).is_some() {
             return Ok(true);
         }
-        let mut made = CreatedDirs::default();
-        let enlisted = unified
-            .build(path, &Resources::default(), &mut made)
-            .and_then(|()| self.gather(&join(&unified.mount, path), path));
-        enlisted
+        let mut created = CreatedDirs::default();
+        let result = unified
+            .build(path, &Resources::default(), &mut created)
+            .and_then(|()| self.move_processes(&join(&unified.mount, path), path));
+        result
             .map(|()| true)
-            .inspect_err(|_| made.undo(self.files))
+            .inspect_err(|_| created.undo(self.files))
     }
 
-    /// Puts a container's processes into one more group: until none is elsewhere, as they may fork meanwhile.
-    fn gather(&self, dir: &Path, path: &str) -> Result<(), Failure> {
-        for _ in 0..GATHER_ROUNDS {
-            let here = group::pids(&[dir.to_path_buf()]);
-            let mut all = self.pids(path);
-            all.retain(|pid| !here.contains(pid));
-            if all.is_empty() {
+    /// Moves all of a container's processes into an additional cgroup. Repeats until none are
+    /// missing, because they may fork in the meantime.
+    fn move_processes(&self, dir: &Path, path: &str) -> Result<(), Failure> {
+        for _ in 0..MOVE_ROUNDS_MAX {
+            let moved = group::pids(&[dir.to_path_buf()]);
+            let mut remaining = self.pids(path);
+            remaining.retain(|pid| !moved.contains(pid));
+            if remaining.is_empty() {
                 break;
             }
-            for pid in all {
+            for pid in remaining {
                 match enter(self.files, dir, pid) {
-                    // It has ended meanwhile.
+                    // The process has exited in the meantime.
                     Err(failure) if failure.errno == Some(libc::ESRCH) => {}
                     other => other?,
                 }

@@ -1,4 +1,5 @@
-//! Control groups v2: one directory, entered by clone3, limits in the unified files, device rules as a BPF program.
+//! The cgroup v2 driver. A container has a single cgroup, which it enters through clone3. Device
+//! rules are enforced by a BPF program.
 
 use super::files::Files;
 use super::group::{self, CreatedDirs, Existing, join};
@@ -14,19 +15,20 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// The group below a caller's own into which it goes when it stands in the way of controllers for the groups beside.
+/// The name of the leaf cgroup that the runtime moves itself into if its presence prevents its
+/// cgroup from delegating controllers.
 const LEAF: &str = "shoal-self";
 
-/// Use of the mount.
+/// How the v2 hierarchy is used. `devices` is whether it enforces device rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum V2Role {
-    /// All: every controller that is there is given to the container, as runc does.
-    Everything { devices: bool },
-    /// Only features that the v1 hierarchies lack (hybrid): only the controllers that are asked for.
-    BesideV1 { devices: bool },
+    /// v2 is the only hierarchy. As in runc, the container gets every available controller.
+    Standalone { devices: bool },
+    /// v2 supplements v1 on a hybrid host. Only the controllers that limits need are enabled.
+    Hybrid { devices: bool },
 }
 
-/// The v2 driver.
+/// The cgroup v2 driver.
 pub struct V2 {
     pub mount: PathBuf,
     pub files: &'static dyn Files,
@@ -39,7 +41,7 @@ impl V2 {
         join(&self.mount, path)
     }
 
-    fn words(&self, file: &Path) -> Vec<String> {
+    fn read_words(&self, file: &Path) -> Vec<String> {
         self.files
             .read(file)
             .unwrap_or_default()
@@ -48,42 +50,45 @@ impl V2 {
             .collect()
     }
 
-    /// Whether the mount has the controller.
+    /// Returns whether the hierarchy provides the controller.
     pub(super) fn offers(&self, controller: &str) -> bool {
-        self.words(&self.mount.join("cgroup.controllers"))
+        self.read_words(&self.mount.join("cgroup.controllers"))
             .iter()
             .any(|name| name == controller)
     }
 
-    /// Controllers of which a limit is asked that must be kept, each with its field.
-    fn asked(resources: &Resources) -> Vec<(String, String)> {
-        let mut asked = Vec::new();
+    /// Returns the controllers that have a required limit, each with the name of the configuration
+    /// field.
+    fn required_controllers(resources: &Resources) -> Vec<(String, String)> {
+        let mut requested = Vec::new();
         for controller in limits_v2::CONTROLLERS {
-            // A setting that depends on a present value is judged when that is known.
+            // Ignore errors here. Settings that depend on current values are validated when they
+            // are applied.
             let writes = limits_v2::writes(controller, resources, &CurrentLimits::default());
             if let Some(write) = writes.into_iter().flatten().find(|write| write.required) {
-                asked.push((controller.to_owned(), write.field));
+                requested.push((controller.to_owned(), write.field));
             }
         }
         for name in resources.unified.keys() {
             let controller = name.split('.').next().unwrap_or_default();
             if controller != "cgroup" {
-                asked.push((controller.to_owned(), format!("unified.{name}")));
+                requested.push((controller.to_owned(), format!("unified.{name}")));
             }
         }
-        asked
+        requested
     }
 
-    /// Makes the group with its limits; `made` says what is to be taken back when it fails.
+    /// Creates the cgroup and applies its limits. New directories are recorded in `created` for
+    /// rollback.
     pub(super) fn build(
         &self,
         path: &str,
         resources: &Resources,
-        made: &mut CreatedDirs,
+        created: &mut CreatedDirs,
     ) -> Result<(), Failure> {
-        let dir = group::create(self.files, &self.mount, path, made)?;
-        self.enable(path, &dir, &Self::asked(resources))?;
-        self.limit(&dir, resources, &CurrentLimits::default())?;
+        let dir = group::create(self.files, &self.mount, path, created)?;
+        self.enable(path, &dir, &Self::required_controllers(resources))?;
+        self.apply_limits(&dir, resources, &CurrentLimits::default())?;
         if self.limits_devices() {
             let rules = devices::rules(&resources.devices)?;
             if !ebpf::allows_everything(&rules) {
@@ -96,7 +101,8 @@ impl V2 {
     fn install(&self, dir: &Path, rules: &[devices::Rule]) -> Result<(), Failure> {
         let group = file::open_dir(dir);
         match group.and_then(|group| ebpf::install(group.as_fd(), rules)) {
-            // In a user namespace nodes cannot be made at all, so that nothing is opened by this.
+            // Device nodes cannot be created in a user namespace, so ignoring this error grants no
+            // access.
             Err(error) if is(&error, libc::EPERM) && !is_privileged() => Ok(()),
             other => other.doing(format_args!(
                 "setting linux.resources.devices: attaching the device program to {}",
@@ -105,46 +111,53 @@ impl V2 {
         }
     }
 
-    /// Gives the group its controllers from the top down. One that cannot be had is an error only when it was asked for.
-    fn enable(&self, path: &str, dir: &Path, asked: &[(String, String)]) -> Result<(), Failure> {
-        if asked.is_empty() && matches!(self.role, V2Role::BesideV1 { .. }) {
+    /// Enables controllers for the cgroup, from the root down. An unavailable controller is an
+    /// error only if a limit requires it.
+    fn enable(
+        &self,
+        path: &str,
+        dir: &Path,
+        requested: &[(String, String)],
+    ) -> Result<(), Failure> {
+        if requested.is_empty() && matches!(self.role, V2Role::Hybrid { .. }) {
             return Ok(());
         }
         let needed = match self.role {
-            V2Role::Everything { .. } => self.words(&self.mount.join("cgroup.controllers")),
-            V2Role::BesideV1 { .. } => asked.iter().map(|(name, _)| name.clone()).collect(),
+            V2Role::Standalone { .. } => self.read_words(&self.mount.join("cgroup.controllers")),
+            V2Role::Hybrid { .. } => requested.iter().map(|(name, _)| name.clone()).collect(),
         };
-        self.leave_invalid(dir, asked)?;
-        let held = dir.join("cgroup.controllers");
-        let has = |held: &[String], name: &String| held.contains(name);
-        let have = self.words(&held);
-        let missing: Vec<&String> = needed.iter().filter(|name| !has(&have, name)).collect();
-        let mut why = None;
+        self.make_threaded_if_needed(dir, requested)?;
+        let controllers_file = dir.join("cgroup.controllers");
+        let has = |names: &[String], name: &String| names.contains(name);
+        let enabled = self.read_words(&controllers_file);
+        let missing: Vec<&String> = needed.iter().filter(|name| !has(&enabled, name)).collect();
+        let mut delegation_error = None;
         if !missing.is_empty() {
-            let above = group::parents(&self.mount, path);
-            for parent in std::iter::once(&self.mount).chain(&above) {
+            let ancestors = group::parents(&self.mount, path);
+            for parent in std::iter::once(&self.mount).chain(&ancestors) {
                 if let Err(error) = self.delegate(parent, &missing) {
-                    why = Some((parent.clone(), error));
+                    delegation_error = Some((parent.clone(), error));
                 }
             }
         }
-        if asked.iter().all(|(name, _)| has(&have, name)) {
+        if requested.iter().all(|(name, _)| has(&enabled, name)) {
             return Ok(());
         }
-        let have = self.words(&held);
-        let Some((controller, field)) = asked.iter().find(|(name, _)| !has(&have, name)) else {
+        let enabled = self.read_words(&controllers_file);
+        let Some((controller, field)) = requested.iter().find(|(name, _)| !has(&enabled, name))
+        else {
             return Ok(());
         };
         let doing = format!("setting linux.resources.{field}");
         let dir = dir.display();
         let absent = format!("controller {controller:?} not available in {dir}");
-        let Some((parent, error)) = why else {
+        let Some((parent, error)) = delegation_error else {
             return Err(Failure::system(doing, absent));
         };
-        let (parent, words) = (parent.display(), describe(&error));
-        let mut message = format!("{absent}: enabling it in {parent}: {words}");
+        let (parent, reason) = (parent.display(), describe(&error));
+        let mut message = format!("{absent}: enabling it in {parent}: {reason}");
         if is(&error, libc::EBUSY) {
-            message += " (it holds processes itself; name a group beside them in cgroupsPath)";
+            message += " (that cgroup contains processes; set cgroupsPath to a cgroup outside it)";
         }
         Err(Failure {
             message,
@@ -152,19 +165,22 @@ impl V2 {
         })
     }
 
-    /// Lets the groups below have controllers: all in one write, or else each that can be had.
+    /// Enables controllers for a cgroup's children. Tries all of them in one write, and falls back
+    /// to enabling them one at a time.
     fn delegate(&self, parent: &Path, controllers: &[&String]) -> io::Result<()> {
         let control = parent.join("cgroup.subtree_control");
         let all: Vec<String> = controllers.iter().map(|name| format!("+{name}")).collect();
-        let mut done = self.files.write(&control, &all.join(" "));
-        if done.as_ref().is_err_and(|error| is(error, libc::EBUSY)) && self.step_aside(parent) {
-            done = self.files.write(&control, &all.join(" "));
+        let mut result = self.files.write(&control, &all.join(" "));
+        if result.as_ref().is_err_and(|error| is(error, libc::EBUSY))
+            && self.move_self_to_leaf(parent)
+        {
+            result = self.files.write(&control, &all.join(" "));
         }
-        match done {
+        match result {
             Err(error) if all.len() > 1 && !is(&error, libc::EACCES) => {
                 let mut last = Ok(());
-                for one in &all {
-                    last = self.files.write(&control, one).and(last);
+                for entry in &all {
+                    last = self.files.write(&control, entry).and(last);
                 }
                 last
             }
@@ -172,35 +188,43 @@ impl V2 {
         }
     }
 
-    /// A group with processes of its own gives no controllers to those below. When the only one in it is the caller, it goes
-    /// into a leaf beside.
-    fn step_aside(&self, parent: &Path) -> bool {
-        let own = std::process::id().to_string();
+    /// Moves this process into a leaf cgroup if it is the only process in `parent`, and returns
+    /// whether it did. A cgroup that contains processes cannot delegate controllers.
+    fn move_self_to_leaf(&self, parent: &Path) -> bool {
+        let own_pid = std::process::id().to_string();
         let leaf = parent.join(LEAF);
-        let alone = self.words(&parent.join("cgroup.procs")) == [own.clone()];
-        let made = |made: io::Result<()>| match made {
+        let alone = self.read_words(&parent.join("cgroup.procs")) == [own_pid.clone()];
+        let dir_exists = |result: io::Result<()>| match result {
             Err(error) => error.kind() == io::ErrorKind::AlreadyExists,
             Ok(()) => true,
         };
         alone
-            && made(self.files.make_dir(&leaf))
-            && self.files.write(&leaf.join("cgroup.procs"), &own).is_ok()
+            && dir_exists(self.files.make_dir(&leaf))
+            && self
+                .files
+                .write(&leaf.join("cgroup.procs"), &own_pid)
+                .is_ok()
     }
 
-    /// A group below a threaded one takes processes only once it is threaded too, and then no controller of whole processes.
-    fn leave_invalid(&self, dir: &Path, asked: &[(String, String)]) -> Result<(), Failure> {
+    /// Makes the cgroup threaded if its parent is, because it cannot accept processes otherwise.
+    /// Fails if a limit requires a domain controller, which a threaded cgroup cannot use.
+    fn make_threaded_if_needed(
+        &self,
+        dir: &Path,
+        requested: &[(String, String)],
+    ) -> Result<(), Failure> {
         if self.files.text(dir, "cgroup.type").trim() != "domain invalid" {
             return Ok(());
         }
-        const DOMAIN: [&str; 4] = ["memory", "io", "hugetlb", "rdma"];
-        if let Some((controller, field)) = asked
+        const DOMAIN_CONTROLLERS: [&str; 4] = ["memory", "io", "hugetlb", "rdma"];
+        if let Some((controller, field)) = requested
             .iter()
-            .find(|(name, _)| DOMAIN.contains(&name.as_str()))
+            .find(|(name, _)| DOMAIN_CONTROLLERS.contains(&name.as_str()))
         {
             return Err(Failure::conflict(
                 format!("setting linux.resources.{field}"),
                 format!(
-                    "cannot enter cgroupv2 {:?} with domain controllers ({controller}) -- it is in an invalid state, because the group above is threaded",
+                    "cannot enter cgroupv2 {:?} with domain controllers ({controller}) -- it is in an invalid state, because the parent cgroup is threaded",
                     dir.display()
                 ),
             ));
@@ -210,17 +234,17 @@ impl V2 {
             .doing(format_args!("making cgroup {} threaded", dir.display()))
     }
 
-    fn limit(
+    fn apply_limits(
         &self,
         dir: &Path,
         resources: &Resources,
-        held: &CurrentLimits,
+        current: &CurrentLimits,
     ) -> Result<(), Failure> {
         for controller in limits_v2::CONTROLLERS {
-            let writes = limits_v2::writes(controller, resources, held)?;
+            let writes = limits_v2::writes(controller, resources, current)?;
             settings::apply(self.files, dir, &writes)?;
         }
-        // Last, so that they overrule what was converted.
+        // Apply these last, so that they override the converted values.
         let unified: Vec<Write> = resources
             .unified
             .iter()
@@ -229,7 +253,8 @@ impl V2 {
         settings::apply(self.files, dir, &unified)
     }
 
-    /// Refuses limits below what is used now, when the configuration asks for that (the kernel would kill).
+    /// If `checkBeforeUpdate` is set, rejects memory limits below the current usage, which would
+    /// trigger the OOM killer.
     fn check_usage(&self, dir: &Path, resources: &Resources) -> Result<(), Failure> {
         let Some(memory) = resources
             .memory
@@ -240,18 +265,18 @@ impl V2 {
         };
         let used = |name: &str| self.files.text(dir, name).trim().parse().unwrap_or(0i64);
         let current = used("memory.current");
-        let both = current + used("memory.swap.current");
-        let refuse = |what: &str, limit: i64, used: i64| {
+        let total = current + used("memory.swap.current");
+        let refuse = |kind: &str, limit: i64, used: i64| {
             Err(Failure::invalid(
                 format!(
                     "setting linux.resources.memory.{}",
-                    if what == "memory" { "limit" } else { "swap" }
+                    if kind == "memory" { "limit" } else { "swap" }
                 ),
-                format!("rejecting {what} limit {limit}, because it's less than usage {used}"),
+                format!("rejecting {kind} limit {limit}, because it's less than usage {used}"),
             ))
         };
         match (memory.limit, memory.swap) {
-            (_, Some(swap)) if swap > 0 && swap < both => refuse("memory+swap", swap, both),
+            (_, Some(swap)) if swap > 0 && swap < total => refuse("memory+swap", swap, total),
             (Some(limit), _) if limit > 0 && limit < current => refuse("memory", limit, current),
             _ => Ok(()),
         }
@@ -266,17 +291,18 @@ impl Driver for V2 {
         access: Access,
     ) -> Result<(), Failure> {
         check::check(resources)?;
-        refuse_unknown(resources)?;
-        let mut made = CreatedDirs::new(self.existing);
-        self.build(path, resources, &mut made).or_else(|failure| {
-            made.undo(self.files);
-            let asked = Self::asked(resources);
-            denied(
-                access,
-                asked.first().map(|(name, _)| name.as_str()),
-                failure,
-            )
-        })
+        reject_unsupported(resources)?;
+        let mut created = CreatedDirs::new(self.existing);
+        self.build(path, resources, &mut created)
+            .or_else(|failure| {
+                created.undo(self.files);
+                let requested = Self::required_controllers(resources);
+                denied(
+                    access,
+                    requested.first().map(|(name, _)| name.as_str()),
+                    failure,
+                )
+            })
     }
 
     fn clones_into(&self, _resources: &Resources) -> bool {
@@ -291,24 +317,27 @@ impl Driver for V2 {
     }
 
     fn join_target(&self, path: &str, init: i32) -> Result<Option<OwnedFd>, Failure> {
-        let given = self.words(&self.dir(path).join("cgroup.subtree_control"));
-        if given.is_empty() {
+        let delegated = self.read_words(&self.dir(path).join("cgroup.subtree_control"));
+        if delegated.is_empty() {
             return self.clone_target(path);
         }
         let text = std::fs::read_to_string(format!("/proc/{init}/cgroup"))
             .doing(format_args!("reading /proc/{init}/cgroup"))?;
         match detect::parse_unified_path(&text) {
-            // Init's own group, if it is the container's or below it: nobody else's.
-            Some(of_init) if Path::new(of_init).starts_with(path) => self.clone_target(of_init),
+            // Use init's cgroup only if it is the container's cgroup or one of its descendants.
+            Some(init_cgroup) if Path::new(init_cgroup).starts_with(path) => {
+                self.clone_target(init_cgroup)
+            }
             _ => self.clone_target(path),
         }
     }
 
     fn attach(&self, path: &str, pid: i32) -> Result<(), Failure> {
-        // Writing what is already so would wait for every processor (an RCU grace period).
-        let there = std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
+        // Skip the write if the process is already in the cgroup, because the write would wait for
+        // an RCU grace period.
+        let is_attached = std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
             .is_ok_and(|text| detect::parse_unified_path(&text) == Some(path));
-        if there {
+        if is_attached {
             return Ok(());
         }
         match enter(self.files, &self.dir(path), pid) {
@@ -321,11 +350,11 @@ impl Driver for V2 {
         let mut dir = self.dir(path);
         match below {
             [] => {}
-            [one] if one.controllers.is_empty() => dir.push(one.path.trim_matches('/')),
+            [entry] if entry.controllers.is_empty() => dir.push(entry.path.trim_matches('/')),
             _ => {
                 return Err(Failure::invalid(
                     "reading --cgroup",
-                    "on control groups v2 it is given once, as a path without controllers",
+                    "on cgroup v2, specify it once, as a path without controllers",
                 ));
             }
         }
@@ -334,17 +363,17 @@ impl Driver for V2 {
 
     fn update(&self, path: &str, resources: &Resources) -> Result<(), Failure> {
         check::check(resources)?;
-        refuse_unknown(resources)?;
+        reject_unsupported(resources)?;
         let dir = self.dir(path);
         self.check_usage(&dir, resources)?;
-        let held = |name: &str| self.files.text(&dir, name);
-        self.enable(path, &dir, &Self::asked(resources))?;
-        self.limit(
+        let read_current = |name: &str| self.files.text(&dir, name);
+        self.enable(path, &dir, &Self::required_controllers(resources))?;
+        self.apply_limits(
             &dir,
             resources,
             &CurrentLimits {
-                cpu_max: held("cpu.max"),
-                memory_max: held("memory.max"),
+                cpu_max: read_current("cpu.max"),
+                memory_max: read_current("memory.max"),
             },
         )?;
         if self.limits_devices() && !resources.devices.is_empty() {
@@ -371,10 +400,10 @@ impl Driver for V2 {
 
     fn kill_atomically(&self, path: &str) -> Result<bool, Failure> {
         let dir = self.dir(path);
-        // Reaches what is frozen too, and what forks meanwhile.
+        // cgroup.kill also kills frozen processes and processes that are being forked.
         match self.files.write(&dir.join("cgroup.kill"), "1") {
             Ok(()) => Ok(true),
-            // A threaded group has no kill of its own.
+            // cgroup.kill is missing on older kernels and is not supported in threaded cgroups.
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound || is(&error, libc::EOPNOTSUPP) =>
             {
@@ -396,22 +425,22 @@ impl Driver for V2 {
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {
         let events = std::fs::File::open(self.dir(path).join("memory.events")).ok()?;
         let watch = OomWatch::EventsFile(events.into());
-        // A file that has never been read counts as changed.
+        // Read the file once, because a file that has never been read polls as changed.
         watch.consume().then_some(watch)
     }
 
     fn limits_devices(&self) -> bool {
-        let (V2Role::Everything { devices } | V2Role::BesideV1 { devices }) = self.role;
+        let (V2Role::Standalone { devices } | V2Role::Hybrid { devices }) = self.role;
         devices
     }
 }
 
-fn refuse_unknown(resources: &Resources) -> Result<(), Failure> {
+fn reject_unsupported(resources: &Resources) -> Result<(), Failure> {
     match limits_v2::unsupported_field(resources) {
         None => Ok(()),
         Some(field) => Err(Failure::invalid(
             format!("setting linux.resources.{field}"),
-            "control groups v2 have no controller for it",
+            "cgroup v2 does not support this setting",
         )),
     }
 }

@@ -145,7 +145,7 @@ pub fn unified(name: &str, devices: bool) -> Option<Group> {
     let driver = v2::V2 {
         mount,
         files: &CgroupFs,
-        role: v2::V2Role::Everything { devices },
+        role: v2::V2Role::Standalone { devices },
         existing: Existing::Replace,
     };
     Some(Group::new(Box::new(driver), name))

@@ -55,7 +55,7 @@ fn rules_become_a_list_of_exceptions_on_v1() {
         let lines: Vec<String> = list
             .exceptions
             .iter()
-            .map(|(devices, rights)| line(devices, *rights))
+            .map(|(devices, rights)| format_entry(devices, *rights))
             .collect();
         let default = if list.allow { "allow" } else { "deny" };
         assert_eq!(

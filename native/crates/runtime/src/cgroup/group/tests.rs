@@ -83,6 +83,6 @@ fn create_reports_permission_denied_like_runc() {
     assert_eq!(refused.errno, Some(libc::EACCES));
     assert_eq!(
         refused.to_string(),
-        "unable to apply cgroup configuration: making cgroup /c/m/a: permission denied"
+        "unable to apply cgroup configuration: creating cgroup /c/m/a: permission denied"
     );
 }

@@ -2,7 +2,7 @@ use super::super::files::tests::Recording;
 use super::*;
 
 #[test]
-fn read_takes_every_figure_and_leaves_absent_groups_out() {
+fn read_collects_all_metrics_and_skips_missing_cgroups() {
     let recording = Recording {
         contents: vec![
             ("cpuacct.usage", "300\n"),

@@ -2,7 +2,7 @@ use super::super::files::tests::Recording;
 use super::*;
 
 #[test]
-fn read_says_v2s_figures_in_v1s_terms() {
+fn read_converts_v2_metrics_to_their_v1_meaning() {
     let recording = Recording {
         contents: vec![
             (

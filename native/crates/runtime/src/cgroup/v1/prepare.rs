@@ -1,4 +1,4 @@
-//! Settings that a group needs before it takes a process: cpusets and the devices that may be opened.
+//! Settings that a v1 cgroup needs before a process joins it: the cpuset and the device rules.
 
 use super::super::devices::{self, List};
 use super::super::{is_denied, is_privileged};
@@ -9,16 +9,18 @@ use std::io;
 use std::path::Path;
 
 impl V1 {
-    /// A cpuset that somebody has made before is entered although no limit asks for one.
+    /// Initializes a pre-existing cpuset cgroup, which the container joins even if no limit
+    /// requires it.
     pub(super) fn prepare_cpuset(&self, path: &str) -> Result<(), Failure> {
         let dir = self.directory("cpuset", path);
-        let there = dir.filter(|dir| self.files.exists(&dir.join("cpuset.cpus")));
-        there.map_or(Ok(()), |dir| self.inherit_cpuset(&dir))
+        let existing = dir.filter(|dir| self.files.exists(&dir.join("cpuset.cpus")));
+        existing.map_or(Ok(()), |dir| self.inherit_cpuset(&dir))
     }
 
-    /// A group's cpuset is empty until it is given its parent's, and takes no process while it is.
+    /// Copies the parent's CPUs and memory nodes into an empty cpuset. A new cpuset is empty and
+    /// rejects processes until this is done.
     pub(super) fn inherit_cpuset(&self, dir: &Path) -> Result<(), Failure> {
-        let act = || -> io::Result<()> {
+        let copy_from_parent = || -> io::Result<()> {
             let Some(parent) = dir.parent() else {
                 return Ok(());
             };
@@ -30,18 +32,20 @@ impl V1 {
             }
             Ok(())
         };
-        act().doing(format_args!("preparing cpuset {}", dir.display()))
+        copy_from_parent().doing(format_args!("preparing cpuset {}", dir.display()))
     }
 
-    /// Changes the device list of a group; `held` is None for a fresh one. What the group above may not do itself cannot be
-    /// given: of the default devices that is passed over, of the configuration's it is an error.
+    /// Updates a cgroup's device list. `current` is `None` for a new cgroup.
+    ///
+    /// A device that the parent cgroup denies cannot be allowed. Such a device is skipped if it is
+    /// a default, and is an error if it is configured.
     pub(super) fn allow_devices(
         &self,
         dir: &Path,
-        held: Option<&List>,
-        wanted: &List,
+        current: Option<&List>,
+        desired: &List,
     ) -> Result<(), Failure> {
-        let change = devices::change(held, wanted);
+        let change = devices::change(current, desired);
         let deny = || self.write_devices(dir, "devices.deny", &change.deny, false);
         let allow = || self.write_devices(dir, "devices.allow", &change.allow, true);
         let written = if change.deny_first {
@@ -50,7 +54,8 @@ impl V1 {
             allow().and_then(|()| deny())
         };
         match written {
-            // In a user namespace nodes cannot be made at all, so that nothing is opened by this.
+            // Device nodes cannot be created in a user namespace, so ignoring this error grants no
+            // access.
             Err(failure) if is_denied(&failure) && !is_privileged() => Ok(()),
             other => other,
         }
@@ -61,7 +66,7 @@ impl V1 {
         dir: &Path,
         name: &str,
         lines: &[String],
-        above: bool,
+        skip_denied_defaults: bool,
     ) -> Result<(), Failure> {
         let mut rest = lines;
         while !rest.is_empty() {
@@ -69,7 +74,7 @@ impl V1 {
                 return Ok(());
             };
             let line = &rest[index];
-            if !(above && is(&error, libc::EPERM) && devices::is_default(line)) {
+            if !(skip_denied_defaults && is(&error, libc::EPERM) && devices::is_default(line)) {
                 return Err(error).doing(format_args!(
                     "setting linux.resources.devices: writing {line:?} to {}",
                     dir.join(name).display()

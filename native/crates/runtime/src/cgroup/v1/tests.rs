@@ -1,4 +1,4 @@
-//! Tests of the v1 driver on recorded files.
+//! Tests of the cgroup v1 driver against a recording fake filesystem.
 use super::super::files::tests::Recording;
 use super::*;
 
@@ -13,7 +13,7 @@ fn driver_of(recording: &Recording, names: &[&str]) -> V1 {
             .collect(),
         files: Box::leak(Box::new(recording.clone())),
         unified: None,
-        named: false,
+        runc_compatible: false,
         existing: Existing::Replace,
     }
 }
@@ -30,7 +30,7 @@ fn hybrid(recording: &Recording) -> V1 {
         unified: Some(v2::V2 {
             mount: "/c/unified".into(),
             files: Box::leak(Box::new(recording.clone())),
-            role: v2::V2Role::BesideV1 { devices: false },
+            role: v2::V2Role::Hybrid { devices: false },
             existing: Existing::Replace,
         }),
         ..driver_of(recording, &["memory"])
@@ -42,7 +42,7 @@ fn resources(json: &str) -> Resources {
 }
 
 #[test]
-fn create_makes_only_what_is_needed_and_writes_limits() {
+fn create_adds_only_the_needed_cgroups_and_writes_limits() {
     let recording = Recording::default();
     driver(&recording)
         .create(
@@ -72,7 +72,7 @@ fn create_makes_only_what_is_needed_and_writes_limits() {
 }
 
 #[test]
-fn create_writes_the_default_devices_behind_a_closed_door() {
+fn create_denies_all_devices_before_allowing_the_defaults() {
     let recording = Recording::default();
     driver_of(&recording, &["devices"])
         .create("/a", &Resources::default())
@@ -90,7 +90,7 @@ fn create_writes_the_default_devices_behind_a_closed_door() {
 }
 
 #[test]
-fn create_passes_over_default_devices_that_the_group_above_may_not_use_and_no_others() {
+fn create_skips_only_default_devices_that_the_parent_denies() {
     let recording = Recording::default();
     recording.refuse_once("devices.deny", libc::ENOENT);
     let driver = driver_of(&recording, &["devices"]);
@@ -108,7 +108,7 @@ fn create_passes_over_default_devices_that_the_group_above_may_not_use_and_no_ot
 }
 
 #[test]
-fn create_goes_on_without_swap_accounting_and_replaces_a_leftover() {
+fn create_works_without_swap_accounting_and_replaces_a_stale_cgroup() {
     let recording = Recording {
         missing: vec!["memory.memsw.limit_in_bytes"],
         ..Recording::default()
@@ -121,7 +121,7 @@ fn create_goes_on_without_swap_accounting_and_replaces_a_leftover() {
 }
 
 #[test]
-fn create_inherits_a_cpuset_before_it_narrows_it() {
+fn create_inherits_the_parent_cpuset_before_narrowing_it() {
     let recording = Recording {
         contents: vec![("cpuset.cpus", ""), ("cpuset.mems", "0")],
         ..Recording::default()
@@ -136,7 +136,7 @@ fn create_inherits_a_cpuset_before_it_narrows_it() {
 }
 
 #[test]
-fn create_that_fails_takes_back_what_it_made() {
+fn a_failed_create_removes_the_cgroups_it_created() {
     let recording = Recording::default();
     recording.refuse_once("pids.max", libc::EIO);
     let limits = resources(r#"{"pids":{"limit":7}}"#);
@@ -147,7 +147,7 @@ fn create_that_fails_takes_back_what_it_made() {
 }
 
 #[test]
-fn create_names_a_limit_whose_controller_the_machine_lacks() {
+fn create_reports_a_limit_whose_controller_is_missing() {
     let recording = Recording::default();
     let driver = driver(&recording);
     for (json, field) in [
@@ -172,7 +172,7 @@ fn create_names_a_limit_whose_controller_the_machine_lacks() {
 }
 
 #[test]
-fn create_without_a_right_is_only_an_error_when_something_was_asked() {
+fn create_without_permission_fails_only_if_a_limit_is_configured() {
     let recording = Recording::default();
     let driver = driver(&recording);
     recording.refuse_once("a", libc::EACCES);
@@ -199,7 +199,7 @@ fn create_without_a_right_is_only_an_error_when_something_was_asked() {
 }
 
 #[test]
-fn hybrid_uses_the_v2_mount_for_what_only_it_has() {
+fn hybrid_uses_v2_for_controllers_that_v1_lacks() {
     let recording = Recording {
         contents: vec![
             ("/c/unified/cgroup.controllers", "hugetlb\n"),
@@ -239,7 +239,7 @@ fn hybrid_uses_the_v2_mount_for_what_only_it_has() {
 }
 
 #[test]
-fn attach_fds_gives_the_files_of_the_groups_that_are_there_and_the_freezers_last() {
+fn attach_fds_returns_files_for_existing_cgroups_with_the_freezer_last() {
     let recording = Recording::default();
     let driver = driver_of(&recording, &["freezer", "memory", "blkio", "pids"]);
     driver.create("/a", &Resources::default()).expect("created");
@@ -257,7 +257,7 @@ fn attach_fds_gives_the_files_of_the_groups_that_are_there_and_the_freezers_last
 }
 
 #[test]
-fn attach_fds_attaches_itself_where_the_files_may_not_be_opened() {
+fn attach_fds_falls_back_to_attach_if_the_files_cannot_be_opened() {
     let recording = Recording::default();
     let driver = driver_of(&recording, &["memory", "pids"]);
     driver.create("/a", &Resources::default()).expect("created");
@@ -276,7 +276,7 @@ fn attach_fds_attaches_itself_where_the_files_may_not_be_opened() {
 }
 
 #[test]
-fn a_container_has_a_group_in_the_v2_mount_beside_only_where_something_is_asked_of_it() {
+fn a_container_gets_a_v2_cgroup_only_if_it_needs_one() {
     let recording = Recording {
         contents: vec![("/c/unified/cgroup.controllers", "hugetlb\n")],
         ..Recording::default()
@@ -300,7 +300,7 @@ fn a_container_has_a_group_in_the_v2_mount_beside_only_where_something_is_asked_
 }
 
 #[test]
-fn update_writes_what_is_asked_and_moves_nothing_where_the_group_is() {
+fn update_writes_limits_without_moving_processes_if_the_cgroup_exists() {
     let recording = Recording {
         contents: vec![("cgroup.procs", "")],
         ..Recording::default()
@@ -321,7 +321,7 @@ fn update_writes_what_is_asked_and_moves_nothing_where_the_group_is() {
 }
 
 #[test]
-fn update_raises_and_lowers_memory_and_swap_in_the_order_the_kernel_takes() {
+fn update_changes_memory_and_swap_in_an_order_the_kernel_accepts() {
     let recording = Recording {
         contents: vec![("cgroup.procs", "")],
         ..Recording::default()
@@ -340,7 +340,7 @@ fn update_raises_and_lowers_memory_and_swap_in_the_order_the_kernel_takes() {
 }
 
 #[test]
-fn update_of_devices_changes_only_the_difference() {
+fn update_writes_only_the_device_rules_that_changed() {
     let recording = Recording {
         contents: vec![
             ("cgroup.procs", ""),
@@ -369,7 +369,7 @@ fn update_of_devices_changes_only_the_difference() {
 }
 
 #[test]
-fn attach_below_puts_a_process_where_each_controller_says() {
+fn attach_below_uses_the_sub_cgroup_of_each_controller() {
     let recording = Recording {
         contents: vec![("cgroup.procs", "")],
         ..Recording::default()
@@ -390,7 +390,7 @@ fn attach_below_puts_a_process_where_each_controller_says() {
 }
 
 #[test]
-fn attach_below_gives_the_container_a_group_in_each_hierarchy_that_is_asked_for() {
+fn attach_below_creates_the_cgroup_in_each_requested_hierarchy() {
     let recording = Recording {
         missing: vec!["cgroup.procs"],
         ..Recording::default()
@@ -408,7 +408,7 @@ fn attach_below_gives_the_container_a_group_in_each_hierarchy_that_is_asked_for(
     driver
         .attach_below("/a", &[SubCgroup::parse("/").expect("read")], 7)
         .expect_err("nothing can be written here");
-    // The leftover of before is replaced, as it is empty.
+    // The stale cgroup is replaced, because it is empty.
     assert_eq!(
         recording.lines(),
         [
@@ -422,12 +422,12 @@ fn attach_below_gives_the_container_a_group_in_each_hierarchy_that_is_asked_for(
 }
 
 #[test]
-fn place_makes_a_group_that_is_only_a_name_where_that_is_wanted() {
+fn create_empty_adds_a_v2_cgroup_only_in_runc_compatible_mode() {
     let recording = Recording::default();
     let mut driver = hybrid(&recording);
     assert!(driver.create_empty("/a").expect("nothing to do").is_none());
     assert!(recording.lines().is_empty());
-    driver.named = true;
+    driver.runc_compatible = true;
     recording.refuse_once("a", libc::EACCES);
     assert!(
         driver

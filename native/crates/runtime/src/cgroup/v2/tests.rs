@@ -1,4 +1,4 @@
-//! Tests of the v2 driver on recorded files.
+//! Tests of the cgroup v2 driver against a recording fake filesystem.
 use super::super::files::tests::Recording;
 use super::*;
 
@@ -6,7 +6,7 @@ fn driver(recording: &Recording) -> V2 {
     V2 {
         mount: "/c/u".into(),
         files: Box::leak(Box::new(recording.clone())),
-        role: V2Role::Everything { devices: false },
+        role: V2Role::Standalone { devices: false },
         existing: Existing::Replace,
     }
 }
@@ -26,8 +26,9 @@ const WRITTEN: [&str; 5] = [
 ];
 
 #[test]
-fn create_enables_controllers_above_and_writes_limits() {
-    // The group has nothing at first; as the recording does not change, the limits are refused for it at the end.
+fn create_enables_controllers_in_ancestors_and_writes_limits() {
+    // The cgroup starts without controllers. The fake never changes, so the limits are rejected in
+    // the end.
     let recording = Recording {
         contents: vec![("/c/u/cgroup.controllers", "cpu memory pids\n")],
         ..Recording::default()
@@ -55,7 +56,7 @@ fn create_enables_controllers_above_and_writes_limits() {
 }
 
 #[test]
-fn create_writes_limits_at_once_where_controllers_are_given_already() {
+fn create_skips_delegation_if_controllers_are_already_enabled() {
     let recording = Recording {
         contents: vec![("cgroup.controllers", "cpu memory pids\n")],
         ..Recording::default()
@@ -85,7 +86,7 @@ fn create_without_limits_needs_no_controller() {
 }
 
 #[test]
-fn create_writes_unified_last_and_names_what_is_not_there() {
+fn create_writes_unified_values_last_and_reports_missing_ones() {
     let recording = Recording {
         contents: vec![("cgroup.controllers", "memory\n")],
         ..Recording::default()
@@ -120,7 +121,7 @@ fn create_writes_unified_last_and_names_what_is_not_there() {
 }
 
 #[test]
-fn create_below_a_threaded_group_becomes_threaded_or_says_why_not() {
+fn create_under_a_threaded_parent_becomes_threaded_or_fails() {
     let recording = Recording {
         contents: vec![
             ("cgroup.controllers", "cpu memory pids\n"),
@@ -144,7 +145,7 @@ fn create_below_a_threaded_group_becomes_threaded_or_says_why_not() {
 }
 
 #[test]
-fn create_steps_aside_when_the_caller_alone_is_in_the_way() {
+fn create_moves_the_caller_to_a_leaf_if_it_blocks_delegation() {
     let own: &'static str = Box::leak(format!("{}\n", std::process::id()).into_boxed_str());
     let recording = Recording {
         contents: vec![
@@ -169,7 +170,7 @@ fn create_steps_aside_when_the_caller_alone_is_in_the_way() {
 }
 
 #[test]
-fn create_refuses_what_v2_cannot_limit() {
+fn create_rejects_limits_that_v2_does_not_support() {
     let recording = Recording::default();
     let refused = driver(&recording)
         .create("/a", &resources(r#"{"network":{"classID":5}}"#))
@@ -184,7 +185,7 @@ fn create_refuses_what_v2_cannot_limit() {
 }
 
 #[test]
-fn update_checks_usage_when_it_is_asked_to() {
+fn update_checks_memory_usage_if_configured() {
     let recording = Recording {
         contents: vec![
             ("cgroup.controllers", "memory\n"),
