@@ -27,7 +27,8 @@ use std::path::Path;
 
 /// The host's address on every point-to-point uplink.
 pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 127, 1);
-/// A point-to-point uplink limits no packet; the networks at both ends have their own MTU.
+/// A point-to-point uplink uses the maximum MTU, because the networks at both ends enforce their
+/// own.
 const MTU: u32 = 65_535;
 /// The kernel's limit for the alias of a link.
 const ALIAS_BYTES_MAX: usize = 255;
@@ -37,11 +38,12 @@ pub struct Host {
     pub namespace: OwnedFd,
     pub socket: NetlinkSocket,
     pub filter: Filter,
-    /// The alias of this core's bridges, which tells them from those of another daemon on the host.
+    /// The alias of this core's bridges, which distinguishes them from those of another daemon on
+    /// the host.
     pub owner: String,
 }
 
-/// An uplink as the kernel has it.
+/// The state of an uplink in the kernel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct UplinkSnapshot {
     pub device: String,
@@ -55,7 +57,8 @@ pub struct UplinkSnapshot {
 }
 
 impl Host {
-    /// The calling thread's namespace, for the core that keeps its sandboxes in `directory`.
+    /// Opens the calling thread's namespace as the host, for the core whose sandboxes are in
+    /// `directory`.
     pub fn open(directory: &Path) -> io::Result<Self> {
         let mut owner = format!("shoal {}", directory.display());
         while owner.len() > ALIAS_BYTES_MAX {
@@ -70,7 +73,8 @@ impl Host {
     }
 }
 
-/// A name alone proves nothing: an uplink has our device group or, from a release before that, the alias `SANDBOX SUBNET`.
+/// Returns whether a link is one of Shoal's uplinks. The name is not sufficient: it must have
+/// Shoal's device group or, if an older release created it, the alias `SANDBOX SUBNET`.
 fn is_ours(link: &Link) -> bool {
     let alias = link
         .alias
@@ -83,33 +87,33 @@ fn is_ours(link: &Link) -> bool {
         && (link.group == GROUP || (link.name.starts_with(DEVICE_PREFIX) && has_alias))
 }
 
-/// Connects a sandbox with this machine.
+/// Connects a sandbox to the host.
 pub fn add(
     host: &mut Host,
     sandbox: &mut NamedNetns,
-    wanted: &UplinkAdd,
+    config: &UplinkAdd,
 ) -> Result<(), SandboxError> {
-    let device = types::interface_name(&wanted.device)?;
-    let address = Ipv4Addr::read(&wanted.address)?;
-    let subnet: Cidr = wanted.subnet.parse()?;
-    let bridge = wanted
+    let device = types::interface_name(&config.device)?;
+    let address = Ipv4Addr::read(&config.address)?;
+    let subnet: Cidr = config.subnet.parse()?;
+    let bridge = config
         .bridge
         .as_deref()
         .map(|name| host_bridge::require_own(host, name))
         .transpose()?;
     services::prepare(sandbox)?;
     host.filter.prepare(host_filter::structure)?;
-    let there = link::find(&mut host.socket, device)?;
+    let existing = link::find(&mut host.socket, device)?;
     let inner = link::find(&mut sandbox.socket, GATEWAY)?;
-    let same = match (&there, &inner) {
-        (Some(there), Some(inner)) => {
-            there.peer == Some(inner.index)
-                && inner.peer == Some(there.index)
-                && there.master == bridge.as_ref().map(|bridge| bridge.index)
+    let is_reusable = match (&existing, &inner) {
+        (Some(existing), Some(inner)) => {
+            existing.peer == Some(inner.index)
+                && inner.peer == Some(existing.index)
+                && existing.master == bridge.as_ref().map(|bridge| bridge.index)
         }
         _ => false,
     };
-    if !same {
+    if !is_reusable {
         if let Some(inner) = inner {
             link::remove(&mut sandbox.socket, inner.index)?;
         }
@@ -136,30 +140,31 @@ pub fn add(
     };
     let outer = outer.index;
     sandbox.socket.request(&route::default(gateway, inner))?;
-    for (set, wanted) in [
-        (MASQUERADED, wanted.masquerade.then_some(address)),
+    for (set, member) in [
+        (MASQUERADED, config.masquerade.then_some(address)),
         (HOST_GATEWAY, bridge.as_ref().map(|_| gateway)),
     ] {
         let before = sandbox.filter.elements(nl::AF_INET, set)?;
-        let after = wanted.map(|address| Element::new(address.octets(), Data::None));
+        let after = member.map(|address| Element::new(address.octets(), Data::None));
         sandbox.filter.commit(nl::AF_INET, |transaction| {
             transaction.remove(set, &before);
             transaction.put(set, after.as_slice());
         })?;
     }
-    let mut machine = link::own_addresses(&mut host.socket)?;
-    machine.sort_unstable();
-    machine.dedup();
-    services::set_routed(sandbox, wanted.routed.then_some(machine.as_slice()))?;
-    // The host gets a route to a network of this node, unless that would hide another network. It never gets one to an overlay network.
-    let taken = route::all(&mut host.socket)?.into_iter().any(|route| {
+    let mut host_addresses = link::own_addresses(&mut host.socket)?;
+    host_addresses.sort_unstable();
+    host_addresses.dedup();
+    services::set_routed(sandbox, config.routed.then_some(host_addresses.as_slice()))?;
+    // Add a host route to a node-local network, unless it would shadow another route. Overlay
+    // networks never get one.
+    let has_conflicting_route = route::all(&mut host.socket)?.into_iter().any(|route| {
         route.to.prefix_length != 0 && route.device != outer && route.to.overlaps(subnet)
     });
-    if !taken && bridge.is_none() && !is_overlay(sandbox)? {
+    if !has_conflicting_route && bridge.is_none() && !is_overlay(sandbox)? {
         route::add_unless_present(&mut host.socket, subnet, address, outer)?;
     }
-    // Last, as it tells that all is there.
-    let mut alias = format!("{} {}", wanted.sandbox, subnet);
+    // Set the alias last, because it marks the uplink as complete.
+    let mut alias = format!("{} {}", config.sandbox, subnet);
     if bridge.is_some() {
         alias = format!("{alias} {address}");
     }
@@ -204,25 +209,26 @@ fn is_overlay(sandbox: &mut NamedNetns) -> Result<bool, NetlinkError> {
     Ok(link::find(&mut sandbox.socket, VXLAN)?.is_some())
 }
 
-/// Removes the route to an overlay network that an earlier release gave the host, where it hid other hosts with such addresses.
+/// Removes the host route to an overlay network that an older release added. It shadowed real hosts
+/// in the same address range.
 pub fn remove_overlay_route(
     host: &mut Host,
-    way: &HostUplink,
+    host_uplink: &HostUplink,
     sandbox: &mut NamedNetns,
 ) -> Result<(), SandboxError> {
-    if way.bridge.is_some() || !is_overlay(sandbox)? {
+    if host_uplink.bridge.is_some() || !is_overlay(sandbox)? {
         return Ok(());
     }
-    let device = require(&mut host.socket, &way.device)?.index;
+    let device = require(&mut host.socket, &host_uplink.device)?.index;
     Ok(route::remove(
         &mut host.socket,
-        way.subnet,
-        way.address,
+        host_uplink.subnet,
+        host_uplink.address,
         device,
     )?)
 }
 
-/// Removes the link; nothing to do when it is gone.
+/// Removes an uplink. A missing one is not an error.
 pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     match link::find(&mut host.socket, device)? {
         None => Ok(()),
@@ -231,7 +237,7 @@ pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     }
 }
 
-/// This machine's end of an uplink, as the kernel has it.
+/// The host's end of an uplink, as read from the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostUplink {
     pub device: String,
@@ -239,13 +245,13 @@ pub struct HostUplink {
     /// The sandbox's address on the link.
     pub address: Ipv4Addr,
     pub subnet: Cidr,
-    /// The bridge of which it is a port. None for a point-to-point link.
+    /// The bridge that the uplink is attached to, or `None` for a point-to-point link.
     pub bridge: Option<String>,
 }
 
-/// All uplinks that are whole at this machine's end.
+/// Lists the uplinks whose host end is fully configured.
 pub fn all(host: &mut Host) -> Result<Vec<HostUplink>, NetlinkError> {
-    // Somebody may have flushed the packet filter: then nothing is whole.
+    // If another program has flushed the packet filter, no uplink is complete.
     if !host_filter::is_present::<Ipv4Addr>(&mut host.filter)? {
         return Ok(Vec::new());
     }
@@ -275,13 +281,16 @@ pub fn all(host: &mut Host) -> Result<Vec<HostUplink>, NetlinkError> {
     Ok(uplinks.filter_map(read).collect())
 }
 
-/// Reads an uplink back. None unless it is whole.
+/// Reads a sandbox's uplink from the kernel. Returns `None` unless it is fully configured.
 pub fn read(
-    ways: &[HostUplink],
+    uplinks: &[HostUplink],
     name: &str,
     sandbox: &mut NamedNetns,
 ) -> Result<Option<UplinkSnapshot>, SandboxError> {
-    let Some(way) = ways.iter().find(|way| way.sandbox == name) else {
+    let Some(host_uplink) = uplinks
+        .iter()
+        .find(|host_uplink| host_uplink.sandbox == name)
+    else {
         return Ok(None);
     };
     let Some(inner) = link::find(&mut sandbox.socket, GATEWAY)?.filter(|link| link.up) else {
@@ -289,33 +298,33 @@ pub fn read(
     };
     let addressed = link::addresses::<Ipv4Addr>(&mut sandbox.socket, inner.index)?
         .iter()
-        .any(|cidr| cidr.address == way.address);
+        .any(|cidr| cidr.address == host_uplink.address);
     if !addressed || !sandbox.filter.has_table()? {
         return Ok(None);
     }
     let filter = &mut sandbox.filter;
     Ok(Some(UplinkSnapshot {
-        device: way.device.clone(),
-        address: way.address.to_string(),
-        subnet: way.subnet.to_string(),
+        device: host_uplink.device.clone(),
+        address: host_uplink.address.to_string(),
+        subnet: host_uplink.subnet.to_string(),
         masquerade: !filter.elements(nl::AF_INET, MASQUERADED)?.is_empty(),
         routed: !filter.elements(nl::AF_INET, ROUTED)?.is_empty(),
-        bridge: way.bridge.clone(),
+        bridge: host_uplink.bridge.clone(),
     }))
 }
 
-/// Gives one end its only address, and tells it who is at the other.
+/// Configures one end of a point-to-point link with its only address and its peer's address.
 fn connect(
     socket: &mut NetlinkSocket,
     index: u32,
-    own: Ipv4Addr,
-    other: Ipv4Addr,
+    local: Ipv4Addr,
+    peer: Ipv4Addr,
 ) -> Result<(), NetlinkError> {
     for cidr in link::addresses::<Ipv4Addr>(socket, index)? {
-        if cidr.address != own {
+        if cidr.address != local {
             link::remove_address(socket, index, cidr)?;
         }
     }
     socket.request(&link::change(index).u32(nl::IFLA_MTU, MTU))?;
-    socket.request(&link::add_address(index, Cidr::single(own), other))
+    socket.request(&link::add_address(index, Cidr::single(local), peer))
 }

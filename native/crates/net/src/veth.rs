@@ -14,7 +14,7 @@ use std::os::fd::OwnedFd;
 use std::thread;
 use std::time::Duration;
 
-/// Limits the wait for a new bridge port to forward frames.
+/// The number of polls while waiting for a new bridge port to start forwarding.
 const FORWARDING_POLLS_MAX: u32 = 50;
 const FORWARDING_POLL: Duration = Duration::from_millis(1);
 
@@ -41,7 +41,8 @@ pub struct PortFlags {
     /// Without learning, the container's MAC address is a static entry of the bridge.
     pub learning: bool,
     pub unknown_unicast: bool,
-    /// A container that connects to itself through NAT receives the frame on the port that sent it.
+    /// Allows a frame to leave by the port that it arrived on, so that a container can reach itself
+    /// through NAT.
     pub hairpin: bool,
     pub isolated: bool,
 }
@@ -59,13 +60,13 @@ pub fn connect(
     let mut inner = namespace::inside(container, NetlinkSocket::open)?;
     if let Some(port) = link::find(socket, endpoint.port)? {
         let other_end = link::find(&mut inner, endpoint.name)?;
-        let same = other_end.is_some_and(|end| {
+        let is_reusable = other_end.is_some_and(|end| {
             port.kind == "veth"
                 && port.peer == Some(end.index)
                 && end.peer == Some(port.index)
                 && end.mac == Some(endpoint.mac)
         });
-        if !same {
+        if !is_reusable {
             link::remove(socket, port.index)?;
         }
     }
@@ -97,7 +98,7 @@ pub fn connect(
         )?;
     }
     if let Err(error) = interface::configure(container, &mut inner, endpoint, endpoint.mtu) {
-        // A port that stayed on the bridge would be reported as a complete endpoint.
+        // Remove the new port, which would otherwise be reported as a complete endpoint.
         if is_new {
             link::remove(socket, port.index)?;
         }
@@ -114,7 +115,8 @@ pub fn connect(
     Ok(())
 }
 
-/// A link drops frames until the kernel has processed its carrier, which happens asynchronously.
+/// Waits briefly for a link's carrier. The kernel processes it asynchronously, and the link drops
+/// frames until then.
 pub fn wait_for_carrier(socket: &mut NetlinkSocket, name: &str) -> Result<(), SandboxError> {
     for _ in 0..FORWARDING_POLLS_MAX {
         if require(socket, name)?.running {

@@ -1,4 +1,5 @@
-//! Holders of VXLAN network numbers: the kernel takes each once in a namespace of tunnels.
+//! Handles VNI conflicts. The kernel allows each combination of VNI and UDP port only once per
+//! underlay namespace.
 
 use crate::error::SandboxError;
 use crate::link::VXLAN;
@@ -9,34 +10,36 @@ use crate::uplink::Host;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A VNI is busy until the kernel has taken down a namespace that ended; it is asked again for this long.
+/// How long to retry. A VNI stays in use until the kernel has finished destroying a deleted
+/// namespace.
 const VNI_WAIT: Duration = Duration::from_secs(2);
 const VNI_RETRY: Duration = Duration::from_millis(10);
 
-/// Adds the VXLAN device to a sandbox that is there. When the VNI is taken, the error names the device that has it.
+/// Adds the VXLAN device to an existing sandbox. If the VNI is in use, the error names its holder.
 pub fn add_vxlan(
     host: &mut Host,
     sandboxes: &mut Sandboxes,
     name: &str,
-    wanted: Vxlan,
+    config: Vxlan,
     mtu: u32,
 ) -> Result<(), SandboxError> {
     let deadline = Instant::now() + VNI_WAIT;
     loop {
-        match sandbox::add_vxlan(&mut host.socket, sandboxes.require(name)?, wanted, mtu) {
+        match sandbox::add_vxlan(&mut host.socket, sandboxes.require(name)?, config, mtu) {
             Err(SandboxError::Kernel(error)) if error.is(libc::EEXIST) => {
-                if let Some(holder) = holder(host, sandboxes, name, wanted)? {
+                if let Some(holder) = holder(host, sandboxes, name, config)? {
                     return Err(SandboxError::Conflict(format!(
                         "VNI {} on port {} is taken by {holder}; remove that first",
-                        wanted.vni, wanted.port
+                        config.vni, config.port
                     )));
                 }
-                // Neither here nor in a sandbox: a namespace that has ended is still being taken down by the kernel.
+                // No holder was found, so the kernel is probably still destroying a deleted
+                // namespace.
                 if Instant::now() >= deadline {
                     return Err(SandboxError::Conflict(format!(
-                        "VNI {} on port {} is still taken, after {} s, by a device in a network namespace that is not ours ({error})",
-                        wanted.vni,
-                        wanted.port,
+                        "VNI {} on port {} is still taken, after {} s, by a device in a network namespace that Shoal does not manage ({error})",
+                        config.vni,
+                        config.port,
                         VNI_WAIT.as_secs()
                     )));
                 }
@@ -47,21 +50,22 @@ pub fn add_vxlan(
     }
 }
 
-/// The holder of the VNI: a device in the host's namespace, or another sandbox.
+/// Finds what holds the VNI: a device in the host's namespace, or another sandbox.
 fn holder(
     host: &mut Host,
     sandboxes: &mut Sandboxes,
-    own: &str,
-    wanted: Vxlan,
+    own_name: &str,
+    config: Vxlan,
 ) -> Result<Option<String>, SandboxError> {
     let links = link::all(&mut host.socket)?;
-    if let Some(link) = links.iter().find(|link| holds(link.vxlan, wanted)) {
+    if let Some(link) = links.iter().find(|link| conflicts_with(link.vxlan, config)) {
         return Ok(Some(format!("the device {} of the host", link.name)));
     }
     for name in sandboxes.names()? {
-        if name != own
+        if name != own_name
             && let Some(sandbox) = sandboxes.get(&name)?
-            && link::find(&mut sandbox.socket, VXLAN)?.is_some_and(|link| holds(link.vxlan, wanted))
+            && link::find(&mut sandbox.socket, VXLAN)?
+                .is_some_and(|link| conflicts_with(link.vxlan, config))
         {
             return Ok(Some(format!("sandbox {name:?}")));
         }
@@ -69,7 +73,7 @@ fn holder(
     Ok(None)
 }
 
-/// Whether a device keeps another with these settings from being made: the kernel wants VNI and port unique per namespace of the tunnel.
-fn holds(device: Option<Vxlan>, wanted: Vxlan) -> bool {
-    device.is_some_and(|device| device.vni == wanted.vni && device.port == wanted.port)
+/// Returns whether a device has the same VNI and port, which prevents creating another.
+fn conflicts_with(device: Option<Vxlan>, config: Vxlan) -> bool {
+    device.is_some_and(|device| device.vni == config.vni && device.port == config.port)
 }

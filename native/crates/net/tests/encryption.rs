@@ -1,9 +1,10 @@
-//! An encrypted network beside a plain one, between two hosts on a cable that the test listens to. A kernel without ESP shows the half that needs none: nothing
-//! leaves before there are keys. `script/test vm` runs it on a kernel that has it.
+//! Tests an encrypted network next to a plain one, by capturing the traffic between two hosts. On a
+//! kernel without ESP, it only checks that nothing is sent before keys exist. `script/test vm` runs
+//! it on a kernel with ESP.
 
 mod common;
 
-use common::{World, apply_all, can_run, inside, pings, run};
+use common::{Fixture, apply_all, can_run, inside, pings, run};
 use serde_json::{Value, json};
 use shoal_net::{NetHandler, encryption};
 use std::fs::File;
@@ -14,11 +15,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const TEXT: &str = "nobody on the way may read this";
-/// Longest packet of the encrypted network where the cable takes 1500 bytes.
+/// The MTU of the encrypted network on a 1500-byte link.
 const MTU: u32 = 1416;
 const PORT: u16 = 4790;
 
-/// All frames of a host's cable.
+/// A packet socket that captures all frames on a host's link.
 struct Wire(File);
 
 impl Wire {
@@ -31,12 +32,12 @@ impl Wire {
             if fd < 0 {
                 return Err(io::Error::last_os_error());
             }
-            // SAFETY: the descriptor is new and nobody else's.
+            // SAFETY: the descriptor was just created and has no other owner.
             Ok(unsafe { File::from_raw_fd(fd) })
         }))
     }
 
-    /// The frames since the last call.
+    /// Returns the frames captured since the last call.
     fn frames(&mut self) -> Vec<Vec<u8>> {
         let mut frames = Vec::new();
         let mut buffer = vec![0; 70_000];
@@ -55,8 +56,8 @@ fn shows(frames: &[Vec<u8>]) -> bool {
     })
 }
 
-/// Frames whose IP packets have this protocol.
-fn of_protocol(frames: &[Vec<u8>], protocol: u8) -> usize {
+/// Counts the frames that carry this IP protocol.
+fn count_protocol(frames: &[Vec<u8>], protocol: u8) -> usize {
     let is_ip = |frame: &&Vec<u8>| frame.get(12..14) == Some(&[8, 0]);
     frames
         .iter()
@@ -65,7 +66,7 @@ fn of_protocol(frames: &[Vec<u8>], protocol: u8) -> usize {
         .count()
 }
 
-/// Sends the text from one container to the other; whether it arrived.
+/// Sends the test text from one container to the other, and returns whether it arrived.
 fn arrives(from: &Path, to: &Path, address: &str) -> bool {
     let receiver = inside(to, || {
         let socket = UdpSocket::bind((address, 9000))?;
@@ -74,7 +75,7 @@ fn arrives(from: &Path, to: &Path, address: &str) -> bool {
     });
     inside(from, || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
-        // Refused by a policy: it has not left.
+        // The send may be rejected by an IPsec policy, in which case nothing arrives.
         let _ = socket.send_to(TEXT.as_bytes(), (address, 9000));
         Ok(())
     });
@@ -84,7 +85,7 @@ fn arrives(from: &Path, to: &Path, address: &str) -> bool {
         .is_ok_and(|length| &buffer[..length] == TEXT.as_bytes())
 }
 
-/// Network number `net` of a host: one container there, one at the other.
+/// Builds the operations for network `net` on a host, with one local and one remote container.
 fn network(host: u8, net: u8, encrypted: bool) -> Value {
     let sandbox = format!("ov-{net}");
     let mtu = if encrypted { MTU } else { 1450 };
@@ -116,16 +117,16 @@ struct Hosts {
     hosts: [PathBuf; 2],
     plain: [PathBuf; 2],
     secret: [PathBuf; 2],
-    world: World,
+    fixture: Fixture,
 }
 
 impl Hosts {
     fn new() -> Self {
-        let mut world = World::new();
-        let (h1, h2) = world.two_hosts();
+        let mut fixture = Fixture::new();
+        let (h1, h2) = fixture.two_hosts();
         let [plain, secret] =
-            [1, 2].map(|net| [1, 2].map(|host| world.namespace(&format!("n{net}h{host}"))));
-        let handlers = [world.handler(&h1, "h1"), world.handler(&h2, "h2")];
+            [1, 2].map(|net| [1, 2].map(|host| fixture.namespace(&format!("n{net}h{host}"))));
+        let handlers = [fixture.handler(&h1, "h1"), fixture.handler(&h2, "h2")];
         for (host, handler) in (1..).zip(&handlers) {
             apply_all(handler, network(host, 1, false));
             apply_all(handler, network(host, 2, true));
@@ -135,7 +136,7 @@ impl Hosts {
             hosts: [h1, h2],
             plain,
             secret,
-            world,
+            fixture,
         }
     }
 
@@ -145,7 +146,7 @@ impl Hosts {
 }
 
 #[test]
-fn nothing_of_an_encrypted_network_is_readable_on_the_cable() {
+fn an_encrypted_network_sends_no_plaintext() {
     const NAME: &str = "nothing_of_an_encrypted_network_is_readable_on_the_cable";
     if !can_run(NAME) {
         return;
@@ -166,12 +167,12 @@ fn nothing_of_an_encrypted_network_is_readable_on_the_cable() {
     apply_all(two, keys(2, [1, 2, 3]));
     assert!(hosts.secret_arrives());
     let frames = wire.frames();
-    assert!(!shows(&frames) && of_protocol(&frames, 50) > 0);
+    assert!(!shows(&frames) && count_protocol(&frames, 50) > 0);
     let longest = (MTU - 28).to_string();
     assert!(pings(&hosts.secret[0], "10.0.2.12", &longest));
     let frames = wire.frames();
     assert_eq!(
-        of_protocol(&frames, 50),
+        count_protocol(&frames, 50),
         2,
         "one packet each way, in one piece"
     );
@@ -181,7 +182,7 @@ fn nothing_of_an_encrypted_network_is_readable_on_the_cable() {
         "the cable is used in full"
     );
 
-    // Secrets change on one host after the other.
+    // Rotate the secrets on one host at a time.
     for now in 3..7 {
         for (host, handler) in [(1, one), (2, two)] {
             apply_all(handler, keys(host, [now - 1, now, now + 1]));
@@ -192,24 +193,24 @@ fn nothing_of_an_encrypted_network_is_readable_on_the_cable() {
     let states = || inside(&hosts.hosts[0], || Ok(run("ip", &["xfrm", "state"])));
     assert_eq!(states().matches("proto esp").count(), 4);
 
-    // A core that was killed finds the keys, and they go on.
-    let again = hosts.world.handler(&hosts.hosts[0], "h1");
+    // A restarted core finds the keys, and they keep working.
+    let restarted = hosts.fixture.handler(&hosts.hosts[0], "h1");
     let known = json!({"port": PORT, "local": "10.77.0.1", "remotes": ["10.77.0.2"], "secrets": [5, 6, 7], "sending": 6});
     assert_eq!(one.network_dump().unwrap()["encryption"], known);
     assert_eq!(
-        again.network_dump().unwrap()["encryption"]["port"],
+        restarted.network_dump().unwrap()["encryption"]["port"],
         0,
         "not known to be right"
     );
     let before = states();
-    apply_all(&again, keys(1, [5, 6, 7]));
-    assert_eq!(again.network_dump().unwrap()["encryption"], known);
+    apply_all(&restarted, keys(1, [5, 6, 7]));
+    assert_eq!(restarted.network_dump().unwrap()["encryption"], known);
     assert_eq!(states(), before);
 
-    // A host that sends as if there were no encryption is not heard.
-    apply_all(&again, json!([{"op": "encryption-remove"}]));
+    // Plaintext packets from a host without encryption are dropped.
+    apply_all(&restarted, json!([{"op": "encryption-remove"}]));
     assert_eq!(states(), "");
-    assert_eq!(again.network_dump().unwrap().get("encryption"), None);
+    assert_eq!(restarted.network_dump().unwrap().get("encryption"), None);
     assert!(!hosts.secret_arrives());
     assert!(shows(&wire.frames()), "it was sent as it is");
     let policies = inside(&hosts.hosts[0], || Ok(run("ip", &["xfrm", "policy"])));

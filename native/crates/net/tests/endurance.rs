@@ -1,10 +1,10 @@
-//! Networks under load, across restarts and after crashes.
+//! Tests networks under load, across restarts and after crashes.
 
 mod common;
 
 use common::network::Network;
 use common::servers::{Server, ask};
-use common::{World, apply_all, can_run, inside, run};
+use common::{Fixture, apply_all, can_run, inside, run};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -24,7 +24,7 @@ fn backends_are_replaced_without_a_failed_connection() {
     const ROUNDS: usize = 12;
     let network = Network::new(true);
     let start = |number: usize| Server::start(network.container(number), &format!("c{number}"), 80);
-    // Few ports: each is soon taken again, while the kernel still remembers where its last connection went.
+    // Use few source ports, so that each is reused while its previous conntrack entry still exists.
     for client in [2, 5] {
         let range = || std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40015");
         inside(network.container(client), range);
@@ -37,7 +37,7 @@ fn backends_are_replaced_without_a_failed_connection() {
     let mut old = (start(3), "10.0.9.3");
     offer(&[old.1]);
     let (stop, answered) = (AtomicBool::new(false), AtomicUsize::new(0));
-    // The last server lives until everybody has stopped asking.
+    // The last server runs until all clients have stopped.
     let last = thread::scope(|scope| {
         let load = |from: &'static str, client: &Path, address: &'static str| {
             let (stop, answered, client) = (&stop, &answered, client.to_owned());
@@ -56,7 +56,7 @@ fn backends_are_replaced_without_a_failed_connection() {
         load("another machine", &network.hosts[1], "10.77.0.1:8080");
         for round in 0..ROUNDS {
             let (number, address) = [(4, "10.0.9.4"), (3, "10.0.9.3")][round % 2];
-            network.tell_of(number, true);
+            network.set_peer(number, true);
             let new = (start(number), address);
             offer(&[old.1, new.1]);
             let before = answered.load(Ordering::Relaxed);
@@ -65,7 +65,7 @@ fn backends_are_replaced_without_a_failed_connection() {
             }
             offer(&[new.1]);
             old.0.finish();
-            network.tell_of(7 - number, false);
+            network.set_peer(7 - number, false);
             old = new;
         }
         stop.store(true, Ordering::Relaxed);
@@ -86,7 +86,7 @@ fn two_hundred_backends_are_as_fast_as_two() {
         .chain(110..220)
         .map(|last| format!("10.0.9.{last}"))
         .collect();
-    let owner = network.world.full_name("c3");
+    let owner = network.fixture.full_name("c3");
     for address in &backends {
         let address = format!("{address}/24");
         run(
@@ -99,7 +99,7 @@ fn two_hundred_backends_are_as_fast_as_two() {
     let time = |count: usize| {
         let some: Vec<&str> = backends.iter().take(count).map(String::as_str).collect();
         network.serve(&some);
-        // The first round finds out who has the addresses.
+        // The first round only warms up the ARP caches.
         for _ in 0..count {
             ask(client, SERVICE).unwrap();
         }
@@ -118,7 +118,7 @@ fn two_hundred_backends_are_as_fast_as_two() {
 }
 
 #[test]
-fn a_restarted_core_finds_everything_and_cuts_nothing() {
+fn a_restarted_core_adopts_everything_and_breaks_no_connection() {
     if !can_run("a_restarted_core_finds_everything_and_cuts_nothing") {
         return;
     }
@@ -151,16 +151,16 @@ fn a_restarted_core_finds_everything_and_cuts_nothing() {
     let Network {
         hosts,
         handlers: [one, two],
-        world,
+        fixture,
         ..
     } = network;
     let before = one.network_dump().unwrap();
     drop(one);
     talk();
-    let one = world.handler(&hosts[0], "h1");
+    let one = fixture.handler(&hosts[0], "h1");
     assert_eq!(one.network_dump().unwrap(), before);
     talk();
-    // Another backend, and none: those who are connected stay.
+    // Established connections survive replacing or removing the backends.
     for backends in [json!(["10.0.9.5"]), json!([])] {
         apply_all(
             &one,
@@ -178,8 +178,8 @@ fn a_restarted_core_finds_everything_and_cuts_nothing() {
     drop(two);
 }
 
-/// A whole network, and a step for each that takes it away.
-fn whole() -> Value {
+/// Returns the operations for a complete network.
+fn full_network() -> Value {
     json!([
         {"op": "sandbox-add", "sandbox": "ov-1"},
         {"op": "bridge-add", "sandbox": "ov-1", "address": "10.0.9.1/24", "mac": null, "mtu": 1450},
@@ -204,8 +204,8 @@ fn removal() -> Value {
     ])
 }
 
-/// State of a host: links, routes, the packet filter; and the container's links.
-fn traces(host: &Path, container: &Path) -> [String; 4] {
+/// Captures the host's links, routes and packet filter, and the container's links.
+fn capture_state(host: &Path, container: &Path) -> [String; 4] {
     let of = |namespace: &Path, program: &str, arguments: &[&str]| {
         inside(namespace, || Ok(run(program, arguments)))
     };
@@ -222,16 +222,16 @@ fn two_hundred_rounds_leave_nothing() {
     if !can_run("two_hundred_rounds_leave_nothing") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let c2 = world.namespace("c2");
-    let one = world.handler(&h1, "h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let c2 = fixture.namespace("c2");
+    let one = fixture.handler(&h1, "h1");
     let mut first = None;
     for round in 0..200 {
-        apply_all(&one, whole());
+        apply_all(&one, full_network());
         apply_all(&one, removal());
         if round % 50 == 0 || round == 199 {
-            let now = traces(&h1, &c2);
+            let now = capture_state(&h1, &c2);
             assert_eq!(first.get_or_insert_with(|| now.clone()), &now);
         }
     }
@@ -241,7 +241,8 @@ fn two_hundred_rounds_leave_nothing() {
     );
 }
 
-/// Runs in a process of its own, for the test below: makes and removes a network until it is killed.
+/// A helper that the next test runs as a subprocess. It creates and removes a network until it is
+/// killed.
 #[test]
 #[ignore = "the other half of a_core_may_be_killed_at_any_moment"]
 fn make_and_remove_until_killed() {
@@ -257,10 +258,10 @@ fn make_and_remove_until_killed() {
     })
     .unwrap();
     println!("ready");
-    // An end for when nobody is left to kill it.
+    // Stop eventually, in case the parent test has died.
     let start = Instant::now();
     while start.elapsed() < Duration::from_secs(10) {
-        handler.network(&json!({ "ops": whole() })).unwrap();
+        handler.network(&json!({ "ops": full_network() })).unwrap();
         handler.network(&json!({ "ops": removal() })).unwrap();
     }
 }
@@ -271,14 +272,14 @@ fn a_core_may_be_killed_at_any_moment() {
         return;
     }
     const KILLS: u64 = 25;
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let c2 = world.namespace("c2");
-    let one = world.handler(&h1, "h1");
-    apply_all(&one, whole());
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let c2 = fixture.namespace("c2");
+    let one = fixture.handler(&h1, "h1");
+    apply_all(&one, full_network());
     let wanted = one.network_dump().unwrap();
     apply_all(&one, removal());
-    let nothing = traces(&h1, &c2);
+    let nothing = capture_state(&h1, &c2);
     drop(one);
     for kill in 0..KILLS {
         let mut core = inside(&h1, || {
@@ -289,7 +290,7 @@ fn a_core_may_be_killed_at_any_moment() {
                     "--nocapture",
                     "make_and_remove_until_killed",
                 ])
-                .env("SHOAL_NET_TEST_DIRECTORY", world.directory(""))
+                .env("SHOAL_NET_TEST_DIRECTORY", fixture.directory(""))
                 .env("SHOAL_NET_TEST_CONTAINER", &c2)
                 .stdout(Stdio::piped())
                 .spawn()
@@ -304,12 +305,12 @@ fn a_core_may_be_killed_at_any_moment() {
         thread::sleep(Duration::from_micros(kill * 1700));
         core.kill().unwrap();
         core.wait().unwrap();
-        let one = world.handler(&h1, "h1");
+        let one = fixture.handler(&h1, "h1");
         if kill % 2 == 0 {
-            apply_all(&one, whole());
+            apply_all(&one, full_network());
             assert_eq!(one.network_dump().unwrap(), wanted, "after kill {kill}");
         }
         apply_all(&one, removal());
-        assert_eq!(traces(&h1, &c2), nothing, "after kill {kill}");
+        assert_eq!(capture_state(&h1, &c2), nothing, "after kill {kill}");
     }
 }

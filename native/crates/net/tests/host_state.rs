@@ -1,9 +1,10 @@
-//! The core never deletes or overwrites links, routes, sysctls and files of the host that it did not create.
+//! Tests that the core never deletes or overwrites host links, routes, sysctls or files that it did
+//! not create.
 
 mod common;
 
 use common::network::Network;
-use common::{World, apply, apply_all, can_run, inside, run};
+use common::{Fixture, apply, apply_all, can_run, inside, run};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -16,8 +17,8 @@ fn remove_uplink(device: &str) -> Value {
 }
 
 /// Runs `ip` in the first host's namespace.
-fn ip(world: &World, arguments: &str) -> String {
-    let namespace = world.full_name("h1");
+fn ip(fixture: &Fixture, arguments: &str) -> String {
+    let namespace = fixture.full_name("h1");
     let words: Vec<&str> = ["-n", &namespace]
         .into_iter()
         .chain(arguments.split(' '))
@@ -32,14 +33,14 @@ fn a_foreign_veth_with_our_prefix_is_kept() {
     }
     let network = Network::new(false);
     ip(
-        &network.world,
+        &network.fixture,
         "link add shoal-local type veth peer name theirs",
     );
     let operations = json!([remove_uplink("shoal-local"), uplink("shoal-local")]);
     for failure in apply(&network.handlers[0], operations) {
         assert_eq!(failure["code"], "conflict", "{failure}");
     }
-    assert!(ip(&network.world, "-o link").contains("theirs@shoal-local"));
+    assert!(ip(&network.fixture, "-o link").contains("theirs@shoal-local"));
 }
 
 #[test]
@@ -47,19 +48,19 @@ fn only_the_bridges_and_ports_of_this_core_are_changed() {
     if !can_run("only_the_bridges_and_ports_of_this_core_are_changed") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let (one, other) = (world.handler(&h1, "h1"), world.handler(&h1, "other"));
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let (one, other) = (fixture.handler(&h1, "h1"), fixture.handler(&h1, "other"));
     let add = |device: &str| json!({"op": "host-bridge-add", "device": device, "address": "172.17.0.1/16", "mtu": 1400, "mode": "nat", "isolated": false});
     let remove = |device: &str| json!({"op": "host-bridge-remove", "device": device});
-    ip(&world, "link add docker0 type bridge");
+    ip(&fixture, "link add docker0 type bridge");
     apply_all(&other, json!([add("shoal0")]));
     apply_all(&one, json!([add("br-own")]));
     ip(
-        &world,
+        &fixture,
         "link add vethtap master br-own up type veth peer name guest",
     );
-    let before = ip(&world, "-o -4 address");
+    let before = ip(&fixture, "-o -4 address");
     let foreign_port = json!({"op": "host-endpoint-remove", "bridge": "br-own", "port": "vethtap"});
     let operations = json!([
         add("docker0"),
@@ -71,7 +72,7 @@ fn only_the_bridges_and_ports_of_this_core_are_changed() {
     for failure in apply(&one, operations) {
         assert_eq!(failure["code"], "conflict", "{failure}");
     }
-    assert_eq!(ip(&world, "-o -4 address"), before);
+    assert_eq!(ip(&fixture, "-o -4 address"), before);
     let settings =
         json!({"address": "172.17.0.1/16", "mtu": 1400, "mode": "nat", "isolated": false});
     assert_eq!(
@@ -79,7 +80,7 @@ fn only_the_bridges_and_ports_of_this_core_are_changed() {
         json!([{"device": "br-own", "settings": settings, "ports": []}])
     );
     apply_all(&one, json!([remove("br-own"), remove("br-own")]));
-    let left = ip(&world, "-o link");
+    let left = ip(&fixture, "-o link");
     let kept = ["docker0", "shoal0", "vethtap", "br-own"].map(|name| left.contains(name));
     assert_eq!(kept, [true, true, true, false]);
 }
@@ -91,12 +92,13 @@ fn routes_and_timeouts_of_the_operator_are_kept() {
     }
     const TIMEOUT: &str = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait";
     let network = Network::new(false);
-    let (world, handler, host) = (&network.world, &network.handlers[0], &network.hosts[0]);
+    let (fixture, handler, host) = (&network.fixture, &network.handlers[0], &network.hosts[0]);
     apply_all(handler, json!([remove_uplink("shoal001001")]));
     inside(host, || fs::write(TIMEOUT, "15"));
-    ip(world, "route add blackhole 10.0.9.0/24");
-    ip(world, "-6 route add blackhole fd00:9::/64");
-    let routes = || ip(world, "route show 10.0.9.0/24") + &ip(world, "-6 route show fd00:9::/64");
+    ip(fixture, "route add blackhole 10.0.9.0/24");
+    ip(fixture, "-6 route add blackhole fd00:9::/64");
+    let routes =
+        || ip(fixture, "route show 10.0.9.0/24") + &ip(fixture, "-6 route show fd00:9::/64");
     let before = routes();
     let ipv6 = json!({"op": "ipv6-add", "sandbox": "ov-1", "address": "fd00:9::1/64"});
     apply_all(handler, json!([uplink("shoal001001"), ipv6]));
@@ -114,15 +116,15 @@ fn foreign_files_in_the_namespace_directory_are_kept() {
     if !can_run("foreign_files_in_the_namespace_directory_are_kept") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let directory = world.directory("h1-netns");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let directory = fixture.directory("h1-netns");
     fs::create_dir_all(&directory).unwrap();
     let files = [("notes.txt", "text"), ("ov-notes", "text"), ("empty", "")];
     for (name, content) in files {
         fs::write(directory.join(name), content).unwrap();
     }
-    let handler = world.handler(&h1, "h1");
+    let handler = fixture.handler(&h1, "h1");
     apply_all(
         &handler,
         json!([{"op": "sandbox-remove", "sandbox": "ov-notes"}]),

@@ -1,4 +1,4 @@
-//! IPv6 of a network that one machine has for itself, on real namespaces.
+//! Tests IPv6 networks on real namespaces.
 
 mod common;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use std::io;
 
 #[test]
-fn containers_reach_each_other_and_the_world_and_are_reached_by_their_ports() {
+fn containers_have_ipv6_connectivity_egress_and_published_ports() {
     if !can_run("containers_reach_each_other_and_the_world_and_are_reached_by_their_ports") {
         return;
     }
@@ -17,7 +17,7 @@ fn containers_reach_each_other_and_the_world_and_are_reached_by_their_ports() {
     let [h1, h2] = &network.hosts;
     let [one, _] = &network.handlers;
     for (host, address) in [("h1", "fc01::1/64"), ("h2", "fc01::2/64")] {
-        let host = network.world.full_name(host);
+        let host = network.fixture.full_name(host);
         run(
             "ip",
             &["-n", &host, "addr", "add", address, "dev", "cable", "nodad"],
@@ -31,7 +31,7 @@ fn containers_reach_each_other_and_the_world_and_are_reached_by_their_ports() {
         {"op": "port-put", "protocol": "tcp", "port": 8080, "address": "::", "targets": [{"address": "fd00::2", "port": 80}]},
         {"op": "port-put", "protocol": "tcp", "port": 8081, "address": "fc01::1", "targets": [{"address": "fd00::3", "port": 80}]},
     ]);
-    // Twice: what is there stays.
+    // Apply twice, to check idempotency.
     for _ in 0..2 {
         apply_all(one, operations.clone());
     }
@@ -62,8 +62,8 @@ fn containers_reach_each_other_and_the_world_and_are_reached_by_their_ports() {
         let got = ask(client, "[fc01::1]:8080").unwrap_or_else(|error| panic!("{who}: {error}"));
         assert!(got.starts_with("c2 fd73:686f:616c::"), "{who}: {got}");
     }
-    // A neighbour of the machine that routes to it gets nowhere.
-    let outside = network.world.full_name("h2");
+    // A neighboring host with a route to the network still cannot reach it.
+    let outside = network.fixture.full_name("h2");
     run(
         "ip",
         &[
@@ -79,8 +79,8 @@ fn containers_reach_each_other_and_the_world_and_are_reached_by_their_ports() {
     );
     let refused = ask(h2, "[fd00::2]:80").unwrap_err();
     assert_eq!(refused.kind(), io::ErrorKind::TimedOut);
-    // Also a core that finds them knows them.
-    let found = network.world.handler(h1, "h1");
+    // A restarted core adopts the ports.
+    let found = network.fixture.handler(h1, "h1");
     for handler in [one, &found] {
         let dump = handler.network_dump().unwrap();
         assert_eq!(dump["sandboxes"][0]["ipv6"], "fd00::1/64");
@@ -102,7 +102,7 @@ fn containers_reach_each_other_and_the_world_and_are_reached_by_their_ports() {
 }
 
 #[test]
-fn what_cannot_be_published_is_told() {
+fn ports_that_cannot_be_published_are_reported() {
     if !can_run("what_cannot_be_published_is_told") {
         return;
     }
@@ -163,7 +163,7 @@ fn a_network_of_two_hosts_and_its_services_have_ipv6() {
             .map(|_| ask(network.container(client), "[fd00::64]:80").unwrap())
             .collect();
         answers.sort();
-        // A container that asks itself sees the gateway.
+        // A container that connects to itself sees the gateway as the client.
         let seen = if client == 2 { 1 } else { client };
         assert_eq!(
             answers,
@@ -193,7 +193,7 @@ fn a_network_of_two_hosts_and_its_services_have_ipv6() {
     assert_eq!(sandbox()["services"], json!([]));
 }
 
-/// A container of `Network` with IPv6, as if it were added anew.
+/// Builds the operation that adds a container of `Network` again, with IPv6.
 fn endpoint(number: usize) -> serde_json::Value {
     json!({"op": "endpoint-add", "sandbox": "ov-1", "port": format!("v{number}"), "containerId": format!("c{number}"), "name": "eth0",
         "address": format!("10.0.9.{number}/24"), "mac": format!("02:42:0a:00:09:{number:02x}"), "mtu": 1450, "gateway": "10.0.9.1",

@@ -1,24 +1,25 @@
-//! Interfaces beside one of the machine's own, on real namespaces: two hosts on a cable, and containers of the first that stand on it, too.
+//! Tests macvlan interfaces on real namespaces: two connected hosts, with containers of the first
+//! attached to the same link.
 
 mod common;
 
-use common::{World, apply, apply_all, can_run, inside, pings, run};
+use common::{Fixture, apply, apply_all, can_run, inside, pings, run};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A container's interface on `parent`, as 10.77.0.NUMBER.
+/// Builds the operation for a container's interface on `parent`, with the address 10.77.0.NUMBER.
 fn endpoint(number: u8, parent: Option<&str>, mode: &str) -> Value {
     json!({"op": "endpoint-add", "sandbox": "ov-1", "port": format!("v{number}"), "containerId": format!("c{number}"), "name": "eth0",
         "address": format!("10.77.0.{number}/24"), "mac": format!("02:42:0a:4d:00:{number:02x}"), "mtu": 65535, "gateway": null,
         "macvlan": {"parent": parent, "mode": mode}})
 }
 
-fn world() -> (World, PathBuf, PathBuf, [PathBuf; 2]) {
-    let mut world = World::new();
-    let (h1, h2) = world.two_hosts();
-    let containers = [11, 12].map(|number| world.namespace(&format!("c{number}")));
-    (world, h1, h2, containers)
+fn fixture() -> (Fixture, PathBuf, PathBuf, [PathBuf; 2]) {
+    let mut fixture = Fixture::new();
+    let (h1, h2) = fixture.two_hosts();
+    let containers = [11, 12].map(|number| fixture.namespace(&format!("c{number}")));
+    (fixture, h1, h2, containers)
 }
 
 fn links(namespace: &Path) -> String {
@@ -32,17 +33,17 @@ fn links(namespace: &Path) -> String {
 }
 
 #[test]
-fn containers_stand_beside_an_interface_of_the_machine() {
+fn containers_share_the_link_of_a_host_interface() {
     if !can_run("containers_stand_beside_an_interface_of_the_machine") {
         return;
     }
-    let (world, h1, h2, [c11, c12]) = world();
-    let handler = world.handler(&h1, "h1");
+    let (fixture, h1, h2, [c11, c12]) = fixture();
+    let handler = fixture.handler(&h1, "h1");
     run(
         "ip",
         &[
             "-n",
-            &world.full_name("h1"),
+            &fixture.full_name("h1"),
             "link",
             "set",
             "cable",
@@ -55,7 +56,7 @@ fn containers_stand_beside_an_interface_of_the_machine() {
         endpoint(11, Some("cable"), "bridge"),
         endpoint(12, Some("cable"), "bridge"),
     ]);
-    // Twice: what is there stays.
+    // Apply twice, to check idempotency.
     for _ in 0..2 {
         apply_all(&handler, operations.clone());
     }
@@ -83,7 +84,7 @@ fn containers_stand_beside_an_interface_of_the_machine() {
     // An interface that was deleted by hand is reported as missing.
     run(
         "ip",
-        &["-n", &world.full_name("c12"), "link", "del", "eth0"],
+        &["-n", &fixture.full_name("c12"), "link", "del", "eth0"],
     );
     assert_eq!(ports(), json!([]));
     apply_all(&handler, operations);
@@ -96,12 +97,12 @@ fn containers_stand_beside_an_interface_of_the_machine() {
 }
 
 #[test]
-fn a_network_without_a_parent_is_by_itself() {
+fn a_network_without_a_parent_is_isolated() {
     if !can_run("a_network_without_a_parent_is_by_itself") {
         return;
     }
-    let (world, h1, h2, [c11, c12]) = world();
-    let handler = world.handler(&h1, "h1");
+    let (fixture, h1, h2, [c11, c12]) = fixture();
+    let handler = fixture.handler(&h1, "h1");
     for (mode, reached) in [("bridge", true), ("private", false)] {
         apply_all(
             &handler,
@@ -122,12 +123,12 @@ fn a_network_without_a_parent_is_by_itself() {
 }
 
 #[test]
-fn a_container_has_the_whole_parent() {
+fn passthru_gives_a_container_the_whole_parent() {
     if !can_run("a_container_has_the_whole_parent") {
         return;
     }
-    let (world, h1, h2, [c11, _]) = world();
-    let handler = world.handler(&h1, "h1");
+    let (fixture, h1, h2, [c11, _]) = fixture();
+    let handler = fixture.handler(&h1, "h1");
     let first = endpoint(11, Some("cable"), "passthru");
     apply_all(
         &handler,
@@ -141,12 +142,12 @@ fn a_container_has_the_whole_parent() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_what_is_missing() {
     if !can_run("what_is_missing_is_named") {
         return;
     }
-    let (world, h1, _, _) = world();
-    let handler = world.handler(&h1, "h1");
+    let (fixture, h1, _, _) = fixture();
+    let handler = fixture.handler(&h1, "h1");
     apply_all(&handler, json!([{"op": "sandbox-add", "sandbox": "ov-1"}]));
     for (parent, missing) in [
         ("eth7", "eth7"),
@@ -163,13 +164,13 @@ fn what_is_missing_is_named() {
 }
 
 #[test]
-fn a_vlan_is_made_where_the_kernel_can_and_refused_by_name_elsewhere() {
+fn a_vlan_is_created_if_supported_and_named_in_the_error_otherwise() {
     if !can_run("a_vlan_is_made_where_the_kernel_can_and_refused_by_name_elsewhere") {
         return;
     }
-    let (world, h1, _, [c11, c12]) = world();
-    let handler = world.handler(&h1, "h1");
-    let name = world.full_name("h1");
+    let (fixture, h1, _, [c11, c12]) = fixture();
+    let handler = fixture.handler(&h1, "h1");
+    let name = fixture.full_name("h1");
     let vlan = [
         "-n", &name, "link", "add", "link", "cable", "name", "v9", "type", "vlan", "id", "9",
     ];

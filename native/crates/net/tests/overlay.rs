@@ -1,8 +1,8 @@
-//! Sandboxes on real namespaces: two hosts on a cable, containers on both.
+//! Tests sandboxes on real namespaces: two connected hosts with containers on both.
 
 mod common;
 
-use common::{World, apply, apply_all, can_run, inside, pings, run};
+use common::{Fixture, apply, apply_all, can_run, inside, pings, run};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,8 @@ use std::time::Instant;
 
 const VNI: u32 = 4097;
 
-/// The network of one host with the containers on it, and the peers at the other.
+/// Builds the operations for one host's network, with its local containers and its peers on the
+/// other host.
 fn network(local: &str, containers: &[(&str, u8)], remote: &str, peers: &[u8]) -> Value {
     let mut operations = vec![
         json!({"op": "sandbox-add", "sandbox": "ov-1"}),
@@ -44,14 +45,14 @@ fn containers_reach_each_other_over_vxlan() {
     if !can_run("containers_reach_each_other_over_vxlan") {
         return;
     }
-    let mut world = World::new();
-    let (h1, h2) = world.two_hosts();
+    let mut fixture = Fixture::new();
+    let (h1, h2) = fixture.two_hosts();
     let (c2, c3, c4) = (
-        world.namespace("c2"),
-        world.namespace("c3"),
-        world.namespace("c4"),
+        fixture.namespace("c2"),
+        fixture.namespace("c3"),
+        fixture.namespace("c4"),
     );
-    let (one, two) = (world.handler(&h1, "h1"), world.handler(&h2, "h2"));
+    let (one, two) = (fixture.handler(&h1, "h1"), fixture.handler(&h2, "h2"));
     let of_one = network("10.77.0.1", &[("c2", 2), ("c3", 3)], "10.77.0.2", &[4]);
     apply_all(&one, of_one.clone());
     apply_all(
@@ -83,7 +84,7 @@ fn containers_reach_each_other_over_vxlan() {
     );
     assert!(pings(&c2, "10.0.9.4", "56"), "again, nothing breaks");
 
-    let links = inside(&world.directory("h1-netns").join("ov-1"), || {
+    let links = inside(&fixture.directory("h1-netns").join("ov-1"), || {
         Ok(run("bridge", &["-d", "link"]))
     });
     assert_eq!(links.matches("learning off").count(), 3, "{links}");
@@ -98,14 +99,14 @@ fn containers_reach_each_other_over_vxlan() {
         "{addresses}"
     );
 
-    // A core that was killed and started again finds everything.
+    // A restarted core adopts everything.
     drop(one);
-    let one = world.handler(&h1, "h1");
+    let one = fixture.handler(&h1, "h1");
     assert_eq!(one.network_dump().unwrap(), wanted, "adopted");
     assert!(pings(&c4, "10.0.9.2", "56"), "adopted and working");
     apply_all(&one, of_one);
 
-    // A container moves: the address is at another node from one operation to the next.
+    // Move a container: a single operation points its address to another node.
     apply_all(
         &one,
         json!([{"op": "fdb-put", "sandbox": "ov-1", "mac": mac(4), "remote": "10.77.0.9"}]),
@@ -147,14 +148,14 @@ fn containers_reach_each_other_over_vxlan() {
         json!({"sandboxes": [], "bridges": [], "ports": []})
     );
     assert_eq!(
-        fs::read_dir(world.directory("h1-netns")).unwrap().count(),
+        fs::read_dir(fixture.directory("h1-netns")).unwrap().count(),
         0
     );
     assert!(!inside(&c3, || Ok(run("ip", &["-o", "link"]))).contains("eth0"));
     expect_free_vni(&one);
 }
 
-/// The VNI is free at once, under another name too.
+/// Asserts that the VNI can be reused immediately, even by a sandbox with another name.
 fn expect_free_vni(handler: &shoal_net::NetHandler) {
     for round in 0..5 {
         let sandbox = format!("again-{round}");
@@ -171,18 +172,18 @@ fn expect_free_vni(handler: &shoal_net::NetHandler) {
 }
 
 #[test]
-fn what_differs_is_mended() {
+fn drift_is_repaired() {
     if !can_run("what_differs_is_mended") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let c2 = world.namespace("c2");
-    let one = world.handler(&h1, "h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let c2 = fixture.namespace("c2");
+    let one = fixture.handler(&h1, "h1");
     let wanted = network("10.77.0.1", &[("c2", 2)], "10.77.0.2", &[4]);
     apply_all(&one, wanted.clone());
     let good = one.network_dump().unwrap();
-    let sandbox = world.directory("h1-netns").join("ov-1");
+    let sandbox = fixture.directory("h1-netns").join("ov-1");
     for damage in [
         &["link", "set", "vxlan0", "nomaster"][..],
         &["link", "set", "vxlan0", "down"],
@@ -202,7 +203,7 @@ fn what_differs_is_mended() {
         apply_all(&one, wanted.clone());
         assert_eq!(one.network_dump().unwrap(), good, "mended after {damage:?}");
     }
-    // Other settings under the same names replace.
+    // Different settings under the same names replace the existing devices.
     apply_all(
         &one,
         json!([
@@ -224,14 +225,14 @@ fn what_differs_is_mended() {
 }
 
 #[test]
-fn a_taken_vni_is_taken_back_or_its_holder_is_named() {
+fn a_vni_in_use_is_reclaimed_or_its_holder_is_named() {
     if !can_run("a_taken_vni_is_taken_back_or_its_holder_is_named") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let one = world.handler(&h1, "h1");
-    let host = world.full_name("h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let one = fixture.handler(&h1, "h1");
+    let host = fixture.full_name("h1");
     let add = |name: &str| {
         run(
             "ip",
@@ -286,13 +287,13 @@ fn a_taken_vni_is_taken_back_or_its_holder_is_named() {
 }
 
 #[test]
-fn failures_are_told_one_by_one_and_the_rest_is_done() {
+fn failures_are_reported_individually_and_other_operations_succeed() {
     if !can_run("failures_are_told_one_by_one_and_the_rest_is_done") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let one = world.handler(&h1, "h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let one = fixture.handler(&h1, "h1");
     let bridge =
         json!({"op": "bridge-add", "sandbox": "ov-1", "address": "10.0.9.1/24", "mtu": 1450});
     let table = [
@@ -385,16 +386,16 @@ fn failures_are_told_one_by_one_and_the_rest_is_done() {
 }
 
 #[test]
-fn files_that_pin_nothing_are_cleared() {
+fn files_without_a_mounted_namespace_are_removed() {
     if !can_run("files_that_pin_nothing_are_cleared") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let directory = world.directory("h1-netns");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let directory = fixture.directory("h1-netns");
     fs::create_dir_all(&directory).unwrap();
     fs::write(directory.join("ov-1"), "").unwrap();
-    let one = world.handler(&h1, "h1");
+    let one = fixture.handler(&h1, "h1");
     assert!(!directory.join("ov-1").exists());
     fs::write(directory.join("ov-1"), "").unwrap();
     assert_eq!(
@@ -402,12 +403,12 @@ fn files_that_pin_nothing_are_cleared() {
         json!({"sandboxes": [], "bridges": [], "ports": []})
     );
     apply_all(&one, network("10.77.0.1", &[], "10.77.0.2", &[]));
-    // The directory is made a mount once, however often a core starts.
+    // The directory is mounted only once, however often a core starts.
     for _ in 0..3 {
-        drop(world.handler(&h1, "h1"));
+        drop(fixture.handler(&h1, "h1"));
     }
     assert_eq!(mounts_at(&directory), 1);
-    // Somebody takes the pin away: the handler does not go on with the namespace it had.
+    // If another process unmounts the namespace, the handler stops using its cached handle.
     run("umount", &["-l", directory.join("ov-1").to_str().unwrap()]);
     assert_eq!(
         one.network_dump().unwrap(),
@@ -424,14 +425,14 @@ fn mounts_at(path: &Path) -> usize {
 }
 
 #[test]
-fn ten_thousand_peers_take_a_moment() {
+fn ten_thousand_peers_are_applied_quickly() {
     if !can_run("ten_thousand_peers_take_a_moment") {
         return;
     }
     const PEERS: u32 = 10_000;
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let one = world.handler(&h1, "h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let one = fixture.handler(&h1, "h1");
     apply_all(&one, network("10.77.0.1", &[], "10.77.0.2", &[]));
     let peer = |number: u32| {
         let [_, b, c, d] = number.to_be_bytes();
@@ -460,7 +461,8 @@ fn ten_thousand_peers_take_a_moment() {
         run();
         let took = start.elapsed();
         eprintln!("{what}: {:.1} ms", took.as_secs_f64() * 1000.0);
-        // The bar is 100 ms for a release build on a quiet machine; this only catches a cost per peer gone wrong.
+        // The target is 100 ms for a release build on an idle host. This limit only catches a large
+        // regression in the cost per peer.
         assert!(took.as_millis() < 3000, "{what} took {took:?}");
     };
     let (put, remove) = (

@@ -1,4 +1,4 @@
-//! Published ports on real namespaces.
+//! Tests published ports on real namespaces.
 
 mod common;
 
@@ -10,7 +10,7 @@ use std::io;
 use std::net::TcpListener;
 
 #[test]
-fn every_host_leads_to_every_task() {
+fn every_host_forwards_to_every_task() {
     if !can_run("every_host_leads_to_every_task") {
         return;
     }
@@ -56,7 +56,7 @@ fn every_host_leads_to_every_task() {
 }
 
 #[test]
-fn every_host_leads_to_every_task_with_the_client_s_address() {
+fn every_host_forwards_to_every_task_preserving_the_client_address() {
     if !can_run("every_host_leads_to_every_task_with_the_client_s_address") {
         return;
     }
@@ -70,7 +70,8 @@ fn every_host_leads_to_every_task_with_the_client_s_address() {
             {"op": "port-put", "protocol": "udp", "port": 5300, "targets": [{"address": "10.0.9.4", "port": 53}], "keepsClient": keeps_client},
         ]));
     };
-    // As the ingress network has it: its services have addresses, which need bridged packets filtered.
+    // Like the ingress network, this one has a service address, which requires filtering bridged
+    // packets.
     network.serve(&[]);
     publish(true);
     let [h1, h2] = &network.hosts;
@@ -78,7 +79,8 @@ fn every_host_leads_to_every_task_with_the_client_s_address() {
         ("another machine", h2.as_path(), "10.77.0.1", "10.77.0.2"),
         ("the other way", h1, "10.77.0.2", "10.77.0.1"),
         ("the machine itself", h1, "10.77.0.1", "10.77.0.1"),
-        // Loopback and containers have no address outside: the task sees the node's.
+        // Loopback and container addresses are not routable outside the host, so the task sees the
+        // node's address.
         ("its loopback address", h1, "127.0.0.1", "10.0.9.241"),
         (
             "a task itself",
@@ -107,7 +109,7 @@ fn every_host_leads_to_every_task_with_the_client_s_address() {
             "{who}"
         );
     }
-    // A flow of UDP from one port finds its way back by whichever host it came last.
+    // Replies in a UDP flow return through the host that its latest packet came through.
     let client = udp(h2, "10.77.0.2:5353");
     let mut buffer = [0; 8];
     for host in ["10.77.0.1:5300", "10.77.0.1:5300"] {
@@ -127,7 +129,7 @@ fn every_host_leads_to_every_task_with_the_client_s_address() {
 }
 
 #[test]
-fn a_task_on_this_machine_sees_the_client() {
+fn a_local_task_sees_the_client_address() {
     if !can_run("a_task_on_this_machine_sees_the_client") {
         return;
     }
@@ -144,7 +146,7 @@ fn a_task_on_this_machine_sees_the_client() {
 }
 
 #[test]
-fn a_port_belongs_to_one() {
+fn a_port_has_only_one_owner() {
     if !can_run("a_port_belongs_to_one") {
         return;
     }
@@ -164,7 +166,7 @@ fn a_port_belongs_to_one() {
     assert_eq!(one.network_dump().unwrap()["ports"], json!([]));
     assert!(ask(h1, "127.0.0.1:8000").unwrap().starts_with("own"));
     drop(server);
-    // Its last connections are still closing.
+    // The previous server's connections are still closing.
     apply_all(one, put(8000, "10.0.9.2"));
     let listen = |port: u16| inside(h1, || Ok(TcpListener::bind(("0.0.0.0", port)).map(drop)));
     apply_all(one, put(8001, "10.0.9.2"));
@@ -187,7 +189,7 @@ fn a_port_belongs_to_one() {
 }
 
 #[test]
-fn a_port_of_one_address_is_open_there_alone() {
+fn a_port_published_on_one_address_is_open_only_there() {
     if !can_run("a_port_of_one_address_is_open_there_alone") {
         return;
     }
@@ -209,8 +211,8 @@ fn a_port_of_one_address_is_open_there_alone() {
         let answer = ask(client, address).unwrap();
         assert!(answer.starts_with(name), "{address}: {answer}");
     }
-    // Two ports of one number are two, also for a core that finds them.
-    let found = network.world.handler(h1, "h1");
+    // The same number on two addresses is two separate ports, also after a restart of the core.
+    let found = network.fixture.handler(h1, "h1");
     for handler in [one, &found] {
         assert_eq!(
             handler.network_dump().unwrap()["ports"],
@@ -242,8 +244,8 @@ fn a_port_of_one_address_is_open_there_alone() {
     let refused = ask(h2, "10.77.0.1:8080").unwrap_err();
     assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     assert!(ask(h1, "127.0.0.1:8080").unwrap().starts_with("c3"));
-    // Nor does it open to a machine that sends packets for 127.0.0.1 here.
-    let name = network.world.full_name("h2");
+    // It is also unreachable for another host that routes 127.0.0.1 to this one.
+    let name = network.fixture.full_name("h2");
     run("ip", &["-n", &name, "addr", "flush", "dev", "lo"]);
     run(
         "ip",
@@ -256,7 +258,7 @@ fn a_port_of_one_address_is_open_there_alone() {
 }
 
 #[test]
-fn a_flow_of_udp_follows_its_port() {
+fn a_udp_flow_follows_changes_to_its_port() {
     if !can_run("a_flow_of_udp_follows_its_port") {
         return;
     }
@@ -266,7 +268,7 @@ fn a_flow_of_udp_follows_its_port() {
     let mut buffer = [0; 8];
     for (port, open_on) in [(5300, json!(null)), (5301, json!("10.77.0.1"))] {
         let at = format!("10.77.0.1:{port}");
-        // The flow is there before the port is.
+        // The flow exists before the port is published.
         client.send_to(b"early", &at).unwrap();
         for (task, address) in [(&c2, "10.0.9.2"), (&c4, "10.0.9.4"), (&c2, "10.0.9.2")] {
             apply_all(
@@ -283,7 +285,7 @@ fn a_flow_of_udp_follows_its_port() {
 }
 
 #[test]
-fn a_port_range_is_published_and_removed_around_a_port_that_fails() {
+fn one_failing_port_does_not_affect_the_rest_of_a_range() {
     if !can_run("a_port_range_is_published_and_removed_around_a_port_that_fails") {
         return;
     }

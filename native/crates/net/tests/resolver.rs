@@ -1,8 +1,9 @@
-//! The resolver on real namespaces: containers ask at 127.0.0.11, name servers answer in the host's.
+//! Tests the resolver on real namespaces. Containers query 127.0.0.11, and upstream servers run in
+//! the host's namespace.
 
 mod common;
 
-use common::{World, busybox, can_run, inside, run};
+use common::{Fixture, busybox, can_run, inside, run};
 use serde_json::{Value, json};
 use shoal_net::NetHandler;
 use std::io::{self, Read, Write};
@@ -54,12 +55,12 @@ fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(message)
 }
 
-/// Asks all questions on one TCP connection and gives the answers.
+/// Sends all queries on one TCP connection and returns the responses.
 fn tcp(container: &Path, packets: &[Vec<u8>]) -> Vec<Vec<u8>> {
     inside(container, || {
         let mut stream = TcpStream::connect("127.0.0.11:53")?;
         stream.set_read_timeout(Some(Duration::from_secs(6)))?;
-        // One byte at first: a question may come in pieces.
+        // Send one byte first, because a query may arrive in fragments.
         let all: Vec<u8> = packets.iter().flat_map(|packet| frame(packet)).collect();
         stream.write_all(&all[..1])?;
         stream.write_all(&all[1..])?;
@@ -68,8 +69,8 @@ fn tcp(container: &Path, packets: &[Vec<u8>]) -> Vec<Vec<u8>> {
     })
 }
 
-/// The answer code, whether it was cut, and the addresses.
-fn told(answer: &[u8]) -> (u8, bool, Vec<Ipv4Addr>) {
+/// Returns a response's code, truncation flag and addresses.
+fn parse_response(answer: &[u8]) -> (u8, bool, Vec<Ipv4Addr>) {
     let count = usize::from(u16::from_be_bytes([answer[6], answer[7]]));
     let question = 12 + answer[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
     let addresses = (0..count).map(|index| {
@@ -82,7 +83,7 @@ fn told(answer: &[u8]) -> (u8, bool, Vec<Ipv4Addr>) {
 }
 
 fn ask(container: &Path, name: &str, kind: u16) -> (u8, bool, Vec<Ipv4Addr>) {
-    told(&udp(container, &question(name, kind)).unwrap())
+    parse_response(&udp(container, &question(name, kind)).unwrap())
 }
 
 fn put(handler: &NetHandler, zones: Value, clients: Value) {
@@ -104,7 +105,8 @@ fn client(id: &str, upstreams: &[&str]) -> Value {
     json!([{"containerId": id, "networkIds": ["n1"], "upstreams": upstreams}])
 }
 
-/// A name server that answers every question with one code: with 0 it knows every name as 192.0.2.7. By UDP and TCP.
+/// A UDP and TCP name server that returns a fixed response code. With code 0, it resolves every
+/// name to 192.0.2.7.
 struct NameServer {
     stop: Arc<AtomicBool>,
     threads: Vec<thread::JoinHandle<()>>,
@@ -138,7 +140,7 @@ impl NameServer {
             let mut buffer = [0; 4096];
             while !stopped.load(Ordering::Relaxed) {
                 if let Ok((got, peer)) = socket.recv_from(&mut buffer) {
-                    // First a forgery: another id. It must not be taken for the answer.
+                    // First send a forged response with a different ID, which must be ignored.
                     let mut forged = known(&buffer[..got]);
                     forged[0] ^= 1;
                     socket.send_to(&forged, peer).unwrap();
@@ -183,10 +185,10 @@ fn containers_are_answered_across_restarts() {
     if !can_run("containers_are_answered_across_restarts") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let (c1, c2) = (world.namespace("c1"), world.namespace("c2"));
-    let handler = world.handler(&h1, "h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let (c1, c2) = (fixture.namespace("c1"), fixture.namespace("c2"));
+    let handler = fixture.handler(&h1, "h1");
     put(&handler, zone(&["10.0.9.2", "10.0.9.3"]), client("c1", &[]));
     let web = vec![Ipv4Addr::new(10, 0, 9, 2), Ipv4Addr::new(10, 0, 9, 3)];
     assert_eq!(ask(&c1, "web", A), (0, false, web.clone()));
@@ -211,7 +213,7 @@ fn containers_are_answered_across_restarts() {
     assert_eq!(
         answers
             .iter()
-            .map(|answer| told(answer).2.len())
+            .map(|answer| parse_response(answer).2.len())
             .collect::<Vec<_>>(),
         [100, 2, 0]
     );
@@ -223,28 +225,28 @@ fn containers_are_answered_across_restarts() {
         "{lookup:?}"
     );
 
-    // A container that starts after it was announced.
+    // This container starts after it was registered as a client.
     put(&handler, json!([]), client("late", &[]));
     run(
         "ip",
-        &["-n", &world.full_name("c2"), "link", "set", "lo", "up"],
+        &["-n", &fixture.full_name("c2"), "link", "set", "lo", "up"],
     );
     assert!(udp(&c2, &question("web", A)).is_err(), "not a client");
-    let late = world.namespace("late");
+    let late = fixture.namespace("late");
     handler.container_started("late");
     assert_eq!(ask(&late, "web", A).2, web);
 
     put(&handler, zone(&["10.0.9.9"]), json!([]));
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 9)]);
 
-    // The core is killed and started again: nobody needs to tell it anything.
+    // A restarted core answers from its saved tables, without an update.
     drop(handler);
     assert_eq!(
         udp(&c1, &question("web", A)).unwrap_err().kind(),
         io::ErrorKind::WouldBlock,
         "a question is not refused meanwhile, so that it is asked again"
     );
-    let handler = world.handler(&h1, "h1");
+    let handler = fixture.handler(&h1, "h1");
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 9)]);
     handler.container_started("c1");
     assert_eq!(ask(&late, "web", A).2, [Ipv4Addr::new(10, 0, 9, 9)]);
@@ -254,7 +256,8 @@ fn containers_are_answered_across_restarts() {
         .resolver(&json!({"zones": [], "clients": [], "removeZones": ["n1"], "removeClients": []}))
         .unwrap();
     assert_eq!(ask(&c1, "web", A).0, 2);
-    let saved = std::fs::read_to_string(world.directory("h1-state").join("resolver.json")).unwrap();
+    let saved =
+        std::fs::read_to_string(fixture.directory("h1-state").join("resolver.json")).unwrap();
     assert!(
         saved.contains("\"c1\"")
             && !saved.contains("late")
@@ -262,23 +265,23 @@ fn containers_are_answered_across_restarts() {
         "{saved}"
     );
 
-    // A file cut short is set aside.
+    // A truncated state file is renamed and ignored.
     drop(handler);
     std::fs::write(
-        world.directory("h1-state").join("resolver.json"),
+        fixture.directory("h1-state").join("resolver.json"),
         &saved[..saved.len() / 2],
     )
     .unwrap();
-    let handler = world.handler(&h1, "h1");
+    let handler = fixture.handler(&h1, "h1");
     assert!(
-        world
+        fixture
             .directory("h1-state")
             .join("resolver.json.unreadable")
             .exists()
     );
     put(&handler, zone(&["10.0.9.1"]), client("c1", &[]));
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 1)]);
-    // A wrong value keeps nobody from being answered.
+    // An invalid value does not prevent answering queries.
     put(&handler, json!([]), client("c1", &["no address"]));
     assert_eq!(ask(&c1, "web", A).2, [Ipv4Addr::new(10, 0, 9, 1)]);
     assert_eq!(ask(&c1, "nobody", A).0, 2);
@@ -286,17 +289,17 @@ fn containers_are_answered_across_restarts() {
 }
 
 #[test]
-fn other_names_are_asked_of_the_hosts_servers() {
+fn other_names_are_forwarded_to_the_hosts_servers() {
     if !can_run("other_names_are_asked_of_the_hosts_servers") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let (c1, c2) = (world.namespace("c1"), world.namespace("c2"));
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let (c1, c2) = (fixture.namespace("c1"), fixture.namespace("c2"));
     let _server = NameServer::start(&h1, "10.77.0.1:5353");
     let _silent = inside(&h1, || UdpSocket::bind("10.77.0.1:5354"));
-    let handler = world.handler(&h1, "h1");
-    // The first server is not there: its refusal makes the next one be asked at once.
+    let handler = fixture.handler(&h1, "h1");
+    // The first server is unreachable, so the next one is queried immediately.
     put(
         &handler,
         zone(&["10.0.9.2"]),
@@ -319,10 +322,11 @@ fn other_names_are_asked_of_the_hosts_servers() {
         "own names are not asked"
     );
     let answers = tcp(&c1, &[question("example.org", A)]);
-    assert_eq!(told(&answers[0]).2, foreign);
+    assert_eq!(parse_response(&answers[0]).2, foreign);
     let answer = udp(&c1, &question("example.org", A)).unwrap();
     assert_eq!(&answer[..2], &[0xab, 0xcd], "the client's own id");
-    // A server that does not answer: the client is told within the time that it waits, and nobody else waits with it.
+    // If a server does not respond, the client gets an error before its own timeout, and other
+    // queries are not delayed.
     let start = Instant::now();
     let c2 = &c2;
     thread::scope(|scope| {
@@ -339,17 +343,17 @@ fn other_names_are_asked_of_the_hosts_servers() {
 }
 
 #[test]
-fn a_server_that_refuses_is_followed_by_the_next() {
+fn a_refused_query_is_retried_on_the_next_server() {
     if !can_run("a_server_that_refuses_is_followed_by_the_next") {
         return;
     }
     const SERVER_FAILURE: u8 = 2;
     const NO_SUCH_NAME: u8 = 3;
     const REFUSED: u8 = 5;
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let c1 = world.namespace("c1");
-    let handler = world.handler(&h1, "h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let c1 = fixture.namespace("c1");
+    let handler = fixture.handler(&h1, "h1");
     let servers = [
         ("10.77.0.1:5301", SERVER_FAILURE),
         ("10.77.0.1:5302", REFUSED),
@@ -368,19 +372,19 @@ fn a_server_that_refuses_is_followed_by_the_next() {
         put(&handler, json!([]), client("c1", servers));
         assert_eq!(ask(&c1, "example.org", A).0, code, "{servers:?}");
         let by_tcp = tcp(&c1, &[question("example.org", A)]);
-        assert_eq!(told(&by_tcp[0]).0, code, "{servers:?} by TCP");
+        assert_eq!(parse_response(&by_tcp[0]).0, code, "{servers:?} by TCP");
     }
 }
 
 #[test]
-fn name_servers_run_in_containers_and_are_asked_there() {
+fn a_container_can_run_and_query_its_own_name_server() {
     if !can_run("name_servers_run_in_containers_and_are_asked_there") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let (c1, c2) = (world.namespace("c1"), world.namespace("c2"));
-    let (one, two) = (world.full_name("c1"), world.full_name("c2"));
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let (c1, c2) = (fixture.namespace("c1"), fixture.namespace("c2"));
+    let (one, two) = (fixture.full_name("c1"), fixture.full_name("c2"));
     run(
         "ip",
         &[
@@ -395,7 +399,7 @@ fn name_servers_run_in_containers_and_are_asked_there() {
         );
         run("ip", &["-n", container, "link", "set", "eth0", "up"]);
     }
-    let handler = world.handler(&h1, "h1");
+    let handler = fixture.handler(&h1, "h1");
     let mut asking = client("c1", &["10.5.0.2"]);
     asking[0]["inside"] = json!(true);
     put(&handler, zone(&["10.0.9.2"]), asking);
@@ -411,41 +415,44 @@ fn name_servers_run_in_containers_and_are_asked_there() {
         [Ipv4Addr::new(10, 0, 9, 2)],
         "the resolver answers beside it"
     );
-    assert_eq!(told(&tcp(&c2, &[question("web", A)])[0]).2.len(), 1);
+    assert_eq!(
+        parse_response(&tcp(&c2, &[question("web", A)])[0]).2.len(),
+        1
+    );
 }
 
 #[test]
-fn servers_of_a_users_choice_are_asked_from_inside() {
+fn user_specified_servers_are_queried_from_the_containers_namespace() {
     if !can_run("servers_of_a_users_choice_are_asked_from_inside") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
-    let c1 = world.namespace("c1");
-    let handler = world.handler(&h1, "h1");
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
+    let c1 = fixture.namespace("c1");
+    let handler = fixture.handler(&h1, "h1");
     let asked_from = |inside: bool| json!([{"containerId": "c1", "networkIds": ["n1"], "upstreams": ["127.0.0.1:5355"], "inside": inside}]);
-    // The first answer brings loopback up, which the server needs.
+    // Registering the client brings up the loopback device, which the server needs.
     put(&handler, zone(&["10.0.9.2"]), asked_from(true));
     let _server = NameServer::start(&c1, "127.0.0.1:5355");
     let foreign = vec![Ipv4Addr::new(192, 0, 2, 7)];
     assert_eq!(ask(&c1, "example.org", A), (0, false, foreign.clone()));
     let answers = tcp(&c1, &[question("example.org", A)]);
-    assert_eq!(told(&answers[0]).2, foreign);
+    assert_eq!(parse_response(&answers[0]).2, foreign);
     put(&handler, json!([]), asked_from(false));
     assert_eq!(ask(&c1, "example.org", A), (2, false, vec![]));
 }
 
 #[test]
-fn many_questions_at_once() {
+fn many_concurrent_queries_are_answered() {
     if !can_run("many_questions_at_once") {
         return;
     }
-    let mut world = World::new();
-    let (h1, _) = world.two_hosts();
+    let mut fixture = Fixture::new();
+    let (h1, _) = fixture.two_hosts();
     let containers: Vec<_> = (0..8)
-        .map(|number| world.namespace(&format!("c{number}")))
+        .map(|number| fixture.namespace(&format!("c{number}")))
         .collect();
-    let handler = world.handler(&h1, "h1");
+    let handler = fixture.handler(&h1, "h1");
     put(&handler, zone(&["10.0.9.2"]), json!([]));
     for number in 0..containers.len() {
         put(&handler, json!([]), client(&format!("c{number}"), &[]));
@@ -463,7 +470,7 @@ fn many_questions_at_once() {
                     for _ in 0..1000 {
                         socket.send(&packet)?;
                         let got = socket.recv(&mut buffer)?;
-                        assert_eq!(told(&buffer[..got]).0, 0);
+                        assert_eq!(parse_response(&buffer[..got]).0, 0);
                     }
                     Ok(())
                 });
@@ -471,7 +478,7 @@ fn many_questions_at_once() {
         }
     });
     eprintln!("8 containers, 8,000 questions: {:?}", start.elapsed());
-    // More connections than one may have: those over the limit are closed, the others work.
+    // Connections over the per-container limit are closed, and the others work.
     inside(&containers[0], || {
         let mut streams = (0..40)
             .map(|_| TcpStream::connect("127.0.0.11:53"))
@@ -493,8 +500,8 @@ fn held_lookups_are_not_refused_while_no_resolver_listens() {
     if !can_run("held_lookups_are_not_refused_while_no_resolver_listens") {
         return;
     }
-    let mut world = World::new();
-    let container = world.namespace("c1");
+    let mut fixture = Fixture::new();
+    let container = fixture.namespace("c1");
     assert!(
         busybox(&container, &["ip", "link", "set", "lo", "up"])
             .status

@@ -1,4 +1,4 @@
-//! Services' addresses and the way out, on real namespaces.
+//! Tests service virtual IPs and egress on real namespaces.
 
 mod common;
 
@@ -10,7 +10,7 @@ use std::io;
 const SERVICE: &str = "10.0.9.100";
 
 #[test]
-fn connections_go_to_the_backends_in_turn() {
+fn connections_are_balanced_round_robin() {
     if !can_run("connections_go_to_the_backends_in_turn") {
         return;
     }
@@ -38,7 +38,7 @@ fn connections_go_to_the_backends_in_turn() {
         answers.truncate(3);
         answers.sort();
         let wanted = [2, 3, 4].map(|backend| {
-            // A container that asks itself sees the gateway.
+            // A container that connects to itself sees the gateway as the client.
             let seen = if backend == client { 1 } else { client };
             format!("c{backend} 10.0.9.{seen}")
         });
@@ -47,7 +47,7 @@ fn connections_go_to_the_backends_in_turn() {
 }
 
 #[test]
-fn a_flow_of_udp_leaves_a_backend_that_is_removed() {
+fn a_udp_flow_leaves_a_removed_backend() {
     if !can_run("a_flow_of_udp_leaves_a_backend_that_is_removed") {
         return;
     }
@@ -72,7 +72,7 @@ fn a_flow_of_udp_leaves_a_backend_that_is_removed() {
 }
 
 #[test]
-fn containers_get_out_and_nobody_gets_in() {
+fn egress_works_and_inbound_connections_are_blocked() {
     if !can_run("containers_get_out_and_nobody_gets_in") {
         return;
     }
@@ -89,7 +89,7 @@ fn containers_get_out_and_nobody_gets_in() {
         "the host has no route to an overlay network"
     );
     // An earlier release added such a route. The next core removes it.
-    let first = network.world.full_name("h1");
+    let first = network.fixture.full_name("h1");
     let route = [
         "-n",
         &first,
@@ -103,11 +103,11 @@ fn containers_get_out_and_nobody_gets_in() {
     ];
     run("ip", &route);
     assert_eq!(ask(h1, "10.0.9.2:80").unwrap(), "c2 169.254.127.1");
-    drop(network.world.handler(h1, "h1"));
+    drop(network.fixture.handler(h1, "h1"));
     assert!(ask(h1, "10.0.9.2:80").is_err());
     run("ip", &route);
-    // A neighbour of the machine that routes to it gets nowhere, by neither address.
-    let host = network.world.full_name("h2");
+    // A neighboring host with a route to the network cannot reach it at either address.
+    let host = network.fixture.full_name("h2");
     for address in ["10.0.9.2", "169.254.100.1"] {
         let route = format!("{address}/32");
         run(

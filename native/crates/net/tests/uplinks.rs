@@ -1,4 +1,5 @@
-//! Uplinks as users ask for them, on real namespaces: a name of their choice, and containers that keep their own addresses on the way out.
+//! Tests uplink options on real namespaces: a custom device name, and routed mode, in which
+//! containers keep their own source addresses.
 
 mod common;
 
@@ -20,7 +21,7 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
     let [h1, h2] = &network.hosts;
     let [one, two] = &network.handlers;
     apply_all(two, json!([{"op": "sandbox-remove", "sandbox": "ov-1"}]));
-    // Without its VXLAN device the sandbox is a network of this node, to which the host has a route.
+    // Without its VXLAN device, the sandbox is a node-local network, to which the host has a route.
     let tunnel = common::busybox(&network.sandbox("h1"), &["ip", "link", "del", "vxlan0"]);
     assert!(tunnel.status.success());
     apply_all(
@@ -32,7 +33,7 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
         (&there["device"], &there["routed"]),
         (&json!("br.web"), &json!(true))
     );
-    let other = network.world.full_name("h2");
+    let other = network.fixture.full_name("h2");
     run(
         "ip",
         &[
@@ -77,7 +78,7 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
         "nobody comes in by the address itself"
     );
 
-    // Masquerade again: the machine's address hides the containers'.
+    // Switch back to masquerading, which replaces the containers' addresses with the host's.
     apply_all(
         one,
         json!([{"op": "uplink-remove", "sandbox": "ov-1", "device": "br.web"}, uplink("br.web", false)]),
@@ -87,7 +88,7 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
 }
 
 #[test]
-fn a_name_that_the_machine_has_is_refused() {
+fn a_device_name_in_use_on_the_host_is_rejected() {
     if !can_run("a_name_that_the_machine_has_is_refused") {
         return;
     }

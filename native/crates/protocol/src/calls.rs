@@ -1,18 +1,18 @@
-//! Requests, answers and events of one connection between shoald and the core, typed.
+//! The types of the requests, responses and events exchanged between shoald and the core.
 
 use crate::Failure;
 use crate::oci::{Process, Resources, Spec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The fields of every request; the rest of the frame is read by the call it names.
+/// The fields common to all requests. The rest of the frame depends on `call`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct RequestHeader {
     pub id: u64,
     pub call: CallName,
 }
 
-/// The calls, a closed set.
+/// The calls that the core supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CallName {
@@ -47,7 +47,7 @@ pub enum CallName {
 }
 
 impl CallName {
-    /// Whether a connection that begins with this call can become a stream.
+    /// Returns whether a connection that starts with this call can become a stream.
     pub fn is_stream(self) -> bool {
         matches!(
             self,
@@ -56,13 +56,14 @@ impl CallName {
     }
 }
 
-/// First frame of a connection.
+/// The first request on a connection.
 #[derive(Debug, Deserialize)]
 pub struct Hello {
     pub version: u32,
 }
 
-/// Body of create and run: everything that a container is made from; kept beside the container as its journal.
+/// The body of `create` and `run`. It fully describes a container, and is stored as the container's
+/// journal.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Create {
@@ -72,7 +73,7 @@ pub struct Create {
     pub log: Option<Log>,
     #[serde(default)]
     pub stdin: Stdin,
-    /// Size of the terminal at the start, when `spec.process.terminal`.
+    /// The initial terminal size, if `spec.process.terminal` is set.
     #[serde(default)]
     pub console_size: Option<ConsoleSize>,
     #[serde(default)]
@@ -81,39 +82,41 @@ pub struct Create {
     pub health: Option<Healthcheck>,
 }
 
-/// Standard input of a program: nothing, or the input of attached clients.
+/// How the standard input of a container is connected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stdin {
-    /// /dev/null.
+    /// Stdin is /dev/null.
     #[default]
     Closed,
-    /// A pipe that stays open when a client goes.
+    /// A pipe that stays open when a client disconnects.
     Open,
-    /// A pipe that is closed when the first attached client's input ends (docker's StdinOnce).
+    /// A pipe that closes when the first attached client closes its input (Docker's `StdinOnce`).
     Once,
 }
 
-/// Character cells of a terminal.
+/// The size of a terminal in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsoleSize {
     pub rows: u16,
     pub columns: u16,
 }
 
-/// Which system calls a container may make; what `spec.linux.seccomp` says counts when this is `unconfined`.
+/// The seccomp profile of a container. With `Unconfined`, `spec.linux.seccomp` applies if it is
+/// set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Seccomp {
-    /// Docker's default profile, by the container's capabilities.
+    /// Docker's default profile, adjusted to the container's capabilities.
     Default,
     #[default]
     Unconfined,
-    /// The text of a profile in docker's format.
+    /// A JSON profile in Docker's format.
     Profile(String),
 }
 
-/// How the health of a container is found out; docker's words and meanings. A number of 0 is docker's default.
+/// A health check, with the same fields and semantics as in Docker. A value of 0 selects Docker's
+/// default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Healthcheck {
@@ -131,12 +134,13 @@ pub struct Healthcheck {
 pub struct Rootfs {
     pub layers: Vec<String>,
     pub directory: String,
-    /// `upper` is the caller's: it may be there already, outlives the container, and what is written to it survives a crash of the machine.
+    /// Whether the caller owns `upper`. If so, it may already exist, it outlives the container, and
+    /// its contents survive a host crash.
     #[serde(default)]
     pub keep: bool,
 }
 
-/// A json-file log; `max_files` counts the current file.
+/// The settings of a json-file log. `max_files` includes the current file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Log {
@@ -145,10 +149,10 @@ pub struct Log {
     pub max_files: u32,
     #[serde(default)]
     pub mode: LogMode,
-    /// Room between the program and a slow disk in non-blocking mode, in bytes.
+    /// The size of the buffer used in non-blocking mode, in bytes.
     #[serde(default = "buffer_bytes_default")]
     pub max_buffer_bytes: u64,
-    /// Rotated files become `PATH.N.gz`.
+    /// Whether rotated files are compressed to `PATH.N.gz`.
     #[serde(default)]
     pub compress: bool,
     /// Written into every record as `attrs`.
@@ -166,7 +170,7 @@ pub struct JournalLog {
     pub fields: BTreeMap<String, String>,
 }
 
-/// Effect of a full log buffer: the program waits, or records are dropped and counted.
+/// Whether a slow log blocks the container, or causes records to be dropped and counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LogMode {
@@ -175,19 +179,19 @@ pub enum LogMode {
     NonBlocking,
 }
 
-/// Docker's max-buffer-size.
+/// Docker's default for `max-buffer-size`.
 fn buffer_bytes_default() -> u64 {
     1024 * 1024
 }
 
-/// Body of start, state, pids, execs, pause, resume and stats.
+/// The body of `start`, `state`, `pids`, `execs`, `pause`, `resume` and `stats`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ContainerRef {
     pub container_id: String,
 }
 
-/// Body of kill.
+/// The body of `kill`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Kill {
@@ -196,7 +200,7 @@ pub struct Kill {
     pub all: bool,
 }
 
-/// Body of delete.
+/// The body of `delete`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Delete {
@@ -204,12 +208,13 @@ pub struct Delete {
     pub force: bool,
 }
 
-/// Body of exec: an exec process in a running container. With a stream attached the connection becomes that stream.
+/// The body of `exec`, which starts a process in a running container. If any stream is attached,
+/// the connection then carries the streams.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Exec {
     pub container_id: String,
-    /// The caller's name for it; unique in the container.
+    /// An ID chosen by the caller, unique within the container.
     pub exec_id: String,
     pub process: Process,
     pub console_size: Option<ConsoleSize>,
@@ -219,13 +224,13 @@ pub struct Exec {
 }
 
 impl Exec {
-    /// Whether the caller's connection becomes the program's streams.
+    /// Returns whether the caller's connection carries any of the process's streams.
     pub fn attached(&self) -> bool {
         self.stdin || self.stdout || self.stderr
     }
 }
 
-/// Body of attach; the connection becomes the container's streams.
+/// The body of `attach`. The connection then carries the container's streams.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Attach {
@@ -235,7 +240,7 @@ pub struct Attach {
     pub stderr: bool,
 }
 
-/// Body of resize; without `exec_id` the container's own terminal.
+/// The body of `resize`. Without `exec_id`, it resizes the container's own terminal.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Resize {
@@ -245,7 +250,7 @@ pub struct Resize {
     pub columns: u16,
 }
 
-/// Body of update: limits that are null stay as they are.
+/// The body of `update`. Null limits are left unchanged.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Update {
@@ -253,40 +258,41 @@ pub struct Update {
     pub resources: Resources,
 }
 
-/// One exec as `execs` tells it; kept after its end until its container goes, the oldest ended ones first beyond a limit.
+/// An exec as reported by `execs`. A limited number of exited execs are kept, and the oldest is
+/// dropped first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExecState {
     pub exec_id: String,
-    /// In the core's pid namespace; 0 once it has ended.
+    /// The PID in the core's PID namespace, or 0 after the process has exited.
     pub pid: i32,
     pub started_at_ms: u64,
-    /// None while it runs.
+    /// `None` while the process is running.
     pub exit: Option<ExecExit>,
 }
 
-/// How an exec ended.
+/// The exit status of an exec.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExecExit {
-    /// 0..255; 128+signal when killed by one.
+    /// The exit code from 0 to 255, or 128 plus the signal number if a signal killed the process.
     pub exit_code: i32,
     pub signal: Option<String>,
     pub finished_at_ms: u64,
 }
 
-/// Outcome of health checks.
+/// The health of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Health {
     pub status: HealthStatus,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     pub failing_streak: u32,
-    /// The last ones, oldest first.
+    /// The most recent results, oldest first.
     pub results: Vec<HealthResult>,
 }
 
-/// Docker's three words.
+/// A health status, as in Docker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HealthStatus {
@@ -301,12 +307,12 @@ pub enum HealthStatus {
 pub struct HealthResult {
     pub started_at_ms: u64,
     pub ended_at_ms: u64,
-    /// -1 when it took too long or could not be started.
+    /// -1 if the check timed out or could not be started.
     pub exit_code: i32,
     pub output: String,
 }
 
-/// Where a container is in its life.
+/// The lifecycle state of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
@@ -316,35 +322,35 @@ pub enum Status {
     Stopped,
 }
 
-/// How a container ended.
+/// The exit status of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Exit {
-    /// 0..255; 128+signal when killed by one.
+    /// The exit code from 0 to 255, or 128 plus the signal number if a signal killed the process.
     pub exit_code: i32,
-    /// False when the monitor itself died and nobody could know.
+    /// False if the monitor died, so that the real exit code is unknown.
     pub exit_code_known: bool,
     pub signal: Option<String>,
     pub oom_killed: bool,
     pub finished_at_ms: u64,
 }
 
-/// One container as state and list tell it.
+/// A container as reported by `state` and `list`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Container {
     pub container_id: String,
     pub status: Status,
-    /// Init's pid in the core's pid namespace; 0 once stopped.
+    /// The PID of init in the core's PID namespace, or 0 once the container has stopped.
     pub pid: i32,
     pub created_at_ms: u64,
     pub started_at_ms: Option<u64>,
     pub exit: Option<Exit>,
-    /// None without a health check.
+    /// `None` if the container has no health check.
     pub health: Option<Health>,
 }
 
-/// Events, which the core sends without being asked.
+/// An event that the core pushes to its clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     tag = "event",
@@ -360,28 +366,28 @@ pub enum Event {
     Oom {
         container_id: String,
     },
-    /// `execs` has it too, for those who were away.
+    /// An exec has exited. A client that missed the event can get the result from `execs`.
     ExecExit {
         container_id: String,
         exec_id: String,
         #[serde(flatten)]
         exit: ExecExit,
     },
-    /// The status has changed; `state` has the results.
+    /// The health status has changed. The check results are available from `state`.
     Health {
         container_id: String,
         status: HealthStatus,
     },
 }
 
-/// Reads the body of a call.
+/// Parses the body of a call.
 pub fn parse<T: serde::de::DeserializeOwned>(call: &str, body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body)
         .map_err(|error| Failure::invalid(format!("reading the call {call}"), error.to_string()))
 }
 
-/// The bytes of an answer to request `id`.
-pub fn reply(id: u64, answer: &Result<serde_json::Value, Failure>) -> Vec<u8> {
+/// Serializes the response to request `id`.
+pub fn reply(id: u64, result: &Result<serde_json::Value, Failure>) -> Vec<u8> {
     #[derive(Serialize)]
     struct Reply<'a> {
         id: u64,
@@ -393,11 +399,11 @@ pub fn reply(id: u64, answer: &Result<serde_json::Value, Failure>) -> Vec<u8> {
     }
     let reply = Reply {
         id,
-        ok: answer.is_ok(),
-        value: answer.as_ref().ok(),
-        failure: answer.as_ref().err(),
+        ok: result.is_ok(),
+        value: result.as_ref().ok(),
+        failure: result.as_ref().err(),
     };
-    serde_json::to_vec(&reply).expect("answers are plain data with string keys")
+    serde_json::to_vec(&reply).expect("responses are plain data with string keys")
 }
 
 #[cfg(test)]

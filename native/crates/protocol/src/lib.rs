@@ -1,4 +1,5 @@
-//! Frames between shoald and the native core: u32 big-endian length + UTF-8 JSON (src/wire/native.ts is the other half).
+//! The protocol between shoald and the native core. Each frame is a big-endian u32 length followed
+//! by UTF-8 JSON. The TypeScript side is in src/wire/native.ts.
 
 pub mod calls;
 pub mod oci;
@@ -7,12 +8,12 @@ pub mod stats;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Write};
 
-/// Version said in the first frame by both sides.
+/// The protocol version that both sides exchange in `hello`.
 pub const VERSION: u32 = 1;
-/// Longest frame either side accepts.
+/// The maximum frame size that either side accepts.
 pub const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Kind of failure of a call; closed on both sides.
+/// The category of a failed call. Both sides define the same set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FailureCode {
@@ -24,7 +25,7 @@ pub enum FailureCode {
     System,
 }
 
-/// A call that did not work: what was being done, on which value, and why.
+/// A failed call. `doing` describes the operation and its subject, and `message` the cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub code: FailureCode,
@@ -33,43 +34,43 @@ pub struct Failure {
     pub doing: String,
 }
 
-/// Results of system calls and file operations, whose failure is to tell what was being done.
+/// Converts the error of a system call or file operation into a `Failure` that names the operation.
 pub trait Doing<T> {
-    /// `what` is written out for a failure only.
+    /// Attaches `operation` to an error. It is formatted only on failure.
     ///
     /// # Errors
-    /// The error of the result, with `what`.
-    fn doing(self, what: impl std::fmt::Display) -> Result<T, Failure>;
+    /// Returns the original error as a `Failure`.
+    fn doing(self, operation: impl std::fmt::Display) -> Result<T, Failure>;
 }
 
 impl<T, E: Into<io::Error>> Doing<T> for Result<T, E> {
-    fn doing(self, what: impl std::fmt::Display) -> Result<T, Failure> {
-        self.map_err(|error| Failure::io(what.to_string(), &error.into()))
+    fn doing(self, operation: impl std::fmt::Display) -> Result<T, Failure> {
+        self.map_err(|error| Failure::io(operation.to_string(), &error.into()))
     }
 }
 
 impl Failure {
-    /// A failure that the caller's value caused.
+    /// Creates a failure for an invalid value from the caller.
     pub fn invalid(doing: impl Into<String>, message: impl Into<String>) -> Self {
         Self::new(FailureCode::Invalid, doing, message)
     }
 
-    /// A failure of a value that is not there.
+    /// Creates a failure for something that does not exist.
     pub fn not_found(doing: impl Into<String>, message: impl Into<String>) -> Self {
         Self::new(FailureCode::NotFound, doing, message)
     }
 
-    /// A failure of a call that does not fit the state of things.
+    /// Creates a failure for a call that conflicts with the current state.
     pub fn conflict(doing: impl Into<String>, message: impl Into<String>) -> Self {
         Self::new(FailureCode::Conflict, doing, message)
     }
 
-    /// A failure of the machine.
+    /// Creates a failure for a problem on the host.
     pub fn system(doing: impl Into<String>, message: impl Into<String>) -> Self {
         Self::new(FailureCode::System, doing, message)
     }
 
-    /// A failure with a code and no errno.
+    /// Creates a failure with a code and no errno.
     pub fn new(code: FailureCode, doing: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -79,7 +80,7 @@ impl Failure {
         }
     }
 
-    /// A failed system call or file operation; ENOSPC and EDQUOT become `full`.
+    /// Creates a failure from an I/O error. ENOSPC and EDQUOT get the code `full`.
     pub fn io(doing: impl Into<String>, error: &io::Error) -> Self {
         const ENOSPC: i32 = 28;
         const EDQUOT: i32 = 122;
@@ -105,16 +106,17 @@ impl std::fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// The words of an error without Rust's `(os error 2)`, which neither runc nor dockerd shows. shoald tells some failures apart by these words.
+/// Returns an error's message without Rust's `(os error 2)` suffix, which neither runc nor dockerd
+/// shows. shoald matches on this text to distinguish some failures.
 pub fn describe(error: &io::Error) -> String {
     let text = error.to_string();
     match text.rsplit_once(" (os error ") {
-        Some((words, _)) if error.raw_os_error().is_some() => words.to_owned(),
+        Some((message, _)) if error.raw_os_error().is_some() => message.to_owned(),
         _ => text,
     }
 }
 
-/// The outcome of an operation for which a missing file means that there is nothing to do.
+/// Treats a "not found" error as success.
 pub fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -122,7 +124,7 @@ pub fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Reads one whole frame; `None` when the peer closed between frames.
+/// Reads one frame. Returns `None` if the peer closed the connection between frames.
 pub fn read_frame(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let mut header = [0u8; 4];
     match from.read_exact(&mut header[..1]) {

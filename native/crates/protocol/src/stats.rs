@@ -1,25 +1,27 @@
-//! Resource usage of a container at one moment, for `docker stats`. Counters count from the container's start.
+//! A snapshot of a container's resource usage, for `docker stats`. Counters are cumulative since
+//! the container started.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The answer of `stats`.
+/// The response to `stats`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Stats {
     pub read_at_ms: u64,
     pub cpu: Cpu,
-    /// Time of all processors of the machine together, idle or not, in nanoseconds: what `cpu.totalNs` is a part of.
+    /// The total time of all host CPUs, including idle time, in nanoseconds. CPU usage is
+    /// `cpu.total_ns` relative to this value.
     pub system_cpu_ns: u64,
     pub online_cpus: u32,
     pub memory: Memory,
     pub pids: Pids,
     pub block: Block,
-    /// Devices of the container's own network namespace, without `lo`.
+    /// The devices in the container's network namespace, except `lo`.
     pub networks: Vec<Network>,
 }
 
-/// Processor time, in nanoseconds.
+/// CPU usage. Times are in nanoseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cpu {
@@ -31,20 +33,20 @@ pub struct Cpu {
     pub throttled_periods: u64,
 }
 
-/// Memory, in bytes. What docker shows as used is `usage_bytes` less `inactive_file_bytes`.
+/// Memory usage in bytes. Docker displays `usage_bytes` minus `inactive_file_bytes`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Memory {
     pub usage_bytes: u64,
     pub inactive_file_bytes: u64,
-    /// The container's limit, or the machine's memory where that is less.
+    /// The container's limit, capped at the host's total memory.
     pub limit_bytes: u64,
     /// The kernel's `memory.stat`.
     #[serde(default)]
     pub details: BTreeMap<String, u64>,
 }
 
-/// Tasks; no limit is None.
+/// The number of processes and threads. `limit` is `None` if unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Pids {
@@ -62,7 +64,7 @@ pub struct Block {
     pub writes: u64,
 }
 
-/// One network device, seen from inside.
+/// The counters of one network device, from the container's point of view.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Network {

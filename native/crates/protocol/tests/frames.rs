@@ -1,4 +1,5 @@
-//! The frames of native/testdata, which the TypeScript side checks too, read by this side's types.
+//! Checks the Rust types against the frames in native/testdata, which the TypeScript tests also
+//! use.
 
 use serde_json::{Value, from_value, json, to_value};
 use shoal_protocol::calls::{
@@ -14,12 +15,12 @@ fn frames(name: &str) -> Vec<Value> {
     serde_json::from_str(&text).expect("a list of frames")
 }
 
-/// A value without the fields that say nothing: null, empty, zero and false are what an absent field is.
-fn saying(value: Value) -> Value {
+/// Removes the fields that are null, empty, zero or false, which are equivalent to absent ones.
+fn without_defaults(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .into_iter()
-            .map(|(key, field)| (key, saying(field)))
+            .map(|(key, field)| (key, without_defaults(field)))
             .filter(|(_, field)| {
                 ![
                     Value::Null,
@@ -32,13 +33,13 @@ fn saying(value: Value) -> Value {
                 .contains(field)
             })
             .collect(),
-        Value::Array(items) => items.into_iter().map(saying).collect(),
+        Value::Array(items) => items.into_iter().map(without_defaults).collect(),
         other => other,
     }
 }
 
 #[test]
-fn every_request_is_read_whole() {
+fn every_request_is_parsed_completely() {
     let requests = frames("requests.json");
     assert_eq!(requests.len(), 28, "one for each call");
     for request in requests {
@@ -51,8 +52,8 @@ fn every_request_is_read_whole() {
                 back["id"] = request["id"].clone();
                 back["call"] = request["call"].clone();
                 assert_eq!(
-                    saying(back),
-                    saying(request.clone()),
+                    without_defaults(back),
+                    without_defaults(request.clone()),
                     "nothing of a create is lost"
                 );
                 Ok(())
@@ -76,7 +77,7 @@ fn every_request_is_read_whole() {
 }
 
 #[test]
-fn every_reply_is_written_as_the_fixture_has_it() {
+fn every_reply_serializes_like_the_fixture() {
     for wanted in frames("replies.json") {
         let id = wanted["id"].as_u64().expect("id");
         let answer = if wanted["ok"] == true {
@@ -101,7 +102,7 @@ fn every_reply_is_written_as_the_fixture_has_it() {
 }
 
 #[test]
-fn every_event_goes_there_and_back() {
+fn every_event_round_trips() {
     for wanted in frames("events.json") {
         let event: Event = from_value(wanted.clone()).expect("event");
         assert_eq!(to_value(event).expect("json"), wanted);
@@ -109,7 +110,7 @@ fn every_event_goes_there_and_back() {
 }
 
 #[test]
-fn frames_keep_their_borders_and_refuse_what_is_too_long() {
+fn frames_keep_their_boundaries_and_oversized_ones_are_rejected() {
     let mut wire = Vec::new();
     for body in [&b"{}"[..], b"", b"[1]"] {
         write_frame(&mut wire, body).expect("written");

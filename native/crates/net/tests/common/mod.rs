@@ -1,6 +1,7 @@
-//! Network namespaces for tests: made with a prefix of their own, removed with all that was pinned.
+//! Test helpers that create uniquely named network namespaces, and remove them along with any
+//! pinned sandboxes.
 
-#![allow(dead_code, reason = "each test file uses a part of it")]
+#![allow(dead_code, reason = "each test file uses only some of the helpers")]
 
 pub mod network;
 pub mod servers;
@@ -16,13 +17,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
 /// One test's namespaces and directories.
-pub struct World {
+pub struct Fixture {
     prefix: String,
     namespaces: Vec<String>,
     directory: PathBuf,
 }
 
-/// Whether real namespaces can be made; says loudly that a test is skipped when not.
+/// Returns whether real namespaces can be created, and prints a skip notice if not.
 pub fn can_run(test: &str) -> bool {
     // SAFETY: no pointers.
     let root = unsafe { libc::geteuid() } == 0;
@@ -34,7 +35,7 @@ pub fn can_run(test: &str) -> bool {
     root && tools
 }
 
-impl World {
+impl Fixture {
     pub fn new() -> Self {
         let prefix = format!(
             "shnt-{}-{}",
@@ -50,7 +51,7 @@ impl World {
         }
     }
 
-    /// Adds a namespace and gives its file.
+    /// Creates a namespace and returns its path.
     pub fn namespace(&mut self, name: &str) -> PathBuf {
         let full = format!("{}-{name}", self.prefix);
         run("ip", &["netns", "add", &full]);
@@ -58,7 +59,8 @@ impl World {
         Path::new("/run/netns").join(full)
     }
 
-    /// Two hosts, `h1` and `h2`, with 10.77.0.1 and 10.77.0.2 on a cable between them.
+    /// Creates two hosts, `h1` and `h2`, connected by a veth pair with the addresses 10.77.0.1 and
+    /// 10.77.0.2.
     pub fn two_hosts(&mut self) -> (PathBuf, PathBuf) {
         let hosts = (self.namespace("h1"), self.namespace("h2"));
         let (one, two) = (format!("{}-h1", self.prefix), format!("{}-h2", self.prefix));
@@ -85,7 +87,8 @@ impl World {
         self.directory.join(name)
     }
 
-    /// The handler of a host, as a core that runs there has it. Containers are the world's namespaces.
+    /// Creates the network handler that a core on this host would have. The fixture's namespaces
+    /// act as containers.
     pub fn handler(&self, host: &Path, name: &str) -> NetHandler {
         let prefix = self.prefix.clone();
         let config = NetConfig {
@@ -105,7 +108,7 @@ impl World {
     }
 }
 
-impl Drop for World {
+impl Drop for Fixture {
     fn drop(&mut self) {
         for entry in fs::read_dir(&self.directory)
             .into_iter()
@@ -128,9 +131,9 @@ impl Drop for World {
     }
 }
 
-/// Runs a thing inside a namespace and expects it to work.
-pub fn inside<T: Send>(path: &Path, visit: impl FnOnce() -> io::Result<T> + Send) -> T {
-    namespace::inside(&namespace::open(path).unwrap(), visit).unwrap()
+/// Runs a closure inside a namespace and asserts that it succeeds.
+pub fn inside<T: Send>(path: &Path, action: impl FnOnce() -> io::Result<T> + Send) -> T {
+    namespace::inside(&namespace::open(path).unwrap(), action).unwrap()
 }
 
 pub fn run(program: &str, arguments: &[&str]) -> String {
@@ -150,14 +153,14 @@ pub fn busybox(path: &Path, arguments: &[&str]) -> Output {
     })
 }
 
-/// Whether one ping is answered.
+/// Returns whether a single ping gets a reply.
 pub fn pings(from: &Path, to: &str, payload: &str) -> bool {
     busybox(from, &["ping", "-c", "1", "-W", "2", "-s", payload, to])
         .status
         .success()
 }
 
-/// Applies operations and gives the failures.
+/// Applies operations and returns their failures.
 pub fn apply(handler: &NetHandler, operations: Value) -> Vec<Value> {
     let count = operations.as_array().unwrap().len();
     let answer = handler.network(&json!({ "ops": operations })).unwrap();
@@ -166,7 +169,7 @@ pub fn apply(handler: &NetHandler, operations: Value) -> Vec<Value> {
     failures
 }
 
-/// Applies operations that must all work.
+/// Applies operations and asserts that all succeed.
 pub fn apply_all(handler: &NetHandler, operations: Value) {
     for (index, failure) in apply(handler, operations.clone()).iter().enumerate() {
         assert!(failure.is_null(), "{}: {failure}", operations[index]);

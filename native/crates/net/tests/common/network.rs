@@ -1,6 +1,7 @@
-//! One network over two hosts on a cable, with an uplink on each: containers 2 and 3 are on the first host, 4 and 5 on the second.
+//! A test network that spans two connected hosts, each with an uplink. Containers 2 and 3 are on
+//! the first host, and 4 and 5 on the second.
 
-use super::{World, apply_all, run};
+use super::{Fixture, apply_all, run};
 use serde_json::{Value, json};
 use shoal_net::NetHandler;
 use std::path::{Path, PathBuf};
@@ -9,8 +10,9 @@ pub struct Network {
     pub hosts: [PathBuf; 2],
     pub containers: [PathBuf; 4],
     pub handlers: [NetHandler; 2],
-    /// Last: it removes what the others use.
-    pub world: World,
+    /// Declared last so that it is dropped last, because it removes the namespaces that the other
+    /// fields use.
+    pub fixture: Fixture,
 }
 
 fn mac(number: usize) -> String {
@@ -18,14 +20,15 @@ fn mac(number: usize) -> String {
 }
 
 impl Network {
-    /// With `masquerade` it is as the ingress network: each host has a bridge address of its own, 10.0.9.241 and 10.0.9.242.
+    /// Creates the network. With `masquerade`, it resembles the ingress network: each host has its
+    /// own bridge address, 10.0.9.241 or 10.0.9.242.
     pub fn new(masquerade: bool) -> Self {
-        let mut world = World::new();
-        let (h1, h2) = world.two_hosts();
-        let containers = [2, 3, 4, 5].map(|number| world.namespace(&format!("c{number}")));
-        let handlers = [world.handler(&h1, "h1"), world.handler(&h2, "h2")];
+        let mut fixture = Fixture::new();
+        let (h1, h2) = fixture.two_hosts();
+        let containers = [2, 3, 4, 5].map(|number| fixture.namespace(&format!("c{number}")));
+        let handlers = [fixture.handler(&h1, "h1"), fixture.handler(&h2, "h2")];
         for number in 2..6 {
-            let container = world.full_name(&format!("c{number}"));
+            let container = fixture.full_name(&format!("c{number}"));
             run("ip", &["-n", &container, "link", "set", "lo", "up"]);
         }
         for (at, handler) in handlers.iter().enumerate() {
@@ -35,11 +38,11 @@ impl Network {
             hosts: [h1, h2],
             containers,
             handlers,
-            world,
+            fixture,
         }
     }
 
-    /// Gives the service 10.0.9.100 these backends on both hosts.
+    /// Sets the backends of the service 10.0.9.100 on both hosts.
     pub fn serve(&self, backends: &[&str]) {
         self.both(
             json!([{"op": "service-put", "sandbox": "ov-1", "address": "10.0.9.100", "backends": backends}]),
@@ -57,10 +60,10 @@ impl Network {
         );
     }
 
-    /// Has the other host find a container, or no longer: as when it comes and goes.
-    pub fn tell_of(&self, number: usize, there: bool) {
+    /// Adds or removes the other host's peer entries for a container, as when it starts or stops.
+    pub fn set_peer(&self, number: usize, is_present: bool) {
         let address = format!("10.0.9.{number}");
-        let operation = if there {
+        let operation = if is_present {
             json!({"op": "neighbour-put", "sandbox": "ov-1", "address": address, "mac": mac(number)})
         } else {
             json!({"op": "neighbour-remove", "sandbox": "ov-1", "address": address})
@@ -75,7 +78,9 @@ impl Network {
     }
 
     pub fn sandbox(&self, host: &str) -> PathBuf {
-        self.world.directory(&format!("{host}-netns")).join("ov-1")
+        self.fixture
+            .directory(&format!("{host}-netns"))
+            .join("ov-1")
     }
 
     pub fn container(&self, number: usize) -> &Path {

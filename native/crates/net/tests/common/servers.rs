@@ -1,4 +1,5 @@
-//! Servers and clients inside namespaces. A server tells its name and who asks.
+//! Test servers and clients inside namespaces. A server responds with its name and the client's
+//! address.
 
 use super::inside;
 use std::io::{self, Read, Write};
@@ -22,7 +23,7 @@ impl Server {
         Self::start_on(namespace, "0.0.0.0", name, port)
     }
 
-    /// On one address, or on `::` for all.
+    /// Starts a server on one address, or on all of them with `::`.
     pub fn start_on(namespace: &Path, address: &str, name: &str, port: u16) -> Self {
         let listener = inside(namespace, || TcpListener::bind((address, port)));
         let (accepting, name) = (listener.try_clone().unwrap(), name.to_owned());
@@ -40,23 +41,25 @@ impl Server {
 }
 
 impl Server {
-    /// Ends once everybody who reached it has been answered. No new clients may be sent to it any more.
+    /// Stops the server after it has answered all queued clients. No new clients may be routed to
+    /// it.
     pub fn finish(self) {
         let port = self.listener.local_addr().unwrap().port();
-        // The last question is answered last.
+        // Connections are served in order, so once this one is answered, all earlier ones have
+        // been.
         ask(&self.namespace, &format!("127.0.0.1:{port}")).unwrap();
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // SAFETY: no pointers; it ends the accept that the thread waits in.
+        // SAFETY: no pointers are passed. The shutdown interrupts the thread's `accept`.
         unsafe { libc::shutdown(self.listener.as_raw_fd(), libc::SHUT_RDWR) };
         self.thread.take().unwrap().join().unwrap();
     }
 }
 
-/// Answer of a server to a client in a namespace, or why there is none.
+/// Connects from a namespace to a server and returns its response.
 pub fn ask(from: &Path, to: &str) -> io::Result<String> {
     let to: SocketAddr = to.parse().unwrap();
     inside(from, || {
@@ -71,7 +74,7 @@ pub fn ask(from: &Path, to: &str) -> io::Result<String> {
     })
 }
 
-/// A UDP socket inside a namespace.
+/// Binds a UDP socket inside a namespace.
 pub fn udp(namespace: &Path, address: &str) -> UdpSocket {
     let socket = inside(namespace, || UdpSocket::bind(address));
     socket.set_read_timeout(Some(WAIT)).unwrap();

@@ -1,39 +1,40 @@
-//! How a field of a configuration is read: absent and null are the default, and numbers may be as JavaScript writes them.
+//! Deserializes the fields of an OCI configuration. Absent and null fields get their default value,
+//! and numbers may be rounded as JavaScript writes them.
 
 use serde::de::{Deserialize, Deserializer, Error, Unexpected, Visitor};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Largest whole number that a double holds exactly with all its neighbours.
+/// JavaScript's `Number.MAX_SAFE_INTEGER`, up to which a double represents every integer exactly.
 const SAFE_INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
 
-/// A value that a configuration may hold.
+/// A type that can be a field of a configuration.
 pub trait Field: Sized {
-    /// Reads the value itself, which is not null.
+    /// Deserializes a non-null value.
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error>;
 }
 
-/// Reads a field; null is the default.
+/// Deserializes a field, mapping null to the default value.
 pub fn read_or_default<'de, D: Deserializer<'de>, T: Field + Default>(
     from: D,
 ) -> Result<T, D::Error> {
-    Ok(Option::<Read<T>>::deserialize(from)?.map_or_else(T::default, |read| read.0))
+    Ok(Option::<FieldValue<T>>::deserialize(from)?.map_or_else(T::default, |read| read.0))
 }
 
-/// Whether a field says nothing, so that it is left out when written.
+/// Returns whether a field has its default value, in which case it is not serialized.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-struct Read<T>(T);
+struct FieldValue<T>(T);
 
-impl<'de, T: Field> Deserialize<'de> for Read<T> {
+impl<'de, T: Field> Deserialize<'de> for FieldValue<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         T::read(from).map(Self)
     }
 }
 
-macro_rules! plain {
+macro_rules! impl_field_via_deserialize {
     ($($kind:ty),*) => {$(
         impl Field for $kind {
             fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -42,7 +43,7 @@ macro_rules! plain {
         }
     )*};
 }
-plain!(bool, u16, u32, i32, String);
+impl_field_via_deserialize!(bool, u16, u32, i32, String);
 
 impl<T: Field> Field for Option<T> {
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -52,7 +53,7 @@ impl<T: Field> Field for Option<T> {
 
 impl<T: Field> Field for Vec<T> {
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Ok(Vec::<Read<T>>::deserialize(from)?
+        Ok(Vec::<FieldValue<T>>::deserialize(from)?
             .into_iter()
             .map(|read| read.0)
             .collect())
@@ -61,19 +62,20 @@ impl<T: Field> Field for Vec<T> {
 
 impl<T: Field> Field for BTreeMap<String, T> {
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Ok(BTreeMap::<String, Read<T>>::deserialize(from)?
+        Ok(BTreeMap::<String, FieldValue<T>>::deserialize(from)?
             .into_iter()
             .map(|(key, read)| (key, read.0))
             .collect())
     }
 }
 
-/// A whole number, also as JavaScript writes it: 2^63 and 2^64 come out of a double rounded up by one.
-struct Whole {
+/// Deserializes an integer. It also accepts the limits of 64-bit integers as JavaScript writes
+/// them, rounded up to 2^63 and 2^64.
+struct IntegerVisitor {
     expected: &'static str,
 }
 
-impl Visitor<'_> for Whole {
+impl Visitor<'_> for IntegerVisitor {
     type Value = i128;
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.expected)
@@ -103,26 +105,26 @@ impl Visitor<'_> for Whole {
 impl Field for i128 {
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let expected = "a whole number";
-        from.deserialize_any(Whole { expected })
+        from.deserialize_any(IntegerVisitor { expected })
     }
 }
 
 impl Field for u64 {
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let expected = "a whole number that is not negative";
-        let value = from.deserialize_any(Whole { expected })?;
+        let value = from.deserialize_any(IntegerVisitor { expected })?;
         if value < 0 {
             let found = Unexpected::Signed(i64::try_from(value).unwrap_or(i64::MIN));
             return Err(D::Error::invalid_value(found, &expected));
         }
-        // JavaScript rounds the largest numbers up, out of the range: they mean the largest one.
+        // JavaScript rounds `u64::MAX` up and out of range, so clamp the value.
         Ok(Self::try_from(value).unwrap_or(Self::MAX))
     }
 }
 
 impl Field for i64 {
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        // The largest as JavaScript writes it.
+        // `i64::MAX` as JavaScript writes it.
         const ROUNDED_MAX: i128 = 9_223_372_036_854_776_000;
         let value = i128::read(from)?;
         let exact = if value <= ROUNDED_MAX {
@@ -134,21 +136,22 @@ impl Field for i64 {
     }
 }
 
-/// A resource limit: negative, or too large for a u64 (as JavaScript writes 2^64), means no limit.
+/// Deserializes a resource limit. A value that is negative or too large for a u64 means unlimited.
 pub fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     Ok(u64::try_from(i128::read(from)?).unwrap_or(u64::MAX))
 }
 
-/// 64 bits: a negative number is its two's complement, null is 0.
+/// Deserializes a 64-bit pattern. A negative number is read as its two's complement, and null as 0.
 pub fn wrapping<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    let value = Option::<Read<i128>>::deserialize(from)?.map_or(0, |read| read.0);
+    let value = Option::<FieldValue<i128>>::deserialize(from)?.map_or(0, |read| read.0);
     Ok(match i64::try_from(value) {
         Ok(value) => value.cast_unsigned(),
         Err(_) => u64::try_from(value).unwrap_or(u64::MAX),
     })
 }
 
-/// Declares a part of the configuration: every field may be absent or null, and unknown ones are ignored.
+/// Declares a struct of the configuration. Every field may be absent or null, and unknown fields
+/// are ignored.
 macro_rules! part {
     ($(#[$meta:meta])* pub struct $name:ident { $($(#[$field_meta:meta])* pub $field:ident: $kind:ty,)* }) => {
         $(#[$meta])*

@@ -1,11 +1,12 @@
-//! Programs of the host that are run at points of a container's life (config.md "POSIX-platform Hooks").
+//! Hooks, which run at defined points in a container's lifecycle (config.md "POSIX-platform
+//! Hooks").
 
 use super::field::part;
 
 part! {
-    /// In the order of the container's life; each list in its own order.
+    /// The hooks for each lifecycle point, in lifecycle order. Each list runs in order.
     pub struct Hooks {
-        /// Deprecated by the specification, still used; run just before `create_runtime`.
+        /// Deprecated by the specification but still in use. They run just before `create_runtime`.
         pub prestart: Vec<Hook>,
         pub create_runtime: Vec<Hook>,
         pub create_container: Vec<Hook>,
@@ -16,12 +17,12 @@ part! {
 }
 
 part! {
-    /// One program; `args` includes its own name, `env` is all of its environment.
+    /// A hook command. `args` includes the program name, and `env` is its entire environment.
     pub struct Hook {
         pub path: String,
         pub args: Vec<String>,
         pub env: Vec<String>,
-        /// Seconds after which it is killed and counts as failed.
+        /// The timeout in seconds, after which the hook is killed and fails.
         pub timeout: Option<i64>,
     }
 }

@@ -10,10 +10,10 @@ part! {
         pub namespaces: Vec<Namespace>,
         pub uid_mappings: Vec<IdMapping>,
         pub gid_mappings: Vec<IdMapping>,
-        /// By clock: `boottime`, `monotonic`.
+        /// The offsets by clock name: `boottime` or `monotonic`.
         pub time_offsets: BTreeMap<String, TimeOffset>,
         pub devices: Vec<Device>,
-        /// By the interface's name on the host.
+        /// The devices to move into the container, by their name on the host.
         pub net_devices: BTreeMap<String, NetDevice>,
         pub resources: Resources,
         pub cgroups_path: String,
@@ -30,7 +30,7 @@ part! {
 }
 
 part! {
-    /// A namespace to make (no path) or to join.
+    /// A namespace to create, or to join if `path` is set.
     pub struct Namespace {
         #[serde(rename = "type")]
         pub kind: String,
@@ -39,7 +39,7 @@ part! {
 }
 
 part! {
-    /// How far a clock of a time namespace is from the host's.
+    /// The offset of a time namespace's clock from the host's.
     pub struct TimeOffset {
         pub secs: i64,
         pub nanosecs: u32,
@@ -47,7 +47,7 @@ part! {
 }
 
 part! {
-    /// A device node; type is `c`, `b`, `u` (unbuffered character) or `p` (fifo).
+    /// A device node. Its type is `c`, `b`, `u` (unbuffered character) or `p` (FIFO).
     pub struct Device {
         pub path: String,
         #[serde(rename = "type")]
@@ -63,13 +63,13 @@ part! {
 part! {
     /// A network interface of the host that moves into the container.
     pub struct NetDevice {
-        /// Its name in the container; the host's when empty.
+        /// The name in the container. If empty, the host's name is kept.
         pub name: String,
     }
 }
 
 part! {
-    /// Intel's (and others') cache and memory bandwidth allocation.
+    /// Cache and memory bandwidth allocation (Intel RDT and compatible features).
     pub struct IntelRdt {
         #[serde(rename = "closID")]
         pub clos_id: String,
@@ -86,7 +86,7 @@ part! {
 }
 
 part! {
-    /// NUMA policy, as set_mempolicy(2) takes it; `nodes` is a list (`0-3,7`).
+    /// The NUMA policy for set_mempolicy(2). `nodes` is a list such as `0-3,7`.
     pub struct MemoryPolicy {
         pub mode: String,
         pub nodes: String,
@@ -95,7 +95,7 @@ part! {
 }
 
 part! {
-    /// Execution domain, as personality(2) takes it: `LINUX` or `LINUX32`.
+    /// The execution domain for personality(2): `LINUX` or `LINUX32`.
     pub struct Personality {
         pub domain: String,
         pub flags: Vec<String>,

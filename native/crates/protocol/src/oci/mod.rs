@@ -1,4 +1,5 @@
-//! An OCI runtime-spec 1.x configuration (config.md, config-linux.md), typed; unknown fields are ignored, absent and null are alike.
+//! The types of an OCI runtime-spec 1.x configuration (config.md, config-linux.md). Unknown fields
+//! are ignored, and null is treated as absent.
 
 mod field;
 mod hooks;
@@ -24,13 +25,13 @@ use crate::Failure;
 use field::part;
 use std::collections::BTreeMap;
 
-/// The version of the specification that is implemented, as `state` and `features` tell it.
+/// The implemented version of the specification, which `state` and `features` report.
 pub const VERSION: &str = "1.2.1";
-/// The oldest version whose configurations are understood.
+/// The oldest supported version of the specification.
 pub const VERSION_MIN: &str = "1.0.0";
 
 part! {
-    /// A whole configuration: config.json.
+    /// The contents of config.json.
     pub struct Spec {
         pub oci_version: String,
         pub process: Process,
@@ -45,7 +46,8 @@ part! {
 }
 
 impl Spec {
-    /// Reads a config.json; what is wrong is told with the path of its field. Versions newer than ours are taken.
+    /// Parses a config.json. Errors include the path of the invalid field. Newer 1.x versions are
+    /// accepted.
     pub fn parse(bytes: &[u8]) -> Result<Self, Failure> {
         let spec: Self = parse("config.json", bytes)?;
         check_version(&spec.oci_version)?;
@@ -53,12 +55,13 @@ impl Spec {
     }
 }
 
-/// Refuses a version of the specification that is not 1.x (SemVer 2.0.0; config.md "Specification version").
+/// Rejects any specification version other than 1.x (SemVer 2.0.0; config.md "Specification
+/// version").
 pub fn check_version(version: &str) -> Result<(), Failure> {
-    let doing = "reading config.json";
+    let operation = "reading config.json";
     if version.is_empty() {
         return Err(Failure::invalid(
-            doing,
+            operation,
             format!("ociVersion is missing; set it to {VERSION:?}"),
         ));
     }
@@ -67,11 +70,11 @@ pub fn check_version(version: &str) -> Result<(), Failure> {
     match numbers[..] {
         [Some(1), Some(_), Some(_)] => Ok(()),
         [Some(_), Some(_), Some(_)] => Err(Failure::invalid(
-            doing,
+            operation,
             format!("ociVersion {version:?} is not supported; versions 1.x are"),
         )),
         _ => Err(Failure::invalid(
-            doing,
+            operation,
             format!("ociVersion {version:?} is not a version such as {VERSION:?}"),
         )),
     }

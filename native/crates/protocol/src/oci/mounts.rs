@@ -1,9 +1,10 @@
-//! Where a container's files come from (config.md "Root", "Mounts").
+//! The root file system and mounts of a container (config.md "Root", "Mounts").
 
 use super::field::part;
 
 part! {
-    /// The root's own options. `path` is relative to the bundle, or absolute; the resident core is told by `Rootfs` instead.
+    /// The root file system. `path` is absolute or relative to the bundle. The resident core uses
+    /// `Rootfs` instead of `path`.
     pub struct Root {
         pub path: String,
         pub readonly: bool,
@@ -11,21 +12,21 @@ part! {
 }
 
 part! {
-    /// One mount, in the words of mount(8).
+    /// A mount, with options as in mount(8).
     pub struct Mount {
         pub destination: String,
         #[serde(rename = "type")]
         pub kind: String,
         pub source: String,
         pub options: Vec<String>,
-        /// Owners of the mounted files, mapped for this mount; both are set or none.
+        /// The ID mappings for an ID-mapped mount. Set both the UID and GID mappings, or neither.
         pub uid_mappings: Vec<IdMapping>,
         pub gid_mappings: Vec<IdMapping>,
     }
 }
 
 part! {
-    /// A range of `size` user or group ids, inside and outside.
+    /// Maps a range of `size` user or group IDs between the container and the host.
     pub struct IdMapping {
         #[serde(rename = "containerID")]
         pub container_id: u32,

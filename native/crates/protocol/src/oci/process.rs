@@ -4,7 +4,7 @@ use super::field::{limit, part};
 use serde::{Deserialize, Serialize};
 
 part! {
-    /// The container's program with everything that it starts with.
+    /// The container process and its execution environment.
     pub struct Process {
         pub terminal: bool,
         /// The size of the terminal, when there is one.
@@ -56,7 +56,7 @@ part! {
     }
 }
 
-/// One resource limit, `RLIMIT_NOFILE` style; `u64::MAX` is no limit.
+/// A resource limit, such as `RLIMIT_NOFILE`. `u64::MAX` means unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rlimit {
@@ -75,7 +75,8 @@ impl super::field::Field for Rlimit {
 }
 
 part! {
-    /// CPU scheduling, as sched_setattr(2) takes it; runtime, deadline and period are nanoseconds.
+    /// The CPU scheduling attributes for sched_setattr(2). `runtime`, `deadline` and `period` are
+    /// in nanoseconds.
     pub struct Scheduler {
         pub policy: String,
         pub nice: i32,
@@ -88,7 +89,7 @@ part! {
 }
 
 part! {
-    /// I/O scheduling, as ioprio_set(2) takes it.
+    /// The I/O priority for ioprio_set(2).
     pub struct IoPriority {
         pub class: String,
         pub priority: i32,
@@ -96,7 +97,8 @@ part! {
 }
 
 part! {
-    /// CPUs of an exec'd process before (`initial`) and after (`final`) it is in the container's cgroup, as a list (`0-2,5`).
+    /// The CPU affinity of an exec process before (`initial`) and after (`final`) it joins the
+    /// container's cgroup. Each is a list such as `0-2,5`.
     pub struct CpuAffinity {
         pub initial: String,
         #[serde(rename = "final")]

@@ -1,10 +1,11 @@
-//! Limits of a container's control group (config-linux.md "Control groups"); absent means unchanged.
+//! The cgroup limits of a container (config-linux.md "Control groups"). An absent value leaves the
+//! limit unchanged.
 
 use super::field::part;
 use std::collections::BTreeMap;
 
 part! {
-    /// Every controller's limits.
+    /// The limits for all cgroup controllers.
     pub struct Resources {
         pub devices: Vec<DeviceRule>,
         pub memory: Option<Memory>,
@@ -14,29 +15,30 @@ part! {
         pub block_io: Option<BlockIo>,
         pub hugepage_limits: Vec<HugepageLimit>,
         pub network: Option<Network>,
-        /// By the device's name.
+        /// The RDMA limits by device name.
         pub rdma: BTreeMap<String, Rdma>,
-        /// Files of a v2 group by name, written as they are.
+        /// Values to write verbatim to cgroup v2 files, by file name.
         pub unified: BTreeMap<String, String>,
     }
 }
 
 part! {
-    /// Access to devices that is given or taken; an absent or negative number is every number.
+    /// A rule that allows or denies access to devices. An absent or negative device number is a
+    /// wildcard.
     pub struct DeviceRule {
         pub allow: bool,
-        /// `a` (all, also when empty), `c` or `b`.
+        /// `c`, `b`, or `a` for all types. Empty also means all.
         #[serde(rename = "type")]
         pub kind: String,
         pub major: Option<i64>,
         pub minor: Option<i64>,
-        /// Of `r`, `w` and `m` (mknod).
+        /// A combination of `r`, `w` and `m` (mknod).
         pub access: String,
     }
 }
 
 part! {
-    /// Bytes; `swap` is memory plus swap, as Docker counts it; -1 is no limit.
+    /// Memory limits in bytes, where -1 means unlimited. `swap` is memory plus swap, as in Docker.
     pub struct Memory {
         pub limit: Option<i64>,
         pub reservation: Option<i64>,
@@ -44,18 +46,19 @@ part! {
         pub kernel: Option<i64>,
         #[serde(rename = "kernelTCP")]
         pub kernel_tcp: Option<i64>,
-        /// 0..100
+        /// From 0 to 100.
         pub swappiness: Option<u64>,
         #[serde(rename = "disableOOMKiller")]
         pub disable_oom_killer: Option<bool>,
         pub use_hierarchy: Option<bool>,
-        /// Refuse a limit below what is used now.
+        /// Whether to reject a limit below the current usage.
         pub check_before_update: Option<bool>,
     }
 }
 
 part! {
-    /// Shares are v1's (2..262144); quota, burst, period and the realtime fields are microseconds.
+    /// CPU limits. `shares` uses the cgroup v1 range (2 to 262144). The quota, burst, period and
+    /// realtime fields are in microseconds.
     pub struct Cpu {
         pub shares: Option<u64>,
         pub quota: Option<i64>,
@@ -65,20 +68,20 @@ part! {
         pub realtime_period: Option<u64>,
         pub cpus: Option<String>,
         pub mems: Option<String>,
-        /// 1 is SCHED_IDLE for the group.
+        /// 1 schedules the cgroup as SCHED_IDLE.
         pub idle: Option<i64>,
     }
 }
 
 part! {
-    /// Most tasks; -1 is no limit.
+    /// The maximum number of processes and threads, where -1 means unlimited.
     pub struct Pids {
         pub limit: Option<i64>,
     }
 }
 
 part! {
-    /// Shares (10..1000) and rates of block devices.
+    /// The weights (10 to 1000) and rate limits for block I/O.
     pub struct BlockIo {
         pub weight: Option<u16>,
         pub leaf_weight: Option<u16>,
@@ -93,7 +96,7 @@ part! {
 }
 
 part! {
-    /// The share of one block device.
+    /// The weight for one block device.
     pub struct WeightDevice {
         pub major: i64,
         pub minor: i64,
@@ -103,7 +106,7 @@ part! {
 }
 
 part! {
-    /// A rate of one block device: bytes or operations a second; 0 is no limit.
+    /// A rate limit for one block device, in bytes or operations per second. 0 means unlimited.
     pub struct ThrottleDevice {
         pub major: i64,
         pub minor: i64,
@@ -112,9 +115,10 @@ part! {
 }
 
 part! {
-    /// Bytes of huge pages of one size (`2MB`, `1GB`).
+    /// The limit in bytes for huge pages of one size, such as `2MB` or `1GB`.
     pub struct HugepageLimit {
-        /// runc reads names of fields in any case, and callers write this one so.
+        /// runc matches field names case-insensitively, and some callers write this one in
+        /// lowercase.
         #[serde(alias = "pagesize")]
         pub page_size: String,
         pub limit: u64,
@@ -122,7 +126,7 @@ part! {
 }
 
 part! {
-    /// Marks on network packets (v1).
+    /// The class ID and priorities for network packets (cgroup v1 only).
     pub struct Network {
         #[serde(rename = "classID")]
         pub class_id: Option<u32>,
@@ -139,7 +143,7 @@ part! {
 }
 
 part! {
-    /// Handles and objects of one RDMA device.
+    /// The limits on handles and objects for one RDMA device.
     pub struct Rdma {
         pub hca_handles: Option<u32>,
         pub hca_objects: Option<u32>,
@@ -147,7 +151,7 @@ part! {
 }
 
 impl BlockIo {
-    /// The limits of bytes read, bytes written, reads and writes.
+    /// Returns the rate limits for bytes read, bytes written, read operations and write operations.
     pub fn throttles(&self) -> [&[ThrottleDevice]; 4] {
         [
             &self.throttle_read_bps_device,

@@ -4,15 +4,17 @@ use super::field::{Field, part, wrapping};
 use serde::{Deserialize, Deserializer, Serialize};
 
 part! {
-    /// Rules for system calls; actions, operators and architectures are libseccomp's names (`SCMP_ACT_ERRNO`).
+    /// A seccomp profile. Actions, operators and architectures use libseccomp's names, such as
+    /// `SCMP_ACT_ERRNO`.
     pub struct Seccomp {
         pub default_action: String,
-        /// EPERM when absent.
+        /// Defaults to EPERM.
         pub default_errno_ret: Option<u32>,
         pub architectures: Vec<String>,
-        /// runc chooses flags of its own only when there are none, not when the list is empty.
+        /// Absent differs from empty, because runc applies its default flags only if the field is
+        /// absent.
         pub flags: Option<Vec<String>>,
-        /// Socket that gets the notify descriptor.
+        /// The socket to which the seccomp notification descriptor is sent.
         pub listener_path: String,
         pub listener_metadata: String,
         pub syscalls: Vec<Syscall>,
@@ -29,11 +31,12 @@ part! {
     }
 }
 
-/// A condition on one argument; all of a rule's conditions must hold. A negative value is its two's complement.
+/// A condition on one argument. All conditions of a rule must hold. A negative value is read as its
+/// two's complement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SyscallArg {
-    /// 0..5
+    /// The argument's position, from 0 to 5.
     pub index: u32,
     #[serde(deserialize_with = "wrapping")]
     pub value: u64,

@@ -1,9 +1,9 @@
-//! State of a container (runtime.md "State"), to callers and to hooks.
+//! The container state that is reported to callers and hooks (runtime.md "State").
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Where a container is in its life. `Paused` is runc's and crun's addition.
+/// The lifecycle state of a container. `Paused` is an extension from runc and crun.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
@@ -21,7 +21,7 @@ pub struct State {
     pub oci_version: String,
     pub id: String,
     pub status: Status,
-    /// Init's pid as the host sees it; left out (as 0) once it has stopped.
+    /// The host PID of init. It is 0, and omitted, once the container has stopped.
     #[serde(default, skip_serializing_if = "super::field::is_default")]
     pub pid: i32,
     /// Absolute path of the bundle.

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn spec_takes_null_absent_and_unknown_fields_alike() {
+fn spec_treats_null_absent_and_unknown_fields_alike() {
     let spec = Spec::parse(
             br#"{"ociVersion":"1.99.9-dev","zzz":1,"process":{"args":["a"],"env":null,"user":{"uid":7}},"mounts":[{"destination":"/x","options":null}],"linux":null,"hooks":null,"windows":{"x":1}}"#,
         )
@@ -13,7 +13,7 @@ fn spec_takes_null_absent_and_unknown_fields_alike() {
 }
 
 #[test]
-fn versions_of_one_are_taken_and_others_refused_by_value() {
+fn version_1_is_accepted_and_others_are_named_in_the_error() {
     for good in [
         "1.0.0",
         "1.0.2-dev",
@@ -33,7 +33,7 @@ fn versions_of_one_are_taken_and_others_refused_by_value() {
 }
 
 #[test]
-fn spec_comes_back_from_its_own_json_and_empty_fields_are_left_out() {
+fn spec_round_trips_through_json_and_omits_empty_fields() {
     let text = r#"{"ociVersion":"1.2.0","process":{"args":["a"],"cwd":"/"},"linux":{"resources":{"devices":[{"allow":true,"type":"c","major":1,"access":"rwm"}],"pids":{"limit":0}}}}"#;
     let spec = Spec::parse(text.as_bytes()).expect("spec");
     assert_eq!(serde_json::to_string(&spec).expect("json"), text);

@@ -14,7 +14,7 @@ fn read(text: &str) -> Result<Numbers, serde_json::Error> {
 }
 
 #[test]
-fn numbers_may_be_as_javascript_writes_them() {
+fn numbers_rounded_by_javascript_are_accepted() {
     for (text, want) in [
         ("9223372036854775807", i64::MAX),
         ("9223372036854776000", i64::MAX),
@@ -51,7 +51,7 @@ fn seccomp_values_wrap() {
 }
 
 #[test]
-fn numbers_that_are_none_or_out_of_range_are_refused() {
+fn non_numbers_and_out_of_range_values_are_rejected() {
     for text in [
         r#"{"signed":1.5}"#,
         r#"{"signed":"1"}"#,

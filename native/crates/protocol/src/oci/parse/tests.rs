@@ -7,7 +7,7 @@ fn refusal(text: &[u8]) -> String {
 }
 
 #[test]
-fn a_refusal_names_the_path_of_its_field() {
+fn an_error_includes_the_field_path() {
     for (text, path) in [
         (r#"{"process": 1}"#, "process: "),
         (r#"{"process":{"user":{"uid":"0"}}}"#, "process.user.uid: "),
@@ -40,7 +40,7 @@ fn a_refusal_names_the_path_of_its_field() {
 }
 
 #[test]
-fn broken_text_is_told_as_such() {
+fn malformed_json_is_reported_as_a_syntax_error() {
     for (text, word) in [
         (
             &b"{\"process\":{\"cwd\":\"/\xff\"}}"[..],

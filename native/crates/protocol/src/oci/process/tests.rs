@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn rlimit_takes_infinity_as_javascript_writes_it() {
+fn rlimit_accepts_infinity_as_javascript_writes_it() {
     for (text, want) in [
         ("1024", 1024),
         ("-1", u64::MAX),

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn state_has_the_names_of_the_specification() {
+fn state_uses_the_field_names_of_the_specification() {
     let state = State {
         oci_version: "1.2.1".into(),
         id: "a".into(),
