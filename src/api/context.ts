@@ -4,7 +4,7 @@ import type { Backend } from "../backend/backend.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import type { Upgrades } from "./streams.ts";
+import type { AcceptWebSocket } from "./upgrades.ts";
 
 export interface ApiContext {
   readonly backend: Backend;
@@ -12,7 +12,7 @@ export interface ApiContext {
   readonly clock: Pick<Clock, "now">;
   /** Aborted when the server closes: streams end. */
   readonly closing: AbortSignal;
-  readonly upgrades: Upgrades;
+  readonly acceptWebSocket: AcceptWebSocket;
 }
 
 /** Refuses what only a manager can answer, in docker's words. */

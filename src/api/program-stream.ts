@@ -4,7 +4,7 @@ import { finished } from "node:stream/promises";
 import type { ProgramStream } from "../backend/containers.ts";
 import { detachFilter } from "./detach-keys.ts";
 import { frame } from "./logs.ts";
-import type { ClientStream } from "./streams.ts";
+import type { ClientStream } from "./upgrades.ts";
 import { compareVersions } from "./version.ts";
 
 /** The content type of a program's output; older clients know only the raw one. */

@@ -54,7 +54,9 @@ const api = createApiServer({
     throw new Error("nobody asks for one");
   },
 });
-const server = createServer(api.answer);
+const server = createServer((request, response) =>
+  api.handle(request, response, { kind: "unix-socket" }),
+);
 let folder = "";
 
 beforeAll(async () => {

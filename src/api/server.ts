@@ -1,19 +1,22 @@
 /** The Engine API: one fastify application, answered on any number of sockets. */
 
 import { setMaxListeners } from "node:events";
-import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import { TLSSocket } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
 import type { Backend } from "../backend/backend.ts";
+import type { Caller, Operation } from "../backend/requests.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { ApiContext } from "./context.ts";
-import { Elsewhere } from "./elsewhere.ts";
-import { serverForManagers } from "./for-managers.ts";
-import { closeGraceMs, pathParameterLengthMax } from "./limits.ts";
+import { RequestEntry } from "./entry.ts";
+import { closeGraceMs } from "./limits.ts";
 import { type OpenSocket, openListener, type TcpSocket, type UnixSocket } from "./listen.ts";
 import { sendFailure } from "./reply.ts";
+import { RouteTable, routerOptions } from "./route-table.ts";
 import { buildRoutes } from "./routes/build.ts";
 import { commitRoutes } from "./routes/commit.ts";
 import { containerControlRoutes } from "./routes/container-control.ts";
@@ -37,8 +40,34 @@ import { systemRoutes } from "./routes/system.ts";
 import { taskRoutes } from "./routes/tasks.ts";
 import { unsupportedRoutes } from "./routes/unsupported.ts";
 import { volumeRoutes } from "./routes/volumes.ts";
-import { type AcceptWebSocket, Upgrades } from "./streams.ts";
+import type { AcceptWebSocket } from "./upgrades.ts";
 import { apiVersion, productVersion, versionOf, withoutVersion } from "./version.ts";
+
+const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[] = [
+  systemRoutes,
+  diskUsageRoutes,
+  swarmRoutes,
+  swarmRecoveryRoutes,
+  joinTokenRoutes,
+  nodeRoutes,
+  serviceRoutes,
+  placementRoutes,
+  taskRoutes,
+  networkRoutes,
+  imageRoutes,
+  registryRoutes,
+  buildRoutes,
+  containerRoutes,
+  containerControlRoutes,
+  containerWatchRoutes,
+  containerFileRoutes,
+  commitRoutes,
+  execRoutes,
+  secretRoutes,
+  volumeRoutes,
+  emptyListRoutes,
+  unsupportedRoutes,
+];
 
 export interface ApiServer {
   /** Opens one more socket. Throws ShoalError("unavailable") when the address cannot be had. `limitConnections` gets its server before the first connection. */
@@ -46,10 +75,13 @@ export interface ApiServer {
     where: UnixSocket | TcpSocket | OpenSocket,
     limitConnections?: (server: Server) => void,
   ): Promise<void>;
-  /** Answers another manager's requests for containers of tasks, on a connection that it has opened. */
-  takeManager(connection: Duplex): void;
-  /** Answers one request, for a server that has looked at it first. */
-  answer(request: IncomingMessage, response: ServerResponse): void;
+  /** Serves a connection that another manager opened to forward requests. */
+  takeManager(connection: Duplex, nodeId: string): void;
+  /** Handles a request whose caller another server has authenticated. */
+  handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
+  /** Rejects unless `caller` may perform an operation that has no API route. */
+  admit(caller: Caller, operation: Operation): Promise<void>;
+  readonly routes: Pick<RouteTable, "list" | "match">;
   /** Ends streams, lets running requests finish for a moment, closes every socket. */
   close(): Promise<void>;
 }
@@ -74,14 +106,13 @@ export function createApiServer(options: {
   const closing = new AbortController();
   // Every client that waits for something listens.
   setMaxListeners(0, closing.signal);
-  const upgrades = new Upgrades(options.log, options.acceptWebSocket);
-  const app = createApplication({
-    backend: options.backend,
-    log: options.log,
-    clock: options.clock ?? { now: () => Date.now() as InstantMs },
-    closing: closing.signal,
-    upgrades,
-  });
+  const { backend, log, acceptWebSocket } = options;
+  const clock = options.clock ?? { now: () => Date.now() as InstantMs };
+  const app = createApplication(log);
+  const routes = new RouteTable(app);
+  for (const register of routeGroups) {
+    register(routes, { backend, log, clock, closing: closing.signal, acceptWebSocket });
+  }
   const { onAnswered = null } = options;
   if (onAnswered !== null) {
     app.addHook("onResponse", async ({ method, routeOptions }, reply) => {
@@ -95,39 +126,49 @@ export function createApiServer(options: {
     });
   }
   const servers: Server[] = [];
-  const answer = (request: IncomingMessage, response: ServerResponse) =>
+  const dispatch = (request: IncomingMessage, response: ServerResponse) =>
     app.routing(request, response);
-  const elsewhere = new Elsewhere(options.backend.elsewhere);
-  const forManagers = serverForManagers(options.backend, answer, upgrades);
+  const entry = new RequestEntry({ routes, backend, dispatch, log });
   return {
-    answer: (request, response) => void app.ready().then(() => answer(request, response)),
+    handle: (request, response, caller) =>
+      void app.ready().then(() => entry.handle(request, response, caller)),
+    admit: (caller, operation) => entry.admit(caller, operation),
+    routes,
     async listen(where, limitConnections = () => {}) {
       await app.ready();
       const prepare = (server: Server): void => {
-        server.on("request", (request, response) =>
-          elsewhere.answer(request, response, () => answer(request, response)),
-        );
-        upgrades.serve(server, answer, (request, socket, goOn) =>
-          elsewhere.upgrade(request, socket, goOn),
-        );
+        entry.attach(server, identifyClient);
         limitConnections(server);
       };
-      const server = await openListener(where, prepare, options.log);
-      servers.push(server);
+      servers.push(await openListener(where, prepare, log));
     },
-    takeManager(connection) {
-      // Another manager may be here before the first socket is open.
+    takeManager(connection, nodeId) {
+      // This server only parses one connection. Archives can take any amount of time to upload.
+      const server = createServer({ requestTimeout: 0 });
+      entry.attach(server, () => ({ kind: "manager", nodeId }));
+      // Another manager may connect before the first listener is open.
       app.ready().then(
-        () => forManagers.emit("connection", connection),
+        () => server.emit("connection", connection),
         () => connection.destroy(),
       );
     },
     async close() {
       closing.abort();
-      upgrades.close();
+      entry.close();
       await Promise.all(servers.splice(0).map(closeServer));
       await app.close();
     },
+  };
+}
+
+function identifyClient(socket: Socket): Caller {
+  const { localPort, remoteAddress = "" } = socket;
+  if (localPort === undefined) return { kind: "unix-socket" };
+  const name = socket instanceof TLSSocket ? socket.getPeerCertificate()?.subject?.CN : undefined;
+  return {
+    kind: "tcp",
+    address: remoteAddress,
+    commonName: name === undefined ? null : String(name),
   };
 }
 
@@ -146,14 +187,14 @@ function refuseSchema(): never {
   throw failure("internal", "starting the API: a route has a schema, and no compiler is loaded");
 }
 
-function createApplication(context: ApiContext): FastifyInstance {
+function createApplication(log: Log): FastifyInstance {
   const app = fastify({
     exposeHeadRoutes: false,
     // Bodies are read by the handlers, with their own limits: archives have none.
     bodyLimit: Number.MAX_SAFE_INTEGER,
-    routerOptions: { maxParamLength: pathParameterLengthMax, ignoreTrailingSlash: true },
+    routerOptions: routerOptions,
     rewriteUrl: (request) => withoutVersion(request.url ?? "/"),
-    frameworkErrors: (error, _request, reply) => sendFailure(reply, error, context.log),
+    frameworkErrors: (error, _request, reply) => sendFailure(reply, error, log),
     // Compilers of schemas take a tenth of the daemon's start to load, and no route has a schema.
     schemaController: {
       compilersFactory: { buildValidator: refuseSchema, buildSerializer: refuseSchema },
@@ -174,37 +215,10 @@ function createApplication(context: ApiContext): FastifyInstance {
     });
     if (!request.is404) versionOf(request.originalUrl);
   });
-  app.setErrorHandler((error, _request, reply) => sendFailure(reply, error, context.log));
+  app.setErrorHandler((error, _request, reply) => sendFailure(reply, error, log));
   app.setNotFoundHandler((_request, reply) =>
-    sendFailure(reply, failure("not-found", "page not found"), context.log),
+    sendFailure(reply, failure("not-found", "page not found"), log),
   );
 
-  for (const routes of [
-    systemRoutes,
-    diskUsageRoutes,
-    swarmRoutes,
-    swarmRecoveryRoutes,
-    joinTokenRoutes,
-    nodeRoutes,
-    serviceRoutes,
-    placementRoutes,
-    taskRoutes,
-    networkRoutes,
-    imageRoutes,
-    registryRoutes,
-    buildRoutes,
-    containerRoutes,
-    containerControlRoutes,
-    containerWatchRoutes,
-    containerFileRoutes,
-    commitRoutes,
-    execRoutes,
-    secretRoutes,
-    volumeRoutes,
-    emptyListRoutes,
-    unsupportedRoutes,
-  ]) {
-    routes(app, context);
-  }
   return app;
 }

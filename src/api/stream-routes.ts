@@ -1,21 +1,25 @@
 /** Registers routes that stream, for upgraded connections and for plain HTTP requests. */
-import type { FastifyInstance } from "fastify";
+import type { IncomingHttpHeaders } from "node:http";
+import type { Duplex } from "node:stream";
 import { failure } from "../lib/errors.ts";
 import type { ApiContext } from "./context.ts";
 import { openStream } from "./reply.ts";
 import { parseQuery, readJson } from "./request.ts";
-import type { StreamHandler } from "./streams.ts";
+import type { RouteDeclaration, RouteTable } from "./route-table.ts";
+import { type StreamHandler, serveUpgrade, type UpgradeHandler } from "./upgrades.ts";
 import { versionOf } from "./version.ts";
 
-/** A route for both kinds of clients. */
+/** Adds a route that streams. A client that requests no upgrade receives the output as the response body. */
 export function streamRoute(
-  app: FastifyInstance,
-  { upgrades, closing }: ApiContext,
+  routes: RouteTable,
+  context: ApiContext,
   path: string,
+  declaration: RouteDeclaration,
   handler: StreamHandler,
 ): void {
-  upgrades.add("POST", path, handler);
-  app.post(path, async (request, reply) => {
+  const { closing } = context;
+  const upgrade = toUpgradeHandler(context, handler);
+  routes.add({ method: "POST", path, upgrade, ...declaration }, async (request, reply) => {
     await handler({
       part: (name) => (request.params as Readonly<Record<string, string>>)[name] ?? "",
       query: parseQuery(request.url),
@@ -39,15 +43,44 @@ export function streamRoute(
   });
 }
 
-/** A route for WebSockets alone. */
+/** Adds a route that only accepts WebSocket connections. */
 export function webSocketRoute(
-  app: FastifyInstance,
-  { upgrades }: ApiContext,
+  routes: RouteTable,
+  context: ApiContext,
   path: string,
+  declaration: RouteDeclaration,
   handler: StreamHandler,
 ): void {
-  upgrades.add("GET", path, handler);
-  app.get(path, async () => {
+  const upgrade = toUpgradeHandler(context, handler);
+  routes.add({ method: "GET", path, upgrade, ...declaration }, async () => {
     throw failure("invalid", "this address is for WebSockets: the request asks for no upgrade");
   });
+}
+
+/** Adds a route whose connection switches to cleartext HTTP/2, as BuildKit clients request. */
+export function http2Route(
+  routes: RouteTable,
+  path: string,
+  declaration: RouteDeclaration,
+  serve: (connection: Duplex, headers: IncomingHttpHeaders) => void,
+): void {
+  const upgrade: UpgradeHandler = ({ headers }, socket) => {
+    if (headers.upgrade?.toLowerCase() !== "h2c") return false;
+    socket.write("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n");
+    serve(socket, headers);
+    return true;
+  };
+  routes.add({ method: "POST", path, upgrade, ...declaration }, async ({ headers }) => {
+    const reason = headers.upgrade
+      ? `protocol ${headers.upgrade} not supported`
+      : "no upgrade proto in request";
+    throw failure("invalid", `${path.slice(1)}: ${reason}; it must be h2c`);
+  });
+}
+
+function toUpgradeHandler(context: ApiContext, handler: StreamHandler): UpgradeHandler {
+  return (request, socket, params) => {
+    void serveUpgrade(context, handler, request, socket, params);
+    return true;
+  };
 }

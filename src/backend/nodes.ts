@@ -37,3 +37,6 @@ export interface NodeBackend {
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
   remove(reference: string, force: boolean): Promise<void>;
 }
+
+/** The API path for the CPU and memory usage of all nodes. Only the leader has it, so followers request it there. */
+export const nodeLoadsPath = "/shoal/v1/nodes/load";

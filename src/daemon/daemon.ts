@@ -2,13 +2,13 @@
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { Duplex } from "node:stream";
 import { createApiServer } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
 import { answers } from "../io/cluster/client.ts";
+import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
@@ -74,7 +74,11 @@ export async function startDaemon(
   ]);
   const environment = { config, log, clock, random: systemRandom, engineId, host, startedAtMs };
 
-  const node = await openNode(environment, (connection) => api.takeManager(connection), onFatal);
+  const node = await openNode(
+    environment,
+    (connection, peer) => api.takeManager(connection, peer.nodeId),
+    onFatal,
+  );
   const { parts, swarm, registries, metrics, joiner, shutdown, dashboard } = node;
   const backend = await createBackend(environment, node);
   const onAnswered = metrics?.onAnswered ?? null;
@@ -84,7 +88,7 @@ export async function startDaemon(
   parts.networks.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const unlink = await openApiSockets(api, config, log);
-  await dashboard.open(config, backend, api.answer);
+  await dashboard.open(config, backend, api);
   await metrics?.open(backend);
   const closeRegistry = await openRegistry({
     config,
@@ -122,7 +126,7 @@ export async function startDaemon(
 /** Opens the engine and connects it to the swarm. Nothing listens or joins yet. */
 async function openNode(
   { config, log, clock, random, engineId, host }: Environment,
-  serveManager: (connection: Duplex) => void,
+  serveManager: ClusterHandlers["engine"],
   onFatal: (error: Error) => void,
 ) {
   let openedSwarm: SwarmNode | null = null;

@@ -1,10 +1,9 @@
 /** The dashboard of a node, when its settings ask for one. */
 
 import { readFile } from "node:fs/promises";
-import type { RequestListener } from "node:http";
 import type { Backend } from "../backend/backend.ts";
 import type { DashboardBackend } from "../backend/system.ts";
-import { type Dashboard, openDashboard } from "../dashboard/server.ts";
+import { type Dashboard, type DashboardOptions, openDashboard } from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -34,7 +33,7 @@ export class NodeDashboard implements DashboardBackend {
   async open(
     { dashboard: where, tls }: Pick<Config, "dashboard" | "tls">,
     backend: Backend,
-    engineApi: RequestListener,
+    engineApi: DashboardOptions["engineApi"],
   ): Promise<void> {
     if (where === null) return;
     const read = (path: string) => readFile(path, "utf8");

@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { get, type IncomingMessage } from "node:http";
 import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { isAllowed } from "./allowed.ts";
 import type { FeedMessage } from "./feed.ts";
 import { type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
@@ -74,7 +73,7 @@ test("requests without a session, from other sites, and to other parts of the AP
   expect((await fetch(`${dashboard.origin}/api/tasks`)).status).toBe(401);
   expect(await get("/api/tasks", { "sec-fetch-site": "cross-site" })).toBe(403);
   expect(await get("/api/containers/json")).toBe(404);
-  expect(await get("/api/secrets")).toBe(404);
+  expect(await get("/api/secrets/key")).toBe(404);
   expect(await get("/../package.json")).toBe(404);
   expect(await get("/%2e%2e%2fpackage.json")).toBe(404);
   const foreign = await post("/api/services/create", "{}", {
@@ -93,27 +92,6 @@ test("stack files are read for who is signed in, and what is wrong with one is t
   expect([broken.status, await broken.text()]).toEqual([400, expect.stringContaining("line 1")]);
   expect((await post("/stack", "no JSON", headers)).status).toBe(400);
   expect((await post("/stack", body(""), {})).status).toBe(401);
-});
-
-test("the page's part of the API", () => {
-  const allowed = [
-    ["GET", "/services/web"],
-    ["POST", "/services/web/update"],
-    ["POST", "/secrets/create"],
-    ["DELETE", "/services/web"],
-    ["POST", "/nodes/n1/update"],
-  ] as const;
-  const refused = [
-    ["POST", "/containers/create"],
-    ["GET", "/secrets/key"],
-    ["DELETE", "/nodes/n1"],
-    ["GET", "/services/web/update"],
-    ["POST", "/swarm/leave"],
-    ["GET", "/tasks/../containers/json"],
-    ["PATCH", "/tasks"],
-  ] as const;
-  for (const [method, path] of allowed) expect(isAllowed(method, path), path).toBe(true);
-  for (const [method, path] of refused) expect(isAllowed(method, path), path).toBe(false);
 });
 
 test("a viewer gets the whole, then what changes", async () => {

@@ -15,10 +15,10 @@ import { createServer as createTlsServer } from "node:https";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Backend } from "../backend/backend.ts";
+import type { Caller, Operation } from "../backend/requests.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, messageOf, ShoalError, statusOf } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import { isAllowed } from "./allowed.ts";
 import { Feed } from "./feed.ts";
 import {
   keepAliveEveryMs,
@@ -43,8 +43,11 @@ export interface DashboardOptions {
   readonly signIns: SignInStore;
   /** Caps the connections of the server before it listens. */
   readonly limitConnections: (server: Server) => void;
-  /** Answers requests to the Engine API. */
-  readonly engineApi: RequestListener;
+  /** The entry of the Engine API, which applies the access rules to every signed-in request. */
+  readonly engineApi: {
+    handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
+    admit(caller: Caller, operation: Operation): Promise<void>;
+  };
   /** Runs `planJson` of stack-plan.ts off the event loop, until `signal` is aborted. */
   readonly planStack: (body: string, signal: AbortSignal) => Promise<string>;
   /** Folders with the page's files; the first that has one counts. */
@@ -149,21 +152,29 @@ class Site {
     const session = await this.#signIns.require(this.#credentialsOf(request));
     if (method === "POST" && path === "/sign-out") return await this.#leave(session, response);
     if (!this.#open.add(response, session)) return;
+    const { engineApi } = this.#options;
+    const address = request.socket.remoteAddress ?? "";
+    const caller: Caller = { kind: "dashboard", signInId: session.id, address };
     if (method === "POST" && path === "/stack") {
       const closed = new AbortController();
       response.once("close", () => closed.abort());
+      await engineApi.admit(caller, { action: "simulate", resource: "stack" });
       const body = await smallBody(request, stackBytesMax);
       const plan = await this.#options.planStack(body, closed.signal);
       if (response.writableEnded || response.destroyed) return;
       response.writeHead(200, { "content-type": "application/json" });
       return void response.end(plan);
     }
-    if (method === "GET" && path === "/stream") return this.#stream(request, response, session);
-    if (path.startsWith("/api/") && isAllowed(method, path.slice("/api".length))) {
-      request.url = (request.url ?? "").slice("/api".length);
-      return this.#options.engineApi(request, response);
+    if (method === "GET" && path === "/stream") {
+      await engineApi.admit(caller, { action: "watch", resource: "swarm" });
+      if (response.writableEnded || response.destroyed) return;
+      return this.#stream(request, response, session);
     }
-    throw failure("not-found", `${method} ${path} is nothing that the dashboard has`);
+    if (path.startsWith("/api/")) {
+      request.url = (request.url ?? "").slice("/api".length);
+      return engineApi.handle(request, response, caller);
+    }
+    throw failure("not-found", `no such route: ${method} ${path}`);
   }
 
   #origin(host: string): string {

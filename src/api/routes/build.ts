@@ -1,6 +1,5 @@
 /** `docker build` with the classic builder, and the cache that builds leave. */
 
-import type { FastifyInstance } from "fastify";
 import type { BuildLine, CachedStep } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
@@ -13,16 +12,18 @@ import { parseTimestamp } from "../convert/time.ts";
 import { type Filters, parseFilters, pruneUntil } from "../filters.ts";
 import { clientSignal, type OpenStream, openStream, sendJson } from "../reply.ts";
 import { bodyStream, type Query, queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
+import { http2Route } from "../stream-routes.ts";
 
 /** Output of a quiet build that is kept, in characters. */
 const heldCharactersMax = 256 * 1024;
 
 const cacheFields = ["description", "id", "inuse", "parent", "private", "shared", "type"];
 
-export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
+export function buildRoutes(routes: RouteTable, context: ApiContext): void {
   const { backend, closing, clock } = context;
 
-  app.post("/build", async (request, reply) => {
+  routes.post("/build", { action: "create", resource: "build" }, async (request, reply) => {
     const signal = clientSignal(request, reply, closing);
     const query = queryOf(request);
     const isLent = query.get("version") === "2";
@@ -87,23 +88,18 @@ export function buildRoutes(app: FastifyInstance, context: ApiContext): void {
     buildkit ??= openBuildkit(context);
     return buildkit;
   };
-  context.upgrades.addProtocol("/grpc", "h2c", (connection) => opened().serve(connection));
-  context.upgrades.addProtocol("/session", "h2c", (connection, headers) =>
+  const operation = { action: "create", resource: "build" } as const;
+  http2Route(routes, "/grpc", operation, (connection) => opened().serve(connection));
+  http2Route(routes, "/session", operation, (connection, headers) =>
     opened().lend(connection, headers),
   );
-  for (const path of ["/grpc", "/session"]) {
-    app.post(path, async ({ headers: { upgrade } }) => {
-      const why = upgrade ? `protocol ${upgrade} not supported` : "no upgrade proto in request";
-      throw failure("invalid", `${path.slice(1)}: ${why}; it must be h2c`);
-    });
-  }
 
-  app.post("/build/cancel", async (request, reply) => {
+  routes.post("/build/cancel", { action: "control", resource: "build" }, async (request, reply) => {
     opened().builds.cancel(queryOf(request).get("id"));
     return reply.send();
   });
 
-  app.post("/build/prune", async (request, reply) => {
+  routes.post("/build/prune", { action: "prune", resource: "build" }, async (request, reply) => {
     const query = queryOf(request);
     const filters = parseFilters(query.get("filters"), [
       ...cacheFields,

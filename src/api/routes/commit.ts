@@ -1,5 +1,5 @@
 /** `docker commit`: an image of a container. */
-import type { FastifyInstance } from "fastify";
+
 import type { ImageConfig } from "../../model/image.ts";
 import type { ApiContext } from "../context.ts";
 import { readHealth } from "../convert/container-spec.ts";
@@ -7,9 +7,10 @@ import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { readExposedPorts } from "../convert/port-bindings.ts";
 import { sendJson } from "../reply.ts";
 import { queryOf, readJson } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 
-export function commitRoutes(app: FastifyInstance, { backend }: ApiContext): void {
-  app.post("/commit", async (request, reply) => {
+export function commitRoutes(routes: RouteTable, { backend }: ApiContext): void {
+  routes.post("/commit", { action: "export", resource: "container" }, async (request, reply) => {
     const query = queryOf(request);
     const [repository, tag] = [query.get("repo"), query.get("tag")];
     const id = await backend.containers.commit(query.get("container"), {

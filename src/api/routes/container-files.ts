@@ -1,6 +1,5 @@
 /** Files of containers: `docker cp`, `diff` and `export`. */
 
-import type { FastifyInstance } from "fastify";
 import type { PathStatus } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -8,82 +7,103 @@ import type { ApiContext } from "../context.ts";
 import { timeText } from "../convert/time.ts";
 import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
 import { bodyStream, pathPart, queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 
 const statusHeader = "x-docker-container-path-stat";
 const kinds = { modified: 0, added: 1, deleted: 2 } as const;
 /** A tar archive without entries is two blocks of zeros. */
 const emptyArchiveBytes = 1024;
 
-export function containerFileRoutes(app: FastifyInstance, context: ApiContext): void {
+export function containerFileRoutes(routes: RouteTable, context: ApiContext): void {
   const { files } = context.backend.containers;
   const archive = "/containers/:id/archive";
 
-  app.head(archive, async (request, reply) => {
-    const status = await files.status(
-      pathPart(request, "id"),
-      pathOf(queryOf(request).get("path")),
-    );
-    return sendNothing(reply.header(statusHeader, writeStatus(status)), 200);
-  });
+  routes.head(
+    archive,
+    { action: "export", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const status = await files.status(
+        pathPart(request, "id"),
+        pathOf(queryOf(request).get("path")),
+      );
+      return sendNothing(reply.header(statusHeader, writeStatus(status)), 200);
+    },
+  );
 
-  app.get(archive, async (request, reply) => {
-    const path = pathOf(queryOf(request).get("path"));
-    const copy = await files.read(pathPart(request, "id"), path);
-    const signal = clientSignal(request, reply, context.closing);
-    const stream = openStream(
-      reply.header(statusHeader, writeStatus(copy.status)),
-      "application/x-tar",
-      signal,
-    );
-    try {
-      for await (const chunk of copy.archive) {
-        await stream.write(chunk);
-        if (signal.aborted) break;
+  routes.get(
+    archive,
+    { action: "export", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const path = pathOf(queryOf(request).get("path"));
+      const copy = await files.read(pathPart(request, "id"), path);
+      const signal = clientSignal(request, reply, context.closing);
+      const stream = openStream(
+        reply.header(statusHeader, writeStatus(copy.status)),
+        "application/x-tar",
+        signal,
+      );
+      try {
+        for await (const chunk of copy.archive) {
+          await stream.write(chunk);
+          if (signal.aborted) break;
+        }
+        stream.end();
+      } catch {
+        // Half an archive must not look like a whole one.
+        reply.raw.destroy();
+      } finally {
+        await copy.close();
       }
-      stream.end();
-    } catch {
-      // Half an archive must not look like a whole one.
-      reply.raw.destroy();
-    } finally {
-      await copy.close();
-    }
-    return reply;
-  });
+      return reply;
+    },
+  );
 
-  app.put(archive, async (request, reply) => {
-    const query = queryOf(request);
-    const path = pathOf(query.get("path"));
-    await files.write(pathPart(request, "id"), path, orEmptyArchive(bodyStream(request)), {
-      ownedByUser: query.flag("copyUIDGID"),
-      replacesOtherTypes: !query.flag("noOverwriteDirNonDir"),
-    });
-    return sendNothing(reply, 200);
-  });
+  routes.put(
+    archive,
+    { action: "import", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const query = queryOf(request);
+      const path = pathOf(query.get("path"));
+      await files.write(pathPart(request, "id"), path, orEmptyArchive(bodyStream(request)), {
+        ownedByUser: query.flag("copyUIDGID"),
+        replacesOtherTypes: !query.flag("noOverwriteDirNonDir"),
+      });
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.get("/containers/:id/export", async (request, reply) => {
-    const whole = await files.export(pathPart(request, "id"));
-    const signal = clientSignal(request, reply, context.closing);
-    const stream = openStream(reply, "application/octet-stream", signal);
-    try {
-      for await (const chunk of whole) {
-        await stream.write(chunk);
-        if (signal.aborted) break;
+  routes.get(
+    "/containers/:id/export",
+    { action: "export", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const whole = await files.export(pathPart(request, "id"));
+      const signal = clientSignal(request, reply, context.closing);
+      const stream = openStream(reply, "application/octet-stream", signal);
+      try {
+        for await (const chunk of whole) {
+          await stream.write(chunk);
+          if (signal.aborted) break;
+        }
+        stream.end();
+      } catch {
+        // Half an archive must not look like a whole one.
+        reply.raw.destroy();
       }
-      stream.end();
-    } catch {
-      // Half an archive must not look like a whole one.
-      reply.raw.destroy();
-    }
-    return reply;
-  });
+      return reply;
+    },
+  );
 
-  app.get("/containers/:id/changes", async (request, reply) => {
-    const changes = await files.changes(pathPart(request, "id"));
-    return sendJson(
-      reply,
-      changes.map(({ path, kind }) => ({ Path: path, Kind: kinds[kind] })),
-    );
-  });
+  routes.get(
+    "/containers/:id/changes",
+    { action: "inspect", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const changes = await files.changes(pathPart(request, "id"));
+      return sendJson(
+        reply,
+        changes.map(({ path, kind }) => ({ Path: path, Kind: kinds[kind] })),
+      );
+    },
+  );
 }
 
 function pathOf(text: string): string {

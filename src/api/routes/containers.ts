@@ -1,6 +1,6 @@
 /** Containers of this node as they are looked at; routes/container-control.ts changes them. */
 
-import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
+import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Backend } from "../../backend/backend.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
@@ -20,65 +20,76 @@ import { readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
 import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { pathPart, queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { clientVersion, versionOf } from "../version.ts";
 
 /** Containers of a listing that are summarized concurrently. */
 const summariesAtOnce = 128;
 
-export function containerRoutes(app: FastifyInstance, context: ApiContext): void {
+export function containerRoutes(routes: RouteTable, context: ApiContext): void {
   const { backend, clock, closing, log } = context;
 
-  app.get("/containers/json", async (request, reply) => {
-    const query = queryOf(request);
-    const filters = listFilters(query.get("filters"));
-    const limit = readLimit(query.get("limit"));
-    const containers = await matchingContainers(backend, filters);
-    // A limit and a filter for states look at all, as in docker.
-    const all = query.flag("all") || limit > 0 || filters.has("status") || filters.has("exited");
-    const shown = containers
-      .filter((container) => all || isActive(container))
-      .sort((a, b) => b.createdAt - a.createdAt);
-    const now = clock.now();
-    const withSize = query.flag("size");
-    const ids = await nodeNetworkIds(backend);
-    const imageOf = currentImages(backend);
-    const version = clientVersion(request.originalUrl);
-    const links = linkNames(await backend.containers.list());
-    const summarize = async (container: (typeof shown)[number]) => {
-      const one = await withCurrentImage(imageOf, container);
-      const summary = withSize
-        ? await summaryWithSizes(backend, one, now, ids)
-        : writeContainerSummary(one, now, ids);
-      const Names = [`/${one.name}`, ...(links.get(one.name) ?? [])];
-      return containerSummaryForVersion({ ...summary, Names }, one, version);
-    };
-    const listed = limit > 0 ? shown.slice(0, limit) : shown;
-    const summaries: unknown[] = [];
-    const slices = new TimeSlices();
-    for (let at = 0; at < listed.length; at += summariesAtOnce) {
-      if (slices.isOver()) await slices.next();
-      summaries.push(...(await Promise.all(listed.slice(at, at + summariesAtOnce).map(summarize))));
-    }
-    return sendJsonList(reply, summaries, (summary) => summary);
-  });
-
-  app.post("/containers/prune", async (request, reply) => {
-    const unwanted = await prunableContainers(context, queryOf(request).get("filters"));
-    const removed: string[] = [];
-    let bytes = 0;
-    for (const { id } of unwanted) {
-      try {
-        const { written } = await backend.containers.files.sizes(id);
-        await backend.containers.control.remove(id, { force: false, volumes: false });
-        removed.push(id);
-        bytes += written;
-      } catch (error) {
-        // It started or went meanwhile, or cannot go: the others still can.
-        log.warn({ id, error: messageOf(error) }, "a container was not pruned");
+  routes.get(
+    "/containers/json",
+    { action: "list", resource: "container" },
+    async (request, reply) => {
+      const query = queryOf(request);
+      const filters = listFilters(query.get("filters"));
+      const limit = readLimit(query.get("limit"));
+      const containers = await matchingContainers(backend, filters);
+      // A limit and a filter for states look at all, as in docker.
+      const all = query.flag("all") || limit > 0 || filters.has("status") || filters.has("exited");
+      const shown = containers
+        .filter((container) => all || isActive(container))
+        .sort((a, b) => b.createdAt - a.createdAt);
+      const now = clock.now();
+      const withSize = query.flag("size");
+      const ids = await nodeNetworkIds(backend);
+      const imageOf = currentImages(backend);
+      const version = clientVersion(request.originalUrl);
+      const links = linkNames(await backend.containers.list());
+      const summarize = async (container: (typeof shown)[number]) => {
+        const one = await withCurrentImage(imageOf, container);
+        const summary = withSize
+          ? await summaryWithSizes(backend, one, now, ids)
+          : writeContainerSummary(one, now, ids);
+        const Names = [`/${one.name}`, ...(links.get(one.name) ?? [])];
+        return containerSummaryForVersion({ ...summary, Names }, one, version);
+      };
+      const listed = limit > 0 ? shown.slice(0, limit) : shown;
+      const summaries: unknown[] = [];
+      const slices = new TimeSlices();
+      for (let at = 0; at < listed.length; at += summariesAtOnce) {
+        if (slices.isOver()) await slices.next();
+        summaries.push(
+          ...(await Promise.all(listed.slice(at, at + summariesAtOnce).map(summarize))),
+        );
       }
-    }
-    return sendJson(reply, { ContainersDeleted: removed, SpaceReclaimed: bytes });
-  });
+      return sendJsonList(reply, summaries, (summary) => summary);
+    },
+  );
+
+  routes.post(
+    "/containers/prune",
+    { action: "prune", resource: "container" },
+    async (request, reply) => {
+      const unwanted = await prunableContainers(context, queryOf(request).get("filters"));
+      const removed: string[] = [];
+      let bytes = 0;
+      for (const { id } of unwanted) {
+        try {
+          const { written } = await backend.containers.files.sizes(id);
+          await backend.containers.control.remove(id, { force: false, volumes: false });
+          removed.push(id);
+          bytes += written;
+        } catch (error) {
+          // It started or went meanwhile, or cannot go: the others still can.
+          log.warn({ id, error: messageOf(error) }, "a container was not pruned");
+        }
+      }
+      return sendJson(reply, { ContainersDeleted: removed, SpaceReclaimed: bytes });
+    },
+  );
 
   const inspect = async (request: FastifyRequest, reply: FastifyReply, reference: string) => {
     const container = await backend.containers.get(await followLink(backend, reference));
@@ -94,42 +105,55 @@ export function containerRoutes(app: FastifyInstance, context: ApiContext): void
     const withSize = queryOf(request).flag("size");
     return sendJson(reply, withSize ? await withSizes(backend, container, written) : written);
   };
-  app.get("/containers/:id/json", (request, reply) =>
-    inspect(request, reply, pathPart(request, "id")),
+  routes.get(
+    "/containers/:id/json",
+    { action: "inspect", resource: "container", forwarded: true },
+    (request, reply) => inspect(request, reply, pathPart(request, "id")),
   );
-  app.get("/containers/:id/:alias/json", (request, reply) =>
-    inspect(request, reply, `${pathPart(request, "id")}/${pathPart(request, "alias")}`),
+  routes.get(
+    "/containers/:id/:alias/json",
+    { action: "inspect", resource: "container" },
+    (request, reply) =>
+      inspect(request, reply, `${pathPart(request, "id")}/${pathPart(request, "alias")}`),
   );
 
-  app.get("/containers/:id/logs", async (request, reply) => {
-    const signal = clientSignal(request, reply, closing);
-    const { logs, format } = readLogsQuery(queryOf(request), signal, readContainerTail);
-    const container = await backend.containers.get(pathPart(request, "id"));
-    if (logOptionsOf(container.logDriver) === null) {
-      // Before the answer begins, so that it is an error and no output.
-      throw failure("not-implemented", "configured logging driver does not support reading");
-    }
-    const details = format.details
-      ? Object.entries(await logDetails(container.logDriver, container))
-          .map((pair) => pair.map(encodeURIComponent).join("="))
-          .join(",")
-      : "";
-    const lines = backend.containers.logs(container.id, logs);
-    const terminal = container.spec.tty;
-    const type = streamContentType(terminal, versionOf(request.originalUrl));
-    const stream = openStream(reply, type, signal);
-    await writeLogs(stream, lines, format, () => details, terminal);
-    return reply;
-  });
+  routes.get(
+    "/containers/:id/logs",
+    { action: "logs", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const signal = clientSignal(request, reply, closing);
+      const { logs, format } = readLogsQuery(queryOf(request), signal, readContainerTail);
+      const container = await backend.containers.get(pathPart(request, "id"));
+      if (logOptionsOf(container.logDriver) === null) {
+        // Before the answer begins, so that it is an error and no output.
+        throw failure("not-implemented", "configured logging driver does not support reading");
+      }
+      const details = format.details
+        ? Object.entries(await logDetails(container.logDriver, container))
+            .map((pair) => pair.map(encodeURIComponent).join("="))
+            .join(",")
+        : "";
+      const lines = backend.containers.logs(container.id, logs);
+      const terminal = container.spec.tty;
+      const type = streamContentType(terminal, versionOf(request.originalUrl));
+      const stream = openStream(reply, type, signal);
+      await writeLogs(stream, lines, format, () => details, terminal);
+      return reply;
+    },
+  );
 
-  app.get("/containers/:id/top", async (request, reply) => {
-    const psArguments = queryOf(request).get("ps_args") || "-ef";
-    const { titles, processes } = await backend.containers.top(
-      pathPart(request, "id"),
-      psArguments,
-    );
-    return sendJson(reply, { Titles: titles, Processes: processes });
-  });
+  routes.get(
+    "/containers/:id/top",
+    { action: "inspect", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const psArguments = queryOf(request).get("ps_args") || "-ef";
+      const { titles, processes } = await backend.containers.top(
+        pathPart(request, "id"),
+        psArguments,
+      );
+      return sendJson(reply, { Titles: titles, Processes: processes });
+    },
+  );
 }
 
 /** Returns the container that the link name `PARENT/ALIAS` leads to, and any other reference unchanged. */

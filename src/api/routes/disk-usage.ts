@@ -1,5 +1,5 @@
 /** `GET /system/df`: the disk space that images, containers, volumes and the build cache use. */
-import type { FastifyInstance } from "fastify";
+
 import { failure } from "../../lib/errors.ts";
 import { isBuildCache } from "../../model/image.ts";
 import type { ApiContext } from "../context.ts";
@@ -9,6 +9,7 @@ import { omitEmpty } from "../convert/omit-empty.ts";
 import { writeVolume } from "../convert/volume.ts";
 import { sendJson } from "../reply.ts";
 import { queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 import { writeCachedStep } from "./build.ts";
 import { nodeNetworkIds, summaryWithSizes } from "./containers.ts";
@@ -23,8 +24,8 @@ interface Item {
   readonly ownBytes: number;
 }
 
-export function diskUsageRoutes(app: FastifyInstance, context: ApiContext): void {
-  app.get("/system/df", async (request, reply) => {
+export function diskUsageRoutes(routes: RouteTable, context: ApiContext): void {
+  routes.get("/system/df", { action: "stats", resource: "system" }, async (request, reply) => {
     const query = queryOf(request);
     const version = clientVersion(request.originalUrl);
     const types = query.all("type");

@@ -1,6 +1,5 @@
 /** Further programs in running containers: `docker exec`. */
 
-import type { FastifyInstance } from "fastify";
 import type { Exec, ExecRequest, TerminalSize } from "../../backend/containers.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import type { ApiContext } from "../context.ts";
@@ -10,56 +9,74 @@ import { frame } from "../logs.ts";
 import { joinProgram, streamContentType } from "../program-stream.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { streamRoute } from "../stream-routes.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
 import { compareVersions, versionOf } from "../version.ts";
 
-export function execRoutes(app: FastifyInstance, context: ApiContext): void {
+export function execRoutes(routes: RouteTable, context: ApiContext): void {
   const { execs } = context.backend.containers;
 
-  app.post("/containers/:id/exec", async (request, reply) => {
-    const exec = readExec(await readJson(request));
-    parseDetachKeys(exec.detachKeys);
-    return sendJson(reply, { Id: await execs.create(pathPart(request, "id"), exec) }, 201);
-  });
+  routes.post(
+    "/containers/:id/exec",
+    { action: "exec", resource: "container", forwarded: true },
+    async (request, reply) => {
+      const exec = readExec(await readJson(request));
+      parseDetachKeys(exec.detachKeys);
+      return sendJson(reply, { Id: await execs.create(pathPart(request, "id"), exec) }, 201);
+    },
+  );
 
-  streamRoute(app, context, "/exec/:id/start", async (request) => {
-    const { detach, size, expectsTerminal } = readStart(await request.json());
-    const { id, request: asked } = await execs.get(request.part("id"));
-    if (detach) {
-      await execs.start(id, null);
-      return request.empty(200);
-    }
-    // As in dockerd, the output of a terminal comes in frames for a client that does not say here that it has one.
-    const isRaw = asked.terminal && expectsTerminal;
-    const client = request.open(streamContentType(isRaw, request.version));
-    try {
-      const program = await execs.start(id, { size });
-      if (program === null) return void client.output.end();
-      const left = await joinProgram(
-        program,
-        client,
-        parseDetachKeys(asked.detachKeys),
-        asked.terminal && !isRaw,
-      );
-      if (left) execs.detached(id);
-    } catch (error) {
-      // The answer has begun: docker's command prints what comes on the stream.
-      const text = Buffer.from(`${clientMessage(error)}\r\n`);
-      client.output.end(isRaw ? text : frame(1, text));
-    }
-  });
+  streamRoute(
+    routes,
+    context,
+    "/exec/:id/start",
+    { action: "exec", resource: "exec", forwarded: true },
+    async (request) => {
+      const { detach, size, expectsTerminal } = readStart(await request.json());
+      const { id, request: asked } = await execs.get(request.part("id"));
+      if (detach) {
+        await execs.start(id, null);
+        return request.empty(200);
+      }
+      // As in dockerd, the output of a terminal comes in frames for a client that does not say here that it has one.
+      const isRaw = asked.terminal && expectsTerminal;
+      const client = request.open(streamContentType(isRaw, request.version));
+      try {
+        const program = await execs.start(id, { size });
+        if (program === null) return void client.output.end();
+        const left = await joinProgram(
+          program,
+          client,
+          parseDetachKeys(asked.detachKeys),
+          asked.terminal && !isRaw,
+        );
+        if (left) execs.detached(id);
+      } catch (error) {
+        // The answer has begun: docker's command prints what comes on the stream.
+        const text = Buffer.from(`${clientMessage(error)}\r\n`);
+        client.output.end(isRaw ? text : frame(1, text));
+      }
+    },
+  );
 
-  app.post("/exec/:id/resize", async (request, reply) => {
-    await execs.resize(pathPart(request, "id"), readTerminalSize(queryOf(request)));
-    return sendNothing(reply, 200);
-  });
+  routes.post(
+    "/exec/:id/resize",
+    { action: "attach", resource: "exec", forwarded: true },
+    async (request, reply) => {
+      await execs.resize(pathPart(request, "id"), readTerminalSize(queryOf(request)));
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.get("/exec/:id/json", async (request, reply) =>
-    sendJson(
-      reply,
-      writeExec(await execs.get(pathPart(request, "id")), versionOf(request.originalUrl)),
-    ),
+  routes.get(
+    "/exec/:id/json",
+    { action: "inspect", resource: "exec", forwarded: true },
+    async (request, reply) =>
+      sendJson(
+        reply,
+        writeExec(await execs.get(pathPart(request, "id")), versionOf(request.originalUrl)),
+      ),
   );
 }
 

@@ -1,6 +1,6 @@
 /** Images of this node. */
 
-import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
+import type { FastifyReply, FastifyRequest } from "fastify";
 import type { RemovedImage } from "../../backend/images.ts";
 import { failure, messageOf } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
@@ -12,14 +12,15 @@ import { imageForVersion, imageSummaryForVersion } from "../convert/versioned.ts
 import { matchingImages, pruneOptions } from "../image-filters.ts";
 import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
 import { bodyStream, pathPart, type Query, queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 import { pushRoute } from "./push.ts";
 import { pullRoute } from "./registry.ts";
 
-export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
+export function imageRoutes(routes: RouteTable, context: ApiContext): void {
   const { backend } = context;
 
-  app.get("/images/json", async (request, reply) => {
+  routes.get("/images/json", { action: "list", resource: "image" }, async (request, reply) => {
     const query = queryOf(request);
     const images = await matchingImages(context, query.get("filters"), query.flag("all"));
     const version = clientVersion(request.originalUrl);
@@ -35,7 +36,7 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
     return sendJson(reply, summaries);
   });
 
-  app.post("/images/load", async (request, reply) => {
+  routes.post("/images/load", { action: "import", resource: "image" }, async (request, reply) => {
     const signal = clientSignal(request, reply, context.closing);
     const platform = platformsOf(request);
     const loaded = backend.images.load(bodyStream(request), platform)[Symbol.asyncIterator]();
@@ -57,7 +58,7 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
     return reply;
   });
 
-  app.post("/images/create", async (request, reply) => {
+  routes.post("/images/create", { action: "create", resource: "image" }, async (request, reply) => {
     const query = queryOf(request);
     if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
     const signal = clientSignal(request, reply, context.closing);
@@ -73,11 +74,11 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
     return reply;
   });
 
-  app.get("/images/get", async (request, reply) => {
+  routes.get("/images/get", { action: "export", resource: "image" }, async (request, reply) => {
     return sendSaved(queryOf(request).all("names"), request, reply, context);
   });
 
-  app.post("/images/prune", async (request, reply) => {
+  routes.post("/images/prune", { action: "prune", resource: "image" }, async (request, reply) => {
     const options = pruneOptions(context, queryOf(request).get("filters"));
     const { removed, reclaimedBytes } = await backend.images.prune(options);
     return sendJson(reply, {
@@ -87,7 +88,7 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
   });
 
   // An image's name may hold slashes, so what is asked of it stands at the end of a wildcard.
-  app.get("/images/*", async (request, reply) => {
+  routes.get("/images/*", { action: "export", resource: "image" }, async (request, reply) => {
     const { name, verb } = nameAndVerb(request);
     const platform = platformOf(queryOf(request));
     if (verb === "json") {
@@ -102,7 +103,7 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
     return reply.callNotFound();
   });
 
-  app.post("/images/*", async (request, reply) => {
+  routes.post("/images/*", { action: "update", resource: "image" }, async (request, reply) => {
     const { name, verb } = nameAndVerb(request);
     if (verb === "push") {
       await requirePlatform(name, queryOf(request), context);
@@ -116,7 +117,7 @@ export function imageRoutes(app: FastifyInstance, context: ApiContext): void {
     return sendNothing(reply, 201);
   });
 
-  app.delete("/images/*", async (request, reply) => {
+  routes.delete("/images/*", { action: "delete", resource: "image" }, async (request, reply) => {
     const query = queryOf(request);
     const removed = await backend.images.remove(pathPart(request, "*"), {
       force: query.flag("force"),

@@ -1,5 +1,5 @@
 /** Join tokens that users make. Shoal's own routes. */
-import type { FastifyInstance } from "fastify";
+
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { endOf, type JoinToken } from "../../model/join-token.ts";
@@ -9,40 +9,53 @@ import { readAvailability } from "../convert/node.ts";
 import { timeText } from "../convert/time.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, readJson } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 
-export function joinTokenRoutes(app: FastifyInstance, { backend, clock }: ApiContext): void {
+export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiContext): void {
   const now = () => clock.now();
-  app.get("/shoal/v1/swarm/join-tokens", async (_request, reply) => {
-    const tokens = await backend.swarm.joinTokens();
-    return sendJson(
-      reply,
-      tokens.map((token) => writeToken(token, now())),
-    );
-  });
+  routes.get(
+    "/shoal/v1/swarm/join-tokens",
+    { action: "list", resource: "join-token" },
+    async (_request, reply) => {
+      const tokens = await backend.swarm.joinTokens();
+      return sendJson(
+        reply,
+        tokens.map((token) => writeToken(token, now())),
+      );
+    },
+  );
 
-  app.post("/shoal/v1/swarm/join-tokens/create", async (request, reply) => {
-    const fields = GoJsonReader.root(await readJson(request), "join-token create", "JoinToken");
-    const role = fields.text("Role");
-    if (role !== "worker" && role !== "manager") throw failure("invalid", `unknown role ${role}`);
-    const lifeNs = fields.number("ExpiresIn");
-    const availability = fields.text("Availability");
-    const spec = {
-      role,
-      expiresAt: lifeNs === 0 ? null : after(now(), lifeNs / nsPerMs),
-      usesMax: fields.number("Uses") || null,
-      labels: fields.textMap("Labels"),
-      availability: availability === "" ? null : readAvailability(availability),
-    } as const;
-    fields.done();
-    const made = await backend.swarm.createJoinToken(spec);
-    // Told once, to who makes it.
-    return sendJson(reply, { ...writeToken(made, now()), Token: made.token }, 201);
-  });
+  routes.post(
+    "/shoal/v1/swarm/join-tokens/create",
+    { action: "create", resource: "join-token" },
+    async (request, reply) => {
+      const fields = GoJsonReader.root(await readJson(request), "join-token create", "JoinToken");
+      const role = fields.text("Role");
+      if (role !== "worker" && role !== "manager") throw failure("invalid", `unknown role ${role}`);
+      const lifeNs = fields.number("ExpiresIn");
+      const availability = fields.text("Availability");
+      const spec = {
+        role,
+        expiresAt: lifeNs === 0 ? null : after(now(), lifeNs / nsPerMs),
+        usesMax: fields.number("Uses") || null,
+        labels: fields.textMap("Labels"),
+        availability: availability === "" ? null : readAvailability(availability),
+      } as const;
+      fields.done();
+      const made = await backend.swarm.createJoinToken(spec);
+      // Told once, to who makes it.
+      return sendJson(reply, { ...writeToken(made, now()), Token: made.token }, 201);
+    },
+  );
 
-  app.delete("/shoal/v1/swarm/join-tokens/:id", async (request, reply) => {
-    await backend.swarm.removeJoinToken(pathPart(request, "id"));
-    return sendNothing(reply, 200);
-  });
+  routes.delete(
+    "/shoal/v1/swarm/join-tokens/:id",
+    { action: "delete", resource: "join-token" },
+    async (request, reply) => {
+      await backend.swarm.removeJoinToken(pathPart(request, "id"));
+      return sendNothing(reply, 200);
+    },
+  );
 }
 
 function writeToken(token: JoinToken, now: InstantMs): object {

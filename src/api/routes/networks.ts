@@ -1,5 +1,5 @@
 /** Networks of the swarm, and those of this node. */
-import type { FastifyInstance } from "fastify";
+
 import type { Backend } from "../../backend/backend.ts";
 import type { NetworkName } from "../../backend/containers.ts";
 import type { LocalNetwork } from "../../backend/networks.ts";
@@ -32,6 +32,7 @@ import {
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
 const networkFilters = ["driver", "id", "label", "name", "scope", "type", "dangling"];
@@ -40,8 +41,8 @@ const pruneFilters = ["until", "label", "label!"];
 /** Predefined networks that services may name. */
 const nodeNetworks = ["host", "bridge"];
 
-export function networkRoutes(app: FastifyInstance, { backend, clock, log }: ApiContext): void {
-  app.get("/networks", async (request, reply) => {
+export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiContext): void {
+  routes.get("/networks", { action: "list", resource: "network" }, async (request, reply) => {
     const filters = parseFilters(queryOf(request).get("filters"), networkFilters);
     requireValues(filters, "type", ["builtin", "custom"]);
     const [swarm, local] = await Promise.all([backend.networks.list(), backend.networks.local()]);
@@ -66,94 +67,126 @@ export function networkRoutes(app: FastifyInstance, { backend, clock, log }: Api
     );
   });
 
-  app.get("/networks/:id", async (request, reply) => {
-    const query = queryOf(request);
-    const reference = pathPart(request, "id");
-    const network = await backend.networks.get(reference);
-    const swarm = isSwarmNetwork(network);
-    const scope = query.get("scope");
-    if (!swarm && scope === "swarm" && nodeNetworks.includes(network.name)) {
-      return sendJson(reply, writeNodeNetwork(network));
-    }
-    if (scope !== "" && scope !== (swarm ? "swarm" : "local")) {
-      throw failure("not-found", `network ${reference} not found`);
-    }
-    const containers = await backend.containers.list();
-    const status = clientVersion(request.originalUrl).has("1.52")
-      ? await statusOf(backend, network, containers)
-      : {};
-    if (!swarm)
+  routes.get(
+    "/networks/:id",
+    { action: "inspect", resource: "network" },
+    async (request, reply) => {
+      const query = queryOf(request);
+      const reference = pathPart(request, "id");
+      const network = await backend.networks.get(reference);
+      const swarm = isSwarmNetwork(network);
+      const scope = query.get("scope");
+      if (!swarm && scope === "swarm" && nodeNetworks.includes(network.name)) {
+        return sendJson(reply, writeNodeNetwork(network));
+      }
+      if (scope !== "" && scope !== (swarm ? "swarm" : "local")) {
+        throw failure("not-found", `network ${reference} not found`);
+      }
+      const containers = await backend.containers.list();
+      const status = clientVersion(request.originalUrl).has("1.52")
+        ? await statusOf(backend, network, containers)
+        : {};
+      if (!swarm)
+        return sendJson(reply, {
+          ...writeLocalNetwork(network, { containers, verbose: null }),
+          ...status,
+        });
+      const verbose =
+        query.flag("verbose") && backend.system.swarm().controlAvailable
+          ? {
+              services: await backend.services.list(),
+              tasks: await backend.tasks.list(),
+              nodes: await backend.nodes.list(),
+            }
+          : null;
+      return sendJson(reply, { ...writeNetwork(network, { containers, verbose }), ...status });
+    },
+  );
+
+  routes.get(
+    "/shoal/v1/networks/doctor",
+    { action: "diagnose", resource: "network" },
+    async (request, reply) => {
+      const findings = await backend.networks.examine(queryOf(request).get("network") || null);
       return sendJson(reply, {
-        ...writeLocalNetwork(network, { containers, verbose: null }),
-        ...status,
+        Checks: findings.map(({ check, node, peer, problem }) => ({
+          Node: node,
+          Peer: peer,
+          Check: check,
+          Problem: problem?.what ?? null,
+          Advice: problem?.advice ?? null,
+        })),
       });
-    const verbose =
-      query.flag("verbose") && backend.system.swarm().controlAvailable
-        ? {
-            services: await backend.services.list(),
-            tasks: await backend.tasks.list(),
-            nodes: await backend.nodes.list(),
-          }
-        : null;
-    return sendJson(reply, { ...writeNetwork(network, { containers, verbose }), ...status });
-  });
+    },
+  );
 
-  app.get("/shoal/v1/networks/doctor", async (request, reply) => {
-    const findings = await backend.networks.examine(queryOf(request).get("network") || null);
-    return sendJson(reply, {
-      Checks: findings.map(({ check, node, peer, problem }) => ({
-        Node: node,
-        Peer: peer,
-        Check: check,
-        Problem: problem?.what ?? null,
-        Advice: problem?.advice ?? null,
-      })),
-    });
-  });
+  routes.post(
+    "/networks/create",
+    { action: "create", resource: "network" },
+    async (request, reply) => {
+      const spec = readNetworkSpec(await readJson(request), backend.networks.defaultBridgeOptions);
+      const { id, warning } = await backend.networks.create(spec);
+      // The docker command does not print the warnings of this route.
+      if (warning !== "") log.warn({ network: spec.name }, warning);
+      return sendJson(reply, { Id: id, Warning: warning }, 201);
+    },
+  );
 
-  app.post("/networks/create", async (request, reply) => {
-    const spec = readNetworkSpec(await readJson(request), backend.networks.defaultBridgeOptions);
-    const { id, warning } = await backend.networks.create(spec);
-    // The docker command does not print the warnings of this route.
-    if (warning !== "") log.warn({ network: spec.name }, warning);
-    return sendJson(reply, { Id: id, Warning: warning }, 201);
-  });
+  routes.post(
+    "/networks/prune",
+    { action: "prune", resource: "network" },
+    async (request, reply) => {
+      const filters = parseFilters(queryOf(request).get("filters"), pruneFilters);
+      const deleted = await prune(backend, filters, clock.now());
+      return sendJson(reply, { NetworksDeleted: deleted });
+    },
+  );
 
-  app.post("/networks/prune", async (request, reply) => {
-    const filters = parseFilters(queryOf(request).get("filters"), pruneFilters);
-    const deleted = await prune(backend, filters, clock.now());
-    return sendJson(reply, { NetworksDeleted: deleted });
-  });
+  routes.post(
+    "/networks/:id/connect",
+    { action: "update", resource: "network" },
+    async (request, reply) => {
+      const fields = GoJsonReader.root(
+        await readJson(request),
+        "network connect",
+        "ConnectRequest",
+      );
+      const container = fields.text("Container");
+      const { id, name } = await namesToConnect(backend, pathPart(request, "id"), container);
+      const settings = fields.object("EndpointConfig") ?? new GoJsonReader(null, noPlace);
+      const endpoint = { ...readEndpoint(name, settings), networkId: id };
+      fields.done();
+      await backend.containers.control.connect(container, endpoint);
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.post("/networks/:id/connect", async (request, reply) => {
-    const fields = GoJsonReader.root(await readJson(request), "network connect", "ConnectRequest");
-    const container = fields.text("Container");
-    const { id, name } = await namesToConnect(backend, pathPart(request, "id"), container);
-    const settings = fields.object("EndpointConfig") ?? new GoJsonReader(null, noPlace);
-    const endpoint = { ...readEndpoint(name, settings), networkId: id };
-    fields.done();
-    await backend.containers.control.connect(container, endpoint);
-    return sendNothing(reply, 200);
-  });
+  routes.post(
+    "/networks/:id/disconnect",
+    { action: "update", resource: "network" },
+    async (request, reply) => {
+      const fields = GoJsonReader.root(
+        await readJson(request),
+        "network disconnect",
+        "DisconnectRequest",
+      );
+      const container = fields.text("Container");
+      const force = fields.flag("Force");
+      fields.done();
+      const network = await networkToLeave(backend, pathPart(request, "id"), container);
+      await backend.containers.control.disconnect(container, network, force);
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.post("/networks/:id/disconnect", async (request, reply) => {
-    const fields = GoJsonReader.root(
-      await readJson(request),
-      "network disconnect",
-      "DisconnectRequest",
-    );
-    const container = fields.text("Container");
-    const force = fields.flag("Force");
-    fields.done();
-    const network = await networkToLeave(backend, pathPart(request, "id"), container);
-    await backend.containers.control.disconnect(container, network, force);
-    return sendNothing(reply, 200);
-  });
-
-  app.delete("/networks/:id", async (request, reply) => {
-    await backend.networks.remove(pathPart(request, "id"));
-    return sendNothing(reply, 204);
-  });
+  routes.delete(
+    "/networks/:id",
+    { action: "delete", resource: "network" },
+    async (request, reply) => {
+      await backend.networks.remove(pathPart(request, "id"));
+      return sendNothing(reply, 204);
+    },
+  );
 }
 
 const noPlace = { operation: "network connect", type: "ConnectRequest", path: "EndpointConfig" };

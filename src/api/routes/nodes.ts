@@ -1,7 +1,7 @@
 /** The nodes of the swarm. */
 
-import type { FastifyInstance } from "fastify";
 import type { ManagerStatus } from "../../backend/nodes.ts";
+import { nodeLoadsPath } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Node } from "../../model/node.ts";
 import type { ApiContext } from "../context.ts";
@@ -18,11 +18,11 @@ import {
 import { sendJsonList } from "../json-list.ts";
 import { clientSignal, sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
-import { nodeLoadsPath } from "../task-requests.ts";
+import type { RouteTable } from "../route-table.ts";
 
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
 
-export function nodeRoutes(app: FastifyInstance, { backend, closing }: ApiContext): void {
+export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
   const writer = (managers: readonly ManagerStatus[]) => {
     const { cluster } = backend.system.swarm();
     return (node: Node) =>
@@ -33,7 +33,7 @@ export function nodeRoutes(app: FastifyInstance, { backend, closing }: ApiContex
       );
   };
 
-  app.get("/nodes", async (request, reply) => {
+  routes.get("/nodes", { action: "list", resource: "node" }, async (request, reply) => {
     const given = parseFilters(queryOf(request).get("filters"), nodeFilters);
     const filters = inLowerCase(inLowerCase(given, "role"), "membership");
     requireValues(filters, "role", ["worker", "manager"]);
@@ -43,7 +43,7 @@ export function nodeRoutes(app: FastifyInstance, { backend, closing }: ApiContex
     return sendJsonList(reply, found, writer(managers));
   });
 
-  app.get(nodeLoadsPath, async (_request, reply) => {
+  routes.get(nodeLoadsPath, { action: "stats", resource: "node" }, async (_request, reply) => {
     const loads = [...(await backend.nodes.loads())].map(([id, { cpuShare, memoryShare }]) => [
       id,
       { CPU: cpuShare, Memory: memoryShare },
@@ -51,37 +51,48 @@ export function nodeRoutes(app: FastifyInstance, { backend, closing }: ApiContex
     return sendJson(reply, Object.fromEntries(loads));
   });
 
-  app.get("/shoal/v1/nodes/forecast", async (request, reply) => {
-    const lost = queryOf(request).all("without");
-    if (lost.length === 0) throw failure("invalid", "without: name the nodes to do without");
-    const { keepsMajority, tasks } = await backend.nodes.forecast(
-      lost,
-      clientSignal(request, reply, closing),
-    );
-    const write = (task: (typeof tasks)[number]) => ({
-      Name: task.name,
-      From: task.fromNodeId,
-      To: task.toNodeId,
-      AfterMs: task.afterMs,
-      Reason: task.reason,
-      Volumes: task.volumes,
-    });
-    return sendJsonList(reply, tasks, write, [`{"KeepsMajority":${keepsMajority},"Tasks":[`, "]}"]);
-  });
+  routes.get(
+    "/shoal/v1/nodes/forecast",
+    { action: "simulate", resource: "node" },
+    async (request, reply) => {
+      const lost = queryOf(request).all("without");
+      if (lost.length === 0) throw failure("invalid", "without: name the nodes to do without");
+      const { keepsMajority, tasks } = await backend.nodes.forecast(
+        lost,
+        clientSignal(request, reply, closing),
+      );
+      const write = (task: (typeof tasks)[number]) => ({
+        Name: task.name,
+        From: task.fromNodeId,
+        To: task.toNodeId,
+        AfterMs: task.afterMs,
+        Reason: task.reason,
+        Volumes: task.volumes,
+      });
+      return sendJsonList(reply, tasks, write, [
+        `{"KeepsMajority":${keepsMajority},"Tasks":[`,
+        "]}",
+      ]);
+    },
+  );
 
-  app.get("/nodes/:id", async (request, reply) => {
+  routes.get("/nodes/:id", { action: "inspect", resource: "node" }, async (request, reply) => {
     const node = await backend.nodes.get(pathPart(request, "id"));
     return sendJson(reply, writer(await backend.nodes.managers())(node));
   });
 
-  app.post("/nodes/:id/update", async (request, reply) => {
-    const spec = readNodeSpec(await readJson(request));
-    const version = versionParameter(queryOf(request), "node");
-    await backend.nodes.update(pathPart(request, "id"), version, spec);
-    return sendNothing(reply, 200);
-  });
+  routes.post(
+    "/nodes/:id/update",
+    { action: "update", resource: "node" },
+    async (request, reply) => {
+      const spec = readNodeSpec(await readJson(request));
+      const version = versionParameter(queryOf(request), "node");
+      await backend.nodes.update(pathPart(request, "id"), version, spec);
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.delete("/nodes/:id", async (request, reply) => {
+  routes.delete("/nodes/:id", { action: "delete", resource: "node" }, async (request, reply) => {
     await backend.nodes.remove(pathPart(request, "id"), queryOf(request).flag("force"));
     return sendNothing(reply, 200);
   });

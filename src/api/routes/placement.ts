@@ -1,27 +1,32 @@
 /** Shoal's own paths about placement: where tasks would go, which would move to level the nodes, and the order to move them. */
-import type { FastifyInstance } from "fastify";
+
 import type { RebalanceView } from "../../backend/services.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
 import { sendJson } from "../reply.ts";
 import { queryOf, readJson } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 
-export function placementRoutes(app: FastifyInstance, { backend }: ApiContext): void {
-  app.post("/shoal/v1/placement/trial", async (request, reply) => {
-    const spec = readServiceSpec(await readJson(request), "service create");
-    await checkLogPatterns(spec.task.logDriver);
-    const { nodes, waiting } = await backend.placement.tryService(spec);
-    return sendJson(reply, {
-      Nodes: nodes.map(({ name, tasks }) => ({ Name: name, Tasks: tasks })),
-      Waiting: waiting.map(({ tasks, reason }) => ({ Tasks: tasks, Reason: reason })),
-    });
-  });
+export function placementRoutes(routes: RouteTable, { backend }: ApiContext): void {
+  routes.post(
+    "/shoal/v1/placement/trial",
+    { action: "simulate", resource: "service" },
+    async (request, reply) => {
+      const spec = readServiceSpec(await readJson(request), "service create");
+      await checkLogPatterns(spec.task.logDriver);
+      const { nodes, waiting } = await backend.placement.tryService(spec);
+      return sendJson(reply, {
+        Nodes: nodes.map(({ name, tasks }) => ({ Name: name, Tasks: tasks })),
+        Waiting: waiting.map(({ tasks, reason }) => ({ Tasks: tasks, Reason: reason })),
+      });
+    },
+  );
   const path = "/shoal/v1/placement/rebalance";
-  app.get(path, async (request, reply) =>
+  routes.get(path, { action: "simulate", resource: "service" }, async (request, reply) =>
     sendJson(reply, write(await backend.placement.rebalancePlan(queryOf(request).all("service")))),
   );
-  app.post(path, async (request, reply) =>
+  routes.post(path, { action: "rebalance", resource: "service" }, async (request, reply) =>
     sendJson(reply, write(await backend.placement.rebalance(queryOf(request).all("service")))),
   );
 }

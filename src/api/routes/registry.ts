@@ -1,5 +1,6 @@
 /** Routes that use registries: pull, login, search, and resolving a name. */
-import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
+
+import type { FastifyReply, FastifyRequest } from "fastify";
 import { failure } from "../../lib/errors.ts";
 import type { Platform, RegistryCredentials } from "../../model/registry.ts";
 import { readCredentials, readRegistryAuth } from "../../model/registry-auth.ts";
@@ -8,15 +9,16 @@ import { writeProgress } from "../convert/progress.ts";
 import { booleanFilter, parseFilters } from "../filters.ts";
 import { clientSignal, sendJson } from "../reply.ts";
 import { pathPart, queryOf, readJson, registryAuthOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { sendLines } from "../stream-lines.ts";
 
 const defaultSearchLimit = 25;
 const searchLimitMax = 100;
 
-export function registryRoutes(app: FastifyInstance, context: ApiContext): void {
+export function registryRoutes(routes: RouteTable, context: ApiContext): void {
   const { registry } = context.backend;
 
-  app.post("/auth", async (request, reply) => {
+  routes.post("/auth", { action: "login", resource: "registry" }, async (request, reply) => {
     const signal = clientSignal(request, reply, context.closing);
     const credentials = readCredentials(await readJson(request));
     if (credentials === null) throw failure("invalid", "no credentials were given");
@@ -25,19 +27,23 @@ export function registryRoutes(app: FastifyInstance, context: ApiContext): void 
   });
 
   // Asked before every service create and update, which then pins the image to the digest.
-  app.get("/distribution/*", async (request, reply) => {
-    const path = pathPart(request, "*");
-    if (!path.endsWith("/json")) return reply.callNotFound();
-    const name = path.slice(0, -"/json".length);
-    const signal = clientSignal(request, reply, context.closing);
-    const found = await registry.distribution(name, credentialsOf(request), signal);
-    return sendJson(reply, {
-      Descriptor: found.descriptor,
-      Platforms: found.platforms.map(writePlatform),
-    });
-  });
+  routes.get(
+    "/distribution/*",
+    { action: "resolve", resource: "registry" },
+    async (request, reply) => {
+      const path = pathPart(request, "*");
+      if (!path.endsWith("/json")) return reply.callNotFound();
+      const name = path.slice(0, -"/json".length);
+      const signal = clientSignal(request, reply, context.closing);
+      const found = await registry.distribution(name, credentialsOf(request), signal);
+      return sendJson(reply, {
+        Descriptor: found.descriptor,
+        Platforms: found.platforms.map(writePlatform),
+      });
+    },
+  );
 
-  app.get("/images/search", async (request, reply) => {
+  routes.get("/images/search", { action: "list", resource: "registry" }, async (request, reply) => {
     const query = queryOf(request);
     const limit = Number(query.get("limit") || defaultSearchLimit);
     if (!Number.isInteger(limit) || limit < 1 || limit > searchLimitMax) {

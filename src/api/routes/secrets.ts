@@ -1,6 +1,5 @@
 /** Secrets and configs: files of the swarm. The two differ in their words, and in that a secret's data is never shown. */
 
-import type { FastifyInstance } from "fastify";
 import type { Secret } from "../../model/secret.ts";
 import { type ApiContext, requireManager } from "../context.ts";
 import { readFileSpec, writeFile } from "../convert/secret.ts";
@@ -14,12 +13,13 @@ import {
 import { sendJsonList } from "../json-list.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 
-export function secretRoutes(app: FastifyInstance, { backend }: ApiContext): void {
+export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void {
   for (const noun of ["secret", "config"] as const) {
     const files = backend[`${noun}s`];
 
-    app.get(`/${noun}s`, async (request, reply) => {
+    routes.get(`/${noun}s`, { action: "list", resource: noun }, async (request, reply) => {
       const filters = parseFilters(queryOf(request).get("filters"), [
         "id",
         "label",
@@ -31,26 +31,34 @@ export function secretRoutes(app: FastifyInstance, { backend }: ApiContext): voi
       return sendJsonList(reply, found, (row) => writeFile(row, noun));
     });
 
-    app.get(`/${noun}s/:id`, async (request, reply) => {
+    routes.get(`/${noun}s/:id`, { action: "inspect", resource: noun }, async (request, reply) => {
       requireManager(backend);
       return sendJson(reply, writeFile(await files.get(pathPart(request, "id")), noun));
     });
 
-    app.post(`/${noun}s/create`, async (request, reply) => {
-      requireManager(backend);
-      const id = await files.create(readFileSpec(await readJson(request), noun));
-      return sendJson(reply, { ID: id }, 201);
-    });
+    routes.post(
+      `/${noun}s/create`,
+      { action: "create", resource: noun },
+      async (request, reply) => {
+        requireManager(backend);
+        const id = await files.create(readFileSpec(await readJson(request), noun));
+        return sendJson(reply, { ID: id }, 201);
+      },
+    );
 
-    app.post(`/${noun}s/:id/update`, async (request, reply) => {
-      requireManager(backend);
-      const version = versionParameter(queryOf(request), noun);
-      const spec = readFileSpec(await readJson(request), noun);
-      await files.update(pathPart(request, "id"), version, spec);
-      return sendNothing(reply, 200);
-    });
+    routes.post(
+      `/${noun}s/:id/update`,
+      { action: "update", resource: noun },
+      async (request, reply) => {
+        requireManager(backend);
+        const version = versionParameter(queryOf(request), noun);
+        const spec = readFileSpec(await readJson(request), noun);
+        await files.update(pathPart(request, "id"), version, spec);
+        return sendNothing(reply, 200);
+      },
+    );
 
-    app.delete(`/${noun}s/:id`, async (request, reply) => {
+    routes.delete(`/${noun}s/:id`, { action: "delete", resource: noun }, async (request, reply) => {
       requireManager(backend);
       await files.remove(pathPart(request, "id"));
       return sendNothing(reply, 204);

@@ -1,6 +1,6 @@
 /** Services, and why their tasks are where they are. */
 
-import type { FastifyInstance, FastifyRequest } from "fastify";
+import type { FastifyRequest } from "fastify";
 import type { TaskExplanation } from "../../backend/services.ts";
 import { failure } from "../../lib/errors.ts";
 import { filterInSteps } from "../../lib/steps.ts";
@@ -24,12 +24,13 @@ import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs
 import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson, registryAuthOf, versionParameter } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { versionOf } from "../version.ts";
 
 const serviceFilters = ["id", "name", "label", "mode", "runtime"];
 
-export function serviceRoutes(app: FastifyInstance, { backend, closing }: ApiContext): void {
-  app.get("/services", async (request, reply) => {
+export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
+  routes.get("/services", { action: "list", resource: "service" }, async (request, reply) => {
     const query = queryOf(request);
     const filters = parseFilters(query.get("filters"), serviceFilters);
     const all = await backend.services.list();
@@ -47,59 +48,83 @@ export function serviceRoutes(app: FastifyInstance, { backend, closing }: ApiCon
     );
   });
 
-  app.post("/services/create", async (request, reply) => {
-    const spec = readServiceSpec(await readJson(request), "service create");
-    await checkLogPatterns(spec.task.logDriver);
-    const { id, warnings } = await backend.services.create(withRegistryAuth(spec, request));
-    return sendJson(reply, { ID: id, Warnings: warnings }, 201);
-  });
+  routes.post(
+    "/services/create",
+    { action: "create", resource: "service" },
+    async (request, reply) => {
+      const spec = readServiceSpec(await readJson(request), "service create");
+      await checkLogPatterns(spec.task.logDriver);
+      const { id, warnings } = await backend.services.create(withRegistryAuth(spec, request));
+      return sendJson(reply, { ID: id, Warnings: warnings }, 201);
+    },
+  );
 
-  app.get("/services/:id", async (request, reply) => {
-    const service = await backend.services.get(pathPart(request, "id"));
-    const defaults = queryOf(request).flag("insertDefaults");
-    return sendJson(reply, writeService(service, { defaults }));
-  });
+  routes.get(
+    "/services/:id",
+    { action: "inspect", resource: "service" },
+    async (request, reply) => {
+      const service = await backend.services.get(pathPart(request, "id"));
+      const defaults = queryOf(request).flag("insertDefaults");
+      return sendJson(reply, writeService(service, { defaults }));
+    },
+  );
 
-  app.post("/services/:id/update", async (request, reply) => {
-    const query = queryOf(request);
-    const body = await readJson(request);
-    const version = versionParameter(query, "service");
-    const rollback = readRollback(query.get("rollback"));
-    // With a rollback docker's command sends the present spec along; it counts for nothing.
-    const spec = rollback ? null : readServiceSpec(body, "service update");
-    if (spec !== null && logPatternsOf(spec.task.logDriver).length > 0) {
-      const stored = await backend.services.get(pathPart(request, "id"));
-      await checkLogPatterns(spec.task.logDriver, stored.spec.task.logDriver);
-    }
-    const wanted = spec === null ? null : withRegistryAuth(spec, request);
-    const answer = await backend.services.update(pathPart(request, "id"), version, wanted, {
-      rollback,
-      registryAuthFrom: readAuthFrom(query.get("registryAuthFrom")),
-    });
-    return sendJson(reply, { Warnings: answer.warnings });
-  });
+  routes.post(
+    "/services/:id/update",
+    { action: "update", resource: "service" },
+    async (request, reply) => {
+      const query = queryOf(request);
+      const body = await readJson(request);
+      const version = versionParameter(query, "service");
+      const rollback = readRollback(query.get("rollback"));
+      // With a rollback docker's command sends the present spec along; it counts for nothing.
+      const spec = rollback ? null : readServiceSpec(body, "service update");
+      if (spec !== null && logPatternsOf(spec.task.logDriver).length > 0) {
+        const stored = await backend.services.get(pathPart(request, "id"));
+        await checkLogPatterns(spec.task.logDriver, stored.spec.task.logDriver);
+      }
+      const wanted = spec === null ? null : withRegistryAuth(spec, request);
+      const answer = await backend.services.update(pathPart(request, "id"), version, wanted, {
+        rollback,
+        registryAuthFrom: readAuthFrom(query.get("registryAuthFrom")),
+      });
+      return sendJson(reply, { Warnings: answer.warnings });
+    },
+  );
 
-  app.delete("/services/:id", async (request, reply) => {
-    await backend.services.remove(pathPart(request, "id"));
-    return sendNothing(reply, 200);
-  });
+  routes.delete(
+    "/services/:id",
+    { action: "delete", resource: "service" },
+    async (request, reply) => {
+      await backend.services.remove(pathPart(request, "id"));
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.get("/services/:id/logs", async (request, reply) => {
-    const signal = clientSignal(request, reply, closing);
-    const { logs, format } = readLogsQuery(queryOf(request), signal, readServiceTail);
-    const service = await backend.services.get(pathPart(request, "id"));
-    const lines = backend.services.logs(service.id, logs);
-    const terminal = service.spec.task.container.tty;
-    const type = streamContentType(terminal, versionOf(request.originalUrl));
-    const stream = openStream(reply, type, signal);
-    await writeLogs(stream, lines, format, swarmDetails, terminal);
-    return reply;
-  });
+  routes.get(
+    "/services/:id/logs",
+    { action: "logs", resource: "service" },
+    async (request, reply) => {
+      const signal = clientSignal(request, reply, closing);
+      const { logs, format } = readLogsQuery(queryOf(request), signal, readServiceTail);
+      const service = await backend.services.get(pathPart(request, "id"));
+      const lines = backend.services.logs(service.id, logs);
+      const terminal = service.spec.task.container.tty;
+      const type = streamContentType(terminal, versionOf(request.originalUrl));
+      const stream = openStream(reply, type, signal);
+      await writeLogs(stream, lines, format, swarmDetails, terminal);
+      return reply;
+    },
+  );
 
-  app.get("/shoal/v1/services/:id/explain", async (request, reply) => {
-    const tasks = await backend.services.explain(pathPart(request, "id"));
-    return sendJsonList(reply, tasks, writeExplanation, ['{"Tasks":[', "]}"]);
-  });
+  routes.get(
+    "/shoal/v1/services/:id/explain",
+    { action: "inspect", resource: "service" },
+    async (request, reply) => {
+      const tasks = await backend.services.explain(pathPart(request, "id"));
+      return sendJsonList(reply, tasks, writeExplanation, ['{"Tasks":[', "]}"]);
+    },
+  );
 }
 
 function serviceMatches(service: Service, filters: Filters): boolean {

@@ -1,31 +1,42 @@
 /** After a disaster: a preview of a swarm with one manager, and the swarm's backup and its way back. Shoal's own routes. */
-import type { FastifyInstance } from "fastify";
+
 import type { RecoveryPreview } from "../../backend/swarm.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { ApiContext } from "../context.ts";
 import { timeText } from "../convert/time.ts";
 import { sendJson } from "../reply.ts";
 import { bodyStream, queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 
-export function swarmRecoveryRoutes(app: FastifyInstance, { backend }: ApiContext): void {
-  app.get("/shoal/v1/swarm/recovery", async (_request, reply) =>
-    sendJson(reply, writeRecovery(await backend.swarm.recoveryPreview())),
+export function swarmRecoveryRoutes(routes: RouteTable, { backend }: ApiContext): void {
+  routes.get(
+    "/shoal/v1/swarm/recovery",
+    { action: "simulate", resource: "swarm" },
+    async (_request, reply) =>
+      sendJson(reply, writeRecovery(await backend.swarm.recoveryPreview())),
   );
 
   // Secrets leave here: a proxy that lets everybody read lets GET through.
-  app.post("/shoal/v1/swarm/backup", async (_request, reply) =>
-    reply.header("content-type", "application/octet-stream").send(await backend.swarm.backup()),
+  routes.post(
+    "/shoal/v1/swarm/backup",
+    { action: "administer", resource: "swarm" },
+    async (_request, reply) =>
+      reply.header("content-type", "application/octet-stream").send(await backend.swarm.backup()),
   );
 
-  app.post("/shoal/v1/swarm/restore", async (request, reply) => {
-    const query = queryOf(request);
-    const addresses = {
-      listenAddress: query.get("listen-addr"),
-      advertiseAddress: query.get("advertise-addr"),
-      dataPathAddress: query.get("data-path-addr"),
-    };
-    return sendJson(reply, await backend.swarm.restore(bodyStream(request), addresses));
-  });
+  routes.post(
+    "/shoal/v1/swarm/restore",
+    { action: "administer", resource: "swarm" },
+    async (request, reply) => {
+      const query = queryOf(request);
+      const addresses = {
+        listenAddress: query.get("listen-addr"),
+        advertiseAddress: query.get("advertise-addr"),
+        dataPathAddress: query.get("data-path-addr"),
+      };
+      return sendJson(reply, await backend.swarm.restore(bodyStream(request), addresses));
+    },
+  );
 }
 
 function writeRecovery(preview: RecoveryPreview): object {

@@ -1,5 +1,5 @@
 /** The swarm: init, join, leave, inspect, update, unlock. */
-import type { FastifyInstance } from "fastify";
+
 import { failure } from "../../lib/errors.ts";
 import type { ApiContext } from "../context.ts";
 import {
@@ -12,28 +12,41 @@ import {
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { type Query, queryOf, readJson, versionParameter } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 
-export function swarmRoutes(app: FastifyInstance, { backend }: ApiContext): void {
-  app.get("/swarm", async (_request, reply) =>
+export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
+  routes.get("/swarm", { action: "inspect", resource: "swarm" }, async (_request, reply) =>
     sendJson(reply, writeSwarm(await backend.swarm.inspect())),
   );
 
-  app.post("/swarm/init", async (request, reply) => {
-    const init = readInitRequest(await readJson(request));
-    return sendJson(reply, await backend.swarm.init(init));
-  });
+  routes.post(
+    "/swarm/init",
+    { action: "administer", resource: "swarm" },
+    async (request, reply) => {
+      const init = readInitRequest(await readJson(request));
+      return sendJson(reply, await backend.swarm.init(init));
+    },
+  );
 
-  app.post("/swarm/join", async (request, reply) => {
-    await backend.swarm.join(readJoinRequest(await readJson(request)));
-    return sendNothing(reply, 200);
-  });
+  routes.post(
+    "/swarm/join",
+    { action: "administer", resource: "swarm" },
+    async (request, reply) => {
+      await backend.swarm.join(readJoinRequest(await readJson(request)));
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.post("/swarm/leave", async (request, reply) => {
-    await backend.swarm.leave(queryOf(request).flag("force"));
-    return sendNothing(reply, 200);
-  });
+  routes.post(
+    "/swarm/leave",
+    { action: "administer", resource: "swarm" },
+    async (request, reply) => {
+      await backend.swarm.leave(queryOf(request).flag("force"));
+      return sendNothing(reply, 200);
+    },
+  );
 
-  app.post("/swarm/update", async (request, reply) => {
+  routes.post("/swarm/update", { action: "update", resource: "swarm" }, async (request, reply) => {
     const query = queryOf(request);
     const body = await readJson(request);
     const version = versionParameter(query, "swarm");
@@ -47,17 +60,23 @@ export function swarmRoutes(app: FastifyInstance, { backend }: ApiContext): void
     return sendNothing(reply, 200);
   });
 
-  app.get("/swarm/unlockkey", async (_request, reply) =>
-    sendJson(reply, { UnlockKey: await backend.swarm.unlockKey() }),
+  routes.get(
+    "/swarm/unlockkey",
+    { action: "administer", resource: "swarm" },
+    async (_request, reply) => sendJson(reply, { UnlockKey: await backend.swarm.unlockKey() }),
   );
 
-  app.post("/swarm/unlock", async (request, reply) => {
-    const fields = GoJsonReader.root(await readJson(request), "swarm unlock", "UnlockRequest");
-    const key = fields.text("UnlockKey");
-    fields.done();
-    await backend.swarm.unlock(key);
-    return sendNothing(reply, 200);
-  });
+  routes.post(
+    "/swarm/unlock",
+    { action: "administer", resource: "swarm" },
+    async (request, reply) => {
+      const fields = GoJsonReader.root(await readJson(request), "swarm unlock", "UnlockRequest");
+      const key = fields.text("UnlockKey");
+      fields.done();
+      await backend.swarm.unlock(key);
+      return sendNothing(reply, 200);
+    },
+  );
 }
 
 /** As Go's strconv.ParseBool reads it. */

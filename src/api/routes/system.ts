@@ -1,5 +1,6 @@
 /** Ping, version, info, events. */
-import type { FastifyInstance, FastifyReply } from "fastify";
+
+import type { FastifyReply } from "fastify";
 import { failure } from "../../lib/errors.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import { isBuildCache } from "../../model/image.ts";
@@ -17,6 +18,7 @@ import {
 } from "../filters.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
 /** Filters that name an object of their type, by id or name. */
@@ -39,7 +41,7 @@ const detailedEvents = ["exec_create", "exec_start", "health_status"];
 /** The formats in which a client may request events with the Accept header. */
 const eventFormats = ["application/x-ndjson", "application/json-seq", "application/jsonl"];
 
-export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
+export function systemRoutes(routes: RouteTable, context: ApiContext): void {
   const { backend, clock } = context;
 
   const ping = (reply: FastifyReply, body: string) =>
@@ -50,28 +52,39 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
       .header("pragma", "no-cache")
       .header("content-type", "text/plain; charset=utf-8")
       .send(body);
-  app.head("/_ping", async (_request, reply) => {
+  routes.head("/_ping", { action: "ping", resource: "system" }, async (_request, reply) => {
     reply.header("content-length", "0");
     return ping(reply, "");
   });
-  app.get("/_ping", async (_request, reply) => ping(reply, "OK"));
-
-  app.options("/*", async (_request, reply) => reply.send());
-
-  app.post("/shoal/v1/dashboard/link", async (_request, reply) =>
-    sendJson(reply, { URL: await backend.dashboard.link() }),
+  routes.get("/_ping", { action: "ping", resource: "system" }, async (_request, reply) =>
+    ping(reply, "OK"),
   );
 
-  app.delete("/shoal/v1/dashboard/sign-ins", async (_request, reply) => {
-    await backend.dashboard.signOutAll();
-    return reply.code(204).send();
-  });
+  routes.add(
+    { method: "OPTIONS", path: "/*", action: "ping", resource: "system" },
+    async (_request, reply) => reply.send(),
+  );
 
-  app.get("/version", async (_request, reply) =>
+  routes.post(
+    "/shoal/v1/dashboard/link",
+    { action: "login", resource: "dashboard" },
+    async (_request, reply) => sendJson(reply, { URL: await backend.dashboard.link() }),
+  );
+
+  routes.delete(
+    "/shoal/v1/dashboard/sign-ins",
+    { action: "delete", resource: "dashboard" },
+    async (_request, reply) => {
+      await backend.dashboard.signOutAll();
+      return reply.code(204).send();
+    },
+  );
+
+  routes.get("/version", { action: "ping", resource: "system" }, async (_request, reply) =>
     sendJson(reply, writeVersion(await backend.system.info())),
   );
 
-  app.get("/info", async (request, reply) => {
+  routes.get("/info", { action: "inspect", resource: "system" }, async (request, reply) => {
     const [info, containers, images] = await Promise.all([
       backend.system.info(),
       backend.containers.list(),
@@ -89,7 +102,7 @@ export function systemRoutes(app: FastifyInstance, context: ApiContext): void {
     return sendJson(reply, infoForVersion(written, clientVersion(request.originalUrl)));
   });
 
-  app.get("/events", async (request, reply) => {
+  routes.get("/events", { action: "watch", resource: "event" }, async (request, reply) => {
     const query = queryOf(request);
     const filters = parseFilters(query.get("filters"), eventFilters);
     const signal = clientSignal(request, reply, context.closing);

@@ -1,6 +1,5 @@
 /** Tasks. A waiting `docker service create` asks for them five times a second. */
 
-import type { FastifyInstance } from "fastify";
 import type { Backend } from "../../backend/backend.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
@@ -24,6 +23,7 @@ import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs
 import { streamContentType } from "../program-stream.ts";
 import { clientSignal, openStream, sendJsonText } from "../reply.ts";
 import { pathPart, queryOf } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { versionOf } from "../version.ts";
 
 const taskFilters = [
@@ -37,8 +37,8 @@ const taskFilters = [
   "_up-to-date",
 ];
 
-export function taskRoutes(app: FastifyInstance, { backend, closing }: ApiContext): void {
-  app.get("/tasks", async (request, reply) => {
+export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
+  routes.get("/tasks", { action: "list", resource: "task" }, async (request, reply) => {
     const given = parseFilters(queryOf(request).get("filters"), taskFilters);
     const filters = inLowerCase(given, "desired-state");
     requireValues(filters, "desired-state", taskStates);
@@ -61,12 +61,12 @@ export function taskRoutes(app: FastifyInstance, { backend, closing }: ApiContex
     return sendJsonTexts(reply, tasks, (task) => taskText(task, networks));
   });
 
-  app.get("/tasks/:id", async (request, reply) => {
+  routes.get("/tasks/:id", { action: "inspect", resource: "task" }, async (request, reply) => {
     const task = await backend.tasks.get(pathPart(request, "id"));
     return sendJsonText(reply, taskText(task, await networksOf(backend, [task])));
   });
 
-  app.get("/tasks/:id/logs", async (request, reply) => {
+  routes.get("/tasks/:id/logs", { action: "logs", resource: "task" }, async (request, reply) => {
     const signal = clientSignal(request, reply, closing);
     const { logs, format } = readLogsQuery(queryOf(request), signal, readServiceTail);
     const task = await backend.tasks.get(pathPart(request, "id"));

@@ -1,8 +1,7 @@
 /** The operations of the API that do not exist yet: each is refused by its name, none is a silent 404. */
-import type { FastifyInstance } from "fastify";
-import { failure, type ShoalError } from "../../lib/errors.ts";
 
-type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE";
+import { failure, type ShoalError } from "../../lib/errors.ts";
+import type { Method, RouteTable } from "../route-table.ts";
 
 /** Method and path as the API's document has them; images' own are in routes/images.ts. */
 const operations: readonly (readonly [Method, string])[] = [
@@ -18,14 +17,12 @@ const operations: readonly (readonly [Method, string])[] = [
   ["DELETE", "/plugins/{name}"],
 ];
 
-export function unsupportedRoutes(app: FastifyInstance): void {
+export function unsupportedRoutes(routes: RouteTable): void {
   for (const [method, path] of operations) {
-    app.route({
-      method,
-      url: path.replaceAll(/\{(\w+)\}/g, ":$1"),
-      handler: async () => {
-        throw unsupported(method, path);
-      },
+    const resource = path.startsWith("/volumes") ? "volume" : "plugin";
+    const pattern = path.replaceAll(/\{(\w+)\}/g, ":$1");
+    routes.add({ method, path: pattern, action: "update", resource }, async () => {
+      throw unsupported(method, path);
     });
   }
 }

@@ -1,6 +1,5 @@
 /** Volumes of this node. */
 
-import type { FastifyInstance } from "fastify";
 import type { Container } from "../../model/container.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { anonymousLabel, type Volume } from "../../model/volume.ts";
@@ -16,15 +15,16 @@ import {
 } from "../filters.ts";
 import { sendJson, sendNothing } from "../reply.ts";
 import { pathPart, queryOf, readJson } from "../request.ts";
+import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
 const listFilters = ["dangling", "driver", "label", "name"];
 const pruneFilters = ["all", "label", "label!"];
 
-export function volumeRoutes(app: FastifyInstance, { backend, log }: ApiContext): void {
+export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): void {
   const { volumes, containers } = backend;
 
-  app.get("/volumes", async (request, reply) => {
+  routes.get("/volumes", { action: "list", resource: "volume" }, async (request, reply) => {
     const filters = parseFilters(queryOf(request).get("filters"), listFilters);
     const dangling = booleanFilter(filters, "dangling");
     const used = dangling === null ? null : volumesOf(await containers.list());
@@ -40,19 +40,23 @@ export function volumeRoutes(app: FastifyInstance, { backend, log }: ApiContext)
     return sendJson(reply, { Volumes: found.map(writeVolume), Warnings: [] });
   });
 
-  app.get("/volumes/:name", async (request, reply) =>
+  routes.get("/volumes/:name", { action: "inspect", resource: "volume" }, async (request, reply) =>
     sendJson(reply, writeVolume(await volumes.get(pathPart(request, "name")))),
   );
 
-  app.post("/volumes/create", async (request, reply) => {
-    const { driver, spec } = readVolumeSpec(await readJson(request));
-    // The response has no field for warnings.
-    for (const warning of labelWarnings("volume", spec.labels))
-      log.warn({ volume: spec.name }, warning);
-    return sendJson(reply, writeVolume(await volumes.create(driver, spec)), 201);
-  });
+  routes.post(
+    "/volumes/create",
+    { action: "create", resource: "volume" },
+    async (request, reply) => {
+      const { driver, spec } = readVolumeSpec(await readJson(request));
+      // The response has no field for warnings.
+      for (const warning of labelWarnings("volume", spec.labels))
+        log.warn({ volume: spec.name }, warning);
+      return sendJson(reply, writeVolume(await volumes.create(driver, spec)), 201);
+    },
+  );
 
-  app.post("/volumes/prune", async (request, reply) => {
+  routes.post("/volumes/prune", { action: "prune", resource: "volume" }, async (request, reply) => {
     const filters = parseFilters(queryOf(request).get("filters"), pruneFilters);
     // Before API 1.42 the request removed named volumes too, and the docker command of that time warns of it.
     const all =
@@ -67,10 +71,14 @@ export function volumeRoutes(app: FastifyInstance, { backend, log }: ApiContext)
     return sendJson(reply, { VolumesDeleted: removed, SpaceReclaimed: bytes });
   });
 
-  app.delete("/volumes/:name", async (request, reply) => {
-    await volumes.remove(pathPart(request, "name"), queryOf(request).flag("force"));
-    return sendNothing(reply, 204);
-  });
+  routes.delete(
+    "/volumes/:name",
+    { action: "delete", resource: "volume" },
+    async (request, reply) => {
+      await volumes.remove(pathPart(request, "name"), queryOf(request).flag("force"));
+      return sendNothing(reply, 204);
+    },
+  );
 }
 
 function volumeMatches({ labels }: Volume, filters: Filters): boolean {

@@ -1,7 +1,7 @@
 /** How busy the nodes of the swarm are. They tell the leader alone, so other managers ask it. */
 import { request } from "node:http";
 import type { Duplex } from "node:stream";
-import { nodeLoadsPath } from "../../api/task-requests.ts";
+import { nodeLoadsPath } from "../../backend/nodes.ts";
 import { openEngine } from "../../io/cluster/client.ts";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";

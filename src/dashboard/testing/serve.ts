@@ -54,7 +54,7 @@ export async function serveDashboard(
     folders,
     signIns,
     limitConnections: () => {},
-    engineApi: api.answer,
+    engineApi: api,
     planStack: async (body) => planJson(body, readYaml),
     clock: systemClock,
     log: silentLog,

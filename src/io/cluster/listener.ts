@@ -52,7 +52,7 @@ export interface ClusterHandlers {
   /** Writes a task's log; the socket is closed by the asker or at the end. */
   logs(query: URLSearchParams, signal: AbortSignal): AsyncIterable<string>;
   /** Another manager's connection to this node's API. */
-  engine(connection: Duplex): void;
+  engine(connection: Duplex, peer: Identity): void;
   /** Writes a blob of an image; `address` is the asker's. */
   blobs(
     digest: string,
@@ -331,7 +331,7 @@ class MutualTlsListener implements ClusterListener {
       socket.write(
         `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${engineProtocol}\r\n\r\n`,
       );
-      this.#handlers.engine(socket);
+      this.#handlers.engine(socket, peer);
     } else if (path === clusterPaths.raft) {
       this.#managers.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.raft(webSocket, peer),

@@ -2,7 +2,12 @@
 import { createServer, request, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
-import { Elsewhere } from "./elsewhere.ts";
+import { acceptWebSocket } from "../io/connections/web-socket.ts";
+import { silentLog } from "../lib/log.ts";
+import { RequestEntry } from "./entry.ts";
+import { createApiServer } from "./server.ts";
+import { fakeBackend } from "./testing/fake-backend.ts";
+import { aWorld } from "./testing/fake-world.ts";
 
 const servers: Server[] = [];
 afterEach(() => {
@@ -27,18 +32,19 @@ async function frontOf(far: Server): Promise<number> {
         resolve(socket),
       );
     });
-  const elsewhere = new Elsewhere({
-    find: async (reference) =>
-      reference === "web.1"
-        ? { containerId: "abc", node: { name: "far", connect: connectFar } }
-        : null,
+  const backend = fakeBackend(aWorld());
+  const find = async (reference: string) =>
+    reference === "web.1"
+      ? { containerId: "abc", node: { name: "far", connect: connectFar } }
+      : null;
+  const entry = new RequestEntry({
+    routes: createApiServer({ backend, log: silentLog, acceptWebSocket }).routes,
+    backend: { ...backend, elsewhere: { find } },
+    dispatch: (_request, response) => response.end("here"),
+    log: silentLog,
   });
-  const front = createServer((incoming, response) =>
-    elsewhere.answer(incoming, response, () => response.end("here")),
-  );
-  front.on("upgrade", (incoming, socket) =>
-    elsewhere.upgrade(incoming, socket, () => socket.destroy()),
-  );
+  const front = createServer();
+  entry.attach(front, () => ({ kind: "unix-socket" }));
   return await listen(front);
 }
 
@@ -66,6 +72,10 @@ test("requests go to the container's node by its id; its programs are found ther
   expect(await ask(port, "PUT", "/containers/web.1/archive?path=/", "tar")).toBe(
     "200 PUT /containers/abc/archive?path=/ tar",
   );
+  expect(await ask(port, "GET", "/v1.50/containers/web%2E1/logs?follow=1")).toBe(
+    "200 GET /v1.50/containers/abc/logs?follow=1 ",
+  );
+  expect(await ask(port, "POST", "/containers/web.1/stop")).toBe("200 here");
   expect(await ask(port, "GET", "/containers/other/json")).toBe("200 here");
   expect(await ask(port, "POST", "/containers/web.1/exec", "{}")).toBe('201 {"Id":"e1"}');
   expect(await ask(port, "GET", "/exec/e1/json")).toBe("200 GET /exec/e1/json ");

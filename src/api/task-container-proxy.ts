@@ -1,4 +1,4 @@
-/** Hands requests for a task's container to the node that runs it, byte by byte: whoever ends a connection ends it on both sides. */
+/** Forwards requests for a task's container to the node that runs it. When either connection closes, the other is closed too. */
 
 import {
   type IncomingHttpHeaders,
@@ -7,19 +7,19 @@ import {
   type ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
+import type { Operation } from "../backend/requests.ts";
 import type { ElsewhereBackend, PlaceOfContainer } from "../backend/services.ts";
-import { failure, ShoalError, statusOf } from "../lib/errors.ts";
+import { failure } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
-import { type TaskRequest, taskRequestOf, withReference } from "./task-requests.ts";
 
-/** Programs of `docker exec` whose node is remembered; the oldest is forgotten first. */
+/** The number of execs whose node is remembered. The oldest entry is evicted first. */
 const execsMax = 10_000;
-/** Headers of one connection alone (RFC 9110, 7.6.1), and one that this server has answered. */
+/** Hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, which this server has already answered. */
 const ownHeaders = ["connection", "keep-alive", "transfer-encoding", "upgrade", "expect"];
 
 type Node = NonNullable<PlaceOfContainer["node"]>;
 
-export class Elsewhere {
+export class TaskContainerProxy {
   readonly #backend: ElsewhereBackend;
   readonly #execs = new Map<string, Node>();
 
@@ -27,62 +27,35 @@ export class Elsewhere {
     this.#backend = backend;
   }
 
-  /** Answers `request` when another node has its container. Otherwise `usual` does, with the container's id in the URL where the name is one that only managers know. */
-  answer(request: IncomingMessage, response: ServerResponse, usual: () => void): void {
-    const asked = taskRequestOf(request.method, request.url);
-    if (asked === null) {
-      usual();
-      return;
+  /**
+   * Finds the container or exec that `reference` names. The result is null if it belongs to no
+   * task, and its `node` is null if the task runs on this node.
+   */
+  async locate(
+    { resource }: Operation,
+    reference: string,
+  ): Promise<{ readonly id: string; readonly node: Node | null } | null> {
+    if (resource === "exec") {
+      const node = this.#execs.get(reference);
+      return node === undefined ? null : { id: reference, node };
     }
-    this.#nodeOf(request, asked)
-      .then(async (node) => {
-        if (node === null) return usual();
-        await this.#forward(request, response, node, asked.verb === "exec");
-      })
-      .catch((error: unknown) => {
-        if (response.headersSent) return void response.destroy();
-        const { status, body } = refusalOf(error);
-        response.writeHead(status, { "content-type": "application/json" }).end(body);
-      });
+    const location = await this.#backend.find(reference);
+    return location && { id: location.containerId, node: location.node };
   }
 
-  /** Answers a request whose connection becomes a stream, as `answer` does the others. */
-  upgrade(request: IncomingMessage, socket: Duplex, usual: () => void): void {
-    const asked = taskRequestOf(request.method, request.url);
-    if (asked === null) {
-      usual();
-      return;
-    }
-    this.#nodeOf(request, asked)
-      .then(async (node) => {
-        if (node === null) return usual();
-        const tunnel = await node.connect();
-        tunnel.write(headOf(request));
-        join(socket, tunnel);
-      })
-      .catch((error: unknown) => {
-        const { status, body } = refusalOf(error);
-        const length = Buffer.byteLength(body);
-        socket.end(
-          `HTTP/1.1 ${status} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close\r\n\r\n${body}`,
-        );
-      });
+  /** Forwards a request that upgrades its connection, and then copies bytes in both directions. */
+  async tunnel(request: IncomingMessage, socket: Duplex, node: Node): Promise<void> {
+    const tunnel = await node.connect();
+    tunnel.write(headOf(request));
+    join(socket, tunnel);
   }
 
-  /** Null: this node answers. */
-  async #nodeOf(request: IncomingMessage, asked: TaskRequest): Promise<Node | null> {
-    if (asked.kind === "exec") return this.#execs.get(asked.reference) ?? null;
-    const place = await this.#backend.find(asked.reference);
-    if (place === null) return null;
-    request.url = withReference(request.url ?? "/", place.containerId);
-    return place.node;
-  }
-
-  async #forward(
+  /** Forwards a plain HTTP request, and streams the response back. */
+  async forward(
     request: IncomingMessage,
     response: ServerResponse,
     node: Node,
-    makesExec: boolean,
+    { action, resource }: Operation,
   ): Promise<void> {
     const tunnel = await node.connect();
     const { method, url } = request;
@@ -106,7 +79,7 @@ export class Elsewhere {
     response.writeHead(status, plainHeaders(incoming.headers));
     // Headers leave at once, for whoever follows a log that is silent.
     response.flushHeaders();
-    if (makesExec && status === 201) {
+    if (resource === "container" && action === "exec" && status === 201) {
       const pieces: Buffer[] = [];
       for await (const piece of incoming) pieces.push(piece as Buffer);
       const body = Buffer.concat(pieces);
@@ -146,9 +119,4 @@ function join(client: Duplex, tunnel: Duplex): void {
   tunnel.on("close", () => client.destroy());
   client.pipe(tunnel);
   tunnel.pipe(client);
-}
-
-function refusalOf(error: unknown): { readonly status: number; readonly body: string } {
-  const status = error instanceof ShoalError ? statusOf(error.code) : 500;
-  return { status, body: `${JSON.stringify({ message: clientMessage(error) })}\n` };
 }

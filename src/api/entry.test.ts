@@ -1,0 +1,143 @@
+/** Sends requests as each kind of caller, and checks that the access rules apply on every path into the API. */
+import { once } from "node:events";
+import { createServer, request } from "node:http";
+import type { AddressInfo, Socket } from "node:net";
+import { afterEach, describe, expect, test } from "vitest";
+import type { Caller } from "../backend/requests.ts";
+import { acceptWebSocket } from "../io/connections/web-socket.ts";
+import { silentLog } from "../lib/log.ts";
+import { RequestEntry } from "./entry.ts";
+import { createApiServer } from "./server.ts";
+import { fakeBackend } from "./testing/fake-backend.ts";
+import { aWorld, ids } from "./testing/fake-world.ts";
+
+const manager: Caller = { kind: "manager", nodeId: ids.node };
+const dashboard: Caller = { kind: "dashboard", signInId: "s", address: "127.0.0.1" };
+
+const world = aWorld();
+world.containers = world.containers.flatMap((container) => [
+  container,
+  { ...container, id: "f".repeat(64), name: "standalone", labels: {} },
+]);
+const backend = fakeBackend(world);
+const { routes } = createApiServer({ backend, log: silentLog, acceptWebSocket });
+
+const cleanups: (() => void)[] = [];
+afterEach(() => {
+  for (const cleanup of cleanups.splice(0)) cleanup();
+});
+
+/** Returns a function that sends a request as `caller`. An admitted request has status 200. */
+async function connectAs(caller: Caller) {
+  const server = createServer();
+  const dispatch = (_request: unknown, response: { end(): void }) => response.end();
+  const entry = new RequestEntry({ routes, backend, dispatch, log: silentLog });
+  entry.attach(server, () => caller);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  cleanups.push(() => {
+    entry.close();
+    server.close().closeAllConnections();
+  });
+  const { port } = server.address() as AddressInfo;
+  return (method: string, path: string, headers = {}) =>
+    new Promise<number | undefined>((resolve, reject) => {
+      request({ host: "127.0.0.1", port, method, path, headers })
+        .once("response", (response) => resolve(response.resume().statusCode))
+        .once("upgrade", (response, socket: Socket) => {
+          socket.destroy();
+          resolve(response.statusCode);
+        })
+        .once("error", reject)
+        .end();
+    });
+}
+
+/** Requests every route for the container of a task, and returns the routes that are admitted. */
+async function listAdmittedRoutes(caller: Caller): Promise<string[]> {
+  const send = await connectAs(caller);
+  const admitted: string[] = [];
+  for (const { method, path } of routes.list()) {
+    const status = await send(method, path.replaceAll(/:\w+|\*/g, ids.container));
+    if (status === 200) admitted.push(`${method} ${path}`);
+  }
+  return admitted.sort();
+}
+
+test("a client of the unix socket may use every route", async () => {
+  expect(await listAdmittedRoutes({ kind: "unix-socket" })).toHaveLength(routes.list().length);
+});
+
+describe("a manager", () => {
+  test("may read the load of nodes and use the containers of tasks, but not change them", async () => {
+    expect(await listAdmittedRoutes(manager)).toEqual([
+      "GET /containers/:id/archive",
+      "GET /containers/:id/changes",
+      "GET /containers/:id/export",
+      "GET /containers/:id/json",
+      "GET /containers/:id/logs",
+      "GET /containers/:id/stats",
+      "GET /containers/:id/top",
+      "GET /shoal/v1/nodes/load",
+      "HEAD /containers/:id/archive",
+      "POST /containers/:id/attach",
+      "POST /containers/:id/exec",
+      "POST /containers/:id/resize",
+      "POST /containers/:id/wait",
+      "PUT /containers/:id/archive",
+    ]);
+  });
+
+  test.each([
+    ["GET", "/containers/standalone/json", ""],
+    ["GET", "/v1.44/containers/standalone/json/", ""],
+    ["GET", "/containers/%ff/json", ""],
+    ["GET", `/containers/${ids.container}/json/../../json`, ""],
+    ["POST", "/containers/standalone/attach?stream=1", "tcp"],
+    ["GET", `/containers/${ids.container}/attach/ws`, "websocket"],
+    ["POST", "/grpc", "h2c"],
+    ["POST", "/session", "h2c"],
+  ])("may not send %s %s with upgrade %j", async (method, path, upgrade) => {
+    const send = await connectAs(manager);
+    expect(await send(method, path, upgrade === "" ? {} : { connection: "Upgrade", upgrade })).toBe(
+      403,
+    );
+  });
+});
+
+describe("the dashboard", () => {
+  test("may use only the routes that its page needs", async () => {
+    expect(await listAdmittedRoutes(dashboard)).toEqual([
+      "DELETE /services/:id",
+      "GET /configs",
+      "GET /distribution/*",
+      "GET /events",
+      "GET /networks",
+      "GET /networks/:id",
+      "GET /nodes/:id",
+      "GET /secrets",
+      "GET /services",
+      "GET /services/:id",
+      "GET /services/:id/logs",
+      "GET /shoal/v1/services/:id/explain",
+      "GET /tasks",
+      "GET /tasks/:id/logs",
+      "POST /configs/:id/update",
+      "POST /configs/create",
+      "POST /networks/create",
+      "POST /nodes/:id/update",
+      "POST /secrets/:id/update",
+      "POST /secrets/create",
+      "POST /services/:id/update",
+      "POST /services/create",
+    ]);
+  });
+
+  test.each([
+    ["GET", "/tasks/../containers/json"],
+    ["GET", "/%63ontainers/json"],
+    ["GET", "/v1.44/containers/json/"],
+    ["PATCH", "/tasks"],
+  ])("may not send %s %s", async (method, path) => {
+    expect(await (await connectAs(dashboard))(method, path)).toBe(404);
+  });
+});

@@ -1,0 +1,81 @@
+/** The routes of the API. Each declares its operation, so that a request is understood before it is handled. */
+import type { FastifyInstance, RouteHandlerMethod } from "fastify";
+import createRouter from "find-my-way";
+import type { Operation } from "../backend/requests.ts";
+import { pathParameterLengthMax } from "./limits.ts";
+import type { UpgradeHandler } from "./upgrades.ts";
+import { withoutVersion } from "./version.ts";
+
+export type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE" | "OPTIONS";
+
+export interface RouteDeclaration extends Operation {
+  /** A manager forwards the request to the node that runs the container, if that belongs to a task. */
+  readonly forwarded?: true;
+}
+
+export interface Route extends RouteDeclaration {
+  readonly method: Method;
+  /** The path pattern without the API version, such as `/services/:id`. */
+  readonly path: string;
+  /** Handles a request that asks for a connection upgrade. Without it, the request is handled as plain HTTP. */
+  readonly upgrade?: UpgradeHandler;
+}
+
+export interface RouteMatch {
+  readonly route: Route;
+  /** The decoded path parameters. */
+  readonly params: Readonly<Record<string, string | undefined>>;
+}
+
+/** The table and fastify use the same router with these options, so both choose the same route. */
+export const routerOptions: { maxParamLength: number; ignoreTrailingSlash: boolean } = {
+  maxParamLength: pathParameterLengthMax,
+  ignoreTrailingSlash: true,
+};
+
+export class RouteTable {
+  readonly #app: FastifyInstance;
+  readonly #router = createRouter(routerOptions);
+  readonly #routes: Route[] = [];
+
+  constructor(app: FastifyInstance) {
+    this.#app = app;
+  }
+
+  add(route: Route, handler: RouteHandlerMethod): void {
+    this.#routes.push(route);
+    // Fastify calls the handler. This router only finds the declaration.
+    this.#router.on(route.method, route.path, () => {}, route);
+    this.#app.route({ method: route.method, url: route.path, handler });
+  }
+
+  get(path: string, declaration: RouteDeclaration, handler: RouteHandlerMethod): void {
+    this.add({ method: "GET", path, ...declaration }, handler);
+  }
+
+  head(path: string, declaration: RouteDeclaration, handler: RouteHandlerMethod): void {
+    this.add({ method: "HEAD", path, ...declaration }, handler);
+  }
+
+  post(path: string, declaration: RouteDeclaration, handler: RouteHandlerMethod): void {
+    this.add({ method: "POST", path, ...declaration }, handler);
+  }
+
+  put(path: string, declaration: RouteDeclaration, handler: RouteHandlerMethod): void {
+    this.add({ method: "PUT", path, ...declaration }, handler);
+  }
+
+  delete(path: string, declaration: RouteDeclaration, handler: RouteHandlerMethod): void {
+    this.add({ method: "DELETE", path, ...declaration }, handler);
+  }
+
+  list(): readonly Route[] {
+    return this.#routes;
+  }
+
+  /** Returns null for an unknown route, and for a URL with invalid escapes. */
+  match(method = "GET", url = "/"): RouteMatch | null {
+    const found = this.#router.find(method as Method, withoutVersion(url));
+    return found === null ? null : { route: found.store as Route, params: found.params };
+  }
+}
