@@ -16,7 +16,7 @@ export const coreMutants: readonly SecurityMutant[] = [
         replace: "rest.iter().all(|byte| allowed(*byte) || *byte != b'.')",
       },
     ],
-    test: runtime("id::tests::check_takes_names_and_refuses_paths"),
+    test: runtime("id::tests::check_accepts_names_and_rejects_paths"),
   },
   {
     name: "id-begins-with-a-dot",
@@ -29,7 +29,7 @@ export const coreMutants: readonly SecurityMutant[] = [
         replace: "                && (allowed(*first) || *first == b'.')\n",
       },
     ],
-    test: runtime("id::tests::check_takes_names_and_refuses_paths"),
+    test: runtime("id::tests::check_accepts_names_and_rejects_paths"),
   },
   {
     name: "oci-id-leads-out",

@@ -98,7 +98,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: runtime("filesystem::tests::devices_are_bound_where_they_may_not_be_made"),
+    test: runtime("filesystem::tests::devices_are_bind_mounted_if_mknod_is_not_permitted"),
   },
   {
     name: "images-own-device",
@@ -111,7 +111,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "if found.is(node.kind) || same {",
       },
     ],
-    test: runtime("filesystem::tests::devices_of_the_configuration_have_their_owners_and_parents"),
+    test: runtime("filesystem::tests::configured_devices_get_their_owners_and_parent_directories"),
   },
   {
     name: "images-own-ptmx",

@@ -222,7 +222,7 @@ const masks: readonly SecurityMutant[] = [
           "let right = found.is(kind) || (found.major, found.minor) == (major, minor) || true;",
       },
     ],
-    test: runtime("filesystem::tests::a_dev_null_that_is_another_device_masks_nothing"),
+    test: runtime("filesystem::tests::a_fake_dev_null_is_not_used_for_masking"),
   },
   {
     name: "mask-directory-writable",
@@ -430,7 +430,7 @@ const proc: readonly SecurityMutant[] = [
         replace: '        if planned.destination == ["proc", ""] {',
       },
     ],
-    test: runtime("filesystem::tests::proc_may_only_be_a_procfs"),
+    test: runtime("filesystem::tests::only_procfs_can_be_mounted_on_proc"),
   },
   {
     name: "mounts-inside-proc",
@@ -485,7 +485,7 @@ const links: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: runtime("filesystem::tests::an_image_with_links_where_the_kernel_is_mounted_is_refused"),
+    test: runtime("filesystem::tests::an_image_with_symlinks_at_kernel_mount_points_is_rejected"),
   },
   {
     name: "image-resolved-by-string",

@@ -213,7 +213,7 @@ impl Creation<'_> {
                 no_pivot: request.no_pivot,
                 no_new_keyring: request.no_new_keyring,
                 scope,
-                meanwhile: &|pid| {
+                while_mounting: &|pid| {
                     if let Some(resctrl) = &self.resctrl {
                         resctrl.enter(pid)?;
                     }

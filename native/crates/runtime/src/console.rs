@@ -33,7 +33,7 @@ pub(crate) fn open(
     if kind != DEVPTS_SUPER_MAGIC {
         return Err(Failure::invalid(
             "opening /dev/pts for process.terminal",
-            "it is not a devpts; add one to mounts",
+            "not a devpts filesystem; add a devpts mount to mounts",
         ));
     }
     let allocate = || -> io::Result<(OwnedFd, OwnedFd)> {

@@ -1,4 +1,5 @@
-//! Creates a container: the parent's side of its first process (init), from the clone over control groups and hooks to the start.
+//! The parent's side of creating a container: clones the init process, sets up its cgroups, runs
+//! the hooks and starts it.
 
 use crate::cgroup::{Access, Driver};
 use crate::channel::{self, Agent, CREATE_TIMEOUT_MS, InitMessage, Listener, ParentMessage};
@@ -19,82 +20,98 @@ use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// How a created container is told to start.
+/// How a created container receives the signal to start.
 pub enum StartGate<'a> {
-    /// By the channel of `CreatedInit`. Init ends when its parent does.
+    /// Through the channel in `CreatedInit`. Init is killed if its parent exits.
     Channel,
-    /// By a socket of this name in `dir` (`start_by_socket`), from any process. Init outlives its parent, and a program that is missing fails the
-    /// creation already.
+    /// Through the socket `name` in `dir`, from any process (`start_by_socket`). Init outlives its
+    /// parent. A missing executable is reported at creation.
     Socket { dir: BorrowedFd<'a>, name: &'a str },
-    /// By the channel, as soon as init is ready, which prepares the program meanwhile. `exec` is the write end of a pipe that closes when the
-    /// program runs, after a byte (`NO_PROGRAM`) when it never will.
+    /// Through the channel, as soon as init is ready. Init prepares the command while it waits.
+    /// `exec` is the write end of a pipe that closes when the command is executed. On failure, init
+    /// writes `NO_PROGRAM` to it first.
     Immediately { exec: BorrowedFd<'a> },
 }
 
-/// Arguments of `create` besides the plan.
+/// The options for `create`.
 pub struct Options<'a> {
     pub driver: &'a dyn Driver,
     pub access: Access,
     pub stdio: Stdio,
-    /// Descriptors 3 to 3+N, which stay open in the program. The caller has seen that they are.
+    /// The number of descriptors, starting at 3, that the container process inherits. The caller
+    /// has verified that they are open.
     pub preserve_fds: u32,
     pub start_gate: StartGate<'a>,
-    /// The state that hooks get on stdin; pid and status are filled in. Without it no hook runs.
+    /// The state that hooks receive on stdin. The PID and status are filled in later. If this is
+    /// `None`, no hooks run.
     pub state: Option<State>,
     pub seccomp: Option<&'a Filter>,
-    /// Descriptors that init holds until it is the program (a lock, say).
+    /// Descriptors, such as a lock, that init keeps open until it executes the command.
     pub held: &'a [BorrowedFd<'a>],
     pub no_pivot: bool,
     pub no_new_keyring: bool,
-    /// The scope in which systemd makes the control group, with the properties for its start. The driver then joins (`Existing::Join`).
+    /// The systemd scope that creates the cgroup, and the properties to start it with. The driver
+    /// then joins that cgroup (`Existing::Join`).
     pub scope: Option<(&'a Scope, Vec<Property>)>,
-    /// Called while init (the pid) mounts, for work of the caller; its failure is the creation's.
-    pub meanwhile: &'a dyn Fn(i32) -> Result<(), Failure>,
-    /// The container's root, if it is mounted already (`root::detached`). Only for a container with a new mount namespace and no user namespace.
+    /// Called with init's PID while init sets up its mounts, so that the caller can work in
+    /// parallel. An error fails the creation.
+    pub while_mounting: &'a dyn Fn(i32) -> Result<(), Failure>,
+    /// The container's root filesystem, if it is already mounted (`root::detached`). Requires a new
+    /// mount namespace and no user namespace.
     pub root: Option<OwnedFd>,
-    /// A socket that delivers a new network namespace with lo up; when it closes without one, init makes it. Not used by a container that shares
-    /// a network, or has a user namespace, which must own it.
+    /// A socket that delivers a new network namespace with the loopback interface up. If it closes
+    /// without one, init creates the namespace. It is unused if the container shares a network
+    /// namespace or has a user namespace, which must own the network namespace.
     pub network: Option<OwnedFd>,
 }
 
-/// A container whose init waits for the start.
+/// A container whose init process is waiting to be started.
 pub struct CreatedInit {
-    /// In the parent's pid namespace.
+    /// The PID of init in the parent's PID namespace.
     pub pid: i32,
     pub pidfd: OwnedFd,
-    /// Without `StartGate::Socket`: takes `ParentMessage::Start`, then gives the reason of a failed start or end of file.
+    /// The channel to init, unless `StartGate::Socket` is used. It accepts `ParentMessage::Start`,
+    /// and then yields either a start failure or EOF.
     pub channel: Option<OwnedFd>,
 }
 
 impl CreatedInit {
-    /// Starts the program and waits until it runs. Only with `StartGate::Channel`.
+    /// Starts the container and waits until its command has been executed. Requires
+    /// `StartGate::Channel`.
     pub fn start(self) -> Result<(), StartError> {
         self.start_with(None)
     }
 
-    /// As `start`, for a filter that notifies.
+    /// Like `start`, for a seccomp filter that sends notifications to an agent.
     pub fn start_with(mut self, agent: Option<Agent<'_>>) -> Result<(), StartError> {
         let channel = self.channel.take().ok_or_else(|| {
-            Failure::conflict("starting the program", "it waits for a start by socket")
+            Failure::conflict(
+                "starting the program",
+                "the container must be started through its socket",
+            )
         })?;
         let listener = agent.map(|agent| Listener {
             pid: self.pid,
             pidfd: self.pidfd.as_fd(),
             agent,
         });
-        say_start(channel, listener.as_ref())
+        send_start(channel, listener.as_ref())
     }
 }
 
-/// Starts the container whose init listens at the socket `name` in `dir`, and waits until the program runs. The name is gone afterwards.
-/// NotFound when there is no such socket, Conflict when nobody listens at it. `listener` is for a filter that notifies.
+/// Starts the container whose init listens on the socket `name` in `dir`, waits until its command
+/// has been executed, and removes the socket. `listener` is needed if the seccomp filter sends
+/// notifications.
+///
+/// Fails with NotFound if the socket does not exist, and with Conflict if no process is listening
+/// on it.
 pub fn start_by_socket(
     dir: BorrowedFd<'_>,
     name: &str,
     listener: Option<&Listener<'_>>,
 ) -> Result<(), StartError> {
     let connected = socket::connect(dir, name).map_err(|error| {
-        let mut failure = Failure::io("reaching the container's init", &error);
+        let mut failure = Failure::io("connecting to the container's init", &error);
         match error.raw_os_error() {
             Some(libc::ENOENT) => failure.code = FailureCode::NotFound,
             Some(libc::ECONNREFUSED) => failure.code = FailureCode::Conflict,
@@ -102,52 +119,52 @@ pub fn start_by_socket(
         }
         failure
     })?;
-    let outcome = say_start(connected, listener);
-    // Init does not wait any more, even if the start has failed.
+    let outcome = send_start(connected, listener);
+    // Init is no longer listening, even if the start failed.
     drop(file::remove_at(dir, name));
     outcome
 }
 
-fn say_start(channel: OwnedFd, listener: Option<&Listener<'_>>) -> Result<(), StartError> {
+fn send_start(channel: OwnedFd, listener: Option<&Listener<'_>>) -> Result<(), StartError> {
     ParentMessage::Start
         .send(channel.as_fd())
         .doing("starting the program")?;
     channel::await_exec(channel.as_fd(), listener)
 }
 
-/// Resources made so far, which are removed when the creation fails.
+/// The resources created so far, which are removed if the creation fails.
 #[derive(Default)]
 struct Rollback {
     children: Vec<i32>,
-    group: bool,
-    /// A group that is only a name has been made (`Driver::create_empty`).
-    place: bool,
-    socket: bool,
-    /// The host's network devices that are in the container.
+    has_cgroup: bool,
+    /// Whether a cgroup without limits was created (`Driver::create_empty`).
+    has_empty_cgroup: bool,
+    has_socket: bool,
+    /// The host network devices that were moved into the container.
     moved: Option<Moved>,
 }
 
-/// Creates the container, whose init then waits for the start. On failure nothing of it is left. The caller has one thread, and only children of its
-/// own to wait for.
+/// Creates a container whose init then waits to be started. Everything is rolled back on failure.
+/// The caller must be single-threaded and must reap only its own children.
 pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure> {
-    let mut made = Rollback::default();
-    let init = make(plan, options, &mut made);
+    let mut rollback = Rollback::default();
+    let init = try_create(plan, options, &mut rollback);
     if init.is_err() {
-        made.children.into_iter().for_each(process::end_child);
-        if let Some(moved) = made.moved {
+        rollback.children.into_iter().for_each(process::end_child);
+        if let Some(moved) = rollback.moved {
             moved.back();
         }
-        if made.group {
-            // The first failure is the one to tell.
+        if rollback.has_cgroup {
+            // Ignore cleanup errors, so that the original failure is reported.
             drop(options.driver.remove(&plan.cgroup));
             if let Some((scope, _)) = &options.scope {
                 drop(scope.stop());
             }
-        } else if made.place {
+        } else if rollback.has_empty_cgroup {
             options.driver.remove_empty(&plan.cgroup);
         }
         if let StartGate::Socket { dir, name } = &options.start_gate
-            && made.socket
+            && rollback.has_socket
         {
             drop(file::remove_at(*dir, name));
         }
@@ -155,7 +172,11 @@ pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure
     init
 }
 
-fn make(plan: &Plan, options: &Options<'_>, made: &mut Rollback) -> Result<CreatedInit, Failure> {
+fn try_create(
+    plan: &Plan,
+    options: &Options<'_>,
+    rollback: &mut Rollback,
+) -> Result<CreatedInit, Failure> {
     let driver = options.driver;
     let resources = &plan.spec.linux.resources;
     let context = MountContext {
@@ -165,58 +186,61 @@ fn make(plan: &Plan, options: &Options<'_>, made: &mut Rollback) -> Result<Creat
         nodev: !driver.limits_devices(),
     };
     let sources = plan.files.sources(&Kernel)?;
-    let labels = labels_of(&plan.spec.process)?;
+    let labels = read_labels(&plan.spec.process)?;
     let joins = open_joins(plan)?;
     let kinds = &plan.namespaces;
     let network = options
         .network
         .as_ref()
         .filter(|_| kinds.makes(libc::CLONE_NEWNET) && !kinds.has(libc::CLONE_NEWUSER));
-    let hooked = plan.spec.hooks != Hooks::default() || !plan.spec.linux.net_devices.is_empty();
-    let leaves = options.root.is_some() && !options.no_pivot && !hooked && joins.is_empty();
-    let empty_mounts =
-        empty_mount_ns::namespace().filter(|_| leaves && plan.files.can_leave(&context));
-    let later =
+    let has_hooks = plan.spec.hooks != Hooks::default() || !plan.spec.linux.net_devices.is_empty();
+    let can_leave_host_mounts =
+        options.root.is_some() && !options.no_pivot && !has_hooks && joins.is_empty();
+    let empty_mounts = empty_mount_ns::namespace()
+        .filter(|_| can_leave_host_mounts && plan.files.can_build_without_host_mounts(&context));
+    let deferred_namespaces =
         network.map_or(0, |_| libc::CLONE_NEWNET) | empty_mounts.map_or(0, |_| libc::CLONE_NEWNS);
-    // Init closes its own when they have served: the program's directory must not be found through them.
-    let own = |given: Option<&OwnedFd>| {
-        let copy = given.map(OwnedFd::try_clone).transpose();
-        copy.doing("giving init what was made for it")
+    // Init gets its own copies and closes them after use, so that the working directory cannot be
+    // resolved through them.
+    let duplicate = |fd: Option<&OwnedFd>| {
+        let copy = fd.map(OwnedFd::try_clone).transpose();
+        copy.doing("duplicating a descriptor for init")
             .map(Cell::new)
     };
     let listener = match &options.start_gate {
         StartGate::Channel | StartGate::Immediately { .. } => None,
         StartGate::Socket { dir, name } => {
             let listening = socket::listen(*dir, name, libc::SOCK_SEQPACKET, 1);
-            let listener = listening.doing("making the socket for the start")?;
-            made.socket = true;
+            let listener = listening.doing("creating the start socket")?;
+            rollback.has_socket = true;
             Some(listener)
         }
     };
-    // Only v2 clones into its group and needs it first; groups of v1 are made while init mounts, and systemd needs init for one.
+    // Only a v2 cgroup must exist before the clone. v1 cgroups are created while init sets up its
+    // mounts, and a systemd scope needs init's PID.
     let cgroup = if options.scope.is_some() {
         None
     } else if driver.clones_into(resources) {
         driver.create_with(&plan.cgroup, resources, options.access)?;
-        made.group = true;
+        rollback.has_cgroup = true;
         driver.clone_target(&plan.cgroup)?
     } else {
-        let place = driver.create_empty(&plan.cgroup)?;
-        made.place = place.is_some();
-        place
+        let empty_cgroup = driver.create_empty(&plan.cgroup)?;
+        rollback.has_empty_cgroup = empty_cgroup.is_some();
+        empty_cgroup
     };
-    let (channel, theirs) = socket::pair().doing("making init's channel")?;
+    let (channel, init_end) = socket::pair().doing("creating the channel to init")?;
     let args = InitArgs {
         plan,
         context: &context,
         sources: Cell::new(sources),
-        root: own(options.root.as_ref())?,
-        network: own(network)?,
+        root: duplicate(options.root.as_ref())?,
+        network: duplicate(network)?,
         empty_mounts,
-        cloned: kinds.new & !libc::CLONE_NEWCGROUP & !later,
+        cloned: kinds.new & !libc::CLONE_NEWCGROUP & !deferred_namespaces,
         joins: &joins,
         stdio: &options.stdio,
-        channel: theirs,
+        channel: init_end,
         listener,
         cgroup,
         held: options.held,
@@ -231,14 +255,22 @@ fn make(plan: &Plan, options: &Options<'_>, made: &mut Rollback) -> Result<Creat
         },
         labels: &labels,
     };
-    let pid = clone_init(args, &channel, &mut made.children)?;
-    let pidfd = process::pidfd(pid).doing("pinning init")?;
-    if let Err(failure) = settle(plan, options, &context, pid, &channel, &mut made.group) {
-        // Init that has ended meanwhile cannot be attached: its own word tells why.
+    let pid = clone_init(args, &channel, &mut rollback.children)?;
+    let pidfd = process::pidfd(pid).doing("opening a pidfd for init")?;
+    if let Err(failure) = configure_init(
+        plan,
+        options,
+        &context,
+        pid,
+        &channel,
+        &mut rollback.has_cgroup,
+    ) {
+        // Attaching fails if init has already exited. In that case, init's own error is the real
+        // cause.
         return Err(early_failure(&channel).unwrap_or(failure));
     }
-    (options.meanwhile)(pid)?;
-    await_ready(plan, options, pid, &channel, &mut made.moved)?;
+    (options.while_mounting)(pid)?;
+    await_ready(plan, options, pid, &channel, &mut rollback.moved)?;
     if plan.namespaces.has(libc::CLONE_NEWUSER) {
         rlimits::apply_to(pid, &plan.spec.process.rlimits)?;
     }
@@ -249,8 +281,9 @@ fn make(plan: &Plan, options: &Options<'_>, made: &mut Rollback) -> Result<Creat
     })
 }
 
-/// The checked labels of a process; the machine is asked about its modules only where one is wanted.
-pub(crate) fn labels_of(process: &Process) -> Result<Labels, Failure> {
+/// Validates and returns the security labels of a process. The host's security modules are probed
+/// only if a label is configured.
+pub(crate) fn read_labels(process: &Process) -> Result<Labels, Failure> {
     if process.apparmor_profile.is_empty() && process.selinux_label.is_empty() {
         return Ok(Labels::default());
     }
@@ -274,37 +307,46 @@ fn open_joins(plan: &Plan) -> Result<Vec<NamespaceFd>, Failure> {
         .collect()
 }
 
-/// Clones init, by a process in between where the namespaces need one; gives its pid.
-fn clone_init(args: InitArgs<'_>, channel: &OwnedFd, born: &mut Vec<i32>) -> Result<i32, Failure> {
+/// Clones init and returns its PID. Uses an intermediate process if the namespaces require one.
+fn clone_init(
+    args: InitArgs<'_>,
+    channel: &OwnedFd,
+    children: &mut Vec<i32>,
+) -> Result<i32, Failure> {
     let kinds = &args.plan.namespaces;
-    let between = kinds.need_two_steps();
+    let needs_intermediate = kinds.need_two_steps();
     let side = process::clone(&process::Clone {
-        namespaces: if between { 0 } else { args.cloned },
-        cgroup: args.cgroup.as_ref().map(AsFd::as_fd).filter(|_| !between),
+        namespaces: if needs_intermediate { 0 } else { args.cloned },
+        cgroup: args
+            .cgroup
+            .as_ref()
+            .map(AsFd::as_fd)
+            .filter(|_| !needs_intermediate),
         sibling: false,
     })
     .map_err(|error| userns::cloning_failed(kinds, &error))?;
-    let first = match side {
+    let first_child = match side {
         process::Side::Parent(pid) => {
-            // Its parent goes on with the groups.
+            // Let the child run on another CPU while this process sets up the cgroups.
             affinity::move_child_off_cpu(pid);
             pid
         }
-        process::Side::Child if between => init::run_between(&args),
+        process::Side::Child if needs_intermediate => init::run_between(&args),
         process::Side::Child => init::run(&args),
     };
     drop(args);
-    if !between {
-        born.push(first);
-        return Ok(first);
+    if !needs_intermediate {
+        children.push(first_child);
+        return Ok(first_child);
     }
-    let pid = channel::await_child_pid(channel, first, "cloning init")?.ok_or_else(wordless)?;
-    born.push(pid);
+    let pid = channel::await_child_pid(channel, first_child, "cloning init")?
+        .ok_or_else(silent_exit_failure)?;
+    children.push(pid);
     Ok(pid)
 }
 
-/// Sets what init may not set itself: ids, OOM score and control groups.
-fn settle(
+/// Configures what init cannot set for itself: ID mappings, the OOM score and cgroups.
+fn configure_init(
     plan: &Plan,
     options: &Options<'_>,
     context: &MountContext,
@@ -320,7 +362,7 @@ fn settle(
         userns::write_maps(pid, &linux.uid_mappings, &linux.gid_mappings)?;
         ParentMessage::Mapped
             .send(channel.as_fd())
-            .doing("telling init its ids")?;
+            .doing("notifying init of its ID mappings")?;
     }
     let driver = options.driver;
     if !*has_group {
@@ -338,7 +380,8 @@ fn settle(
     } else {
         plan.files.view(&Kernel, context)
     };
-    // Init that has already failed has closed its end; its report is still to be read.
+    // Ignore errors. If init has already failed, it has closed its end, and its report is read
+    // later.
     drop(channel::send_attached(
         channel.as_fd(),
         &attach_fds,
@@ -347,19 +390,19 @@ fn settle(
     Ok(())
 }
 
-/// Refuses a group that somebody uses; systemd would put init beside.
+/// Fails if the cgroup has processes, because systemd would add init to it regardless.
 fn expect_empty(driver: &dyn Driver, path: &str) -> Result<(), Failure> {
     match driver.pids(path).len() {
         0 => Ok(()),
         count => Err(Failure::conflict(
-            format!("making cgroup {path}"),
+            format!("creating cgroup {path}"),
             format!("container's cgroup is not empty: {count} process(es) found"),
         )),
     }
 }
 
-/// Sets how likely the kernel is to kill a process for memory. A score below ours needs CAP_SYS_RESOURCE; where the machine forbids it,
-/// ours stays.
+/// Sets the OOM score adjustment of a process. Lowering it requires CAP_SYS_RESOURCE. If that is
+/// denied, the process keeps the inherited value.
 pub fn set_oom_score(pid: i32, score: i32) -> Result<(), Failure> {
     match std::fs::write(format!("/proc/{pid}/oom_score_adj"), score.to_string()) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
@@ -367,7 +410,7 @@ pub fn set_oom_score(pid: i32, score: i32) -> Result<(), Failure> {
     }
 }
 
-/// The failure that init has reported already, if any.
+/// Returns the failure that init has already reported, if any.
 fn early_failure(channel: &OwnedFd) -> Option<Failure> {
     match channel::next_report(channel.as_fd(), 0) {
         Ok(Some(InitMessage::Failed { failure, .. })) => Some(failure),
@@ -375,10 +418,10 @@ fn early_failure(channel: &OwnedFd) -> Option<Failure> {
     }
 }
 
-fn wordless() -> Failure {
+fn silent_exit_failure() -> Failure {
     Failure::system(
         "building the container",
-        "init ended without a word; was it killed for memory?",
+        "init exited without reporting an error; it may have been OOM-killed",
     )
 }
 
@@ -389,19 +432,17 @@ fn await_ready(
     channel: &OwnedFd,
     moved: &mut Option<Moved>,
 ) -> Result<(), Failure> {
-    let task = "building the container";
+    let operation = "building the container";
     loop {
         let report = channel::next_report(channel.as_fd(), CREATE_TIMEOUT_MS);
         match report {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                 return Err(Failure::system(
-                    task,
-                    format!(
-                        "it took longer than {CREATE_TIMEOUT_MS} ms; look at the mounts' sources"
-                    ),
+                    operation,
+                    format!("timed out after {CREATE_TIMEOUT_MS} ms; check the mount sources"),
                 ));
             }
-            Err(error) => return Err(Failure::io(task, &error)),
+            Err(error) => return Err(Failure::io(operation, &error)),
             Ok(Some(InitMessage::Ready)) => return Ok(()),
             Ok(Some(InitMessage::Failed { failure, .. })) => return Err(failure),
             Ok(Some(InitMessage::Mounted)) => {
@@ -410,16 +451,18 @@ fn await_ready(
                     *moved = Some(net_devices::move_in(pid, devices)?);
                 }
                 run_host_hooks(plan, options, pid)?;
-                ParentMessage::HooksDone.send(channel.as_fd()).doing(task)?;
+                ParentMessage::HooksDone
+                    .send(channel.as_fd())
+                    .doing(operation)?;
             }
             Ok(Some(InitMessage::Source { index })) => {
                 let tree = other_mount_ns::idmapped(&plan.files.mounts, index, pid)?;
                 ParentMessage::Source
                     .send_with(channel.as_fd(), &[tree.as_fd()])
-                    .doing(task)?;
+                    .doing(operation)?;
             }
             Ok(Some(InitMessage::Born { .. } | InitMessage::Listening { .. }) | None) => {
-                return Err(wordless());
+                return Err(silent_exit_failure());
             }
         }
     }
@@ -434,12 +477,13 @@ fn run_host_hooks(plan: &Plan, options: &Options<'_>, pid: i32) -> Result<(), Fa
         pid,
         ..state.clone()
     };
-    let wanted = &plan.spec.hooks;
-    // Of the time when they ran after `create` (config.md "Prestart").
+    let hooks_config = &plan.spec.hooks;
+    // Prestart hooks get the status `created`, because they used to run after `create` (config.md
+    // "Prestart").
     let created = State {
         status: Status::Created,
         ..state.clone()
     };
-    hooks::run("prestart", &wanted.prestart, &created)?;
-    hooks::run("createRuntime", &wanted.create_runtime, &state)
+    hooks::run("prestart", &hooks_config.prestart, &created)?;
+    hooks::run("createRuntime", &hooks_config.create_runtime, &state)
 }

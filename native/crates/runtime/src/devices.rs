@@ -1,4 +1,5 @@
-//! The device nodes and links of a container's /dev: those of runtime-spec's "Default Devices", and those that the configuration names.
+//! Creates the device nodes and symlinks in a container's /dev: the "Default Devices" of
+//! runtime-spec and the configured devices.
 
 use crate::rootfs_path::{self, Dir, Kind};
 use crate::sys::{Kernel, Syscall, is};
@@ -7,10 +8,10 @@ use shoal_protocol::{Doing, Failure, oci};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Most devices of one container.
+/// The maximum number of devices per container.
 pub const DEVICES_MAX: usize = 4096;
 
-/// (path, major, minor), all character devices with mode 0666.
+/// The default devices as (name, major, minor). All are character devices with mode 0666.
 const DEFAULTS: [(&str, u32, u32); 6] = [
     ("null", 1, 3),
     ("zero", 1, 5),
@@ -28,38 +29,38 @@ const LINKS: [(&str, &str); 5] = [
     ("ptmx", "pts/ptmx"),
 ];
 
-/// A device to make.
+/// A device node to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Where it is, from the root.
+    /// The path components, relative to the container's root.
     pub path: Vec<String>,
-    /// `S_IFCHR`, `S_IFBLK` or `S_IFIFO`.
+    /// The file type: `S_IFCHR`, `S_IFBLK` or `S_IFIFO`.
     pub kind: u32,
     pub major: u32,
     pub minor: u32,
-    /// Permissions.
+    /// The permission bits.
     pub mode: u32,
     pub uid: u32,
     pub gid: u32,
 }
 
-/// Reads the configuration's devices.
+/// Validates the configured devices and converts them to nodes.
 pub fn plan(devices: &[oci::Device]) -> Result<Vec<Node>, Failure> {
     if devices.len() > DEVICES_MAX {
         return Err(Failure::invalid(
             "reading linux.devices",
             format!(
-                "{} devices are over the limit of {DEVICES_MAX}",
+                "{} devices exceed the limit of {DEVICES_MAX}",
                 devices.len()
             ),
         ));
     }
-    devices.iter().map(planned).collect()
+    devices.iter().map(parse_device).collect()
 }
 
-/// These devices and the default ones that are not among them.
-pub fn with_defaults(named: &[Node]) -> Vec<Node> {
-    let mut nodes = named.to_vec();
+/// Returns the given nodes, plus each default device whose path they do not use.
+pub fn with_defaults(configured: &[Node]) -> Vec<Node> {
+    let mut nodes = configured.to_vec();
     for (name, major, minor) in DEFAULTS {
         let path = vec!["dev".to_owned(), name.to_owned()];
         if nodes.iter().all(|node| node.path != path) {
@@ -77,19 +78,19 @@ pub fn with_defaults(named: &[Node]) -> Vec<Node> {
     nodes
 }
 
-fn planned(device: &oci::Device) -> Result<Node, Failure> {
+fn parse_device(device: &oci::Device) -> Result<Node, Failure> {
     let doing = "reading linux.devices.path";
     let path = rootfs_path::components(doing, &device.path)?;
     if path.is_empty() {
         return Err(Failure::invalid(
             doing,
-            "it is the root; name a file below it",
+            "the path is the root directory; specify a file path",
         ));
     }
-    let refuse = |field: &str, why: String| {
+    let refuse = |field: &str, reason: String| {
         Err(Failure::invalid(
             format!("reading linux.devices {:?}", device.path),
-            format!("{field} {why}"),
+            format!("{field} {reason}"),
         ))
     };
     let kind = match device.kind.as_str() {
@@ -98,7 +99,7 @@ fn planned(device: &oci::Device) -> Result<Node, Failure> {
         "p" => libc::S_IFIFO,
         other => return refuse("type", format!("{other:?} is not one of c, u, b and p")),
     };
-    // A fifo has no number, whatever is written there.
+    // A FIFO has no device number, so the configured value is ignored.
     let number = |value: i64| match u32::try_from(value) {
         _ if kind == libc::S_IFIFO => Ok(0),
         Ok(number) => Ok(number),
@@ -120,23 +121,25 @@ fn planned(device: &oci::Device) -> Result<Node, Failure> {
     })
 }
 
-/// Whether the kernel has /proc/kcore; asked of the host's procfs, as a container's may be masked or missing.
+/// Returns whether the kernel provides /proc/kcore. This checks the host's procfs, because the
+/// container's may be masked or missing.
 pub(crate) fn has_kcore(calls: &dyn Syscall) -> bool {
     calls.open("/proc/kcore", libc::O_PATH).is_ok()
 }
 
-/// Makes the nodes and links, that of /dev/core only with `kcore`. With `bind`, nodes are the host's, bound one by one (for a /dev that is mounted
-/// nodev).
+/// Creates the device nodes and symlinks. /dev/core is created only if `kcore` is set. If `bind` is
+/// set, each node is bind-mounted from the host, which is needed when /dev is mounted nodev.
 pub fn fill(root: Dir<'_>, nodes: &[Node], bind: bool, kcore: bool) -> Result<(), Failure> {
     let dev = root
         .make_real_directory(&["dev".to_owned()])
-        .map_err(|error| not_real("making /dev", &error))?;
+        .map_err(|error| directory_failure("creating /dev", &error))?;
     let dev = Dir {
         fd: dev.as_fd(),
         ..root
     };
     for node in nodes {
-        make(root, dev, node, bind).doing(format_args!("making /{}", node.path.join("/")))?;
+        create_node(root, dev, node, bind)
+            .doing(format_args!("creating /{}", node.path.join("/")))?;
     }
     let kcore = kcore.then_some(("core", "/proc/kcore"));
     LINKS
@@ -145,8 +148,8 @@ pub fn fill(root: Dir<'_>, nodes: &[Node], bind: bool, kcore: bool) -> Result<()
         .try_for_each(|(name, target)| link(dev, name, target))
 }
 
-/// The refusal of an image that has a link or a file where a directory of its own must be.
-pub fn not_real(doing: &str, error: &io::Error) -> Failure {
+/// Builds the error for an image that has a symlink or file where a real directory is required.
+pub fn directory_failure(doing: &str, error: &io::Error) -> Failure {
     if is(error, libc::ELOOP) || is(error, libc::ENOTDIR) {
         return Failure::invalid(
             doing,
@@ -157,30 +160,31 @@ pub fn not_real(doing: &str, error: &io::Error) -> Failure {
 }
 
 fn link(Dir { calls, fd }: Dir<'_>, name: &str, target: &str) -> Result<(), Failure> {
-    let made = match calls.symlinkat(target, fd, name) {
-        // The image's own /dev/ptmx would open the host's terminals: ours replaces it. Others may stay.
+    let result = match calls.symlinkat(target, fd, name) {
+        // Replace the image's /dev/ptmx, because it would open the host's terminals. Other existing
+        // entries are kept.
         Err(error) if is(&error, libc::EEXIST) && name == "ptmx" => calls
             .unlinkat(fd, name)
             .and_then(|()| calls.symlinkat(target, fd, name)),
         Err(error) if is(&error, libc::EEXIST) => Ok(()),
         other => other,
     };
-    made.doing(format_args!("linking /dev/{name} to {target}"))
+    result.doing(format_args!("linking /dev/{name} to {target}"))
 }
 
-/// The host's /dev/null, proven to be it, for what reads and writes nothing.
+/// Opens /dev/null and verifies that it really is the null device.
 pub fn null(flags: i32) -> io::Result<OwnedFd> {
-    null_by(&Kernel, flags)
+    open_null_with(&Kernel, flags)
 }
 
-/// As `null`, by these calls.
-pub(crate) fn null_by(calls: &dyn Syscall, flags: i32) -> io::Result<OwnedFd> {
+/// Like `null`, using the given system call interface.
+pub(crate) fn open_null_with(calls: &dyn Syscall, flags: i32) -> io::Result<OwnedFd> {
     let fd = calls.open("/dev/null", flags)?;
-    prove(calls, fd.as_fd(), libc::S_IFCHR, 1, 3)?;
+    verify_device(calls, fd.as_fd(), libc::S_IFCHR, 1, 3)?;
     Ok(fd)
 }
 
-fn prove(
+fn verify_device(
     calls: &dyn Syscall,
     fd: BorrowedFd<'_>,
     kind: u32,
@@ -188,42 +192,42 @@ fn prove(
     minor: u32,
 ) -> io::Result<()> {
     let found = calls.stat(fd)?;
-    let right = found.is(kind) && (found.major, found.minor) == (major, minor);
-    if right {
+    let is_expected = found.is(kind) && (found.major, found.minor) == (major, minor);
+    if is_expected {
         Ok(())
     } else {
         Err(io::Error::from_raw_os_error(libc::ENODEV))
     }
 }
 
-fn make(root: Dir<'_>, dev: Dir<'_>, node: &Node, bind: bool) -> io::Result<()> {
-    let (name, above) = node.path.split_last().ok_or(Errno::INVAL)?;
-    if above == ["dev"] {
-        return make_in(dev, name, node, bind);
+fn create_node(root: Dir<'_>, dev: Dir<'_>, node: &Node, bind: bool) -> io::Result<()> {
+    let (name, parents) = node.path.split_last().ok_or(Errno::INVAL)?;
+    if parents == ["dev"] {
+        return create_node_in(dev, name, node, bind);
     }
-    let parent = root.make(above, Kind::Directory)?;
+    let parent = root.make(parents, Kind::Directory)?;
     let parent = Dir {
         fd: parent.as_fd(),
         ..root
     };
-    make_in(parent, name, node, bind)
+    create_node_in(parent, name, node, bind)
 }
 
-fn make_in(parent: Dir<'_>, name: &str, node: &Node, bind: bool) -> io::Result<()> {
+fn create_node_in(parent: Dir<'_>, name: &str, node: &Node, bind: bool) -> io::Result<()> {
     if bind && node.kind != libc::S_IFIFO {
         return bind_node(parent, name, node);
     }
     let Dir { calls, fd } = parent;
     let device = (node.major, node.minor);
     match calls.mknodat(fd, name, node.kind | node.mode, device) {
-        // Not allowed in a user namespace.
+        // mknod is not permitted in a user namespace.
         Err(error) if is(&error, libc::EPERM) && node.kind != libc::S_IFIFO => {
             bind_node(parent, name, node)
         }
-        // The image's own, or one that is named twice: good when it is that device.
+        // The node comes from the image or is configured twice. Accept it if it is the same device.
         Err(error) if is(&error, libc::EEXIST) => {
-            let there = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
-            let found = calls.stat(there.as_fd())?;
+            let existing = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
+            let found = calls.stat(existing.as_fd())?;
             let same = (found.major, found.minor) == device;
             if found.is(node.kind) && (same || node.kind == libc::S_IFIFO) {
                 Ok(())
@@ -237,14 +241,16 @@ fn make_in(parent: Dir<'_>, name: &str, node: &Node, bind: bool) -> io::Result<(
     }
 }
 
-/// The host's device of the same path, proven to be the one that was asked for, over an empty file.
+/// Bind-mounts the host device with the same path onto an empty file, after verifying that it is
+/// the requested device.
 fn bind_node(Dir { calls, fd }: Dir<'_>, name: &str, node: &Node) -> io::Result<()> {
     let host = calls.open(&format!("/{}", node.path.join("/")), libc::O_PATH)?;
-    prove(calls, host.as_fd(), node.kind, node.major, node.minor)?;
+    verify_device(calls, host.as_fd(), node.kind, node.major, node.minor)?;
     bind_to_file(Dir { calls, fd }, name, host.as_fd(), 0o666)
 }
 
-/// Binds an open file to a name, onto a file of its own and never through a link.
+/// Bind-mounts an open file onto `name`, which is created if it is missing. Never follows a
+/// symlink.
 pub(crate) fn bind_to_file(
     Dir { calls, fd }: Dir<'_>,
     name: &str,
@@ -254,7 +260,7 @@ pub(crate) fn bind_to_file(
     let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
     match calls.openat(fd, name, flags, mode) {
         Err(error) if !is(&error, libc::EEXIST) => return Err(error),
-        made => drop(made),
+        result => drop(result),
     }
     let target = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
     if calls.stat(target.as_fd())?.is(libc::S_IFLNK) {

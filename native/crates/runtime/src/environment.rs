@@ -1,10 +1,11 @@
-//! The environment of a program: what its configuration says, and HOME from the container's own /etc/passwd.
+//! Builds the environment of a container process from its configuration, and adds HOME from the
+//! container's /etc/passwd.
 
 use crate::user;
 use std::collections::HashSet;
 
-/// An environment as the program gets it, as with runc: each name once, with the value given last, and a HOME that is not empty.
-/// The container's root must be this process's.
+/// Returns the final environment. As in runc, the last value of each variable wins, and HOME is
+/// never empty. This process must already be in the container's root.
 pub(crate) fn complete(env: &[String], uid: u32) -> Vec<String> {
     let mut seen = HashSet::new();
     let mut kept: Vec<String> = env

@@ -1,5 +1,6 @@
-//! An exec process in a running container (`exec`): one setns(2) for all namespaces by the container's pidfd, a second clone into its pid
-//! namespace, then the same last steps as the first process.
+//! Starts an exec process in a running container. A single setns(2) on the container's pidfd joins
+//! all namespaces, and a second clone enters the PID namespace. The remaining steps are the same as
+//! for init.
 
 use crate::caps::{self, Masks};
 use crate::cgroup::{Driver, SubCgroup};
@@ -17,42 +18,46 @@ use shoal_protocol::{Doing, Failure};
 use shoal_seccomp::Program as Filter;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
-/// Options of an exec process.
+/// The options for an exec process.
 pub struct ExecOptions<'a> {
-    /// The container's first process, in the caller's pid namespace, and the descriptor that proves it is still the same.
+    /// The PID of the container's init in the caller's PID namespace, and a pidfd that guards
+    /// against PID reuse.
     pub pid: i32,
     pub pidfd: BorrowedFd<'a>,
-    /// The container's configuration: its namespaces, personality and oom score are the process's too.
+    /// The container's configuration. The exec process inherits its namespaces, personality and OOM
+    /// score.
     pub spec: &'a oci::Spec,
     pub process: &'a oci::Process,
     pub driver: &'a dyn Driver,
     pub cgroup: &'a str,
-    /// Groups below the container's own that the process goes to.
+    /// The sub-cgroups of the container's cgroup that the process joins.
     pub below: &'a [SubCgroup],
-    /// The container's id, by which its keyring is found.
+    /// The container ID, which is used to find its session keyring.
     pub container_id: &'a str,
     pub stdio: &'a Stdio,
-    /// Descriptors 3 to 3+N, which stay open in the program.
+    /// The number of descriptors, starting at 3, that the process inherits.
     pub preserve_fds: u32,
     pub seccomp: Option<&'a Filter>,
-    /// The container's state, for the agent of a filter that notifies.
+    /// The container's state, which is sent to the seccomp agent if the filter sends notifications.
     pub state: Option<&'a oci::State>,
     pub no_new_keyring: bool,
-    /// Further groups are the caller's (`plan::KEEP_GROUPS`).
+    /// Whether to keep the caller's supplementary groups (`plan::KEEP_GROUPS`).
     pub keep_groups: bool,
 }
 
-/// A process on its way to its program.
+/// An exec process that has been cloned but may not have executed its command yet.
 pub struct ExecProcess {
-    /// The caller's child.
+    /// The PID of the process, which is a child of the caller.
     pub pid: i32,
     pub pidfd: OwnedFd,
-    /// Ends when the program runs, or first says why it will not (`channel::next_report`).
+    /// Reaches EOF when the command is executed, or yields the reason for a failure first
+    /// (`channel::next_report`).
     pub channel: OwnedFd,
 }
 
-/// The part of a container's configuration that `begin` reads. It is small, as a monitor keeps it as long as the container runs.
-pub fn remembered(spec: &oci::Spec) -> oci::Spec {
+/// Returns the part of a container's configuration that `begin` reads. It is kept small, because
+/// the monitor holds it for the lifetime of the container.
+pub fn minimal_spec(spec: &oci::Spec) -> oci::Spec {
     let linux = &spec.linux;
     oci::Spec {
         process: oci::Process {
@@ -69,112 +74,122 @@ pub fn remembered(spec: &oci::Spec) -> oci::Spec {
     }
 }
 
-/// Starts the process and waits until its program runs. A process that could not become its program is waited for here.
+/// Starts the process and waits until its command has been executed. If that fails, the process is
+/// reaped.
 pub fn exec(options: &ExecOptions<'_>) -> Result<ExecProcess, StartError> {
     let process = begin(options)?;
-    let wanted = options.spec.linux.seccomp.as_ref();
-    let listener = wanted.zip(options.state).map(|(seccomp, state)| Listener {
-        pid: process.pid,
-        pidfd: process.pidfd.as_fd(),
-        agent: Agent { seccomp, state },
-    });
+    let seccomp_config = options.spec.linux.seccomp.as_ref();
+    let listener = seccomp_config
+        .zip(options.state)
+        .map(|(seccomp, state)| Listener {
+            pid: process.pid,
+            pidfd: process.pidfd.as_fd(),
+            agent: Agent { seccomp, state },
+        });
     channel::await_exec(process.channel.as_fd(), listener.as_ref())
         .inspect_err(|_| drop(process::wait(process.pid, 0)))?;
     Ok(process)
 }
 
-/// Starts the process; whether its program runs is told by its channel. The caller has one thread.
+/// Starts the process without waiting. Its channel reports whether the command was executed. The
+/// caller must be single-threaded.
 pub fn begin(options: &ExecOptions<'_>) -> Result<ExecProcess, Failure> {
-    let mut born = Vec::new();
-    enter(options, &mut born).inspect_err(|_| born.into_iter().for_each(process::end_child))
+    let mut children = Vec::new();
+    enter(options, &mut children).inspect_err(|_| children.into_iter().for_each(process::end_child))
 }
 
-/// The root of the container that has this process.
-pub fn root_of(pid: i32) -> Result<OwnedFd, Failure> {
+/// Opens the root directory of the given container process.
+pub fn open_root(pid: i32) -> Result<OwnedFd, Failure> {
     let path = format!("/proc/{pid}/root");
     file::open(path, libc::O_PATH | libc::O_DIRECTORY).doing("opening the container's root")
 }
 
-/// Arguments of the new process, which it has as a copy of its parent.
+/// The arguments for the new process, which inherits them in its copy of the parent's memory.
 struct ExecArgs<'a> {
     options: &'a ExecOptions<'a>,
     caps: Masks,
-    /// `CLONE_NEW*` to enter.
-    kinds: i32,
-    /// The container's root, where no mount namespace brings it.
+    /// The namespaces to enter, as `CLONE_NEW*` flags.
+    namespace_flags: i32,
+    /// The container's root directory, if the container has no mount namespace that would provide
+    /// it.
     root: Option<OwnedFd>,
-    /// The host's /dev/null, for a container that has none.
+    /// The host's /dev/null, in case the container has none.
     null: Option<OwnedFd>,
     labels: Labels,
     channel: OwnedFd,
 }
 
 impl ExecArgs<'_> {
-    /// Whether a second process is needed: a pid namespace holds only for children of who enters it.
-    fn between(&self) -> bool {
-        self.kinds & libc::CLONE_NEWPID != 0
+    /// Returns whether a second clone is needed. Joining a PID namespace affects only the children
+    /// of the process that joins.
+    fn needs_intermediate(&self) -> bool {
+        self.namespace_flags & libc::CLONE_NEWPID != 0
     }
 
-    /// Whether limits are set by the caller, as nobody in a user namespace may raise them.
-    fn limited_outside(&self) -> bool {
-        self.kinds & libc::CLONE_NEWUSER != 0
+    /// Returns whether the caller must set the rlimits, because a process in a user namespace
+    /// cannot raise them.
+    fn parent_sets_rlimits(&self) -> bool {
+        self.namespace_flags & libc::CLONE_NEWUSER != 0
     }
 }
 
-fn enter(options: &ExecOptions<'_>, born: &mut Vec<i32>) -> Result<ExecProcess, Failure> {
+fn enter(options: &ExecOptions<'_>, children: &mut Vec<i32>) -> Result<ExecProcess, Failure> {
     plan::check_process(options.process)?;
     scheduling::validate(options.process, None)?;
-    let (channel, theirs) = socket::pair().doing("making the process's channel")?;
-    let kinds = kinds(options)?;
-    let root = (kinds & libc::CLONE_NEWNS == 0).then(|| root_of(options.pid));
+    let (channel, child_end) = socket::pair().doing("creating the channel to the process")?;
+    let namespace_flags = namespaces_to_enter(options)?;
+    let root = (namespace_flags & libc::CLONE_NEWNS == 0).then(|| open_root(options.pid));
     let root = root.transpose()?;
     let null = options.stdio.null()?;
-    // Only v2 clones into a group.
+    // Only cgroup v2 supports cloning into a cgroup.
     let cgroup = match options.below {
         [] => options.driver.join_target(options.cgroup, options.pid),
         [below, ..] => options
             .driver
             .clone_target(&format!("{}/{}", options.cgroup, below.path)),
     }?;
-    let labels = create::labels_of(options.process)?;
+    let labels = create::read_labels(options.process)?;
     let args = ExecArgs {
         options,
         caps: caps::masks(&options.process.capabilities),
-        kinds,
+        namespace_flags,
         root,
         null,
         labels,
-        channel: theirs,
+        channel: child_end,
     };
     let side = process::clone(&process::Clone {
         cgroup: cgroup.as_ref().map(AsFd::as_fd),
         ..process::Clone::default()
     })
     .doing("cloning a process for the container")?;
-    let first = match side {
+    let first_child = match side {
         process::Side::Parent(pid) => pid,
         process::Side::Child => run(&args),
     };
-    born.push(first);
-    let (between, limited_outside) = (args.between(), args.limited_outside());
+    children.push(first_child);
+    let (needs_intermediate, parent_sets_rlimits) =
+        (args.needs_intermediate(), args.parent_sets_rlimits());
     drop(args);
-    settle(options, first, &channel)?;
-    let pid = if between {
-        born.clear();
-        let task = "entering the container";
-        let pid = channel::await_child_pid(&channel, first, task)?.ok_or_else(|| {
-            let why = "the process ended without a word; was it killed for memory?";
-            Failure::system(task, why)
+    configure_process(options, first_child, &channel)?;
+    let pid = if needs_intermediate {
+        children.clear();
+        let operation = "entering the container";
+        let pid = channel::await_child_pid(&channel, first_child, operation)?.ok_or_else(|| {
+            let reason =
+                "the process exited without reporting an error; it may have been OOM-killed";
+            Failure::system(operation, reason)
         })?;
-        born.push(pid);
+        children.push(pid);
         pid
     } else {
-        first
+        first_child
     };
-    let pidfd = process::pidfd(pid).doing("pinning the process")?;
-    if limited_outside {
+    let pidfd = process::pidfd(pid).doing("opening a pidfd for the process")?;
+    if parent_sets_rlimits {
         rlimits::apply_to(pid, &options.process.rlimits)?;
-        // A process that has failed has closed its end; its report is still to be read.
+        // Ignore errors. If the process has failed, it has closed its end, and its report is read
+        // later.
         drop(ParentMessage::Start.send(channel.as_fd()));
     }
     Ok(ExecProcess {
@@ -184,21 +199,28 @@ fn enter(options: &ExecOptions<'_>, born: &mut Vec<i32>) -> Result<ExecProcess, 
     })
 }
 
-/// The namespaces to enter: those that the container has for itself. Ours may not be entered again where they are the same.
-fn kinds(options: &ExecOptions<'_>) -> Result<i32, Failure> {
-    let mut kinds = Namespaces::read(&options.spec.linux.namespaces)?.flags();
-    if kinds & libc::CLONE_NEWUSER != 0 {
-        let look = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/user"));
-        let same = look("self").and_then(|ours| Ok(ours == look(&options.pid.to_string())?));
-        if same.doing("looking at the container's user namespace")? {
-            kinds &= !libc::CLONE_NEWUSER;
+/// Returns the namespaces to enter, which are those in the container's configuration. The user
+/// namespace is left out if the caller is already in it, because the kernel rejects re-entering it.
+fn namespaces_to_enter(options: &ExecOptions<'_>) -> Result<i32, Failure> {
+    let mut namespace_flags = Namespaces::read(&options.spec.linux.namespaces)?.flags();
+    if namespace_flags & libc::CLONE_NEWUSER != 0 {
+        let read_user_namespace = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/user"));
+        let same = read_user_namespace("self")
+            .and_then(|current| Ok(current == read_user_namespace(&options.pid.to_string())?));
+        if same.doing("inspecting the container's user namespace")? {
+            namespace_flags &= !libc::CLONE_NEWUSER;
         }
     }
-    Ok(kinds)
+    Ok(namespace_flags)
 }
 
-/// Steps that only the caller may do for the process, while it enters namespaces.
-fn settle(options: &ExecOptions<'_>, pid: i32, channel: &OwnedFd) -> Result<(), Failure> {
+/// Sets the OOM score and cgroups of the process while it enters the namespaces. The process cannot
+/// do this itself.
+fn configure_process(
+    options: &ExecOptions<'_>,
+    pid: i32,
+    channel: &OwnedFd,
+) -> Result<(), Failure> {
     let score = options
         .process
         .oom_score_adj
@@ -214,12 +236,13 @@ fn settle(options: &ExecOptions<'_>, pid: i32, channel: &OwnedFd) -> Result<(), 
             .attach_below(options.cgroup, options.below, pid)?;
         Vec::new()
     };
-    // A process that has failed has closed its end; its report is still to be read.
+    // Ignore errors. If the process has failed, it has closed its end, and its report is read
+    // later.
     drop(channel::send_attached(channel.as_fd(), &attach_fds, None));
     Ok(())
 }
 
-/// Runs as the new process; never returns.
+/// The entry point of the new process. Never returns.
 fn run(args: &ExecArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
     let mut kept: Vec<RawFd> = args.options.stdio.fds();
@@ -227,18 +250,18 @@ fn run(args: &ExecArgs<'_>) -> ! {
     kept.extend(args.root.iter().chain(&args.null).map(AsRawFd::as_raw_fd));
     kept.extend(streams::preserved(args.options.preserve_fds));
     streams::close_all_but(&mut kept);
-    let first = args
-        .between()
+    let intermediate = args
+        .needs_intermediate()
         .then(|| channel::open_intermediate_pidfd(channel));
-    match go_in(args) {
+    match enter_namespaces(args) {
         Ok(process::Side::Parent(pid)) => {
             channel::send(channel, &InitMessage::Born { pid });
             process::exit_now(0)
         }
         Ok(process::Side::Child) => {
-            let Err(failed) = become_program(args);
-            if let Some(first) = &first {
-                channel::await_intermediate_exit(first.as_fd());
+            let Err(failed) = execute_command(args);
+            if let Some(intermediate) = &intermediate {
+                channel::await_intermediate_exit(intermediate.as_fd());
             }
             channel::exit_with_error(channel, failed)
         }
@@ -246,19 +269,22 @@ fn run(args: &ExecArgs<'_>) -> ! {
     }
 }
 
-/// Enters the namespaces; the child goes on as the program, and the parent, where there is one, has only to end.
-fn go_in(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
+/// Enters the container's namespaces. On the `Child` side, the process goes on to execute the
+/// command. The `Parent` side is the intermediate process, which only reports the PID and exits.
+fn enter_namespaces(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
     let affinity = args.options.process.exec_cpu_affinity.as_ref();
-    // Without one it has the CPUs of its groups, and not those that its parent happens to be bound to.
+    // Reset the affinity, so that by default the process can use all CPUs of its cgroup instead of
+    // inheriting the parent's affinity.
     affinity::reset();
     if let Some(affinity) = affinity {
         scheduling::apply_affinity("initial", &affinity.initial)?;
     }
-    process::die_with_parent(libc::SIGKILL).doing("binding the process to its parent")?;
-    // From here the container may see this process, and its memory and descriptors are the host's (CVE-2016-9962).
-    process::set_undumpable().doing("hiding the process from the container")?;
+    process::die_with_parent(libc::SIGKILL).doing("setting the parent-death signal")?;
+    // The container can soon see this process, which still holds host memory and descriptors
+    // (CVE-2016-9962).
+    process::set_undumpable().doing("making the process non-dumpable")?;
     let pid = args.options.pid;
-    process::join_namespace(args.options.pidfd, args.kinds)
+    process::join_namespace(args.options.pidfd, args.namespace_flags)
         .doing(format_args!("entering the namespaces of process {pid}"))?;
     if let Some(root) = &args.root {
         rustix::process::fchdir(root.as_fd())
@@ -270,7 +296,7 @@ fn go_in(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
     if let Some(affinity) = affinity {
         scheduling::apply_affinity("final", &affinity.last)?;
     }
-    if !args.between() {
+    if !args.needs_intermediate() {
         return Ok(process::Side::Child);
     }
     process::clone(&process::Clone {
@@ -280,8 +306,8 @@ fn go_in(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
     .doing("cloning the process into the container")
 }
 
-fn become_program(args: &ExecArgs<'_>) -> NoReturn {
-    let null = surround(args)?;
+fn execute_command(args: &ExecArgs<'_>) -> NoReturn {
+    let null = set_up_process(args)?;
     let options = args.options;
     let program = Program {
         process: options.process,
@@ -290,7 +316,7 @@ fn become_program(args: &ExecArgs<'_>) -> NoReturn {
         stdio: options.stdio,
         null: null.as_ref().or(args.null.as_ref()),
         preserve_fds: options.preserve_fds,
-        limits_are_set: args.limited_outside(),
+        limits_are_set: args.parent_sets_rlimits(),
         seccomp: options.seccomp,
         channel: args.channel.as_fd(),
         labels: &args.labels,
@@ -301,23 +327,24 @@ fn become_program(args: &ExecArgs<'_>) -> NoReturn {
     program::execute(&program, &program::prepare(&program)?, None)
 }
 
-/// Steps between the namespaces and the program; gives a stdin for programs that have none, if the container can.
-fn surround(args: &ExecArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
+/// Performs the setup between entering the namespaces and executing the command. If the process
+/// needs /dev/null, returns the container's, provided that it is valid.
+fn set_up_process(args: &ExecArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let options = args.options;
-    process::die_with_parent(libc::SIGKILL).doing("binding the process to its parent")?;
-    if args.limited_outside() {
+    process::die_with_parent(libc::SIGKILL).doing("setting the parent-death signal")?;
+    if args.parent_sets_rlimits() {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
         userns::become_root(&options.process.user)?;
-        process::set_undumpable().doing("hiding the process from the container")?;
+        process::set_undumpable().doing("making the process non-dumpable")?;
     }
-    rustix::process::setsid().doing("making a session")?;
+    rustix::process::setsid().doing("creating a session")?;
     if let Stdio::Terminal { console_socket } = options.stdio {
         let root = file::open("/", libc::O_PATH | libc::O_DIRECTORY)
             .doing("opening the container's root")?;
         let size = options.process.console_size.as_ref();
         console::open(root.as_fd(), size, console_socket.as_fd())?;
     }
-    // The container's own, where it has a real one, so that the program finds stdin by a path that it has.
+    // Prefer the container's /dev/null, so that stdin has a path that exists in the container.
     Ok(args
         .null
         .as_ref()

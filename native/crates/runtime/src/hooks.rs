@@ -1,4 +1,5 @@
-//! Hooks of a configuration (config.md "POSIX-platform Hooks"): programs run one after the other with the container's state on stdin.
+//! Runs OCI hooks (config.md "POSIX-platform Hooks") in sequence, with the container's state on
+//! stdin.
 
 use crate::sys::{check_no_nul, file, process as sys};
 use shoal_protocol::{Doing, Failure, describe, oci};
@@ -10,10 +11,11 @@ use std::process::{Command, Stdio};
 
 pub use shoal_protocol::oci::State;
 
-/// How much of a failed hook's output is told.
+/// The maximum amount of a failed hook's output to include in the error.
 const OUTPUT_BYTES_MAX: u64 = 2048;
 
-/// Refuses what cannot be run, naming the field: a relative path, a timeout that is not positive.
+/// Rejects hooks that cannot run, such as those with a relative path or a non-positive timeout.
+/// Errors name the field.
 pub fn validate(hooks: &oci::Hooks) -> Result<(), Failure> {
     for (name, list) in [
         ("prestart", &hooks.prestart),
@@ -24,7 +26,8 @@ pub fn validate(hooks: &oci::Hooks) -> Result<(), Failure> {
         ("poststop", &hooks.poststop),
     ] {
         for (index, hook) in list.iter().enumerate() {
-            let refuse = |why| Failure::invalid(format!("reading hooks.{name}[{index}]"), why);
+            let refuse =
+                |reason| Failure::invalid(format!("reading hooks.{name}[{index}]"), reason);
             check(hook).map_err(refuse)?;
         }
     }
@@ -34,7 +37,9 @@ pub fn validate(hooks: &oci::Hooks) -> Result<(), Failure> {
 fn check(hook: &oci::Hook) -> Result<(), String> {
     let path = &hook.path;
     if !path.starts_with('/') {
-        return Err(format!("path {path:?} is not absolute; begin it with /"));
+        return Err(format!(
+            "path {path:?} is not absolute; it must start with /"
+        ));
     }
     if let Some(timeout @ ..=0) = hook.timeout {
         return Err(format!("timeout {timeout} is not greater than zero"));
@@ -42,29 +47,32 @@ fn check(hook: &oci::Hook) -> Result<(), String> {
     check_no_nul(hook.args.iter().chain(&hook.env).chain([path]))
 }
 
-/// Runs `hooks` (all of kind `name`) in order, with `state` as JSON on stdin, until one fails; the failure says which and why.
-/// The caller must have one thread, and no handler that takes children away.
+/// Runs the hooks of type `name` in order, with `state` as JSON on stdin, and stops at the first
+/// failure. The error identifies the hook and the cause. The caller must be single-threaded and
+/// must not have a signal handler that reaps children.
 pub fn run(name: &'static str, hooks: &[oci::Hook], state: &State) -> Result<(), Failure> {
     Prepared::new(name, hooks, state)?.run()
 }
 
-/// Hooks with everything open that they need, so that a filter which judges the rest need allow little more than a program's start.
+/// Hooks whose files are already open, so that a seccomp filter has to allow little more than
+/// starting a process.
 pub(crate) struct Prepared<'a> {
     name: &'static str,
     hooks: Vec<(&'a oci::Hook, Files)>,
 }
 
-/// Files in memory, not pipes: a hook need not read its stdin, and one that leaves a daemon behind does not hold us.
+/// The standard streams of a hook. They are in-memory files instead of pipes, so that the runtime
+/// is not blocked by a hook that ignores stdin or leaves a daemon running.
 struct Files {
     stdin: File,
     stdout: File,
     stderr: File,
-    /// To read what it said.
+    /// The handle for reading the hook's output.
     output: File,
 }
 
 impl<'a> Prepared<'a> {
-    /// Opens what the hooks (all of kind `name`) need.
+    /// Opens the files for the hooks of type `name`.
     pub(crate) fn new(
         name: &'static str,
         hooks: &'a [oci::Hook],
@@ -84,14 +92,14 @@ impl<'a> Prepared<'a> {
         })
     }
 
-    /// Runs them, as `run`.
+    /// Runs the hooks in order and stops at the first failure.
     pub(crate) fn run(self) -> Result<(), Failure> {
         for (index, (hook, files)) in self.hooks.into_iter().enumerate() {
             let doing = format!("error running {} hook #{index}", self.name);
             run_one(hook, files)
                 .unwrap_or_else(|error| Err(describe(&error)))
                 .map_err(|reason| {
-                    // The words are runc's, which callers look for.
+                    // The wording follows runc, because callers match it.
                     let message = format!("{}: {reason}", hook.path);
                     Failure::system(&doing, message)
                 })?;
@@ -120,7 +128,7 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
     if let Some((first, rest)) = hook.args.split_first() {
         command.arg0(first).args(rest);
     }
-    // As with runc and crun, a hook that names no environment has its parent's.
+    // As in runc and crun, a hook without a configured environment inherits the runtime's.
     if !hook.env.is_empty() {
         command.env_clear();
     }
@@ -136,23 +144,23 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
         .stderr(Stdio::from(files.stderr))
         .spawn()?;
     let pid = i32::try_from(child.id()).expect("pids fit i32");
-    let mut late = false;
+    let mut timed_out = false;
     if let Some(seconds) = hook.timeout {
         let timeout_ms = i32::try_from(seconds.saturating_mul(1000)).unwrap_or(i32::MAX);
-        late = !sys::readable(&sys::pidfd(pid)?, timeout_ms)?;
-        if late {
+        timed_out = !sys::readable(&sys::pidfd(pid)?, timeout_ms)?;
+        if timed_out {
             child.kill()?;
         }
     }
     let status = child.wait()?;
-    if status.success() && !late {
+    if status.success() && !timed_out {
         return Ok(Ok(()));
     }
     output.rewind()?;
     let mut bytes = Vec::new();
     output.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
-    let said = String::from_utf8_lossy(&bytes).trim().replace('\n', "; ");
-    let reason = match (late, status.code(), status.signal()) {
+    let output_text = String::from_utf8_lossy(&bytes).trim().replace('\n', "; ");
+    let reason = match (timed_out, status.code(), status.signal()) {
         (true, _, _) => format!(
             "it took longer than its timeout of {} s and was killed",
             hook.timeout.unwrap_or(0)
@@ -160,17 +168,18 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
         (false, Some(code), _) => format!("exit status {code}"),
         (false, None, signal) => killed_by(signal.unwrap_or(0)),
     };
-    Ok(Err(if said.is_empty() {
+    Ok(Err(if output_text.is_empty() {
         reason
     } else {
-        format!("{reason}: {said}")
+        format!("{reason}: {output_text}")
     }))
 }
 
-/// The signal with its meaning in words, by which a filter's kill is known.
+/// Describes the signal that killed a hook. The description makes a seccomp kill recognizable.
 fn killed_by(signal: i32) -> String {
-    // SAFETY: strsignal(3) gives a text of the C library's that lives as long as nobody asks again; there is one thread.
-    let words = unsafe {
+    // SAFETY: the string that strsignal(3) returns is valid until the next call, and this process
+    // is single-threaded.
+    let description = unsafe {
         let text = libc::strsignal(signal);
         if text.is_null() {
             String::new()
@@ -178,7 +187,7 @@ fn killed_by(signal: i32) -> String {
             CStr::from_ptr(text).to_string_lossy().to_lowercase()
         }
     };
-    format!("killed by signal {signal} ({words})")
+    format!("killed by signal {signal} ({description})")
 }
 
 #[cfg(test)]

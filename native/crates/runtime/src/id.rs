@@ -1,11 +1,12 @@
-//! Container ids: what may be a name on disk, in a cgroup and in a message.
+//! Validates container IDs, which are used in file names, cgroup paths and messages.
 
 use shoal_protocol::Failure;
 
-/// Longest id, in bytes.
+/// The maximum length of an ID, in bytes.
 pub const ID_BYTES_MAX: usize = 128;
 
-/// Whether an id is `[A-Za-z0-9_+-][A-Za-z0-9_+.-]*` of at most so many bytes. Names that begin with `.` are the core's own.
+/// Returns whether an ID matches `[A-Za-z0-9_+-][A-Za-z0-9_+.-]*` and is at most `bytes_max` bytes
+/// long. Names that start with `.` are reserved for the core.
 pub fn is_name(id: &str, bytes_max: usize) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'+' | b'-');
     match id.as_bytes().split_first() {
@@ -18,7 +19,7 @@ pub fn is_name(id: &str, bytes_max: usize) -> bool {
     }
 }
 
-/// Refuses an id that is no name of at most 128 bytes.
+/// Rejects an ID that is not a valid name of at most 128 bytes.
 pub fn check(id: &str) -> Result<(), Failure> {
     if is_name(id, ID_BYTES_MAX) {
         return Ok(());
@@ -27,7 +28,7 @@ pub fn check(id: &str) -> Result<(), Failure> {
     Err(Failure::invalid(
         format!("checking containerId {shown:?}"),
         format!(
-            "a container id is [A-Za-z0-9_+-][A-Za-z0-9_+.-]*, at most {ID_BYTES_MAX} bytes; choose another"
+            "a container ID must match [A-Za-z0-9_+-][A-Za-z0-9_+.-]* and be at most {ID_BYTES_MAX} bytes long"
         ),
     ))
 }

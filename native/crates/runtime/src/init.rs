@@ -223,7 +223,7 @@ fn files(args: &InitArgs<'_>) -> Result<(), Failure> {
         (root, _) => Filesystem::begin(&Kernel, &plan.files, args.context, sources, root)?,
     };
     let ask = |index| channel::request_source(args.channel.as_fd(), index);
-    files.ask(&ask);
+    files.set_source_provider(&ask);
     let mut enter = || enter_cgroup(args);
     let shown = is_shown(args);
     files.mount_all(&mut || enter_network(args), &mut enter, shown)?;

@@ -47,7 +47,7 @@ fn cover(
 
 /// The host's /dev/null, read-only and attached nowhere. It is no peer of the host's /dev, in whose mounts it may have been copied.
 pub(crate) fn null_tree(calls: &dyn Syscall) -> io::Result<OwnedFd> {
-    let null = devices::null_by(calls, libc::O_PATH)?;
+    let null = devices::open_null_with(calls, libc::O_PATH)?;
     let tree = calls.open_tree(null.as_fd(), false)?;
     let own = MountAttr {
         propagation: libc::MS_PRIVATE,

@@ -110,7 +110,7 @@ pub(super) fn create(
         no_pivot: false,
         no_new_keyring: false,
         scope: None,
-        meanwhile: &|pid| {
+        while_mounting: &|pid| {
             let sink = open_sink(&create)?;
             let written = write_records(dir.as_fd(), &plan.container_id, pid);
             prepared.set(Some((sink, written.doing(&committing)?)));
@@ -125,7 +125,7 @@ pub(super) fn create(
     drop(options);
     drop(exec);
 
-    let (sink, (listener, ready)) = prepared.take().expect("`meanwhile` has run");
+    let (sink, (listener, ready)) = prepared.take().expect("`while_mounting` has run");
     let mut streams = Streams::new(create.stdin == Stdin::Once, sink);
     streams
         .open(host_stdio)
@@ -147,7 +147,7 @@ pub(super) fn create(
         oom: driver.oom_watch(&plan.cgroup),
         container: Container {
             has_pid_namespace: plan.makes(libc::CLONE_NEWPID),
-            spec: exec::remembered(&plan.spec),
+            spec: exec::minimal_spec(&plan.spec),
             id: plan.container_id,
             cgroup: plan.cgroup,
         },

@@ -48,7 +48,7 @@ fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
         Some(file) => {
             oci::parse::<Process>("--process", &bundle::read_file_or_pipe(Path::new(file))?)?
         }
-        None => from_flags(parsed, &spec, || exec::root_of(init.pid))?,
+        None => from_flags(parsed, &spec, || exec::open_root(init.pid))?,
     };
     for warning in caps::warnings(&process_spec.capabilities) {
         log.warning(&warning);

@@ -11,7 +11,7 @@ fn device(path: &str, kind: &str, major: i64, minor: i64) -> oci::Device {
 }
 
 #[test]
-fn the_defaults_that_are_not_named_are_added() {
+fn defaults_are_added_unless_already_configured() {
     let own = oci::Device {
         file_mode: Some(0o600),
         uid: Some(7),
@@ -27,7 +27,7 @@ fn the_defaults_that_are_not_named_are_added() {
 }
 
 #[test]
-fn plan_refuses_what_is_no_device() {
+fn plan_rejects_invalid_devices() {
     for (bad, word) in [
         (device("", "c", 1, 1), "path"),
         (device("/", "c", 1, 1), "path"),

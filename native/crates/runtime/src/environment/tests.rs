@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn complete_has_each_name_once_and_a_home() {
+fn complete_removes_duplicates_and_adds_home() {
     let nobody = u32::MAX - 1;
     let of = |env: &[&str]| {
         let env: Vec<String> = env.iter().map(|entry| (*entry).to_owned()).collect();

@@ -1,4 +1,5 @@
-//! The files of a container, from its own mount namespace to the pivot: planned as a whole, then built in the order that runtimes agree on.
+//! Builds a container's filesystem, from the new mount namespace to pivot_root. Everything is
+//! planned first, and then set up in the same order as in other runtimes.
 
 mod no_pivot;
 mod plan;
@@ -6,7 +7,7 @@ mod plan;
 pub(crate) use self::plan::HostMountFds;
 pub use self::plan::{FilesystemPlan, MountSources, resolve_sources};
 
-use self::plan::is_view;
+use self::plan::is_cgroup_mount;
 use crate::labels::Modules;
 use crate::mounts::{MountContext, Mounter};
 use crate::rootfs_path::{Dir, Kind};
@@ -16,7 +17,7 @@ use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// The files of a container while they are built, in its own mount namespace.
+/// A container's filesystem while it is being set up in the container's mount namespace.
 pub struct Filesystem<'a> {
     calls: &'a dyn Syscall,
     plan: &'a FilesystemPlan,
@@ -24,23 +25,24 @@ pub struct Filesystem<'a> {
     root: OwnedFd,
     sources: MountSources,
     late_readonly: Vec<OwnedFd>,
-    parent: Option<AskParent<'a>>,
+    parent: Option<SourceProvider<'a>>,
     groups: CgroupState,
-    /// For a process that has left the host's mounts.
+    /// The descriptors opened on the host, if this process has left the host's mount namespace.
     host_fds: Option<HostMountFds>,
 }
 
-/// How far the process is with its control groups.
+/// The progress of joining and mounting the container's cgroups.
 #[derive(Debug, Default)]
 struct CgroupState {
     entered: bool,
-    /// The view of them that its parent has made.
+    /// The cgroup mount tree that the parent created.
     view: Option<OwnedFd>,
-    /// The mount that is the view, where `finish` is to mount it.
-    last: Option<usize>,
+    /// The index of the cgroup mount, if it is deferred until `finish`.
+    deferred_mount: Option<usize>,
 }
 
-/// Puts the process into its groups, and gives the view of them that its parent has made, if any.
+/// A callback that moves the process into its cgroups and returns the cgroup mount tree that the
+/// parent created, if any.
 pub type EnterGroups<'a> = &'a mut dyn FnMut() -> Result<Option<OwnedFd>, Failure>;
 
 impl CgroupState {
@@ -53,21 +55,24 @@ impl CgroupState {
     }
 }
 
-/// Gives the tree of the mount with this index, its owners mapped, as the caller's mount namespace has it: nobody in the container may
-/// map owners, so that its parent does.
-pub type AskParent<'a> = &'a dyn Fn(usize) -> Result<OwnedFd, Failure>;
+/// A callback that requests from the parent the ID-mapped tree for the mount at an index, as seen
+/// in the caller's mount namespace. A process in the container is not permitted to create ID-mapped
+/// mounts.
+pub type SourceProvider<'a> = &'a dyn Fn(usize) -> Result<OwnedFd, Failure>;
 
 impl<'a> Filesystem<'a> {
-    /// Cuts the mount namespace off from the host's and mounts the root: the one that is `given`, attached nowhere yet, or one of its own making.
+    /// Isolates the mount namespace from the host's and mounts the root filesystem. If
+    /// `prepared_root` is set, that detached mount is used as the root.
     pub fn begin(
         calls: &'a dyn Syscall,
         plan: &'a FilesystemPlan,
         context: &'a MountContext,
         sources: MountSources,
-        given: Option<OwnedFd>,
+        prepared_root: Option<OwnedFd>,
     ) -> Result<Self, Failure> {
         let sources = plan.with_shared_sources(calls, sources)?;
-        // Without a mount namespace the mounts are the parent's, and their propagation must not change.
+        // Without a mount namespace, the mounts are shared with the parent, so their propagation
+        // must not change.
         if plan.owns(libc::CLONE_NEWNS) {
             calls
                 .mount("", "/", "", plan.host_propagation(), "")
@@ -78,13 +83,13 @@ impl<'a> Filesystem<'a> {
         } else {
             0
         };
-        let listening = matches!(plan.propagation, Some((libc::MS_SLAVE, _)));
-        let root = match given {
-            Some(given) => {
-                root::attach(calls, &plan.source, given.as_fd())?;
-                given
+        let is_slave = matches!(plan.propagation, Some((libc::MS_SLAVE, _)));
+        let root = match prepared_root {
+            Some(prepared_root) => {
+                root::attach(calls, &plan.source, prepared_root.as_fd())?;
+                prepared_root
             }
-            None => root::mount(calls, &plan.source, nodev, listening)?,
+            None => root::mount(calls, &plan.source, nodev, is_slave)?,
         };
         Ok(Self {
             calls,
@@ -99,24 +104,25 @@ impl<'a> Filesystem<'a> {
         })
     }
 
-    /// As `begin`, for a process that has left the host's mounts: its root is an empty directory, over which the `given` one is put.
+    /// Like `begin`, for a process that has left the host's mount namespace. Its root is an empty
+    /// directory, and `prepared_root` is mounted over it.
     pub(crate) fn begin_detached(
         calls: &'a dyn Syscall,
         plan: &'a FilesystemPlan,
         context: &'a MountContext,
         mut host_fds: HostMountFds,
-        given: OwnedFd,
+        prepared_root: OwnedFd,
     ) -> Result<Self, Failure> {
-        let act = || -> io::Result<()> {
+        let attach = || -> io::Result<()> {
             let empty = calls.open("/", libc::O_PATH | libc::O_DIRECTORY)?;
-            calls.move_mount(given.as_fd(), empty.as_fd())
+            calls.move_mount(prepared_root.as_fd(), empty.as_fd())
         };
-        act().doing("putting the root in its place")?;
+        attach().doing("attaching the root filesystem")?;
         Ok(Self {
             calls,
             plan,
             context,
-            root: given,
+            root: prepared_root,
             sources: std::mem::take(&mut host_fds.sources),
             late_readonly: Vec::new(),
             parent: None,
@@ -125,22 +131,27 @@ impl<'a> Filesystem<'a> {
         })
     }
 
-    /// Parent of the trees that `FilesystemPlan::sources` could not make yet. It is asked after `enter_cgroup` only, when it listens.
-    pub fn ask(&mut self, parent: AskParent<'a>) {
+    /// Sets the callback that requests the trees that `FilesystemPlan::sources` could not create in
+    /// advance. It is called only after the process has joined its cgroups, because the parent does
+    /// not listen earlier.
+    pub fn set_source_provider(&mut self, parent: SourceProvider<'a>) {
         self.parent = Some(parent);
     }
 
-    /// Mounts everything and fills /dev. `enter_network` is called once, before a sysfs is mounted, which shows the network of who mounts it, or at
-    /// the end; so is `enter_groups`, before control groups are mounted. Unless it is `shown` to somebody before `finish`, their view is left to
-    /// that where it can be.
+    /// Performs all mounts and populates /dev.
+    ///
+    /// `enter_network` is called once, before the first sysfs mount or at the end, because sysfs
+    /// shows the network namespace of the process that mounts it. Likewise, `enter_groups` is
+    /// called before cgroups are mounted. Where possible, the cgroup mount is deferred until
+    /// `finish`, unless `is_visible_early` indicates that a hook can see the mounts before then.
     pub fn mount_all(
         &mut self,
         enter_network: &mut dyn FnMut() -> Result<(), Failure>,
         enter_groups: EnterGroups<'_>,
-        shown: bool,
+        is_visible_early: bool,
     ) -> Result<(), Failure> {
-        let mut networked = false;
-        let mut filled = self.plan.devices.is_none();
+        let mut has_entered_network = false;
+        let mut has_devices = self.plan.devices.is_none();
         let mut sources = std::mem::take(&mut self.sources.0).into_iter();
         let root = Dir {
             calls: self.calls,
@@ -153,41 +164,44 @@ impl<'a> Filesystem<'a> {
             .iter()
             .rposition(|planned| planned.destination == ["dev"]);
         let sources = self.plan.mounts.iter().map(|_| sources.next().flatten());
-        let mut all: Vec<_> = self.plan.mounts.iter().zip(sources).enumerate().collect();
-        // The groups are being made meanwhile.
-        all.sort_by_key(|(index, _)| self.plan.can_wait(*index));
-        for (index, (planned, mut source)) in all {
-            if !networked && planned.mount.kind == "sysfs" {
+        let mut ordered: Vec<_> = self.plan.mounts.iter().zip(sources).enumerate().collect();
+        // Mount cgroups as late as possible, because the parent is still creating them.
+        ordered.sort_by_key(|(index, _)| self.plan.can_defer(*index));
+        for (index, (planned, mut source)) in ordered {
+            if !has_entered_network && planned.mount.kind == "sysfs" {
                 enter_network()?;
-                networked = true;
+                has_entered_network = true;
             }
-            if is_view(planned) {
-                if !shown && !self.groups.entered && self.plan.can_be_last(index) {
-                    self.groups.last = Some(index);
+            if is_cgroup_mount(planned) {
+                if !is_visible_early
+                    && !self.groups.entered
+                    && self.plan.can_defer_past_masks(index)
+                {
+                    self.groups.deferred_mount = Some(index);
                     continue;
                 }
                 self.groups.enter(enter_groups)?;
                 source = self.groups.view.take();
             }
             if let (None, Some(_), Some(ask)) = (&source, &planned.owners, self.parent) {
-                // It hears us only then.
+                // The parent listens for requests only after it has attached this process.
                 self.groups.enter(enter_groups)?;
                 source = Some(ask(index)?);
             }
             mounter.mount(planned, source)?;
-            if !filled && Some(index) == last_dev {
+            if !has_devices && Some(index) == last_dev {
                 self.fill_devices()?;
-                filled = true;
+                has_devices = true;
             }
         }
         self.late_readonly = mounter.into_late_readonly();
-        if !filled {
+        if !has_devices {
             self.fill_devices()?;
         }
-        if !networked {
+        if !has_entered_network {
             enter_network()?;
         }
-        if self.groups.last.is_none() {
+        if self.groups.deferred_mount.is_none() {
             self.groups.enter(enter_groups)?;
         }
         Ok(())
@@ -209,14 +223,15 @@ impl<'a> Filesystem<'a> {
         }
     }
 
-    /// The root, for what is looked up or run in it before the pivot.
+    /// Returns the root directory, for lookups and commands that run before the pivot.
     pub fn root(&self) -> BorrowedFd<'_> {
         self.root.as_fd()
     }
 
-    /// Puts a terminal onto /dev/console, by its descriptor and onto a file that is no link (CVE-2025-52565).
+    /// Bind-mounts a terminal onto /dev/console. It uses the terminal's descriptor and refuses a
+    /// symlink as the target (CVE-2025-52565).
     pub fn bind_console(&self, terminal: BorrowedFd<'_>) -> Result<(), Failure> {
-        let act = || -> io::Result<()> {
+        let bind = || -> io::Result<()> {
             let dev = self.dir().make_real_directory(&["dev".into()])?;
             let dev = Dir {
                 fd: dev.as_fd(),
@@ -224,10 +239,11 @@ impl<'a> Filesystem<'a> {
             };
             devices::bind_to_file(dev, "console", terminal, 0o600)
         };
-        act().doing("binding the terminal to /dev/console")
+        bind().doing("binding the terminal to /dev/console")
     }
 
-    /// The working directory, kernel settings, what may not be seen or written, and the view of the control groups if that is left.
+    /// Creates the working directory, applies sysctls, sets up read-only and masked paths, and
+    /// mounts the cgroups if that was deferred.
     pub fn finish(&mut self, enter_groups: EnterGroups<'_>) -> Result<(), Failure> {
         self.make_working_directory()?;
         if !self.plan.sysctl.is_empty() {
@@ -240,54 +256,55 @@ impl<'a> Filesystem<'a> {
             .as_mut()
             .and_then(|host_fds| host_fds.null.take());
         masks::mask(self.dir(), &self.plan.masked, null)?;
-        if let Some(index) = self.groups.last.take() {
+        if let Some(index) = self.groups.deferred_mount.take() {
             self.groups.enter(enter_groups)?;
             let view = self.groups.view.take();
             let mut mounter = mounter(self.dir(), self.plan, self.context);
             mounter.mount(&self.plan.mounts[index], view)?;
         }
-        self.protect()
+        self.apply_readonly()
     }
 
-    fn protect(&mut self) -> Result<(), Failure> {
+    fn apply_readonly(&mut self) -> Result<(), Failure> {
         let readonly = MountAttr::READ_ONLY;
         for tree in std::mem::take(&mut self.late_readonly) {
-            let made = self.calls.mount_setattr(tree.as_fd(), &readonly, false);
-            made.doing("making a tmpfs read-only")?;
+            let result = self.calls.mount_setattr(tree.as_fd(), &readonly, false);
+            result.doing("making a tmpfs read-only")?;
         }
         if self.plan.readonly {
-            let made = self
+            let result = self
                 .calls
                 .mount_setattr(self.root.as_fd(), &readonly, false);
-            made.doing("making the root read-only")?;
+            result.doing("making the root read-only")?;
         }
         Ok(())
     }
 
-    /// Docker makes a missing working directory, as root.
+    /// Creates the working directory as root if it is missing, as Docker does.
     fn make_working_directory(&self) -> Result<(), Failure> {
         let parts = &self.plan.working_directory;
         if parts.is_empty() {
             return Ok(());
         }
         match self.dir().make(parts, Kind::Directory) {
-            // On a read-only file system chdir will tell what is missing.
+            // Ignore EROFS. If the directory is missing, chdir reports that later.
             Err(error) if !crate::sys::is(&error, libc::EROFS) => Err(error).doing(format_args!(
-                "making working directory \"/{}\"",
+                "creating working directory \"/{}\"",
                 parts.join("/")
             )),
             _ => Ok(()),
         }
     }
 
-    /// Makes the root the process's `/` and working directory, and leaves no way back to the host's files.
-    /// Without a pivot (a host whose root is an initramfs) the root is moved over the host's instead.
+    /// Makes the container's root this process's `/` and working directory, leaving no way back to
+    /// the host's files. With `no_pivot` (for a host that runs from an initramfs), the root is
+    /// moved over the host's root instead.
     pub fn enter(self, no_pivot: bool) -> Result<(), Failure> {
         self.calls
             .change_dir(self.root.as_fd())
             .doing("entering the root")?;
         if no_pivot {
-            self.move_over()?;
+            self.move_root_over_host()?;
         } else if self.host_fds.is_some() || !self.plan.owns(libc::CLONE_NEWNS) {
             let changed = self
                 .calls
@@ -312,22 +329,22 @@ impl<'a> Filesystem<'a> {
         self.calls.change_dir_to_root()
     }
 
-    fn move_over(&self) -> Result<(), Failure> {
-        let act = || -> io::Result<()> {
+    fn move_root_over_host(&self) -> Result<(), Failure> {
+        let move_root = || -> io::Result<()> {
             let host = self.calls.open("/", libc::O_PATH | libc::O_DIRECTORY)?;
-            let place = std::fs::canonicalize(root::mount_point(&self.plan.source))?;
-            no_pivot::unmount(self.calls, &place)?;
+            let root_path = std::fs::canonicalize(root::mount_point(&self.plan.source))?;
+            no_pivot::unmount(self.calls, &root_path)?;
             self.calls.move_mount(self.root.as_fd(), host.as_fd())?;
             self.calls.chroot()?;
             self.calls.change_dir_to_root()
         };
-        act().doing("moving the root over the host's")
+        move_root().doing("moving the root over the host's")
     }
 }
 
 fn mounter<'a>(root: Dir<'a>, plan: &'a FilesystemPlan, context: &'a MountContext) -> Mounter<'a> {
     let mut mounter = Mounter::new(root, context, plan.owned);
-    // On a machine without SELinux a label is nobody's: runc and crun leave it out too.
+    // Ignore the label on a host without SELinux, as runc and crun do.
     if !plan.mount_label.is_empty() && Modules::of_host(root.calls).selinux {
         mounter.label = &plan.mount_label;
     }

@@ -1,4 +1,5 @@
-//! System calls for typical and for hostile configurations, one by one, without privilege.
+//! Checks the exact system calls for typical and hostile configurations. The tests use a fake
+//! kernel and need no privileges.
 
 mod detached;
 
@@ -24,7 +25,7 @@ fn plan(spec: Value, owned: i32) -> Result<FilesystemPlan, Failure> {
     )
 }
 
-/// Builds the files with the fake kernel; what it did, and how it ended.
+/// Builds the filesystem against the fake kernel. Returns the recorded calls and the result.
 fn build(
     fake: &Recording,
     spec: Value,
@@ -60,7 +61,7 @@ fn position(lines: &[String], line: &str) -> usize {
         .unwrap_or_else(|| panic!("{line:?} is not in {lines:#?}"))
 }
 
-/// Lines in this order, whatever is between them.
+/// Asserts that the expected lines appear in order, possibly with other lines between them.
 fn expect_order(lines: &[String], wanted: &[&str]) {
     let places: Vec<usize> = wanted.iter().map(|line| position(lines, line)).collect();
     assert!(places.is_sorted(), "{wanted:?} in {lines:#?}");
@@ -88,7 +89,7 @@ fn usual() -> Value {
 }
 
 #[test]
-fn the_usual_container_is_built_in_this_order() {
+fn a_typical_container_is_built_in_the_expected_order() {
     let fake = Recording::new(&[
         ("/proc", DIR),
         ("/dev", DIR),
@@ -150,7 +151,7 @@ fn the_usual_container_is_built_in_this_order() {
 }
 
 #[test]
-fn an_image_with_links_where_the_kernel_is_mounted_is_refused() {
+fn an_image_with_symlinks_at_kernel_mount_points_is_rejected() {
     for (path, target) in [
         ("/proc", "/etc"),
         ("/dev", "/etc"),
@@ -167,12 +168,12 @@ fn an_image_with_links_where_the_kernel_is_mounted_is_refused() {
         let led = |line: &String| line.contains("/etc") || line.ends_with(&format!(" to {path}"));
         assert!(!lines.iter().any(led), "{lines:#?}");
     }
-    // Also for a mount below it, and where only devices are made.
+    // The same applies to a mount under /dev, and when only device nodes are created.
     let link = || Recording::new(&[("/dev", Entry::Link("/etc")), ("/etc", DIR)]);
     let below = json!({"mounts": [{"destination": "/dev/shm", "type": "tmpfs"}]});
     assert!(refused(&link(), below).1.message.contains("symlink"));
     assert!(refused(&link(), json!({})).1.message.contains("symlink"));
-    // /sys too, of which nothing else would tell.
+    // /sys is checked too, because no later step would detect the symlink.
     let fake = Recording::new(&[("/dev", DIR), ("/sys", Entry::Link("/etc")), ("/etc", DIR)]);
     let below = json!({"mounts": [{"destination": "/sys/fs/own", "type": "tmpfs"}]});
     let (lines, failure) = refused(&fake, below);
@@ -184,7 +185,7 @@ fn an_image_with_links_where_the_kernel_is_mounted_is_refused() {
 }
 
 #[test]
-fn nothing_is_mounted_into_proc_by_a_link_of_the_image() {
+fn a_symlink_in_the_image_cannot_redirect_a_mount_into_proc() {
     let fake = Recording::new(&[
         ("/proc", DIR),
         ("/dev", DIR),
@@ -207,7 +208,7 @@ fn nothing_is_mounted_into_proc_by_a_link_of_the_image() {
             .iter()
             .any(|line| line.starts_with("attach copy(host:/x)"))
     );
-    // Files of lxcfs are allowed.
+    // Files that lxcfs provides are allowed.
     let fake = Recording::new(&[("/proc", DIR), ("/dev", DIR), ("host:/x", Entry::File)]);
     let lines = built(
         &fake,
@@ -220,7 +221,7 @@ fn nothing_is_mounted_into_proc_by_a_link_of_the_image() {
 }
 
 #[test]
-fn proc_may_only_be_a_procfs() {
+fn only_procfs_can_be_mounted_on_proc() {
     let spec = || json!({"mounts": [{"destination": "/proc", "type": "bind", "source": "/x"}]});
     let fake = Recording::new(&[("/proc", DIR), ("/dev", DIR), ("host:/x", DIR)]);
     let (lines, failure) = refused(&fake, spec());
@@ -232,7 +233,7 @@ fn proc_may_only_be_a_procfs() {
 }
 
 #[test]
-fn links_of_the_image_are_followed_inside_the_root_only() {
+fn image_symlinks_are_resolved_inside_the_root() {
     let fake = Recording::new(&[
         ("/dev", DIR),
         ("/etc", DIR),
@@ -254,7 +255,7 @@ fn links_of_the_image_are_followed_inside_the_root_only() {
 }
 
 #[test]
-fn a_dev_null_that_is_another_device_masks_nothing() {
+fn a_fake_dev_null_is_not_used_for_masking() {
     let fake = Recording::new(&[
         ("/dev", DIR),
         ("/secret", Entry::File),
@@ -266,7 +267,7 @@ fn a_dev_null_that_is_another_device_masks_nothing() {
 }
 
 #[test]
-fn the_first_mask_is_itself_and_the_others_are_copies_of_it() {
+fn later_masks_are_clones_of_the_first_mask() {
     let fake = Recording::new(&[("/dev", DIR), ("/a", DIR), ("/b", DIR)]);
     let lines = built(&fake, json!({"linux": {"maskedPaths": ["/a", "/b"]}}));
     expect_order(
@@ -280,7 +281,7 @@ fn the_first_mask_is_itself_and_the_others_are_copies_of_it() {
 }
 
 #[test]
-fn a_root_that_is_given_is_put_in_its_place_and_none_is_made() {
+fn a_prepared_root_is_attached_instead_of_mounting_a_new_one() {
     let fake = Recording::new(&[("/dev", DIR)]);
     let plan = plan(json!({}), ALL).expect("a plan");
     let given = fake.open_tree_path("/r", true).expect("a tree");
@@ -300,7 +301,7 @@ fn a_root_that_is_given_is_put_in_its_place_and_none_is_made() {
 }
 
 #[test]
-fn devices_are_bound_where_they_may_not_be_made() {
+fn devices_are_bind_mounted_if_mknod_is_not_permitted() {
     let mut fake = Recording::new(&[
         ("/dev", DIR),
         ("host:/dev/zero", Entry::Char(1, 5)),
@@ -331,7 +332,7 @@ fn devices_are_bound_where_they_may_not_be_made() {
 }
 
 #[test]
-fn devices_of_the_configuration_have_their_owners_and_parents() {
+fn configured_devices_get_their_owners_and_parent_directories() {
     let fake = Recording::new(&[("/dev", DIR)]);
     let lines = built(
         &fake,
@@ -351,7 +352,7 @@ fn devices_of_the_configuration_have_their_owners_and_parents() {
         ],
     );
     assert!(!lines.contains(&"mknod /dev/null 20666 1:3".to_owned()));
-    // The image's own node is good when it is that device, and only then.
+    // A node in the image is accepted only if it is the expected device.
     let image = |device| Recording::new(&[("/dev", DIR), ("/dev/null", device)]);
     built(&image(Entry::Char(1, 3)), json!({}));
     let (_, failure) = refused(&image(Entry::Char(1, 1)), json!({}));
@@ -359,7 +360,7 @@ fn devices_of_the_configuration_have_their_owners_and_parents() {
 }
 
 #[test]
-fn a_dev_of_the_host_is_left_alone() {
+fn a_dev_bind_mounted_from_the_host_is_not_modified() {
     let fake = Recording::new(&[("/dev", DIR), ("host:/dev", DIR)]);
     let lines = built(
         &fake,
@@ -374,7 +375,7 @@ fn a_dev_of_the_host_is_left_alone() {
 }
 
 #[test]
-fn a_read_only_tmpfs_is_writable_until_the_end() {
+fn a_read_only_tmpfs_is_writable_until_setup_ends() {
     let fake = Recording::new(&[("/dev", DIR)]);
     let lines = built(
         &fake,
@@ -396,7 +397,7 @@ fn a_read_only_tmpfs_is_writable_until_the_end() {
 }
 
 #[test]
-fn volumes_that_listen_stay_slaves_and_a_shared_root_stays_a_peer() {
+fn slave_volumes_stay_slaves_and_a_shared_root_stays_a_peer() {
     let volume = |propagation: &str| json!([{"destination": "/v", "type": "bind", "source": "/x", "options": ["rbind", propagation]}]);
     let image = || Recording::new(&[("/dev", DIR), ("host:/x", DIR)]);
     let lines = built(&image(), json!({"mounts": volume("rslave")}));
@@ -426,7 +427,7 @@ fn volumes_that_listen_stay_slaves_and_a_shared_root_stays_a_peer() {
 }
 
 #[test]
-fn control_groups_are_the_containers_own() {
+fn the_container_sees_only_its_own_cgroups() {
     let image = || {
         Recording::new(&[
             ("/dev", DIR),
@@ -484,7 +485,7 @@ fn control_groups_are_the_containers_own() {
 }
 
 #[test]
-fn unusual_file_systems_are_mounted_onto_the_open_mount_point() {
+fn unusual_filesystems_are_mounted_onto_the_open_mount_point() {
     let fake = Recording::new(&[("/dev", DIR), ("/mnt", DIR), ("/link", Entry::Link("/mnt"))]);
     let lines = built(
         &fake,
@@ -500,7 +501,7 @@ fn unusual_file_systems_are_mounted_onto_the_open_mount_point() {
 }
 
 #[test]
-fn a_bind_that_names_an_attribute_has_exactly_those_that_it_names() {
+fn a_bind_with_explicit_attributes_gets_exactly_those_attributes() {
     let fake = Recording::new(&[("/dev", DIR), ("host:/x", DIR)]);
     let lines = built(
         &fake,
@@ -518,7 +519,7 @@ fn a_bind_that_names_an_attribute_has_exactly_those_that_it_names() {
 }
 
 #[test]
-fn a_missing_source_makes_nothing_in_the_image() {
+fn a_missing_source_creates_nothing_in_the_image() {
     let fake = Recording::new(&[("/dev", DIR)]);
     let (lines, failure) = refused(
         &fake,
@@ -532,7 +533,7 @@ fn a_missing_source_makes_nothing_in_the_image() {
 }
 
 #[test]
-fn plan_refuses_bad_paths_by_name() {
+fn plan_rejects_invalid_paths_and_names_them() {
     for (linux, word) in [
         (json!({"maskedPaths": ["proc"]}), "linux.maskedPaths"),
         (json!({"maskedPaths": ["/"]}), "linux.maskedPaths"),
@@ -553,7 +554,7 @@ fn plan_refuses_bad_paths_by_name() {
 }
 
 #[test]
-fn without_a_mount_namespace_the_hosts_mounts_keep_their_propagation() {
+fn without_a_mount_namespace_host_mounts_keep_their_propagation() {
     let fake = Recording::new(&[("/dev", DIR)]);
     let (lines, done) = build(&fake, json!({}), 0, &MountContext::default());
     done.expect("built");
@@ -566,7 +567,7 @@ fn without_a_mount_namespace_the_hosts_mounts_keep_their_propagation() {
 }
 
 #[test]
-fn a_mount_label_without_selinux_is_left_out() {
+fn a_mount_label_is_ignored_without_selinux() {
     let fake = Recording::new(&[("/dev", DIR)]);
     let spec = json!({
         "mounts": [{"destination": "/t", "type": "tmpfs"}],
@@ -576,7 +577,7 @@ fn a_mount_label_without_selinux_is_left_out() {
 }
 
 #[test]
-fn data_of_a_bind_is_ignored_with_a_warning() {
+fn data_options_on_a_bind_are_ignored_with_a_warning() {
     let spec = json!({"mounts": [{"destination": "/v", "type": "bind", "source": "/x", "options": ["bind", "mode=755"]}]});
     let warnings = plan(spec.clone(), ALL).expect("plan").warnings();
     assert!(

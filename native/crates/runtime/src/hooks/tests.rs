@@ -23,7 +23,7 @@ fn state() -> State {
 }
 
 #[test]
-fn run_gives_state_and_exactly_the_environment() {
+fn run_passes_the_state_and_exactly_the_configured_environment() {
     let path = std::env::temp_dir().join(format!("shoal-hook-{}", std::process::id()));
     let script = format!("{{ cat; echo; /usr/bin/env; }} > {}", path.display());
     run("prestart", &[hook(&script)], &state()).expect("a hook that works");
@@ -37,7 +37,7 @@ fn run_gives_state_and_exactly_the_environment() {
 }
 
 #[test]
-fn run_stops_at_the_first_failure_and_tells_its_words() {
+fn run_stops_at_the_first_failure_and_reports_its_output() {
     let failure = run(
         "poststop",
         &[
@@ -55,7 +55,7 @@ fn run_stops_at_the_first_failure_and_tells_its_words() {
 }
 
 #[test]
-fn run_kills_a_hook_that_is_late_and_leaves_its_daemon() {
+fn run_kills_a_hook_that_times_out_but_not_its_daemon() {
     let mut slow = hook("exec sleep 60");
     slow.timeout = Some(1);
     let before = Instant::now();
@@ -66,14 +66,14 @@ fn run_kills_a_hook_that_is_late_and_leaves_its_daemon() {
 }
 
 #[test]
-fn run_gives_the_parents_environment_where_the_hook_names_none() {
+fn run_inherits_the_environment_if_the_hook_sets_none() {
     let mut plain = hook("test -n \"$PATH\" && /usr/bin/env | grep -q ^CARGO_PKG_NAME=");
     plain.env = Vec::new();
     run("prestart", &[plain], &state()).expect("cargo's own variable is there");
 }
 
 #[test]
-fn run_tells_the_signal_in_words() {
+fn run_describes_the_signal_that_killed_a_hook() {
     let failure = run("prestart", &[hook("kill -SYS $$")], &state()).expect_err("killed");
     assert!(
         failure

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn check_takes_names_and_refuses_paths() {
+fn check_accepts_names_and_rejects_paths() {
     for good in ["a", "web.1.x9", "_", "+", "-a", &"x".repeat(128)] {
         assert!(check(good).is_ok(), "{good}");
     }

@@ -143,7 +143,7 @@ impl<'a> Mounter<'a> {
             let real = self
                 .root
                 .make_real_directory(parts)
-                .map_err(|error| devices::not_real(&doing(), &error))?;
+                .map_err(|error| devices::directory_failure(&doing(), &error))?;
             // A mount onto a real directory shows one.
             let index = REAL.iter().position(|real| [*real] == parts[..]);
             if let Some(seen) = index.and_then(|index| self.seen.get_mut(index)) {
@@ -183,7 +183,7 @@ impl<'a> Mounter<'a> {
             libc::RESOLVE_BENEATH | file::NO_SYMLINKS,
         );
         match opened {
-            Err(error) if !sys::is(&error, libc::ENOENT) => Err(devices::not_real(
+            Err(error) if !sys::is(&error, libc::ENOENT) => Err(devices::directory_failure(
                 &format!(
                     "opening /{first} for the mount on {:?}",
                     planned.mount.destination

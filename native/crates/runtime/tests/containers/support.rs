@@ -156,7 +156,7 @@ impl Place {
             no_pivot: false,
             no_new_keyring: false,
             scope: None,
-            meanwhile: &|_| Ok(()),
+            while_mounting: &|_| Ok(()),
             root: None,
             network: None,
         }

@@ -7,7 +7,7 @@ fn read(line: &str) -> Result<Process, CliError> {
         )?;
     let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
     let flags = command_table::find("exec").expect("exec").flags;
-    let root = || exec::root_of(i32::try_from(std::process::id()).expect("a pid"));
+    let root = || exec::open_root(i32::try_from(std::process::id()).expect("a pid"));
     from_flags(&args::parse(flags, &words, true)?, &spec, root)
 }
 

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn parse_reads_what_matters_of_a_line() {
+fn parse_reads_the_relevant_mountinfo_fields() {
     let table = "24 27 0:6 / /dev rw - devtmpfs devtmpfs rw\n45 44 0:39 / /tmp/a\\040b/proc rw shared:7 - proc proc rw\nx\n7 x - y\n";
     let read = proc::mounts(table);
     assert_eq!(read.len(), 2);
@@ -17,15 +17,15 @@ fn parse_reads_what_matters_of_a_line() {
 }
 
 #[test]
-fn found_at_is_the_mount_that_a_path_leads_to() {
+fn topmost_mount_is_the_mount_that_a_path_resolves_to() {
     let table = std::fs::read_to_string("/proc/self/mountinfo").expect("mountinfo");
     let mounts = proc::mounts(&table);
-    let proc = found_at(&mounts, Path::new("/proc")).expect("found");
+    let proc = topmost_mount(&mounts, Path::new("/proc")).expect("found");
     assert_eq!(
         (proc.kind.as_str(), proc.point.as_path()),
         ("proc", Path::new("/proc"))
     );
-    // As much of it as there is.
-    let same = found_at(&mounts, Path::new("/proc/none/at/all")).expect("found");
+    // A missing path resolves to its longest existing prefix.
+    let same = topmost_mount(&mounts, Path::new("/proc/none/at/all")).expect("found");
     assert_eq!(same, proc);
 }

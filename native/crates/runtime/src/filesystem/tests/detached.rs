@@ -1,9 +1,10 @@
-//! Mounts that are left to the end or to others, and those made without the host's mounts.
+//! Tests of mounts that are deferred, created by the parent, or created outside the host's mount
+//! namespace.
 
 use super::*;
 
 #[test]
-fn the_view_of_control_groups_waits_unless_a_later_mount_lies_below_or_over_it() {
+fn the_cgroup_mount_is_deferred_unless_a_later_mount_overlaps_it() {
     let view = json!({"destination": "/sys/fs/cgroup", "type": "cgroup", "source": "cgroup"});
     for (at, waits) in [
         ("/dev/shm", true),
@@ -14,13 +15,13 @@ fn the_view_of_control_groups_waits_unless_a_later_mount_lies_below_or_over_it()
     ] {
         let later = json!({"destination": at, "type": "tmpfs", "source": "tmpfs"});
         let plan = plan(json!({"mounts": [view, later]}), ALL).expect("a plan");
-        assert_eq!(plan.can_wait(0), waits, "{at}");
-        assert!(!plan.can_wait(1), "only the view waits");
+        assert_eq!(plan.can_defer(0), waits, "{at}");
+        assert!(!plan.can_defer(1), "only the view waits");
     }
 }
 
 #[test]
-fn the_view_of_control_groups_comes_after_the_masks_unless_somebody_looks_before() {
+fn the_cgroup_mount_follows_the_masks_unless_it_is_needed_earlier() {
     let v1 = MountContext {
         cgroups: Some(vec![("pids".into(), "pids".into())]),
         groups: vec!["/sys/fs/cgroup/pids/a".into()],
@@ -32,7 +33,7 @@ fn the_view_of_control_groups_comes_after_the_masks_unless_somebody_looks_before
         ("/proc/secret", true, false),
         ("/sys/fs/cgroup/pids", false, false),
         ("/sys/fs", false, false),
-        // It could lead there by a link of the image.
+        // A symlink in the image could point this path at the cgroup mount.
         ("/secret", false, false),
     ] {
         let dirs = [
@@ -47,7 +48,7 @@ fn the_view_of_control_groups_comes_after_the_masks_unless_somebody_looks_before
         let fake = Recording::new(&dirs.map(|dir| (dir, DIR)));
         let plan = plan(spec(masked), ALL).expect("a plan");
         let act = || -> Result<(), Failure> {
-            // The view that its parent has made is taken as it is.
+            // A cgroup mount tree from the parent is used as is.
             let given = fake.open_tree_path("/r", true).expect("a tree");
             let mut given = Some(given);
             let mut enter = || Ok(given.take());
@@ -69,13 +70,13 @@ fn the_view_of_control_groups_comes_after_the_masks_unless_somebody_looks_before
 }
 
 #[test]
-fn who_needs_nothing_of_the_hosts_mounts_can_leave_them() {
+fn a_container_that_needs_no_host_mounts_can_leave_them() {
     let with = |mount: Value| json!({"mounts": [{"destination": "/proc", "type": "proc"}, mount]});
     let bind = |source: &str, options: Value| json!({"destination": "/v", "type": "bind", "source": source, "options": options});
     for (spec, owned, can) in [
         (usual(), ALL, true),
         (with(bind("/x", json!(["rbind", "rprivate"]))), ALL, true),
-        // These need the host's mounts, or tell them something.
+        // These configurations need the host's mounts or propagate to them.
         (with(bind("/x", json!(["rbind", "rslave"]))), ALL, false),
         (with(bind("/r/x", json!(["rbind"]))), ALL, false),
         (
@@ -118,18 +119,25 @@ fn who_needs_nothing_of_the_hosts_mounts_can_leave_them() {
     ] {
         let text = spec.to_string();
         let plan = plan(spec, owned).expect("a plan");
-        assert_eq!(plan.can_leave(&MountContext::default()), can, "{text}");
+        assert_eq!(
+            plan.can_build_without_host_mounts(&MountContext::default()),
+            can,
+            "{text}"
+        );
     }
     let plan = plan(json!({}), ALL).expect("a plan");
     let nodev = MountContext {
         nodev: true,
         ..MountContext::default()
     };
-    assert!(!plan.can_leave(&nodev), "device nodes are the host's");
+    assert!(
+        !plan.can_build_without_host_mounts(&nodev),
+        "device nodes are the host's"
+    );
 }
 
 #[test]
-fn a_process_that_has_left_the_hosts_mounts_asks_for_nothing_of_them() {
+fn a_process_that_has_left_the_host_mounts_does_not_access_them() {
     let fake = Recording::new(&[
         ("/proc", DIR),
         ("/dev", DIR),
