@@ -217,7 +217,7 @@ impl Victim {
 
     /// Returns the current PIDs of the selected processes, excluding the core.
     fn others(self, core: &Core, random: &mut Random) -> Vec<i32> {
-        let mut one = |mut all: Vec<i32>| {
+        let mut pick_one = |mut all: Vec<i32>| {
             let at = random.below(all.len().max(1) as u64);
             let at = usize::try_from(at).expect("small");
             if all.is_empty() {
@@ -230,7 +230,7 @@ impl Victim {
             Self::Client | Self::Core => Vec::new(),
             Self::Zygote | Self::CoreAndZygote => core.zygote().into_iter().collect(),
             // These include an init that is still waiting for the start.
-            Self::OneMonitor => one(core.monitors()),
+            Self::OneMonitor => pick_one(core.monitors()),
             Self::AllMonitors | Self::CoreAndMonitors => core.monitors(),
             Self::Everything => {
                 let mut all = core.monitors();
@@ -365,9 +365,14 @@ impl Subject {
         let exit = client.exit(&self.id);
         let was_killed = |pid: i32| killed.contains(&pid);
         if exit["exitCodeKnown"] == true {
-            let right = self.code.is_some_and(|code| exit["exitCode"] == code);
-            let by_us = exit["exitCode"] == 137 && (self.code.is_none() || was_killed(init));
-            assert!(right || by_us, "{context}: {} ended with {exit}", self.id);
+            let is_expected = self.code.is_some_and(|code| exit["exitCode"] == code);
+            let killed_by_test =
+                exit["exitCode"] == 137 && (self.code.is_none() || was_killed(init));
+            assert!(
+                is_expected || killed_by_test,
+                "{context}: {} ended with {exit}",
+                self.id
+            );
         } else {
             assert_eq!(exit["exitCode"], 137, "{context}: {exit}");
             assert!(
@@ -377,14 +382,14 @@ impl Subject {
         }
         // A failed `run` deletes its own container, possibly concurrently.
         until(&format!("{context}: {} gone", self.id), || {
-            let answer =
+            let response =
                 client.call(json!({"call": "delete", "containerId": self.id, "force": true}));
-            let theirs = self.step == Step::RunRequested && answer["code"] == "not-found";
+            let container_pids = self.step == Step::RunRequested && response["code"] == "not-found";
             assert!(
-                answer["ok"] == true || self.step == Step::RunRequested,
-                "{context}: {answer}"
+                response["ok"] == true || self.step == Step::RunRequested,
+                "{context}: {response}"
             );
-            answer["ok"] == true || theirs
+            response["ok"] == true || container_pids
         });
         self.expect_run_once(core, context);
     }
@@ -526,11 +531,11 @@ fn after_a_reboot_containers_are_exited_and_reused_pids_are_ignored() {
     // Init dies with its monitor only before the exec, so kill it explicitly.
     // SAFETY: kill takes no pointers; the process belongs to this test's container.
     unsafe { libc::kill(gone, libc::SIGKILL) };
-    let mut innocent = std::process::Command::new("sleep")
+    let mut unrelated = std::process::Command::new("sleep")
         .arg("100")
         .spawn()
         .expect("a process");
-    let stat = fs::read_to_string(format!("/proc/{}/stat", innocent.id())).expect("stat");
+    let stat = fs::read_to_string(format!("/proc/{}/stat", unrelated.id())).expect("stat");
     let start: u64 = stat
         .rsplit_once(") ")
         .expect("stat")
@@ -540,16 +545,16 @@ fn after_a_reboot_containers_are_exited_and_reused_pids_are_ignored() {
         .expect("field 22")
         .parse()
         .expect("ticks");
-    state["pid"] = json!(innocent.id());
+    state["pid"] = json!(unrelated.id());
     state["pidStartTime"] = json!(start);
     state["bootId"] = json!("00000000-0000-0000-0000-000000000000");
     fs::write(&record, state.to_string()).expect("state");
     core.restart();
     let mut client = core.client();
     let exit = client.exit("old");
-    let alive = innocent.try_wait().expect("looked").is_none();
-    innocent.kill().expect("its end");
-    innocent.wait().expect("its end");
+    let alive = unrelated.try_wait().expect("looked").is_none();
+    unrelated.kill().expect("its end");
+    unrelated.wait().expect("its end");
     assert!(alive, "the process that has the pid now was killed");
     assert_eq!(
         (&exit["exitCode"], &exit["exitCodeKnown"]),

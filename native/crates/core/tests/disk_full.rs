@@ -49,19 +49,19 @@ fn a_full_exec_root_rejects_creations_but_records_exits() {
     let script = format!("{GATE} exit 6");
     let create = core.with_gates(core.create("a", &["sh", "-c", &script]));
     let mut refused = 0;
-    let mut made = false;
+    let mut created = false;
     for pages in 0..BUDGET_MAX {
         fill(&root, pages);
         let reply = client.call(create.clone());
         if reply["ok"] == true {
-            made = true;
+            created = true;
             break;
         }
         expect_full(&reply, &format!("{pages} free pages"));
         core.expect_clean();
         refused += 1;
     }
-    assert!(made && refused >= 3, "refused {refused} times");
+    assert!(created && refused >= 3, "refused {refused} times");
 
     // From here on, the disk is completely full.
     fill(&root, 0);
@@ -106,8 +106,8 @@ fn a_data_root_without_inodes_refuses_creations() {
 }
 
 /// Adds one inode at a time to the tmpfs until a container can be created.
-fn refuse_until_inodes_suffice(core: &Core, below: &str) {
-    let at = core.dir.join(below);
+fn refuse_until_inodes_suffice(core: &Core, subdirectory: &str) {
+    let mount_point = core.dir.join(subdirectory);
     let mut client = core.client();
     // A log outlives its container and would keep an inode, so disable it.
     let create = |core: &Core| {
@@ -122,7 +122,7 @@ fn refuse_until_inodes_suffice(core: &Core, below: &str) {
     let mut refused = 0;
     for inodes in 1..BUDGET_MAX {
         // The limit cannot be lower than the number of inodes in use.
-        if !mount_tmpfs(&at, &format!("remount,nr_inodes={inodes}")) {
+        if !mount_tmpfs(&mount_point, &format!("remount,nr_inodes={inodes}")) {
             continue;
         }
         let reply = client.call(create(core));

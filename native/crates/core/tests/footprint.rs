@@ -38,12 +38,12 @@ fn an_idle_monitor_releases_unused_memory() {
     let [monitor] = monitors[..] else {
         panic!("one monitor, not {monitors:?}")
     };
-    let rests = |after: &str| {
+    let becomes_idle = |after: &str| {
         until(&format!("the monitor rests {after}"), || {
             anonymous_kib(monitor) <= MONITOR_KIB_MAX
         });
     };
-    rests("after its container's start");
+    becomes_idle("after its container's start");
     let mut stream = Stream::open(
         &core,
         json!({"call": "attach", "containerId": "talker", "stdin": true, "stdout": true, "stderr": false}),
@@ -53,13 +53,13 @@ fn an_idle_monitor_releases_unused_memory() {
         stream.until("x\n");
     }
     drop(stream);
-    rests("after a megabyte of output");
+    becomes_idle("after a megabyte of output");
     for number in 0..3 {
         let mut exec = core.exec("talker", &format!("e{number}"), &["true"]);
         (exec["stdout"], exec["stderr"]) = (json!(false), json!(false));
         client.ok(exec);
     }
-    rests("after execs");
+    becomes_idle("after execs");
     let zygote = anonymous_kib(core.zygote().expect("a zygote"));
     assert!(zygote <= ZYGOTE_KIB_MAX, "the zygote holds {zygote} KiB");
     client.ok(json!({"call": "kill", "containerId": "talker", "signal": "KILL", "all": false}));

@@ -45,7 +45,7 @@ fn the_container_inherits_no_privileges_from_the_caller() {
     ];
     let run = wrapped_command(&caller, &bundle, &["run", &bundle.id]).output();
     let run = said(run.expect("setpriv runs"));
-    let mut wanted = "Groups:\t \n".to_owned();
+    let mut expected = "Groups:\t \n".to_owned();
     for (set, mask) in [
         ("Inh", KILL),
         ("Prm", KILL),
@@ -53,11 +53,11 @@ fn the_container_inherits_no_privileges_from_the_caller() {
         ("Bnd", KILL),
         ("Amb", 0),
     ] {
-        wanted += &format!("Cap{set}:\t{mask:016x}\n");
+        expected += &format!("Cap{set}:\t{mask:016x}\n");
     }
     assert_eq!(
         (run.code, run.out.as_str()),
-        (0, wanted.as_str()),
+        (0, expected.as_str()),
         "{run:?}"
     );
     bundle.assert_nothing_left(&bundle.id);
@@ -124,8 +124,8 @@ fn the_containers_filter_applies_to_an_exec() {
     bundle.write();
     let run = bundle.invoke_detached(&["run", "-d", &bundle.id]);
     assert_eq!(run.code, 0, "{run:?}");
-    let made = bundle.invoke(&["exec", &bundle.id, "mkdir", "/tmp/made"]);
-    assert_ne!(made.code, 0, "{made:?}");
+    let created = bundle.invoke(&["exec", &bundle.id, "mkdir", "/tmp/made"]);
+    assert_ne!(created.code, 0, "{created:?}");
     assert!(!bundle.dir.join("rootfs/tmp/made").exists());
     bundle.ok(&["delete", "--force", &bundle.id]);
     bundle.assert_nothing_left(&bundle.id);

@@ -43,9 +43,9 @@ fn last_frame(stream: &mut UnixStream) -> Value {
 }
 
 fn packed(core: &Core, request: Value) -> (Vec<u8>, Value) {
-    let (answer, stream) = Stream::ask(core, request);
+    let (response, stream) = Stream::ask(core, request);
     assert_eq!(
-        (&answer["ok"], &answer["value"]),
+        (&response["ok"], &response["value"]),
         (&json!(true), &json!({}))
     );
     let (bytes, result) = receive_archive(stream);
@@ -147,11 +147,11 @@ fn diff_produces_a_layer_and_export_produces_an_archive() {
 
 /// Uploads an archive and returns the final frame.
 fn upload_archive(core: &Core, archive: &[u8], destination: &Path, diff_id: &Value) -> Value {
-    let (answer, mut stream) = Stream::ask(
+    let (response, mut stream) = Stream::ask(
         core,
         json!({"call": "unpack", "archive": null, "digest": null, "diffId": diff_id, "destination": destination, "devices": "refuse"}),
     );
-    assert_eq!(answer["ok"], true, "{answer}");
+    assert_eq!(response["ok"], true, "{response}");
     let mut writing = stream.try_clone().expect("a copy");
     let archive = archive.to_vec();
     let feeding = std::thread::spawn(move || {
@@ -172,7 +172,7 @@ fn rejected_archives_get_an_error_response_and_leave_nothing() {
     let core = Core::start();
     let mut client = core.client();
     let ask = |request: Value| Stream::ask(&core, request).0;
-    let code = |answer: &Value| answer["code"].as_str().unwrap_or("none").to_owned();
+    let code = |response: &Value| response["code"].as_str().unwrap_or("none").to_owned();
     let none = json!({"call": "diff", "upper": "/nonexistent", "compression": "none"});
     assert_eq!(code(&ask(none.clone())), "not-found");
     assert_eq!(
@@ -195,13 +195,13 @@ fn rejected_archives_get_an_error_response_and_leave_nothing() {
     assert!(
         refused["message"]
             .as_str()
-            .is_some_and(|why| why.contains("not a tar archive"))
+            .is_some_and(|reason| reason.contains("not a tar archive"))
     );
     let cut = upload_archive(&core, &[0x1f, 0x8b, 8], &core.dir.join("x"), &Value::Null);
     assert!(
         cut["message"]
             .as_str()
-            .is_some_and(|why| why.contains("truncated")),
+            .is_some_and(|reason| reason.contains("truncated")),
         "{cut}"
     );
     let left: Vec<_> = std::fs::read_dir(&core.dir)

@@ -47,11 +47,11 @@ fn an_oom_kill_is_reported() {
                 "round {round}, {id}: {exit} {}",
                 core.log_text(id)
             );
-            let told = client
+            let reported = client
                 .events
                 .iter()
                 .position(|event| event["event"] == "oom" && event["containerId"] == id);
-            client.events.remove(told.expect("an oom event"));
+            client.events.remove(reported.expect("an oom event"));
             client.delete(id);
         }
     }

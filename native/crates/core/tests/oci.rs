@@ -264,9 +264,9 @@ fn a_hostile_bundle_fails_with_a_one_line_error_and_leaves_nothing() {
             &["process"],
         ),
     ];
-    for (name, spoil, words) in cases {
+    for (name, break_config, words) in cases {
         let mut bundle = Bundle::new();
-        spoil(&mut bundle.config);
+        break_config(&mut bundle.config);
         bundle.write();
         for command in ["create", "run"] {
             let said = bundle.invoke_detached(&[command, &bundle.id]);

@@ -32,13 +32,13 @@ fn string_list(features: &Value, path: &str) -> Vec<String> {
 }
 
 /// Applies `set` to the bundle's configuration, and asserts that the container runs successfully.
-fn assert_runs(bundle: &mut Bundle, what: &str, set: impl FnOnce(&mut Value)) -> String {
+fn assert_runs(bundle: &mut Bundle, description: &str, set: impl FnOnce(&mut Value)) -> String {
     let whole = bundle.config.clone();
     set(&mut bundle.config);
     bundle.write();
     bundle.config = whole;
     let said = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(said.code, 0, "{what}: {said:?}");
+    assert_eq!(said.code, 0, "{description}: {said:?}");
     said.out
 }
 
@@ -67,8 +67,8 @@ fn every_advertised_capability_can_be_granted() {
             config["process"]["capabilities"] =
                 json!({"bounding": [name], "permitted": [name], "effective": [name]});
         });
-        let got = u64::from_str_radix(out.split_whitespace().nth(1).expect("a mask"), 16);
-        assert_eq!(got, Ok(own & (1 << bit)), "{name}: {out}");
+        let actual = u64::from_str_radix(out.split_whitespace().nth(1).expect("a mask"), 16);
+        assert_eq!(actual, Ok(own & (1 << bit)), "{name}: {out}");
     }
     bundle.assert_nothing_left(&bundle.id);
 }
@@ -217,8 +217,8 @@ fn every_advertised_seccomp_feature_compiles_and_loads() {
     // Connections wait in the listen queue. No agent has to respond, because the system call is
     // never made.
     let listening = UnixListener::bind(&agent).expect("the agent's socket");
-    let mut filter = |what: &str, section: Value| {
-        assert_runs(&mut bundle, what, |config| {
+    let mut filter = |description: &str, section: Value| {
+        assert_runs(&mut bundle, description, |config| {
             config["linux"]["seccomp"] = section;
         });
     };
@@ -290,13 +290,13 @@ fn advertised_cgroup_support_and_annotations_are_accurate() {
 /// `booted` controls whether systemd appears to be running.
 fn use_private_run(bundle: &mut Bundle, bus: &MockBus, booted: bool) {
     let script = bundle.dir.join(format!("runtime-{booted}"));
-    let made = if booted {
+    let created = if booted {
         "/run/systemd/system"
     } else {
         "/run/none"
     };
     let text = format!(
-        "#!/bin/sh\nexport DBUS_SYSTEM_BUS_ADDRESS='{}'\nexec unshare --mount sh -ec 'mount -t tmpfs tmpfs /run; mkdir -p {made}; exec \"$0\" \"$@\"' {} \"$@\"\n",
+        "#!/bin/sh\nexport DBUS_SYSTEM_BUS_ADDRESS='{}'\nexec unshare --mount sh -ec 'mount -t tmpfs tmpfs /run; mkdir -p {created}; exec \"$0\" \"$@\"' {} \"$@\"\n",
         bus.address,
         bundle::binary(),
     );
@@ -367,7 +367,7 @@ fn a_systemd_cgroup_path_creates_a_scope_if_systemd_is_running() {
 
     refuses.store(true, Ordering::Relaxed);
     let said = bundle.invoke(&["--systemd-cgroup", "create", &id]);
-    let want = format!("asking systemd for scope gaps-{id}.scope: Permission denied");
-    assert!(said.code == 1 && said.err.contains(&want), "{said:?}");
+    let expected = format!("asking systemd for scope gaps-{id}.scope: Permission denied");
+    assert!(said.code == 1 && said.err.contains(&expected), "{said:?}");
     bundle.assert_nothing_left(&id);
 }

@@ -91,7 +91,7 @@ fn run_to_completion(mut command: Command, bundle: &Bundle) -> CommandOutput {
 
 /// A PATH that includes helpers such as newuidmap.
 const WITH_HELPERS: &str = "/usr/bin:/bin:/usr/sbin:/sbin";
-const WITHOUT: &str = "/nowhere";
+const WITHOUT_HELPERS: &str = "/nowhere";
 
 #[test]
 fn a_user_runs_a_container_with_only_their_own_id_mapped() {
@@ -106,12 +106,12 @@ fn a_user_runs_a_container_with_only_their_own_id_mapped() {
     );
     fs::create_dir_all(bundle.dir.join("rootfs/sys/fs/cgroup")).expect("a mount point");
     bundle.write();
-    let got = as_user(&bundle, WITHOUT, &["run", &bundle.id]);
-    assert_eq!(got.code, 0, "{got:?}");
-    let words: Vec<&str> = got.out.split_whitespace().collect();
+    let result = as_user(&bundle, WITHOUT_HELPERS, &["run", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let words: Vec<&str> = result.out.split_whitespace().collect();
     assert_eq!(words, ["0", "0", "0", &USER.to_string(), "1", "deny"]);
-    let made = fs::metadata(bundle.dir.join("rootfs/tmp/x")).expect("made");
-    assert_eq!(std::os::unix::fs::MetadataExt::uid(&made), USER);
+    let created = fs::metadata(bundle.dir.join("rootfs/tmp/x")).expect("made");
+    assert_eq!(std::os::unix::fs::MetadataExt::uid(&created), USER);
     bundle.assert_nothing_left(&bundle.id);
 }
 
@@ -129,11 +129,15 @@ fn a_rootless_container_supports_the_normal_lifecycle() {
         (&["exec", id, "id", "-u"], "0\n"),
         (&["kill", id, "KILL"], ""),
     ] {
-        let got = as_user(&bundle, WITHOUT, args);
-        assert_eq!((got.code, got.out.as_str()), (0, out), "{args:?}: {got:?}");
+        let result = as_user(&bundle, WITHOUT_HELPERS, args);
+        assert_eq!(
+            (result.code, result.out.as_str()),
+            (0, out),
+            "{args:?}: {result:?}"
+        );
     }
     bundle.wait_status(id, "stopped");
-    assert_eq!(as_user(&bundle, WITHOUT, &["delete", id]).code, 0);
+    assert_eq!(as_user(&bundle, WITHOUT_HELPERS, &["delete", id]).code, 0);
     bundle.assert_nothing_left(id);
 }
 
@@ -153,9 +157,9 @@ fn subordinate_id_ranges_are_mapped_with_newuidmap() {
     );
     bundle.config["process"]["user"] = json!({"uid": 5, "gid": 6, "additionalGids": [7]});
     bundle.write();
-    let got = as_user(&bundle, WITH_HELPERS, &["run", &bundle.id]);
-    assert_eq!(got.code, 0, "{got:?}");
-    let words: Vec<&str> = got.out.split_whitespace().collect();
+    let result = as_user(&bundle, WITH_HELPERS, &["run", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let words: Vec<&str> = result.out.split_whitespace().collect();
     let (user, first) = (USER.to_string(), FIRST_SUBID.to_string());
     assert_eq!(
         words,
@@ -171,17 +175,17 @@ fn privileged_settings_fail_with_a_one_line_error() {
     }
     type Case = (&'static str, &'static str, fn(&mut Value));
     let cases: [Case; 4] = [
-        (WITHOUT, "newuidmap", |config| {
+        (WITHOUT_HELPERS, "newuidmap", |config| {
             map(config, &[(0, USER, 1), (1, FIRST_SUBID, 9)])
         }),
         (WITH_HELPERS, "newuidmap", |config| {
             map(config, &[(0, USER, 1), (1, 1, 9)])
         }),
-        (WITHOUT, "linux.uidMappings", |config| {
+        (WITHOUT_HELPERS, "linux.uidMappings", |config| {
             map(config, &[(0, 0, 1)])
         }),
         (
-            WITHOUT,
+            WITHOUT_HELPERS,
             "rootless container requires user namespaces",
             |config| {
                 config["linux"]["namespaces"] = json!([{"type": "pid"}, {"type": "mount"}]);
@@ -194,10 +198,10 @@ fn privileged_settings_fail_with_a_one_line_error() {
         let mut bundle = user_owned_bundle("true");
         change(&mut bundle.config);
         bundle.write();
-        let got = as_user(&bundle, path, &["run", &bundle.id]);
-        assert_eq!(got.code, 1, "{word}: {got:?}");
-        assert!(got.err.contains(word), "{word}: {got:?}");
-        assert_eq!(got.err.trim().lines().count(), 1, "{got:?}");
+        let result = as_user(&bundle, path, &["run", &bundle.id]);
+        assert_eq!(result.code, 1, "{word}: {result:?}");
+        assert!(result.err.contains(word), "{word}: {result:?}");
+        assert_eq!(result.err.trim().lines().count(), 1, "{result:?}");
         bundle.assert_nothing_left(&bundle.id);
     }
 }
@@ -231,11 +235,11 @@ fn cruns_annotation_keeps_the_callers_groups() {
         });
         let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("status");
         let line = status.lines().find(|line| line.starts_with("Groups:"));
-        let mut want: Vec<&str> = groups.split(' ').collect();
+        let mut expected: Vec<&str> = groups.split(' ').collect();
         // The primary group is not a supplementary group.
-        want.remove(0);
-        let got: Vec<&str> = line.expect("Groups").split_whitespace().skip(1).collect();
-        assert_eq!(got, want, "{value}");
+        expected.remove(0);
+        let result: Vec<&str> = line.expect("Groups").split_whitespace().skip(1).collect();
+        assert_eq!(result, expected, "{value}");
         let exec = with_groups(&["exec", id, "id", "-G"]);
         assert_eq!(exec.out.trim(), groups, "{exec:?}");
         bundle.ok(&["delete", "--force", id]);
@@ -281,11 +285,11 @@ fn no_pivot_leaves_no_host_procfs_reachable() {
         for set in ["bounding", "permitted", "effective"] {
             bundle.config["process"]["capabilities"][set] = capabilities.clone();
         }
-        let got = without_pivot(&bundle, before, "true");
-        assert_eq!(got.out.trim(), "Linux", "{before}: {got:?}");
+        let result = without_pivot(&bundle, before, "true");
+        assert_eq!(result.out.trim(), "Linux", "{before}: {result:?}");
         assert!(
-            got.err.contains("ermission denied") || got.err.contains("not permitted"),
-            "{got:?}"
+            result.err.contains("ermission denied") || result.err.contains("not permitted"),
+            "{result:?}"
         );
         bundle.assert_nothing_left(&bundle.id);
     }
@@ -298,11 +302,11 @@ fn no_pivot_does_not_unmount_the_hosts_procfs_through_shared_mounts() {
     }
     let mut bundle = Bundle::script("true");
     bundle.config["linux"]["rootfsPropagation"] = json!("rshared");
-    let got = without_pivot(
+    let result = without_pivot(
         &bundle,
         "mount --make-rshared /",
         "test -e /proc/self/status && test -e /sys/kernel && echo kept",
     );
-    assert_eq!((got.code, got.out.trim()), (0, "kept"), "{got:?}");
+    assert_eq!((result.code, result.out.trim()), (0, "kept"), "{result:?}");
     bundle.assert_nothing_left(&bundle.id);
 }

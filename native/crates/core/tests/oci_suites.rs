@@ -61,8 +61,12 @@ fn exec_reads_its_process_from_a_pipe_and_its_user_from_the_container() {
         .write_all(process.to_string().as_bytes())
         .expect("written");
     drop(stdin);
-    let got = said(exec.wait_with_output().expect("ended"));
-    assert_eq!((got.code, got.out.as_str()), (0, "piped\n"), "{got:?}");
+    let outcome = said(exec.wait_with_output().expect("ended"));
+    assert_eq!(
+        (outcome.code, outcome.out.as_str()),
+        (0, "piped\n"),
+        "{outcome:?}"
+    );
 
     let user = bundle.ok(&["exec", "--user", "ann", id, "id"]);
     assert!(
@@ -70,11 +74,11 @@ fn exec_reads_its_process_from_a_pipe_and_its_user_from_the_container() {
         "{user}"
     );
     for nobody in ["bob", ":50", "4294967295"] {
-        let got = bundle.invoke(&["exec", "--user", nobody, id, "id"]);
-        assert_eq!(got.code, 255, "{nobody}: {got:?}");
+        let outcome = bundle.invoke(&["exec", "--user", nobody, id, "id"]);
+        assert_eq!(outcome.code, 255, "{nobody}: {outcome:?}");
     }
-    let got = bundle.invoke(&["exec", "--cgroup", "../x", id, "true"]);
-    assert!(got.err.contains("bad sub cgroup path"), "{got:?}");
+    let outcome = bundle.invoke(&["exec", "--cgroup", "../x", id, "true"]);
+    assert!(outcome.err.contains("bad sub cgroup path"), "{outcome:?}");
     bundle.ok(&["delete", "--force", id]);
     bundle.assert_nothing_left(id);
 }
@@ -153,12 +157,12 @@ fn container_hooks_run_with_the_containers_user_and_filter() {
 
     bundle.config["hooks"] = hook("mkdir /tmp/forbidden");
     bundle.write();
-    let got = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(got.code, 1, "{got:?}");
+    let outcome = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(outcome.code, 1, "{outcome:?}");
     assert!(
-        got.err.contains("error running startContainer hook #0")
-            && got.err.contains("bad system call"),
-        "{got:?}"
+        outcome.err.contains("error running startContainer hook #0")
+            && outcome.err.contains("bad system call"),
+        "{outcome:?}"
     );
     bundle.assert_nothing_left(&bundle.id);
 }
@@ -261,8 +265,8 @@ fn deviations_from_the_configuration_are_reported() {
     sets["bounding"] = json!(["CAP_KILL", "CAP_NOPE"]);
     sets["ambient"] = json!(["CAP_KILL"]);
     bundle.write();
-    let got = bundle.invoke(&["--log", "log", "--log-format", "json", "run", &bundle.id]);
-    assert_eq!((got.code, got.err.as_str()), (0, ""), "{got:?}");
+    let outcome = bundle.invoke(&["--log", "log", "--log-format", "json", "run", &bundle.id]);
+    assert_eq!((outcome.code, outcome.err.as_str()), (0, ""), "{outcome:?}");
     let log = fs::read_to_string(bundle.dir.join("log")).expect("log");
     assert!(
         log.contains(
@@ -334,11 +338,11 @@ fn an_externally_frozen_process_is_deleted() {
     fs::create_dir(&other).expect("group");
     fs::write(other.join("cgroup.procs"), pid).expect("moved");
     fs::write(other.join("freezer.state"), "FROZEN").expect("frozen");
-    let got = bundle.invoke(&["delete", "--force", &bundle.id]);
+    let outcome = bundle.invoke(&["delete", "--force", &bundle.id]);
     // Clean up regardless of the result.
     fs::write(other.join("freezer.state"), "THAWED").expect("thawed");
     eventually("the group is empty", || fs::remove_dir(&other).is_ok());
-    assert_eq!(got.code, 0, "{got:?}");
+    assert_eq!(outcome.code, 0, "{outcome:?}");
     bundle.assert_nothing_left(&bundle.id);
 }
 
@@ -375,9 +379,9 @@ fn an_exec_failure_is_reported_in_one_plain_line() {
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("mode");
     bundle.config["process"]["args"] = json!(["/run.sh"]);
     bundle.write();
-    let got = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(got.err, "exec /run.sh: no such file or directory\n");
-    assert_eq!(got.code, 1);
+    let outcome = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(outcome.err, "exec /run.sh: no such file or directory\n");
+    assert_eq!(outcome.code, 1);
     bundle.assert_nothing_left(&bundle.id);
 }
 
@@ -405,14 +409,14 @@ fn a_container_gets_a_v2_cgroup_on_a_hybrid_host() {
         0
     );
     let pid = bundle.state(&bundle.id).expect("state")["pid"].to_string();
-    let of_init = cgroup_lines(&pid);
-    let last = of_init.last().expect("a line");
+    let init_cgroups = cgroup_lines(&pid);
+    let last = init_cgroups.last().expect("a line");
     assert!(
         last.starts_with("0::") && last.ends_with(&bundle.id),
         "{last}"
     );
-    let of_exec = bundle.ok(&["exec", &bundle.id, "cat", "/proc/self/cgroup"]);
-    assert_eq!(of_exec.trim().lines().last(), Some(last.as_str()));
+    let exec_cgroups = bundle.ok(&["exec", &bundle.id, "cat", "/proc/self/cgroup"]);
+    assert_eq!(exec_cgroups.trim().lines().last(), Some(last.as_str()));
     // With an explicit path, the cgroup exists in all hierarchies.
     let path = last.trim_start_matches("0::");
     for args in [&["--cgroup", "/"][..], &[]] {
@@ -539,12 +543,12 @@ fn idmap_works_on_a_source_provided_by_an_earlier_mount() {
         );
         // The mapping adds 100,000 to the host owner. A container with the same mapping sees the
         // original ID.
-        let want = if user {
+        let expected = if user {
             "65534:65534\n5:6\n"
         } else {
             "5:6\n100005:100006\n"
         };
-        assert_eq!(output(&bundle), want, "user namespace: {user}");
+        assert_eq!(output(&bundle), expected, "user namespace: {user}");
     }
 }
 
@@ -561,19 +565,19 @@ fn intel_rdt_is_rejected_on_a_host_without_it() {
     let mut bundle = Bundle::new();
     bundle.config["linux"]["intelRdt"] = json!({"closID": "gold", "schemata": ["L3:0=f"]});
     bundle.write();
-    let got = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(got.code, 1, "{got:?}");
+    let outcome = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(outcome.code, 1, "{outcome:?}");
     assert!(
-        got.err.contains("linux.intelRdt") && got.err.contains("Intel RDT is not enabled"),
-        "{got:?}"
+        outcome.err.contains("linux.intelRdt") && outcome.err.contains("Intel RDT is not enabled"),
+        "{outcome:?}"
     );
     bundle.assert_nothing_left(&bundle.id);
     bundle.config["linux"]["intelRdt"] = json!(null);
     bundle.write();
     let id = bundle.id.as_str();
     assert_eq!(bundle.invoke_detached(&["run", "--detach", id]).code, 0);
-    let got = bundle.invoke(&["update", "--l3-cache-schema", "L3:0=f", id]);
-    assert!(got.err.contains("Intel RDT"), "{got:?}");
+    let outcome = bundle.invoke(&["update", "--l3-cache-schema", "L3:0=f", id]);
+    assert!(outcome.err.contains("Intel RDT"), "{outcome:?}");
     bundle.ok(&["delete", "--force", id]);
     bundle.assert_nothing_left(id);
 }
@@ -595,8 +599,8 @@ fn an_existing_cgroup_keeps_its_settings() {
         fs::create_dir(group(controller)).expect("a group");
     }
     fs::write(group("cpu").join("cpu.shares"), "333").expect("shares");
-    let got = bundle.invoke_detached(&["run", "--detach", &bundle.id]);
-    assert_eq!(got.code, 0, "{got:?}");
+    let outcome = bundle.invoke_detached(&["run", "--detach", &bundle.id]);
+    assert_eq!(outcome.code, 0, "{outcome:?}");
     let held = [
         group("cpu").join("cpu.shares"),
         group("pids").join("pids.max"),

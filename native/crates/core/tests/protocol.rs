@@ -85,7 +85,7 @@ fn a_second_core_on_the_same_root_is_refused() {
         .expect("runs");
     assert_eq!(output.status.code(), Some(1));
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(text.contains("another shoal-core serves it"), "{text}");
+    assert!(text.contains("another shoal-core is using it"), "{text}");
     core.client().ok(json!({"call": "list"}));
 }
 
@@ -113,7 +113,7 @@ fn shutdown_leaves_containers_to_the_next_core() {
 
 #[test]
 fn init_returns_the_commands_status_and_reaps_orphans() {
-    for (script, want) in [
+    for (script, expected) in [
         ("exit 7", 7),
         ("kill -TERM $$", 143),
         ("(sleep 0.05 &) ; exit 3", 3),
@@ -122,7 +122,7 @@ fn init_returns_the_commands_status_and_reaps_orphans() {
             .args(["init", "--", "/bin/sh", "-c", script])
             .status()
             .expect("runs");
-        assert_eq!(status.code(), Some(want), "{script}");
+        assert_eq!(status.code(), Some(expected), "{script}");
     }
     let missing = Command::new(support::binary())
         .args(["init", "--", "/nonexistent"])
@@ -232,7 +232,7 @@ fn every_response_matches_the_shape_of_the_shared_fixture() {
     create["id"] = json!(2);
     let text = include_str!("../../../testdata/replies.json");
     let replies: Vec<serde_json::Value> = serde_json::from_str(text).expect("fixture");
-    let wanted = |id: u64| {
+    let fixture_reply = |id: u64| {
         let reply = replies
             .iter()
             .find(|reply| reply["id"] == id && reply["ok"] == true)
@@ -256,17 +256,20 @@ fn every_response_matches_the_shape_of_the_shared_fixture() {
     ];
     let mut check = |id: u64, request: serde_json::Value| {
         let value = client.ok(request.clone());
-        let (mut got, mut want) = (Vec::new(), Vec::new());
-        shape(&value, "", &mut got);
-        shape(&wanted(id), "", &mut want);
+        let (mut actual, mut expected) = (Vec::new(), Vec::new());
+        shape(&value, "", &mut actual);
+        shape(&fixture_reply(id), "", &mut expected);
         // Null and empty values have no nested fields to compare, and only encrypted networks have
         // `encryption`.
-        let missing: Vec<&String> = want
+        let missing: Vec<&String> = expected
             .iter()
-            .filter(|field| !got.contains(field) && field.matches(['.', '[']).count() == 1)
+            .filter(|field| !actual.contains(field) && field.matches(['.', '[']).count() == 1)
             .filter(|field| *field != ".encryption")
             .collect();
-        let unknown: Vec<&String> = got.iter().filter(|field| !want.contains(field)).collect();
+        let unknown: Vec<&String> = actual
+            .iter()
+            .filter(|field| !expected.contains(field))
+            .collect();
         let exit = |field: &&String| !field.contains(".exit.");
         let unknown: Vec<&String> = unknown.into_iter().filter(exit).collect();
         assert!(

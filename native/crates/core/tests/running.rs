@@ -54,7 +54,7 @@ fn rotated_files_are_compressed_and_nothing_is_lost() {
 /// Finds the writer process of a non-blocking log by its name and its open file.
 fn log_writer(core: &Core, id: &str) -> Option<i32> {
     let path = core.log_path(id);
-    let has_it = |pid: i32| {
+    let has_log_open = |pid: i32| {
         fs::read_dir(format!("/proc/{pid}/fd")).is_ok_and(|fds| {
             fds.flatten()
                 .any(|fd| fs::read_link(fd.path()).is_ok_and(|to| to == path))
@@ -66,7 +66,7 @@ fn log_writer(core: &Core, id: &str) -> Option<i32> {
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .find(|pid: &i32| {
             let name = fs::read_to_string(format!("/proc/{pid}/comm"));
-            name.is_ok_and(|name| name == "shoal-log\n") && has_it(*pid)
+            name.is_ok_and(|name| name == "shoal-log\n") && has_log_open(*pid)
         })
 }
 
@@ -468,11 +468,11 @@ fn seccomp_profiles_apply_to_init_and_execs() {
             core.exec(id, "e", &["grep", "^Seccomp:", "/proc/self/status"]),
         );
         assert_eq!(exec.rest().0, line, "{id}");
-        let made = Stream::open(&core, core.exec(id, "m", &["mkdir", "/second"])).rest();
+        let created = Stream::open(&core, core.exec(id, "m", &["mkdir", "/second"])).rest();
         assert_eq!(
-            made.1.contains("not permitted"),
+            created.1.contains("not permitted"),
             id == "own",
-            "{id}: {made:?}"
+            "{id}: {created:?}"
         );
     }
     let mut bad = core.create("bad", &["true"]);

@@ -115,7 +115,7 @@ fn a_waiting_init_cannot_be_inspected_and_its_binary_cannot_be_written() {
     let init = pid_of(&mut client, "parked");
     let state = fs::read(core.dir.join("core/parked/state.json")).expect("state");
     let monitor = serde_json::from_slice::<Value>(&state).expect("JSON")["monitorPid"].clone();
-    let look = |pid: &str| {
+    let inspect = |pid: &str| {
         let output = Command::new(without[0])
             .args(&without[1..])
             .args(["readlink", &format!("/proc/{pid}/exe")])
@@ -124,10 +124,10 @@ fn a_waiting_init_cannot_be_inspected_and_its_binary_cannot_be_written() {
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     assert!(
-        look(&monitor.to_string()).contains("memfd:shoal-core"),
+        inspect(&monitor.to_string()).contains("memfd:shoal-core"),
         "the same look at a process that does not hide succeeds"
     );
-    assert_eq!(look(&init.to_string()), "");
+    assert_eq!(inspect(&init.to_string()), "");
     // Even with full privileges, the binary is not the file on disk and cannot be opened for
     // writing.
     let exe = format!("/proc/{init}/exe");
@@ -396,9 +396,9 @@ fn the_container_shares_no_namespace_with_the_host() {
     );
     let text = script_output(&core, "spaces", &script, |_| {});
     assert_eq!(text.lines().count(), kinds.len());
-    for (kind, theirs) in kinds.iter().zip(text.lines()) {
+    for (kind, container_value) in kinds.iter().zip(text.lines()) {
         let ours = fs::read_link(format!("/proc/self/ns/{kind}")).expect("namespace");
-        assert_ne!(ours.to_string_lossy(), theirs);
+        assert_ne!(ours.to_string_lossy(), container_value);
     }
     core.expect_clean();
 }
@@ -417,7 +417,7 @@ fn a_setuid_binary_is_limited_by_no_new_privs_and_the_bounding_set() {
     fs::copy("/bin/cat", layer.join("bin/suid")).expect("cat");
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o4755);
     fs::set_permissions(layer.join("bin/suid"), mode).expect("setuid");
-    for (id, promised, uid, effective) in [
+    for (id, no_new_privs, uid, effective) in [
         ("promised", true, "1000", "0000000000000000"),
         ("usual", false, "0", "00000000a80425fb"),
     ] {
@@ -425,17 +425,17 @@ fn a_setuid_binary_is_limited_by_no_new_privs_and_the_bounding_set() {
             create["rootfs"]["layers"] = json!([core.dir.join("layer"), layer]);
             let process = &mut create["spec"]["process"];
             process["user"] = json!({"uid": 1000, "gid": 1000, "additionalGids": []});
-            process["noNewPrivileges"] = json!(promised);
+            process["noNewPrivileges"] = json!(no_new_privs);
             bind_host_libraries(create);
         });
-        for wanted in [
+        for expected in [
             format!("Uid:\t1000\t{uid}\t{uid}\t{uid}\n"),
             format!("CapEff:\t{effective}\nCapBnd:\t00000000a80425fb\n"),
-            format!("NoNewPrivs:\t{}\n", u8::from(promised)),
+            format!("NoNewPrivs:\t{}\n", u8::from(no_new_privs)),
         ] {
             assert!(
-                text.contains(&wanted),
-                "{id}: {wanted:?} is not in:\n{text}"
+                text.contains(&expected),
+                "{id}: {expected:?} is not in:\n{text}"
             );
         }
     }

@@ -119,10 +119,10 @@ fn a_stalled_client_blocks_the_container_and_loses_no_output() {
     });
     assert_eq!(client.by_id("state", "slow")["status"], "running");
     let (out, _) = slow.rest();
-    let want: String = (1..=200_000).map(|number| format!("{number}\n")).collect();
-    assert!(out == want, "{} of {} bytes", out.len(), want.len());
+    let expected: String = (1..=200_000).map(|number| format!("{number}\n")).collect();
+    assert!(out == expected, "{} of {} bytes", out.len(), expected.len());
     assert_eq!(client.exit("slow")["exitCode"], 5);
-    assert!(core.log_text("slow") == want);
+    assert!(core.log_text("slow") == expected);
     client.delete("slow");
     core.expect_clean();
 }
@@ -247,13 +247,13 @@ fn exec_stdin_comes_from_the_client_and_closes_with_it() {
     assert_eq!(stream.rest().0.trim(), "200000");
     // Bytes sent before the response would be lost, so the request is rejected.
     exec["execId"] = json!("ahead");
-    let mut hasty = Client::connect(&core.socket());
+    let mut early_sender = Client::connect(&core.socket());
     exec["id"] = json!(1);
     let mut bytes = Vec::new();
     shoal_protocol::write_frame(&mut bytes, exec.to_string().as_bytes()).expect("frame");
     bytes.extend_from_slice(b"early");
-    hasty.raw(&bytes);
-    assert_eq!(hasty.receive().expect("reply")["code"], "invalid");
+    early_sender.raw(&bytes);
+    assert_eq!(early_sender.receive().expect("reply")["code"], "invalid");
     client.delete("a");
     core.expect_clean();
 }

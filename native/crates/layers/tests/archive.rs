@@ -82,7 +82,7 @@ fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
 fn assert_same(
     actual: &BTreeMap<PathBuf, String>,
     expected: &BTreeMap<PathBuf, String>,
-    what: &str,
+    description: &str,
 ) {
     let only = |these: &BTreeMap<PathBuf, String>, those: &BTreeMap<PathBuf, String>| {
         these
@@ -91,7 +91,11 @@ fn assert_same(
             .map(|(path, line)| format!("{}: {line}", path.display()))
             .collect::<Vec<_>>()
     };
-    assert_eq!(only(actual, expected), only(expected, actual), "{what}");
+    assert_eq!(
+        only(actual, expected),
+        only(expected, actual),
+        "{description}"
+    );
 }
 
 fn node(path: &Path, mode: u32, device: u64) {
@@ -148,23 +152,23 @@ fn upper(root: &Path) {
 
 fn packed(body: &Value) -> (Vec<u8>, Value) {
     let mut bytes = Vec::new();
-    let answer = diff(body, &|| {}, &mut bytes).unwrap();
-    (bytes, answer)
+    let result = diff(body, &|| {}, &mut bytes).unwrap();
+    (bytes, result)
 }
 
 #[test]
 fn a_tree_survives_a_round_trip_through_an_archive() {
-    if !is_root("what_is_packed_and_unpacked_is_the_same") {
+    if !is_root("a_tree_survives_a_round_trip_through_an_archive") {
         return;
     }
     let fixture = Fixture::new();
     let from = fixture.directory.join("upper");
     upper(&from);
     let before = listing(&from);
-    let (bytes, answer) = packed(&json!({"upper": from}));
-    assert_eq!(answer["digest"], digest(&bytes));
-    assert_eq!(answer["diffId"], digest(&bytes));
-    assert_eq!(answer["size"], bytes.len());
+    let (bytes, result) = packed(&json!({"upper": from}));
+    assert_eq!(result["digest"], digest(&bytes));
+    assert_eq!(result["diffId"], digest(&bytes));
+    assert_eq!(result["size"], bytes.len());
     assert_eq!(
         packed(&json!({"upper": from})).0,
         bytes,
@@ -173,20 +177,20 @@ fn a_tree_survives_a_round_trip_through_an_archive() {
     let (gzip, gzipped) = packed(&json!({"upper": from, "compression": "gzip"}));
     assert_eq!(gzipped["digest"], digest(&gzip));
     assert_eq!(gzipped["size"], gzip.len());
-    assert_eq!(gzipped["diffId"], answer["diffId"]);
-    for (name, archive, answer) in [("plain", &bytes, &answer), ("gzip", &gzip, &gzipped)] {
+    assert_eq!(gzipped["diffId"], result["diffId"]);
+    for (name, archive, result) in [("plain", &bytes, &result), ("gzip", &gzip, &gzipped)] {
         let path = fixture.directory.join("archive");
         fs::write(&path, archive).unwrap();
         let unpacked = unpack(&json!({
             "archive": path,
-            "digest": answer["digest"],
-            "diffId": answer["diffId"],
+            "digest": result["digest"],
+            "diffId": result["diffId"],
             "destination": fixture.layer(name),
             "devices": "make",
         }))
         .unwrap();
         for key in ["digest", "diffId", "bytes", "files"] {
-            assert_eq!(unpacked[key], answer[key], "{key}");
+            assert_eq!(unpacked[key], result[key], "{key}");
         }
         assert_same(&listing(&fixture.layer(name)), &before, name);
         assert_eq!(
@@ -219,7 +223,7 @@ fn a_tree_survives_a_round_trip_through_an_archive() {
 
 #[test]
 fn export_matches_the_merged_view_of_a_real_overlay() {
-    if !is_root("a_real_overlay_is_exported_as_it_shows") {
+    if !is_root("export_matches_the_merged_view_of_a_real_overlay") {
         return;
     }
     let fixture = Fixture::new();
@@ -272,16 +276,16 @@ fn export_matches_the_merged_view_of_a_real_overlay() {
     assert!(unmounted.success());
     let mut shown = changed.unwrap();
     let mut bytes = Vec::new();
-    let answer = export(
+    let result = export(
         &json!({"layers": [low, middle], "upper": changes}),
         &|| {},
         &mut bytes,
     )
     .unwrap();
-    assert_eq!(answer["digest"], digest(&bytes));
+    assert_eq!(result["digest"], digest(&bytes));
     let path = fixture.directory.join("archive");
     fs::write(&path, &bytes).unwrap();
-    unpack(&json!({"archive": path, "diffId": answer["diffId"], "destination": fixture.layer("root"), "devices": "make"})).unwrap();
+    unpack(&json!({"archive": path, "diffId": result["diffId"], "destination": fixture.layer("root"), "devices": "make"})).unwrap();
     let mut unpacked = listing(&fixture.layer("root"));
     // overlayfs hides its own attribute, and the unpacked root has no opaque directory.
     for tree in [&mut shown, &mut unpacked] {
@@ -314,7 +318,7 @@ fn export_matches_the_merged_view_of_a_real_overlay() {
 
 #[test]
 fn trees_that_a_layer_cannot_represent_are_rejected() {
-    if !is_root("what_no_layer_can_say_is_refused") {
+    if !is_root("trees_that_a_layer_cannot_represent_are_rejected") {
         return;
     }
     let fixture = Fixture::new();
@@ -346,7 +350,7 @@ fn trees_that_a_layer_cannot_represent_are_rejected() {
     refused("deep", "directories deep", &|from| {
         fs::create_dir_all(from.join("d/".repeat(300))).unwrap();
     });
-    refused("attribute", "no archive can hold", &|from| {
+    refused("attribute", "cannot be stored in a tar archive", &|from| {
         fs::write(from.join("file"), "").unwrap();
         set_xattr(&from.join("file"), "user.a=b", b"1");
     });
@@ -395,16 +399,16 @@ fn a_stream_is_unpacked_incrementally_and_aborted_at_the_first_error() {
     fs::create_dir(&from).unwrap();
     let file = fs::File::create(from.join("file")).unwrap();
     file.write_all_at(&[5; 3_000_000], 0).unwrap();
-    let (bytes, answer) = packed(&json!({"upper": from, "compression": "gzip"}));
+    let (bytes, result) = packed(&json!({"upper": from, "compression": "gzip"}));
     let body =
-        json!({"archive": null, "diffId": answer["diffId"], "destination": fixture.layer("one")});
+        json!({"archive": null, "diffId": result["diffId"], "destination": fixture.layer("one")});
     let (mut source, sink) = std::io::pipe().unwrap();
     let unpacked = std::thread::scope(|scope| {
         let body = &body;
-        let (say, heard) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let unpacking = scope
-            .spawn(move || unpack_stream(body, &mut source, &|| say.send(()).unwrap(), &|| {}));
-        heard.recv().unwrap();
+            .spawn(move || unpack_stream(body, &mut source, &|| sender.send(()).unwrap(), &|| {}));
+        receiver.recv().unwrap();
         let mut sink = sink;
         for piece in bytes.chunks(3) {
             std::io::Write::write_all(&mut sink, piece).unwrap();

@@ -54,12 +54,12 @@ fn escapes(outside: &str) -> Vec<Case> {
         (
             "whiteout of nothing",
             good().file("a/.wh.", b"").end(),
-            "whiteout of no name",
+            "whiteout without a valid name",
         ),
         (
             "whiteout of the parent",
             good().file("a/.wh...", b"").end(),
-            "whiteout of no name",
+            "whiteout without a valid name",
         ),
         (
             "hard link out",
@@ -98,12 +98,12 @@ fn escapes(outside: &str) -> Vec<Case> {
         (
             "file in a file",
             good().file("before/in", b"").end(),
-            "no directory",
+            "not a directory",
         ),
         (
-            "file by a link round and round",
+            "file under a symlink loop",
             good().link("a", "b").link("b", "a").file("a/f", b"").end(),
-            "no directory",
+            "not a directory",
         ),
     ]
 }
@@ -160,7 +160,7 @@ fn over_limits() -> Vec<Case> {
         (
             "endless PAX header",
             good().header(b"p", b'x', b"", 0, 2 << 20).end(),
-            "over the limit",
+            "exceeds the limit",
         ),
     ]
 }
@@ -199,14 +199,14 @@ fn invalid_maps() -> Vec<Case> {
             "lies outside",
         ),
         (
-            "sparse file of more than there is",
+            "sparse file with too little data",
             sparse(&[(0, 4)], 10, 8),
             "parts have 4 bytes",
         ),
         (
-            "sparse file beyond all bounds",
+            "sparse file over the size limit",
             sparse(&[], 1 << 37, 0),
-            "over the limit",
+            "exceeds the limit",
         ),
         (
             "PAX sparse map that claims a million parts",
@@ -263,14 +263,10 @@ fn invalid_entries() -> Vec<Case> {
             "unknown type",
         ),
         ("wrong checksum", wrong_sum, "checksum"),
+        ("non-numeric size", sized(b"0000000000x"), "invalid size"),
+        ("negative size", sized(&[0xff; 12]), "invalid size"),
         (
-            "size that is no number",
-            sized(b"0000000000x"),
-            "size that cannot be",
-        ),
-        ("negative size", sized(&[0xff; 12]), "size that cannot be"),
-        (
-            "size beyond all bounds",
+            "size over the size limit",
             sized(b"\x80\0\0\0\x7f\xff\xff\xff\xff\xff\xff\xff"),
             "truncated",
         ),

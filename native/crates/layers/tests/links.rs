@@ -9,18 +9,18 @@ use std::os::unix::fs::MetadataExt;
 
 #[test]
 fn symlinks_in_an_archive_are_never_followed() {
-    if !is_root("links_of_an_archive_are_never_followed") {
+    if !is_root("symlinks_in_an_archive_are_never_followed") {
         return;
     }
     let fixture = Fixture::new();
     let outside = fixture.directory.join("outside");
     let target = outside.to_str().unwrap();
-    let look = || {
+    let snapshot = || {
         let found = fs::metadata(&outside).unwrap();
         let owner = (found.uid(), found.gid());
         (owner, found.mode(), found.nlink(), found.mtime())
     };
-    let before = look();
+    let before = snapshot();
     let owned: [(&str, &[u8]); 3] = [
         ("uid", b"4242"),
         ("gid", b"4243"),
@@ -39,6 +39,6 @@ fn symlinks_in_an_archive_are_never_followed() {
         assert_eq!((found.uid(), found.gid()), (4242, 4243), "{name}");
         assert_eq!(found.mtime(), 1_234_567_890, "{name}");
     }
-    assert_eq!(look(), before);
+    assert_eq!(snapshot(), before);
     assert_eq!(fs::read_to_string(&outside).unwrap(), "untouched");
 }

@@ -119,7 +119,7 @@ fn two_hundred_backends_are_as_fast_as_two() {
 
 #[test]
 fn a_restarted_core_adopts_everything_and_breaks_no_connection() {
-    if !can_run("a_restarted_core_finds_everything_and_cuts_nothing") {
+    if !can_run("a_restarted_core_adopts_everything_and_breaks_no_connection") {
         return;
     }
     let network = Network::new(true);
@@ -277,7 +277,7 @@ fn a_core_may_be_killed_at_any_moment() {
     let c2 = fixture.namespace("c2");
     let one = fixture.handler(&h1, "h1");
     apply_all(&one, full_network());
-    let wanted = one.network_dump().unwrap();
+    let expected = one.network_dump().unwrap();
     apply_all(&one, removal());
     let nothing = capture_state(&h1, &c2);
     drop(one);
@@ -308,7 +308,7 @@ fn a_core_may_be_killed_at_any_moment() {
         let one = fixture.handler(&h1, "h1");
         if kill % 2 == 0 {
             apply_all(&one, full_network());
-            assert_eq!(one.network_dump().unwrap(), wanted, "after kill {kill}");
+            assert_eq!(one.network_dump().unwrap(), expected, "after kill {kill}");
         }
         apply_all(&one, removal());
         assert_eq!(capture_state(&h1, &c2), nothing, "after kill {kill}");

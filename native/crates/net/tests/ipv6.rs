@@ -10,7 +10,7 @@ use std::io;
 
 #[test]
 fn containers_have_ipv6_connectivity_egress_and_published_ports() {
-    if !can_run("containers_reach_each_other_and_the_world_and_are_reached_by_their_ports") {
+    if !can_run("containers_have_ipv6_connectivity_egress_and_published_ports") {
         return;
     }
     let network = Network::new(false);
@@ -55,12 +55,12 @@ fn containers_have_ipv6_connectivity_egress_and_published_ports() {
             "c2 ::ffff:10.77.0.2",
         ),
     ] {
-        let got = ask(client, address).unwrap_or_else(|error| panic!("{who}: {error}"));
-        assert_eq!(got, answer, "{who}");
+        let actual = ask(client, address).unwrap_or_else(|error| panic!("{who}: {error}"));
+        assert_eq!(actual, answer, "{who}");
     }
     for (who, client) in [("a neighbour", c3), ("itself", c2)] {
-        let got = ask(client, "[fc01::1]:8080").unwrap_or_else(|error| panic!("{who}: {error}"));
-        assert!(got.starts_with("c2 fd73:686f:616c::"), "{who}: {got}");
+        let actual = ask(client, "[fc01::1]:8080").unwrap_or_else(|error| panic!("{who}: {error}"));
+        assert!(actual.starts_with("c2 fd73:686f:616c::"), "{who}: {actual}");
     }
     // A neighboring host with a route to the network still cannot reach it.
     let outside = network.fixture.full_name("h2");
@@ -103,7 +103,7 @@ fn containers_have_ipv6_connectivity_egress_and_published_ports() {
 
 #[test]
 fn ports_that_cannot_be_published_are_reported() {
-    if !can_run("what_cannot_be_published_is_told") {
+    if !can_run("ports_that_cannot_be_published_are_reported") {
         return;
     }
     let network = Network::new(false);
@@ -155,8 +155,8 @@ fn a_network_of_two_hosts_and_its_services_have_ipv6() {
         (3, "[fd00::4]:80", "c4 fd00::3"),
         (3, "10.0.9.4:80", "c4 ::ffff:10.0.9.3"),
     ] {
-        let got = ask(network.container(client), address);
-        assert_eq!(got.unwrap(), answer, "c{client} asks {address}");
+        let actual = ask(network.container(client), address);
+        assert_eq!(actual.unwrap(), answer, "c{client} asks {address}");
     }
     for client in [2, 3, 5] {
         let mut answers: Vec<String> = (0..2)

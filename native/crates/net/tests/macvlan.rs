@@ -34,7 +34,7 @@ fn links(namespace: &Path) -> String {
 
 #[test]
 fn containers_share_the_link_of_a_host_interface() {
-    if !can_run("containers_stand_beside_an_interface_of_the_machine") {
+    if !can_run("containers_share_the_link_of_a_host_interface") {
         return;
     }
     let (fixture, h1, h2, [c11, c12]) = fixture();
@@ -98,7 +98,7 @@ fn containers_share_the_link_of_a_host_interface() {
 
 #[test]
 fn a_network_without_a_parent_is_isolated() {
-    if !can_run("a_network_without_a_parent_is_by_itself") {
+    if !can_run("a_network_without_a_parent_is_isolated") {
         return;
     }
     let (fixture, h1, h2, [c11, c12]) = fixture();
@@ -124,7 +124,7 @@ fn a_network_without_a_parent_is_isolated() {
 
 #[test]
 fn passthru_gives_a_container_the_whole_parent() {
-    if !can_run("a_container_has_the_whole_parent") {
+    if !can_run("passthru_gives_a_container_the_whole_parent") {
         return;
     }
     let (fixture, h1, h2, [c11, _]) = fixture();
@@ -143,7 +143,7 @@ fn passthru_gives_a_container_the_whole_parent() {
 
 #[test]
 fn errors_name_what_is_missing() {
-    if !can_run("what_is_missing_is_named") {
+    if !can_run("errors_name_what_is_missing") {
         return;
     }
     let (fixture, h1, _, _) = fixture();
@@ -155,9 +155,9 @@ fn errors_name_what_is_missing() {
         ("cable.5000", "cable.5000"),
     ] {
         let failures = apply(&handler, json!([endpoint(11, Some(parent), "bridge")]));
-        let why = format!("parent interface {missing} was not found on this machine");
+        let message = format!("parent interface {missing} was not found on this machine");
         assert!(
-            failures[0]["message"].as_str().unwrap().contains(&why),
+            failures[0]["message"].as_str().unwrap().contains(&message),
             "{failures:?}"
         );
     }
@@ -165,7 +165,7 @@ fn errors_name_what_is_missing() {
 
 #[test]
 fn a_vlan_is_created_if_supported_and_named_in_the_error_otherwise() {
-    if !can_run("a_vlan_is_made_where_the_kernel_can_and_refused_by_name_elsewhere") {
+    if !can_run("a_vlan_is_created_if_supported_and_named_in_the_error_otherwise") {
         return;
     }
     let (fixture, h1, _, [c11, c12]) = fixture();
@@ -197,10 +197,10 @@ fn a_vlan_is_created_if_supported_and_named_in_the_error_otherwise() {
     } else {
         eprintln!("SKIPPED: this kernel has no VLAN devices, so only the refusal is tested");
         let failures = apply(&handler, operations);
-        let why = failures[0]["message"].as_str().unwrap();
+        let message = failures[0]["message"].as_str().unwrap();
         assert!(
-            why.starts_with("failed to create cable.50 vlan link: "),
-            "{why}"
+            message.starts_with("failed to create cable.50 vlan link: "),
+            "{message}"
         );
     }
     assert!(!links(&h1).contains("cable.50"), "{}", links(&h1));

@@ -53,8 +53,8 @@ fn containers_reach_each_other_over_vxlan() {
         fixture.namespace("c4"),
     );
     let (one, two) = (fixture.handler(&h1, "h1"), fixture.handler(&h2, "h2"));
-    let of_one = network("10.77.0.1", &[("c2", 2), ("c3", 3)], "10.77.0.2", &[4]);
-    apply_all(&one, of_one.clone());
+    let first_host_ops = network("10.77.0.1", &[("c2", 2), ("c3", 3)], "10.77.0.2", &[4]);
+    apply_all(&one, first_host_ops.clone());
     apply_all(
         &two,
         network("10.77.0.2", &[("c4", 4)], "10.77.0.1", &[2, 3]),
@@ -69,17 +69,17 @@ fn containers_reach_each_other_over_vxlan() {
     );
     assert!(!pings(&c2, "10.0.9.77", "56"), "nobody");
 
-    let wanted = json!({"sandboxes": [{
+    let expected = json!({"sandboxes": [{
         "sandbox": "ov-1", "bridge": {"address": "10.0.9.1/24", "mtu": 1450},
         "vxlan": {"vni": VNI, "local": "10.77.0.1", "port": 4789, "mtu": 1450},
         "ports": ["v2", "v3"], "fdb": [{"mac": mac(4), "remote": "10.77.0.2"}], "neighbours": [{"address": "10.0.9.4", "mac": mac(4)}],
         "uplink": null, "services": [],
     }], "bridges": [], "ports": []});
-    assert_eq!(one.network_dump().unwrap(), wanted);
-    apply_all(&one, of_one.clone());
+    assert_eq!(one.network_dump().unwrap(), expected);
+    apply_all(&one, first_host_ops.clone());
     assert_eq!(
         one.network_dump().unwrap(),
-        wanted,
+        expected,
         "again, nothing changes"
     );
     assert!(pings(&c2, "10.0.9.4", "56"), "again, nothing breaks");
@@ -102,9 +102,9 @@ fn containers_reach_each_other_over_vxlan() {
     // A restarted core adopts everything.
     drop(one);
     let one = fixture.handler(&h1, "h1");
-    assert_eq!(one.network_dump().unwrap(), wanted, "adopted");
+    assert_eq!(one.network_dump().unwrap(), expected, "adopted");
     assert!(pings(&c4, "10.0.9.2", "56"), "adopted and working");
-    apply_all(&one, of_one);
+    apply_all(&one, first_host_ops);
 
     // Move a container: a single operation points its address to another node.
     apply_all(
@@ -173,15 +173,15 @@ fn expect_free_vni(handler: &shoal_net::NetHandler) {
 
 #[test]
 fn drift_is_repaired() {
-    if !can_run("what_differs_is_mended") {
+    if !can_run("drift_is_repaired") {
         return;
     }
     let mut fixture = Fixture::new();
     let (h1, _) = fixture.two_hosts();
     let c2 = fixture.namespace("c2");
     let one = fixture.handler(&h1, "h1");
-    let wanted = network("10.77.0.1", &[("c2", 2)], "10.77.0.2", &[4]);
-    apply_all(&one, wanted.clone());
+    let expected = network("10.77.0.1", &[("c2", 2)], "10.77.0.2", &[4]);
+    apply_all(&one, expected.clone());
     let good = one.network_dump().unwrap();
     let sandbox = fixture.directory("h1-netns").join("ov-1");
     for damage in [
@@ -200,7 +200,7 @@ fn drift_is_repaired() {
             good,
             "the dump shows {damage:?}"
         );
-        apply_all(&one, wanted.clone());
+        apply_all(&one, expected.clone());
         assert_eq!(one.network_dump().unwrap(), good, "mended after {damage:?}");
     }
     // Different settings under the same names replace the existing devices.
@@ -226,7 +226,7 @@ fn drift_is_repaired() {
 
 #[test]
 fn a_vni_in_use_is_reclaimed_or_its_holder_is_named() {
-    if !can_run("a_taken_vni_is_taken_back_or_its_holder_is_named") {
+    if !can_run("a_vni_in_use_is_reclaimed_or_its_holder_is_named") {
         return;
     }
     let mut fixture = Fixture::new();
@@ -253,9 +253,9 @@ fn a_vni_in_use_is_reclaimed_or_its_holder_is_named() {
             ],
         )
     };
-    let wanted = network("10.77.0.1", &[], "10.77.0.2", &[]);
+    let expected = network("10.77.0.1", &[], "10.77.0.2", &[]);
     add("shx1001");
-    let failure = apply(&one, wanted.clone()).pop().unwrap();
+    let failure = apply(&one, expected.clone()).pop().unwrap();
     assert_eq!(failure["code"], "conflict");
     assert!(
         failure["message"]
@@ -265,7 +265,7 @@ fn a_vni_in_use_is_reclaimed_or_its_holder_is_named() {
         "{failure}"
     );
     run("ip", &["-n", &host, "link", "del", "shx1001"]);
-    apply_all(&one, wanted);
+    apply_all(&one, expected);
 
     let failure = apply(
         &one,
@@ -288,7 +288,7 @@ fn a_vni_in_use_is_reclaimed_or_its_holder_is_named() {
 
 #[test]
 fn failures_are_reported_individually_and_other_operations_succeed() {
-    if !can_run("failures_are_told_one_by_one_and_the_rest_is_done") {
+    if !can_run("failures_are_reported_individually_and_other_operations_succeed") {
         return;
     }
     let mut fixture = Fixture::new();
@@ -387,7 +387,7 @@ fn failures_are_reported_individually_and_other_operations_succeed() {
 
 #[test]
 fn files_without_a_mounted_namespace_are_removed() {
-    if !can_run("files_that_pin_nothing_are_cleared") {
+    if !can_run("files_without_a_mounted_namespace_are_removed") {
         return;
     }
     let mut fixture = Fixture::new();
@@ -426,7 +426,7 @@ fn mounts_at(path: &Path) -> usize {
 
 #[test]
 fn ten_thousand_peers_are_applied_quickly() {
-    if !can_run("ten_thousand_peers_take_a_moment") {
+    if !can_run("ten_thousand_peers_are_applied_quickly") {
         return;
     }
     const PEERS: u32 = 10_000;
@@ -456,23 +456,23 @@ fn ten_thousand_peers_are_applied_quickly() {
             })
             .collect()
     };
-    let timed = |what: &str, run: &dyn Fn()| {
+    let timed = |description: &str, run: &dyn Fn()| {
         let start = Instant::now();
         run();
         let took = start.elapsed();
-        eprintln!("{what}: {:.1} ms", took.as_secs_f64() * 1000.0);
+        eprintln!("{description}: {:.1} ms", took.as_secs_f64() * 1000.0);
         // The target is 100 ms for a release build on an idle host. This limit only catches a large
         // regression in the cost per peer.
-        assert!(took.as_millis() < 3000, "{what} took {took:?}");
+        assert!(took.as_millis() < 3000, "{description} took {took:?}");
     };
     let (put, remove) = (
         json!({ "ops": operations(true) }),
         json!({ "ops": operations(false) }),
     );
     let all_done = |body: &Value| {
-        let answer = one.network(body).unwrap();
+        let response = one.network(body).unwrap();
         assert!(
-            answer["failures"]
+            response["failures"]
                 .as_array()
                 .unwrap()
                 .iter()

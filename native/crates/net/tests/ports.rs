@@ -11,7 +11,7 @@ use std::net::TcpListener;
 
 #[test]
 fn every_host_forwards_to_every_task() {
-    if !can_run("every_host_leads_to_every_task") {
+    if !can_run("every_host_forwards_to_every_task") {
         return;
     }
     let network = Network::new(true);
@@ -45,8 +45,8 @@ fn every_host_forwards_to_every_task() {
         assert_eq!(answers[..2], answers[2..], "{who}: in turn");
         answers.truncate(2);
         answers.sort();
-        let wanted = [2, 4].map(|task| format!("c{task} 10.0.9.{node}"));
-        assert_eq!(answers, wanted, "{who}");
+        let expected = [2, 4].map(|task| format!("c{task} 10.0.9.{node}"));
+        assert_eq!(answers, expected, "{who}");
     }
     network.publish("tcp", 8080, &[]);
     for address in ["10.77.0.1:8080", "127.0.0.1:8080"] {
@@ -57,7 +57,7 @@ fn every_host_forwards_to_every_task() {
 
 #[test]
 fn every_host_forwards_to_every_task_preserving_the_client_address() {
-    if !can_run("every_host_leads_to_every_task_with_the_client_s_address") {
+    if !can_run("every_host_forwards_to_every_task_preserving_the_client_address") {
         return;
     }
     let network = Network::new(true);
@@ -130,7 +130,7 @@ fn every_host_forwards_to_every_task_preserving_the_client_address() {
 
 #[test]
 fn a_local_task_sees_the_client_address() {
-    if !can_run("a_task_on_this_machine_sees_the_client") {
+    if !can_run("a_local_task_sees_the_client_address") {
         return;
     }
     let network = Network::new(false);
@@ -147,7 +147,7 @@ fn a_local_task_sees_the_client_address() {
 
 #[test]
 fn a_port_has_only_one_owner() {
-    if !can_run("a_port_belongs_to_one") {
+    if !can_run("a_port_has_only_one_owner") {
         return;
     }
     let network = Network::new(true);
@@ -190,7 +190,7 @@ fn a_port_has_only_one_owner() {
 
 #[test]
 fn a_port_published_on_one_address_is_open_only_there() {
-    if !can_run("a_port_of_one_address_is_open_there_alone") {
+    if !can_run("a_port_published_on_one_address_is_open_only_there") {
         return;
     }
     let network = Network::new(true);
@@ -259,7 +259,7 @@ fn a_port_published_on_one_address_is_open_only_there() {
 
 #[test]
 fn a_udp_flow_follows_changes_to_its_port() {
-    if !can_run("a_flow_of_udp_follows_its_port") {
+    if !can_run("a_udp_flow_follows_changes_to_its_port") {
         return;
     }
     let network = Network::new(true);
@@ -286,7 +286,7 @@ fn a_udp_flow_follows_changes_to_its_port() {
 
 #[test]
 fn one_failing_port_does_not_affect_the_rest_of_a_range() {
-    if !can_run("a_port_range_is_published_and_removed_around_a_port_that_fails") {
+    if !can_run("one_failing_port_does_not_affect_the_rest_of_a_range") {
         return;
     }
     const TAKEN: u16 = 20_100;

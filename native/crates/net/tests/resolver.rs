@@ -37,7 +37,9 @@ fn udp(container: &Path, packet: &[u8]) -> io::Result<Vec<u8>> {
         socket.connect("127.0.0.11:53")?;
         socket.send(packet)?;
         let mut buffer = vec![0; 65535];
-        Ok(socket.recv(&mut buffer).map(|got| buffer[..got].to_vec()))
+        Ok(socket
+            .recv(&mut buffer)
+            .map(|received| buffer[..received].to_vec()))
     })
 }
 
@@ -114,10 +116,10 @@ struct NameServer {
 
 impl NameServer {
     fn start(host: &Path, at: &str) -> Self {
-        Self::saying(host, at, 0)
+        Self::with_code(host, at, 0)
     }
 
-    fn saying(host: &Path, at: &str, code: u8) -> Self {
+    fn with_code(host: &Path, at: &str, code: u8) -> Self {
         let known = move |packet: &[u8]| -> Vec<u8> {
             let mut answer = packet.to_vec();
             answer[2] |= 0x80;
@@ -139,12 +141,12 @@ impl NameServer {
         let by_udp = thread::spawn(move || {
             let mut buffer = [0; 4096];
             while !stopped.load(Ordering::Relaxed) {
-                if let Ok((got, peer)) = socket.recv_from(&mut buffer) {
+                if let Ok((received, peer)) = socket.recv_from(&mut buffer) {
                     // First send a forged response with a different ID, which must be ignored.
-                    let mut forged = known(&buffer[..got]);
+                    let mut forged = known(&buffer[..received]);
                     forged[0] ^= 1;
                     socket.send_to(&forged, peer).unwrap();
-                    socket.send_to(&known(&buffer[..got]), peer).unwrap();
+                    socket.send_to(&known(&buffer[..received]), peer).unwrap();
                 }
             }
         });
@@ -195,9 +197,9 @@ fn containers_are_answered_across_restarts() {
     assert_eq!(ask(&c1, "WEB.Front", A), (0, false, web.clone()));
     assert_eq!(ask(&c1, "web", AAAA), (0, false, vec![]));
     assert_eq!(ask(&c1, "nobody", A), (2, false, vec![]));
-    let (code, cut, some) = ask(&c1, "tasks.many", A);
+    let (code, truncated, some) = ask(&c1, "tasks.many", A);
     assert_eq!(
-        (code, cut, (29..100).contains(&some.len())),
+        (code, truncated, (29..100).contains(&some.len())),
         (0, true, true),
         "{}",
         some.len()
@@ -290,7 +292,7 @@ fn containers_are_answered_across_restarts() {
 
 #[test]
 fn other_names_are_forwarded_to_the_hosts_servers() {
-    if !can_run("other_names_are_asked_of_the_hosts_servers") {
+    if !can_run("other_names_are_forwarded_to_the_hosts_servers") {
         return;
     }
     let mut fixture = Fixture::new();
@@ -344,7 +346,7 @@ fn other_names_are_forwarded_to_the_hosts_servers() {
 
 #[test]
 fn a_refused_query_is_retried_on_the_next_server() {
-    if !can_run("a_server_that_refuses_is_followed_by_the_next") {
+    if !can_run("a_refused_query_is_retried_on_the_next_server") {
         return;
     }
     const SERVER_FAILURE: u8 = 2;
@@ -361,7 +363,7 @@ fn a_refused_query_is_retried_on_the_next_server() {
         ("10.77.0.1:5304", 0),
         ("[::1]:5305", 0),
     ];
-    let _running = servers.map(|(at, code)| NameServer::saying(&h1, at, code));
+    let _running = servers.map(|(at, code)| NameServer::with_code(&h1, at, code));
     let [failing, refusing, missing, good, six] = servers.map(|(at, _)| at);
     for (servers, code) in [
         (&[failing, refusing, good][..], 0),
@@ -378,7 +380,7 @@ fn a_refused_query_is_retried_on_the_next_server() {
 
 #[test]
 fn a_container_can_run_and_query_its_own_name_server() {
-    if !can_run("name_servers_run_in_containers_and_are_asked_there") {
+    if !can_run("a_container_can_run_and_query_its_own_name_server") {
         return;
     }
     let mut fixture = Fixture::new();
@@ -423,7 +425,7 @@ fn a_container_can_run_and_query_its_own_name_server() {
 
 #[test]
 fn user_specified_servers_are_queried_from_the_containers_namespace() {
-    if !can_run("servers_of_a_users_choice_are_asked_from_inside") {
+    if !can_run("user_specified_servers_are_queried_from_the_containers_namespace") {
         return;
     }
     let mut fixture = Fixture::new();
@@ -444,7 +446,7 @@ fn user_specified_servers_are_queried_from_the_containers_namespace() {
 
 #[test]
 fn many_concurrent_queries_are_answered() {
-    if !can_run("many_questions_at_once") {
+    if !can_run("many_concurrent_queries_are_answered") {
         return;
     }
     let mut fixture = Fixture::new();
@@ -469,8 +471,8 @@ fn many_concurrent_queries_are_answered() {
                     let mut buffer = [0; 512];
                     for _ in 0..1000 {
                         socket.send(&packet)?;
-                        let got = socket.recv(&mut buffer)?;
-                        assert_eq!(parse_response(&buffer[..got]).0, 0);
+                        let received = socket.recv(&mut buffer)?;
+                        assert_eq!(parse_response(&buffer[..received]).0, 0);
                     }
                     Ok(())
                 });

@@ -11,7 +11,7 @@ const SERVICE: &str = "10.0.9.100";
 
 #[test]
 fn connections_are_balanced_round_robin() {
-    if !can_run("connections_go_to_the_backends_in_turn") {
+    if !can_run("connections_are_balanced_round_robin") {
         return;
     }
     let network = Network::new(false);
@@ -37,18 +37,18 @@ fn connections_are_balanced_round_robin() {
         assert_eq!(answers[..3], answers[3..], "in turn");
         answers.truncate(3);
         answers.sort();
-        let wanted = [2, 3, 4].map(|backend| {
+        let expected = [2, 3, 4].map(|backend| {
             // A container that connects to itself sees the gateway as the client.
             let seen = if backend == client { 1 } else { client };
             format!("c{backend} 10.0.9.{seen}")
         });
-        assert_eq!(answers, wanted, "each backend sees the client");
+        assert_eq!(answers, expected, "each backend sees the client");
     }
 }
 
 #[test]
 fn a_udp_flow_leaves_a_removed_backend() {
-    if !can_run("a_flow_of_udp_leaves_a_backend_that_is_removed") {
+    if !can_run("a_udp_flow_leaves_a_removed_backend") {
         return;
     }
     let network = Network::new(false);
@@ -73,7 +73,7 @@ fn a_udp_flow_leaves_a_removed_backend() {
 
 #[test]
 fn egress_works_and_inbound_connections_are_blocked() {
-    if !can_run("containers_get_out_and_nobody_gets_in") {
+    if !can_run("egress_works_and_inbound_connections_are_blocked") {
         return;
     }
     let network = Network::new(false);

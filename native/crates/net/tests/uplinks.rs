@@ -70,8 +70,8 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
             "c2 169.254.127.1",
         ),
     ] {
-        let got = ask(client, address).unwrap_or_else(|error| panic!("{who}: {error}"));
-        assert_eq!(got, answer, "{who}");
+        let actual = ask(client, address).unwrap_or_else(|error| panic!("{who}: {error}"));
+        assert_eq!(actual, answer, "{who}");
     }
     assert!(
         ask(h2, "10.0.9.2:80").is_err(),
@@ -89,7 +89,7 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
 
 #[test]
 fn a_device_name_in_use_on_the_host_is_rejected() {
-    if !can_run("a_name_that_the_machine_has_is_refused") {
+    if !can_run("a_device_name_in_use_on_the_host_is_rejected") {
         return;
     }
     let network = Network::new(false);
@@ -99,7 +99,10 @@ fn a_device_name_in_use_on_the_host_is_rejected() {
         json!([{"op": "uplink-remove", "sandbox": "ov-1", "device": "cable"}, uplink("cable", false)]),
     );
     for failure in failures {
-        let why = failure["message"].as_str().unwrap();
-        assert!(why.contains("another interface named cable"), "{why}");
+        let message = failure["message"].as_str().unwrap();
+        assert!(
+            message.contains("another interface named cable"),
+            "{message}"
+        );
     }
 }

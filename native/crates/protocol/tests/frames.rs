@@ -78,34 +78,35 @@ fn every_request_is_parsed_completely() {
 
 #[test]
 fn every_reply_serializes_like_the_fixture() {
-    for wanted in frames("replies.json") {
-        let id = wanted["id"].as_u64().expect("id");
-        let answer = if wanted["ok"] == true {
-            if wanted["value"].get("status").is_some() {
-                let container: Container = from_value(wanted["value"].clone()).expect("container");
+    for expected in frames("replies.json") {
+        let id = expected["id"].as_u64().expect("id");
+        let answer = if expected["ok"] == true {
+            if expected["value"].get("status").is_some() {
+                let container: Container =
+                    from_value(expected["value"].clone()).expect("container");
                 Ok(to_value(container).expect("json"))
-            } else if let Some(execs) = wanted["value"].get("execs") {
+            } else if let Some(execs) = expected["value"].get("execs") {
                 let execs: Vec<ExecState> = from_value(execs.clone()).expect("execs");
                 Ok(serde_json::json!({"execs": execs}))
-            } else if wanted["value"].get("systemCpuNs").is_some() {
-                let stats: Stats = from_value(wanted["value"].clone()).expect("stats");
+            } else if expected["value"].get("systemCpuNs").is_some() {
+                let stats: Stats = from_value(expected["value"].clone()).expect("stats");
                 Ok(to_value(stats).expect("json"))
             } else {
-                Ok(wanted["value"].clone())
+                Ok(expected["value"].clone())
             }
         } else {
-            Err(from_value::<Failure>(wanted.clone()).expect("failure"))
+            Err(from_value::<Failure>(expected.clone()).expect("failure"))
         };
         let written: Value = serde_json::from_slice(&reply(id, &answer)).expect("json");
-        assert_eq!(written, wanted);
+        assert_eq!(written, expected);
     }
 }
 
 #[test]
 fn every_event_round_trips() {
-    for wanted in frames("events.json") {
-        let event: Event = from_value(wanted.clone()).expect("event");
-        assert_eq!(to_value(event).expect("json"), wanted);
+    for expected in frames("events.json") {
+        let event: Event = from_value(expected.clone()).expect("event");
+        assert_eq!(to_value(event).expect("json"), expected);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 fn push_rejects_jobs_over_the_limit_and_one_thread_keeps_order() {
     let pool = ThreadPool::new("test", 1, 2);
     let (release, gate) = channel::<()>();
-    let (said, heard) = channel::<u32>();
+    let (said, receiver) = channel::<u32>();
     let (entered, inside) = channel::<()>();
     assert!(pool.push(Box::new(move || {
         entered.send(()).expect("test listens");
@@ -18,5 +18,5 @@ fn push_rejects_jobs_over_the_limit_and_one_thread_keeps_order() {
     }
     assert!(!pool.push(Box::new(|| {})));
     release.send(()).expect("job waits");
-    assert_eq!([heard.recv(), heard.recv()], [Ok(1), Ok(2)]);
+    assert_eq!([receiver.recv(), receiver.recv()], [Ok(1), Ok(2)]);
 }

@@ -229,10 +229,13 @@ pub fn said(output: Output) -> CommandOutput {
 }
 
 /// Polls until a condition holds, for changes that the kernel or another process does not signal.
-pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
+pub fn eventually(description: &str, mut check: impl FnMut() -> bool) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !check() {
-        assert!(Instant::now() < deadline, "it never happened: {what}");
+        assert!(
+            Instant::now() < deadline,
+            "it never happened: {description}"
+        );
         std::thread::sleep(Duration::from_millis(5));
     }
 }

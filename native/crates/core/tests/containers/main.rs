@@ -372,7 +372,7 @@ fn a_kept_root_survives_recreating_its_container() {
     let mut core = Core::start();
     let directory = core.dir.join("containers/kept");
     let upper = directory.join("upper");
-    let made = |core: &Core, layers: bool, script: &str| {
+    let create_request = |core: &Core, layers: bool, script: &str| {
         let mut create = core.create("kept", &["sh", "-c", script]);
         create["rootfs"]["keep"] = json!(true);
         if !layers {
@@ -396,7 +396,10 @@ fn a_kept_root_survives_recreating_its_container() {
     };
     let first = "rm /etc/plain; echo one >/file; awk '$5 == \"/\" {print $NF}' /proc/self/mountinfo | grep -c volatile";
     let mut client = core.client();
-    assert_eq!(client.run(made(&core, true, first))["exitCode"], 1);
+    assert_eq!(
+        client.run(create_request(&core, true, first))["exitCode"],
+        1
+    );
     assert_eq!(core.log_text("kept"), "0\n");
     client.delete("kept");
     until("only the user's files are left", || names() == ["upper"]);
@@ -406,10 +409,13 @@ fn a_kept_root_survives_recreating_its_container() {
     core.restart();
     let mut client = core.client();
     let second = "test ! -e /etc/plain && cat /file && echo two >/file";
-    assert_eq!(client.run(made(&core, true, second))["exitCode"], 0);
+    assert_eq!(
+        client.run(create_request(&core, true, second))["exitCode"],
+        0
+    );
     client.delete("kept");
     // A failed creation does not remove the kept root.
-    let mut bad = made(&core, true, "true");
+    let mut bad = create_request(&core, true, "true");
     bad["rootfs"]["layers"] = json!(["/no/such/layer"]);
     assert_eq!(client.fails(bad)["code"], "invalid");
     assert_eq!(
@@ -417,7 +423,7 @@ fn a_kept_root_survives_recreating_its_container() {
         "two\n"
     );
     for _ in 0..2 {
-        client.ok(made(&core, false, "true"));
+        client.ok(create_request(&core, false, "true"));
         client.delete("kept");
     }
     fs::remove_dir_all(&directory).expect("the user's files");
@@ -442,13 +448,13 @@ fn run_starts_immediately_and_cleans_up_after_a_failed_start() {
         failure["message"].to_string().contains("/no/such/program"),
         "{failure}"
     );
-    let answer = client.ok(json!({"call": "list"}));
-    assert_eq!(answer["containers"], json!([]));
-    let answer = client.ok(run("good", &["sh", "-c", "echo ran; exit 4"]));
-    assert!(answer["pid"].as_i64().is_some_and(|pid| pid > 0));
+    let response = client.ok(json!({"call": "list"}));
+    assert_eq!(response["containers"], json!([]));
+    let response = client.ok(run("good", &["sh", "-c", "echo ran; exit 4"]));
+    assert!(response["pid"].as_i64().is_some_and(|pid| pid > 0));
     assert!(
-        answer["startedAtMs"].as_u64().is_some_and(|at| at > 0),
-        "{answer}"
+        response["startedAtMs"].as_u64().is_some_and(|at| at > 0),
+        "{response}"
     );
     assert_eq!(client.exit("good")["exitCode"], 4);
     assert!(core.log_text("good").contains("ran"));

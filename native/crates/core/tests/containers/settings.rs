@@ -33,7 +33,7 @@ fn the_container_environment_matches_dockers() {
         create["spec"]["process"]["cwd"] = json!("/srv/work")
     });
     assert_eq!(exit["exitCode"], 0, "{text}");
-    for wanted in [
+    for expected in [
         "host=box pid=1 cwd=/srv/work umask=0022\n",
         "CapInh:\t0000000000000000\nCapPrm:\t00000000a80425fb\nCapEff:\t00000000a80425fb\nCapBnd:\t00000000a80425fb\nCapAmb:\t0000000000000000\n",
         "NoNewPrivs:\t0\n",
@@ -47,7 +47,7 @@ fn the_container_environment_matches_dockers() {
         "\n0\n0\nmasked-readonly\nsys-readonly\nsysfs-readonly\n0x9\nlo\n",
         "755 0\n1777\n1\n",
     ] {
-        assert!(text.contains(wanted), "{wanted:?} is not in:\n{text}");
+        assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
     }
     core.expect_clean();
 }
@@ -72,14 +72,18 @@ fn limits_are_in_the_cgroup_files() {
             .map(|text| text.trim().to_owned())
     };
     if std::path::Path::new("/sys/fs/cgroup/memory").is_dir() {
-        for (controller, file, want) in [
+        for (controller, file, expected_value) in [
             ("memory", "memory.limit_in_bytes", "67108864"),
             ("cpu", "cpu.shares", "512"),
             ("cpu", "cpu.cfs_quota_us", "50000"),
             ("cpuset", "cpuset.cpus", "0"),
             ("pids", "pids.max", "17"),
         ] {
-            assert_eq!(read(controller, file).expect(file), want, "{file}");
+            assert_eq!(
+                read(controller, file).expect(file),
+                expected_value,
+                "{file}"
+            );
         }
         // Newer kernels take a soft limit and ignore it.
         let soft = read("memory", "memory.soft_limit_in_bytes").expect("a soft limit");
@@ -123,12 +127,12 @@ fn user_limits_and_settings_match_the_request() {
             json!({"net.ipv4.ip_unprivileged_port_start": "0", "kernel.msgmax": "4096"});
     });
     assert_eq!(exit["exitCode"], 0, "{text}");
-    for wanted in [
+    for expected in [
         "uid=1000 gid=1001 groups=7,1002\n",
         "111\n222\n0\n4096\n",
         "CapEff:\t0000000000000000\nCapBnd:\t00000000a80425fb\nNoNewPrivs:\t1\n500\nagain\n",
     ] {
-        assert!(text.contains(wanted), "{wanted:?} is not in:\n{text}");
+        assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
     }
 }
 

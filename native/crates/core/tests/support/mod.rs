@@ -102,11 +102,11 @@ impl Core {
         let until = Instant::now() + Duration::from_secs(20);
         // A child forked by a killed core can briefly keep its socket open, so a successful connect
         // does not prove that the core responds.
-        let answers = || {
+        let responds = || {
             let mut client = Client::try_connect(&self.socket())?;
             client.try_call(json!({"call": "hello", "version": 1}))
         };
-        while answers().is_none() {
+        while responds().is_none() {
             assert!(Instant::now() < until, "the core is not listening");
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -312,7 +312,7 @@ impl Core {
     /// directory.
     fn processes(&self) -> Vec<(i32, PathBuf)> {
         let prefix = self.dir.join("core");
-        let place = |pid: i32| {
+        let directory = |pid: i32| {
             let fds = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
             fds.flatten()
                 .filter_map(|fd| fs::read_link(fd.path()).ok())
@@ -320,7 +320,7 @@ impl Core {
         };
         processes(|pid| comm(pid) != "shoal-core")
             .into_iter()
-            .filter_map(|pid| Some((pid, place(pid)?)))
+            .filter_map(|pid| Some((pid, directory(pid)?)))
             .collect()
     }
 
@@ -428,10 +428,13 @@ pub fn make_layer(layer: &Path) {
 }
 
 /// Waits until a condition holds, and panics on timeout.
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn until(description: &str, mut holds: impl FnMut() -> bool) {
     let limit = Instant::now() + Duration::from_secs(10);
     while !holds() {
-        assert!(Instant::now() < limit, "it did not come about: {what}");
+        assert!(
+            Instant::now() < limit,
+            "it did not come about: {description}"
+        );
         std::thread::sleep(Duration::from_millis(2));
     }
 }

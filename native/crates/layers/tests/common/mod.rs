@@ -169,7 +169,7 @@ pub fn xattr(path: &Path, key: &str) -> Option<Vec<u8>> {
     );
     let mut value = vec![0u8; 1024];
     // SAFETY: both strings are NUL-terminated and the buffer is writable for its length.
-    let got = unsafe {
+    let read_length = unsafe {
         libc::lgetxattr(
             path.as_ptr(),
             key.as_ptr(),
@@ -177,7 +177,9 @@ pub fn xattr(path: &Path, key: &str) -> Option<Vec<u8>> {
             value.len(),
         )
     };
-    usize::try_from(got).ok().map(|got| value[..got].to_vec())
+    usize::try_from(read_length)
+        .ok()
+        .map(|read_length| value[..read_length].to_vec())
 }
 
 pub fn set_xattr(path: &Path, key: &str, value: &[u8]) {

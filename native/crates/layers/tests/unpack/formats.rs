@@ -48,11 +48,11 @@ fn the_compression_format_is_detected_from_magic_bytes() {
             [&skippable[..], &zstd(front), &skippable, &zstd(back)].concat(),
         ),
     ] {
-        let answer = fixture
+        let result = fixture
             .unpack_as(name, &archive, Some(&digest(&tar)))
             .unwrap();
         assert_eq!(
-            answer,
+            result,
             json!({"digest": digest(&archive), "diffId": digest(&tar), "bytes": tar.len(), "files": 1, "fileBytes": content.len()}),
             "{name}"
         );
@@ -61,7 +61,7 @@ fn the_compression_format_is_detected_from_magic_bytes() {
             "{name}"
         );
     }
-    let made = fixture.left().len();
+    let created = fixture.left().len();
     let half = |archive: Vec<u8>| archive[..archive.len() / 2].to_vec();
     for (name, archive, words) in [
         ("cut gzip", gzip(&tar)[..5000].to_vec(), "truncated"),
@@ -97,13 +97,13 @@ fn the_compression_format_is_detected_from_magic_bytes() {
         let failure = fixture.unpack_as("failed", &archive, None).unwrap_err();
         assert_eq!(failure.code, FailureCode::Invalid, "{name}: {failure}");
         assert!(failure.message.contains(words), "{name}: {failure}");
-        assert_eq!(fixture.left().len(), made, "{name} left something");
+        assert_eq!(fixture.left().len(), created, "{name} left something");
     }
 }
 
 #[test]
 fn gnu_tar_archives_are_read() {
-    if !is_root("archives_of_gnu_tar_are_read") {
+    if !is_root("gnu_tar_archives_are_read") {
         return;
     }
     let fixture = Fixture::new();
@@ -119,7 +119,7 @@ fn gnu_tar_archives_are_read() {
     std::os::unix::fs::chown(source.join("plain"), Some(3_000_000), Some(5)).unwrap();
     for format in ["gnu", "pax"] {
         let archive = fixture.directory.join("gnu.tar");
-        let made = Command::new("tar")
+        let created = Command::new("tar")
             .args(["--format", format, "-cf"])
             .arg(&archive)
             .arg("-C")
@@ -127,7 +127,7 @@ fn gnu_tar_archives_are_read() {
             .arg(".")
             .output()
             .unwrap();
-        assert!(made.status.success(), "{made:?}");
+        assert!(created.status.success(), "{created:?}");
         fixture
             .unpack_as(format, &fs::read(&archive).unwrap(), None)
             .unwrap();
@@ -190,7 +190,7 @@ fn sparse_files_keep_their_holes_in_every_format() {
     .enumerate()
     {
         let archive = fixture.directory.join("sparse.tar");
-        let made = Command::new("tar")
+        let created = Command::new("tar")
             .args(format.split(' '))
             .arg("--sparse")
             .arg("-cf")
@@ -200,7 +200,7 @@ fn sparse_files_keep_their_holes_in_every_format() {
             .arg(".")
             .output()
             .unwrap();
-        assert!(made.status.success(), "{made:?}");
+        assert!(created.status.success(), "{created:?}");
         let bytes = fs::read(&archive).unwrap();
         assert!(bytes.len() < 1 << 20, "tar kept the holes out of {format}");
         let name = at.to_string();

@@ -17,7 +17,7 @@ use std::process::Command;
 
 #[test]
 fn every_entry_type_is_unpacked_correctly() {
-    if !is_root("every_kind_of_entry_becomes_what_it_says") {
+    if !is_root("every_entry_type_is_unpacked_correctly") {
         return;
     }
     let fixture = Fixture::new();
@@ -189,9 +189,9 @@ fn whiteouts_hide_lower_layers_in_a_real_overlay() {
         .file(".wh..wh.aufs", b"")
         .end();
     fixture.unpack_as("lower", &lower, None).unwrap();
-    let answer = fixture.unpack_as("upper", &upper, None).unwrap();
+    let result = fixture.unpack_as("upper", &upper, None).unwrap();
     assert_eq!(
-        answer,
+        result,
         json!({"digest": digest(&upper), "diffId": digest(&upper), "bytes": upper.len(), "files": 13, "fileBytes": 5})
     );
     let gone = fs::symlink_metadata(fixture.layer("upper").join("gone")).unwrap();
@@ -331,7 +331,7 @@ fn invalid_calls_return_descriptive_errors() {
 
 #[test]
 fn device_nodes_are_created_only_on_request() {
-    if !is_root("device_nodes_are_made_only_where_it_is_said") {
+    if !is_root("device_nodes_are_created_only_on_request") {
         return;
     }
     let fixture = Fixture::new();
@@ -359,10 +359,10 @@ fn device_nodes_are_created_only_on_request() {
     assert!(!fixture.layer("skip").join("null").exists());
     assert!(fixture.layer("skip").join("after").exists());
     call("make").unwrap();
-    let made = fs::metadata(fixture.layer("make").join("null")).unwrap();
-    assert!(made.file_type().is_char_device());
+    let created = fs::metadata(fixture.layer("make").join("null")).unwrap();
+    assert!(created.file_type().is_char_device());
     assert_eq!(
-        (made.rdev(), made.mode() & 0o7777),
+        (created.rdev(), created.mode() & 0o7777),
         (libc::makedev(1, 3), 0o666)
     );
     assert_eq!(call("some").unwrap_err().code, FailureCode::Invalid);
@@ -389,6 +389,6 @@ fn the_digest_of_the_archive_itself_is_checked() {
     );
     assert_eq!(fixture.left(), Vec::<String>::new());
     assert_eq!(call("sha256:1").unwrap_err().code, FailureCode::Invalid);
-    let answer = call(&digest(&archive)).unwrap();
-    assert_eq!(answer["digest"], digest(&archive));
+    let result = call(&digest(&archive)).unwrap();
+    assert_eq!(result["digest"], digest(&archive));
 }

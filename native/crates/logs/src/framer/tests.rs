@@ -2,13 +2,13 @@ use super::*;
 
 fn frame(parts: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut framer = Framer::default();
-    let mut got = Vec::new();
-    let mut write = |pieces: &[&[u8]]| got.extend(pieces.iter().map(|piece| piece.to_vec()));
+    let mut collected = Vec::new();
+    let mut write = |pieces: &[&[u8]]| collected.extend(pieces.iter().map(|piece| piece.to_vec()));
     for part in parts {
         framer.push(part, &mut write);
     }
     framer.finish(&mut write);
-    got
+    collected
 }
 
 #[test]

@@ -170,16 +170,16 @@ fn no_packet_is_lost_during_a_rolling_secret_rotation() {
 
 #[test]
 fn a_state_with_a_different_key_or_too_many_packets_is_recreated() {
-    let want = wanted(&[TWO], &[1], 1);
-    let current = after(&[], &steps(&[], &want.states(), ONE).unwrap());
+    let desired = wanted(&[TWO], &[1], 1);
+    let current = after(&[], &steps(&[], &desired.states(), ONE).unwrap());
     let mut used = current.clone();
     used[1].sent = SENT_MAX;
     let mut other = current.clone();
-    other[0].state.key = want.secrets[0].key(THREE, ONE);
+    other[0].state.key = desired.secrets[0].key(THREE, ONE);
     for (known, at) in [(&used, 1), (&other, 0)] {
         let state = |list: &[KnownState]| list[at].state.clone();
         assert_eq!(
-            steps(known, &want.states(), ONE).unwrap(),
+            steps(known, &desired.states(), ONE).unwrap(),
             [Step::Remove(state(known)), Step::Add(state(&current))]
         );
     }
@@ -187,12 +187,12 @@ fn a_state_with_a_different_key_or_too_many_packets_is_recreated() {
 
 #[test]
 fn addresses_with_the_same_spi_are_rejected() {
-    let want = wanted(
+    let desired = wanted(
         &[Ipv4Addr::new(10, 0, 0, 1), Ipv4Addr::new(74, 0, 0, 1)],
         &[1],
         1,
     );
-    let refused = steps(&[], &want.states(), ONE).unwrap_err();
+    let refused = steps(&[], &desired.states(), ONE).unwrap_err();
     assert!(refused.contains("10.0.0.1 and 74.0.0.1"), "{refused}");
 }
 

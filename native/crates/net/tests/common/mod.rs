@@ -163,8 +163,8 @@ pub fn pings(from: &Path, to: &str, payload: &str) -> bool {
 /// Applies operations and returns their failures.
 pub fn apply(handler: &NetHandler, operations: Value) -> Vec<Value> {
     let count = operations.as_array().unwrap().len();
-    let answer = handler.network(&json!({ "ops": operations })).unwrap();
-    let failures = answer["failures"].as_array().unwrap().clone();
+    let response = handler.network(&json!({ "ops": operations })).unwrap();
+    let failures = response["failures"].as_array().unwrap().clone();
     assert_eq!(failures.len(), count);
     failures
 }

@@ -15,7 +15,7 @@ fn read(text: &str) -> Result<Numbers, serde_json::Error> {
 
 #[test]
 fn numbers_rounded_by_javascript_are_accepted() {
-    for (text, want) in [
+    for (text, expected) in [
         ("9223372036854775807", i64::MAX),
         ("9223372036854776000", i64::MAX),
         ("-9223372036854775808", i64::MIN),
@@ -23,22 +23,22 @@ fn numbers_rounded_by_javascript_are_accepted() {
         ("1e3", 1000),
     ] {
         let read = read(&format!(r#"{{"signed":{text}}}"#)).expect(text);
-        assert_eq!(read.signed, want, "{text}");
+        assert_eq!(read.signed, expected, "{text}");
     }
-    for (text, want) in [
+    for (text, expected) in [
         ("18446744073709551615", u64::MAX),
         ("18446744073709552000", u64::MAX),
         ("1024.0", 1024),
         ("null", 0),
     ] {
         let read = read(&format!(r#"{{"unsigned":{text}}}"#)).expect(text);
-        assert_eq!(read.unsigned, want, "{text}");
+        assert_eq!(read.unsigned, expected, "{text}");
     }
 }
 
 #[test]
 fn seccomp_values_wrap() {
-    for (text, want) in [
+    for (text, expected) in [
         ("-1", u64::MAX),
         ("null", 0),
         ("18446744073709552000", u64::MAX),
@@ -46,7 +46,7 @@ fn seccomp_values_wrap() {
     ] {
         let json = format!(r#"{{"index":1,"value":{text},"op":"x"}}"#);
         let read: crate::oci::SyscallArg = serde_json::from_str(&json).expect(text);
-        assert_eq!(read.value, want, "{text}");
+        assert_eq!(read.value, expected, "{text}");
     }
 }
 

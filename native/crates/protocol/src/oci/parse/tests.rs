@@ -31,10 +31,10 @@ fn an_error_includes_the_field_path() {
         ),
         (r#"{"annotations":{"a.b":{}}}"#, "annotations.a.b: "),
     ] {
-        let told = refusal(text.as_bytes());
+        let message = refusal(text.as_bytes());
         assert!(
-            told.starts_with(&format!("reading config.json: {path}")),
-            "{told}"
+            message.starts_with(&format!("reading config.json: {path}")),
+            "{message}"
         );
     }
 }
@@ -55,9 +55,9 @@ fn malformed_json_is_reported_as_a_syntax_error() {
         (b"{} x", "trailing"),
         (b"\xef\xbb\xbf{}", "line 1"),
     ] {
-        let told = refusal(text);
-        assert!(told.contains(word), "{told}");
-        assert_eq!(told.lines().count(), 1, "{told}");
+        let message = refusal(text);
+        assert!(message.contains(word), "{message}");
+        assert_eq!(message.lines().count(), 1, "{message}");
     }
     refusal(&[b'['; 100_000]);
     refusal("{\"process\":".repeat(10_000).as_bytes());
