@@ -9,7 +9,7 @@ import { encodeSnapshot, openSnapshot, snapshotFrame } from "../src/io/raft-log/
 import { bytesOf, groupOf, type SaveChange } from "../src/io/raft-log/sync/group.ts";
 import { assert } from "../src/lib/assert.ts";
 import { crc32c } from "../src/lib/crc32c.ts";
-import { failure, messageOf, type ShoalError } from "../src/lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../src/lib/errors.ts";
 import type { Entry, HardState, SavedState, Snapshot, Storage } from "../src/raft/types.ts";
 
 const HEAD = "head";
@@ -114,7 +114,7 @@ class LevelRaftLog implements Storage {
       } catch (error) {
         this.#dead ??= failure(
           "internal",
-          `saving the raft log in ${this.#directory}: ${messageOf(error)}. This manager stops.`,
+          `saving the raft log in ${this.#directory}: ${errorMessage(error)}. This manager stops.`,
           error,
         );
         for (const { reject } of group) reject(this.#dead);

@@ -1,7 +1,7 @@
 /** One machine of the simulated cluster: its daemon (agent, and manager while it is one), and what outlives the daemon. */
 
 import { assert, present } from "../src/lib/assert.ts";
-import { messageOf } from "../src/lib/errors.ts";
+import { errorMessage } from "../src/lib/errors.ts";
 import { silentLog } from "../src/lib/log.ts";
 import { Timeouts } from "../src/lib/timeouts.ts";
 import { currentLevel } from "../src/model/feature-level.ts";
@@ -285,7 +285,7 @@ export class Machine {
       })
       .catch((error: unknown) => {
         const stack = error instanceof Error ? error.stack : undefined;
-        this.#parts.world.fail(`the daemon of ${this.host}: ${stack ?? messageOf(error)}`);
+        this.#parts.world.fail(`the daemon of ${this.host}: ${stack ?? errorMessage(error)}`);
       });
   }
 }

@@ -1,7 +1,7 @@
 /** Clients at random managers: they create, change and remove what a swarm holds, try again as the daemon's backend does, and keep what was acknowledged. */
 
 import { nsPerMs } from "../src/lib/clock.ts";
-import { messageOf, ShoalError } from "../src/lib/errors.ts";
+import { errorMessage, ShoalError } from "../src/lib/errors.ts";
 import { attachContainer, detachContainers } from "../src/manager/control/attachments.ts";
 import { commit } from "../src/manager/control/commit.ts";
 import { createNetwork, removeNetwork } from "../src/manager/control/networks.ts";
@@ -103,7 +103,7 @@ export class Workload {
 
   readonly #bug = (error: unknown): void => {
     const stack = error instanceof Error ? error.stack : undefined;
-    this.#cluster.world.fail(`a request: ${stack ?? messageOf(error)}`);
+    this.#cluster.world.fail(`a request: ${stack ?? errorMessage(error)}`);
   };
 
   #think(client: number): void {

@@ -3,7 +3,7 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { run, until } from "../../cluster-tests/lib/command.ts";
 import { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
-import { messageOf } from "../../src/lib/errors.ts";
+import { errorMessage } from "../../src/lib/errors.ts";
 import {
   type EngineName,
   isolateRunDirectory,
@@ -146,7 +146,7 @@ export class Engine {
       await settleContainers(this.#node, this.#placeholders);
       return "stable";
     } catch (error) {
-      return `${this.#name}: ${messageOf(error)}`;
+      return `${this.#name}: ${errorMessage(error)}`;
     }
   }
 

@@ -1,7 +1,7 @@
 /** The command line of the history checker: script/check-history [--limit N] FILE... */
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { messageOf } from "../../src/lib/errors.ts";
+import { errorMessage } from "../../src/lib/errors.ts";
 import { checkHistory, HISTORY_WORK_MAX } from "./check.ts";
 import { parseHistory, type RegisterOperation } from "./jepsen.ts";
 import { register } from "./models.ts";
@@ -46,7 +46,7 @@ function checkFile(file: string, { limit, explain }: Options): number {
   try {
     history = parseHistory(readFileSync(file, "utf8"));
   } catch (error) {
-    process.stderr.write(`check-history: ${file}: ${messageOf(error)}\n`);
+    process.stderr.write(`check-history: ${file}: ${errorMessage(error)}\n`);
     return 2;
   }
   const { verdict, stuck } = checkHistory(history, register, limit);
@@ -65,7 +65,7 @@ export function checkHistories(args: readonly string[]): number {
   try {
     options = optionsOf(args);
   } catch (error) {
-    process.stderr.write(`check-history: ${messageOf(error)}\n`);
+    process.stderr.write(`check-history: ${errorMessage(error)}\n`);
     return 2;
   }
   if (options === null) {

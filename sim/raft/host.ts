@@ -4,7 +4,7 @@ import type { LogCipher } from "../../src/io/raft-log/cipher.ts";
 import { openDataKeyCipher } from "../../src/io/raft-log/data-key-cipher.ts";
 import { openLogOn, type RaftLogOptions } from "../../src/io/raft-log/raft-log.ts";
 import type { Clock, InstantMs } from "../../src/lib/clock.ts";
-import { messageOf, ShoalError } from "../../src/lib/errors.ts";
+import { errorMessage, ShoalError } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import {
   createRaftDriver,
@@ -290,7 +290,7 @@ export class Host implements Endpoint {
   #stopped(process: SimProcess, error: unknown, doing: string): void {
     if (this.process !== process) return;
     const { checker, counts, note } = this.#with;
-    const message = messageOf(error);
+    const message = errorMessage(error);
     note(`${this.peer} stops: ${message}`);
     if (this.disk.failed || this.disk.full) counts["stops for want of a disk"] += 1;
     else if (doing === "starting" && this.rotten && / is damaged at byte /.test(message)) {

@@ -1,6 +1,6 @@
 /** Brings the faults of a seed's mix over its cluster, one after the other, within what a cluster must survive. */
 import { recover } from "../../src/io/raft-log/recovery.ts";
-import { messageOf } from "../../src/lib/errors.ts";
+import { errorMessage } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { LEAVE_JOINT } from "../../src/raft/membership.ts";
 import type { MembershipChange, PeerId } from "../../src/raft/types.ts";
@@ -399,14 +399,14 @@ export class Nemesis {
             turned.undo();
             host.rotten = false;
           } catch (error) {
-            why = messageOf(error);
+            why = errorMessage(error);
           }
           if (why === null) return;
           counts["turned bits"] += 1;
           note(`${host.peer}: rot in ${turned.name} at ${turned.offset}`);
           this.#later(10, () => this.#restart(host));
         })
-        .catch((error: unknown) => checker.violate(`rot: ${messageOf(error)}`));
+        .catch((error: unknown) => checker.violate(`rot: ${errorMessage(error)}`));
     }
   }
 

@@ -1,6 +1,6 @@
 /** A synchronous Raft driver, as earlier versions have it: each Ready is saved before its replies are sent and it is applied. */
 import type { InstantMs } from "../../src/lib/clock.ts";
-import { messageOf } from "../../src/lib/errors.ts";
+import { errorMessage } from "../../src/lib/errors.ts";
 import type { RaftDriver, RaftDriverOptions } from "../../src/manager/raft-driver.ts";
 import type { Ready, Snapshot } from "../../src/raft/types.ts";
 
@@ -65,7 +65,7 @@ export class SyncDriver implements RaftDriver {
   fail(error: unknown): void {
     if (!this.#running) return;
     this.#halt();
-    this.#options.onFatal(error instanceof Error ? error : new Error(messageOf(error)));
+    this.#options.onFatal(error instanceof Error ? error : new Error(errorMessage(error)));
   }
 
   async compact(snapshot: Snapshot, keepFrom: number): Promise<boolean> {

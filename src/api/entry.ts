@@ -8,7 +8,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
 import type { Caller, Operation } from "../backend/requests.ts";
-import { ShoalError, statusOf } from "../lib/errors.ts";
+import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { type AccessRequest, authorize } from "./access.ts";
@@ -118,7 +118,7 @@ export class RequestEntry {
     const isExpected = error instanceof ShoalError;
     if (!isExpected) this.#options.log.error({ error }, "an API request failed unexpectedly");
     if (response.headersSent) return void response.destroy();
-    response.statusCode = isExpected ? statusOf(error.code) : 500;
+    response.statusCode = isExpected ? httpStatusForCode(error.code) : 500;
     response.setHeader("content-type", "application/json");
     response.end(`${JSON.stringify({ message: clientMessage(error) })}\n`);
   }

@@ -3,7 +3,7 @@ import { chmod, lstat, unlink } from "node:fs/promises";
 import { createServer, IncomingMessage, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { connect, type Socket } from "node:net";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { headerBytesMax, headersTimeoutMs, idleConnectionMs, socketProbeMs } from "./limits.ts";
 
@@ -141,7 +141,7 @@ function listening(server: Server, address: string, log: Log, start: () => void)
       reject(
         failure(
           "unavailable",
-          `cannot listen on ${address} for the Engine API: ${messageOf(error)}`,
+          `cannot listen on ${address} for the Engine API: ${errorMessage(error)}`,
           error,
         ),
       );

@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { AssertionError } from "../lib/assert.ts";
-import { ShoalError, statusOf } from "../lib/errors.ts";
+import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 
@@ -32,7 +32,7 @@ export function sendNothing(reply: FastifyReply, status: number): FastifyReply {
 /** Answers the failure in docker's form. What is no ShoalError is a bug here and is logged. */
 export function sendFailure(reply: FastifyReply, error: unknown, log: Log): FastifyReply {
   if (error instanceof ShoalError) {
-    return sendJson(reply, { message: clientMessage(error) }, statusOf(error.code));
+    return sendJson(reply, { message: clientMessage(error) }, httpStatusForCode(error.code));
   }
   const status = error instanceof AssertionError ? 500 : clientStatusOf(error);
   // A client that disconnects ends the body of its request, or cancels the work that it waits for.

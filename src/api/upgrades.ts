@@ -5,7 +5,7 @@
 
 import type { IncomingMessage } from "node:http";
 import type { Duplex, Readable, Writable } from "node:stream";
-import { ShoalError, statusOf } from "../lib/errors.ts";
+import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { filledHead, heldOutput, losesEarlyOutput } from "./held-output.ts";
@@ -96,7 +96,7 @@ export async function serveUpgrade(
     const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;
     const length = Buffer.byteLength(body);
     answer(
-      `${known ? statusOf(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close`,
+      `${known ? httpStatusForCode(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close`,
       body,
     );
     socket.end();

@@ -1,7 +1,7 @@
 /** Commands: commander takes the words apart, this file gives docker's wording, help and exit codes. */
 
 import { Command, CommanderError, Option } from "commander";
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import type { Cli } from "./cli.ts";
 import { checkFlagValue, type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
@@ -88,10 +88,10 @@ export function refusalOf(error: unknown, command: { path: string; usage: string
     return new Refusal(`${flagSentence(error)}${usageTail(command)}`, usageExitCode);
   }
   // The value of a flag with a grammar of its own (--mount) is read late, and refused as if it had been read with the flags.
-  if (/^invalid argument .* for ".*" flag: /s.test(messageOf(error))) {
-    return new Refusal(`${messageOf(error)}${usageTail(command)}`, usageExitCode);
+  if (/^invalid argument .* for ".*" flag: /s.test(errorMessage(error))) {
+    return new Refusal(`${errorMessage(error)}${usageTail(command)}`, usageExitCode);
   }
-  return new Refusal(messageOf(error), 1);
+  return new Refusal(errorMessage(error), 1);
 }
 
 /** Turns off commander's own printing and leaving; help and errors are this program's. */

@@ -1,6 +1,6 @@
 /** `--external-ca protocol=cfssl,url=URL[,cacert=FILE][,OPTION=VALUE]`, as docker's command reads it. */
 import { readFile } from "node:fs/promises";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 
 export interface ExternalCaJson {
   readonly Protocol: string;
@@ -44,6 +44,6 @@ export async function readPem(path: string, what: string): Promise<string> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {
-    throw failure("invalid", `unable to read ${what}: ${messageOf(error)}`, error);
+    throw failure("invalid", `unable to read ${what}: ${errorMessage(error)}`, error);
   }
 }

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 
 /** Of a daemon on this box (design section 7). */
 const defaultHost = "unix:///run/shoal/shoal.sock";
@@ -74,7 +74,7 @@ function readTls(
       if (isMissing && file === null && !needed) return null;
       throw failure(
         "invalid",
-        `Failed to initialize: unable to resolve docker endpoint: open ${path}: ${isMissing ? "no such file or directory" : messageOf(error)}`,
+        `Failed to initialize: unable to resolve docker endpoint: open ${path}: ${isMissing ? "no such file or directory" : errorMessage(error)}`,
         error,
       );
     }

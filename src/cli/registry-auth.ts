@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { parseReference } from "../image/format/reference.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Terminal } from "./cli.ts";
 import { readUserFile } from "./user-file.ts";
 
@@ -72,7 +72,7 @@ function askHelper(env: Terminal["env"], helper: string, address: string): Crede
   });
   const refusal = (problem: string) =>
     failure("invalid", `getting the credentials of ${address} from ${program}: ${problem}`);
-  if (status === null) throw refusal(messageOf(error ?? "it was ended by a signal"));
+  if (status === null) throw refusal(errorMessage(error ?? "it was ended by a signal"));
   if (status !== 0) {
     if (stdout.includes("credentials not found")) return null;
     throw refusal(stdout.trim() || `exit status ${status}`);

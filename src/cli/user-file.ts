@@ -1,7 +1,7 @@
 /** Reads files that the user names. */
 import { readFileSync } from "node:fs";
 import { getSystemErrorMap } from "node:util";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 
 /** Throws `invalid` with the Docker CLI's message, for example `open a.yml: no such file or directory`. */
 export function readUserFile(path: string): Buffer {
@@ -10,6 +10,6 @@ export function readUserFile(path: string): Buffer {
   } catch (error) {
     const { errno = 0, code, syscall = "open" } = error as NodeJS.ErrnoException;
     const reason = code === "EISDIR" ? "is a directory" : getSystemErrorMap().get(errno)?.[1];
-    throw failure("invalid", `${syscall} ${path}: ${reason ?? messageOf(error)}`, error);
+    throw failure("invalid", `${syscall} ${path}: ${reason ?? errorMessage(error)}`, error);
   }
 }

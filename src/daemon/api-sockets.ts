@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import { basename, dirname, resolve } from "node:path";
 import type { ApiServer } from "../api/server.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Config } from "./config/config.ts";
 
@@ -146,7 +146,7 @@ export async function linkDockerSocket(
       await symlink(target, path);
     }
   } catch (error) {
-    log.warn({ path, error: messageOf(error) }, "no link to this daemon's socket could be made");
+    log.warn({ path, error: errorMessage(error) }, "no link to this daemon's socket could be made");
     return async () => {};
   }
   return async () => {

@@ -17,7 +17,7 @@ import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { listenForShutdown } from "../io/init-system/shutdown-socket.ts";
 import type { Clock } from "../lib/clock.ts";
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
@@ -228,7 +228,7 @@ async function openShutdownSocket(
 ): Promise<() => void> {
   // A full disk must not keep the daemon from starting.
   await saveDaemonPaths(config).catch((error: unknown) => {
-    log.warn({ error: messageOf(error) }, "recording the daemon's paths failed");
+    log.warn({ error: errorMessage(error) }, "recording the daemon's paths failed");
   });
   return await listenForShutdown(config.execRoot, () => shutdown.run());
 }

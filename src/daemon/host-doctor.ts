@@ -6,7 +6,7 @@ import { readFirewall } from "../io/host-inspection/firewall.ts";
 import { readNetwork } from "../io/host-inspection/network.ts";
 import { type Daemon, findDaemon, readSockets } from "../io/host-inspection/processes.ts";
 import { readCgroups, readClock, readKernel, readStorage } from "../io/host-inspection/system.ts";
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import type { SwarmState } from "../membership/swarm-state.ts";
 import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
 import { defaultBridgeSettings, defaultPools } from "../overlay-net/node/default-bridge.ts";
@@ -87,7 +87,7 @@ function readConfig(args: readonly string[]): {
     const unavailable = "This user cannot read the settings, so the defaults are assumed.";
     return {
       config: null,
-      configuration: isDenied ? { unavailable } : { error: messageOf(error) },
+      configuration: isDenied ? { unavailable } : { error: errorMessage(error) },
     };
   }
 }

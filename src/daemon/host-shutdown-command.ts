@@ -8,7 +8,7 @@ import { requestShutdown } from "../io/init-system/shutdown-socket.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
 import { spawnCore } from "../io/native/core-supervisor.ts";
 import { monotonic } from "../lib/clock.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
 import type { NativeContainer } from "../wire/native.ts";
@@ -63,7 +63,7 @@ export async function shutDownHost(configured: DaemonPaths, log: Log): Promise<v
   );
   const problems = results.flatMap((result, at) =>
     result.status === "rejected"
-      ? `container ${running[at]?.containerId} did not stop: ${messageOf(result.reason)}`
+      ? `container ${running[at]?.containerId} did not stop: ${errorMessage(result.reason)}`
       : [],
   );
   if (problems.length > 0) throw failure("internal", problems.join("\n"));

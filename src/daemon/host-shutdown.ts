@@ -2,7 +2,7 @@
 import { ownGraceMs } from "../engine/containers/stopper.ts";
 import type { Engine } from "../engine/engine.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Manager } from "../manager/manager.ts";
 import { successorOf } from "../manager/raft-membership.ts";
@@ -94,7 +94,7 @@ export class NodeShutdown {
     await Promise.all(
       containers.map((one) =>
         engine.stop(one.id, graceMs(one)).catch((error: unknown) => {
-          log.error({ id: one.id, error: messageOf(error) }, "stopping a container failed");
+          log.error({ id: one.id, error: errorMessage(error) }, "stopping a container failed");
         }),
       ),
     );

@@ -2,7 +2,7 @@
 import { containFault } from "../io/faults/fault-scope.ts";
 import { createLog } from "../io/host/pino-log.ts";
 import { takeReadyNotifier } from "../io/init-system/systemd-notify.ts";
-import { messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, ShoalError } from "../lib/errors.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
 import { hostShutdownConfig, parseConfig, usage, version } from "./config/config.ts";
 import { startDaemon } from "./daemon.ts";
@@ -28,7 +28,7 @@ async function main(): Promise<void> {
   for (const notice of config.notices) log.warn({}, notice);
   const die = (error: unknown): void => {
     log.error(
-      { error: messageOf(error), stack: error instanceof Error ? error.stack : undefined },
+      { error: errorMessage(error), stack: error instanceof Error ? error.stack : undefined },
       "shoald stops: this must not happen",
     );
     process.exit(70);
@@ -61,7 +61,7 @@ async function main(): Promise<void> {
   process.on("SIGTERM", () => stop("SIGTERM"));
   process.on("SIGINT", () => stop("SIGINT"));
   await notifyReady().catch((error: unknown) => {
-    log.error({ error: messageOf(error) }, "systemd could not be notified that shoald is ready");
+    log.error({ error: errorMessage(error) }, "systemd could not be notified that shoald is ready");
   });
 }
 
@@ -70,7 +70,7 @@ function explain(error: unknown): string {
   if (error instanceof ShoalError) return error.message;
   const code = (error as NodeJS.ErrnoException).code;
   if (code === "ENOSPC" || code === "EDQUOT" || code === "EROFS") {
-    return `starting: ${messageOf(error)}; free some space under --data-root and --exec-root, and start again`;
+    return `starting: ${errorMessage(error)}; free some space under --data-root and --exec-root, and start again`;
   }
   return error instanceof Error && error.stack !== undefined ? error.stack : String(error);
 }

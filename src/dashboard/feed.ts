@@ -2,7 +2,7 @@
 
 import type { Backend } from "../backend/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { NodeLoad } from "../model/node.ts";
 import { loadEveryMs, lookEveryMs } from "./limits.ts";
@@ -66,7 +66,7 @@ export class Feed {
     try {
       await this.#tell(await runInSlices(this.#writer.write(await this.#rows())));
     } catch (error) {
-      const message = messageOf(error);
+      const message = errorMessage(error);
       if (message !== this.#trouble) this.#send(written({ kind: "trouble", message }));
       this.#trouble = message;
       this.#last = null;

@@ -17,7 +17,7 @@ import { join } from "node:path";
 import type { Backend } from "../backend/backend.ts";
 import type { Caller, Operation } from "../backend/requests.ts";
 import { after, type Clock } from "../lib/clock.ts";
-import { failure, messageOf, ShoalError, statusOf } from "../lib/errors.ts";
+import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { Feed } from "./feed.ts";
 import {
@@ -85,7 +85,7 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
       reject(
         failure(
           "unavailable",
-          `cannot listen on ${host}:${port} for the dashboard: ${messageOf(error)}`,
+          `cannot listen on ${host}:${port} for the dashboard: ${errorMessage(error)}`,
           error,
         ),
       );
@@ -106,8 +106,10 @@ function refuse(response: ServerResponse, error: unknown, log: Log): void {
   const isKnown = error instanceof ShoalError;
   if (!isKnown) log.error({ error }, "a request to the dashboard met a bug");
   if (response.headersSent) return void response.destroy();
-  response.writeHead(isKnown ? statusOf(error.code) : 500, { "content-type": "application/json" });
-  response.end(JSON.stringify({ message: messageOf(error) }));
+  response.writeHead(isKnown ? httpStatusForCode(error.code) : 500, {
+    "content-type": "application/json",
+  });
+  response.end(JSON.stringify({ message: errorMessage(error) }));
 }
 
 class Site {

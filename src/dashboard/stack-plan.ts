@@ -1,6 +1,6 @@
 /** A stack file as the requests that deploy it, for the page, whose user chose files and has no environment. */
 
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { parseLimitedJson } from "../lib/json-limits.ts";
 import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
@@ -80,7 +80,7 @@ export function readSource(body: string): StackSource {
       return { name, text: source, files: files as StackSource["files"] };
     }
   } catch (error) {
-    throw failure("invalid", `reading the stack: ${messageOf(error)}`, error);
+    throw failure("invalid", `reading the stack: ${errorMessage(error)}`, error);
   }
   throw failure("invalid", "reading the stack: it needs a name, a text and files");
 }

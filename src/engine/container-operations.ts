@@ -12,7 +12,7 @@ import type {
   StopRequest,
   TerminalSize,
 } from "../backend/containers.ts";
-import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import { signalName, signalNumber } from "../lib/signals.ts";
 import type { Container } from "../model/container.ts";
 import type { EndpointConfig } from "../model/host-config.ts";
@@ -222,7 +222,7 @@ export class Controls implements ContainerControl {
         .call("update", { containerId: id, resources })
         .catch((error: unknown) => {
           if (!isNative(error, "invalid") && !isNative(error, "system")) throw error;
-          throw failure("internal", `Cannot update container ${id}: ${messageOf(error)}`, error);
+          throw failure("internal", `Cannot update container ${id}: ${errorMessage(error)}`, error);
         });
     }
     await this.#change(entry, container);

@@ -3,7 +3,7 @@ import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
 import { imageActor } from "../image/format/image-event.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import type { Clock } from "../lib/clock.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container, ContainerHealth } from "../model/container.ts";
 import type { TaskSpec } from "../model/task.ts";
@@ -437,7 +437,7 @@ class NativeEngine implements Engine {
   #background(work: Promise<unknown>): void {
     work.catch((error: unknown) => {
       // The core went away in the middle; the next connection begins anew.
-      this.#options.log.warn({ error: messageOf(error) }, "meeting the native core failed");
+      this.#options.log.warn({ error: errorMessage(error) }, "meeting the native core failed");
     });
   }
 }

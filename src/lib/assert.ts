@@ -6,7 +6,7 @@ export class AssertionError extends Error {
   override readonly name = "AssertionError";
 }
 
-/** States what must hold; throws AssertionError when it does not. Stays on in production. */
+/** Throws AssertionError if the condition is false. Assertions are also enabled in production. */
 export function assert(condition: boolean, invariant: string): asserts condition {
   if (!condition) throw new AssertionError(`must hold: ${invariant}`);
 }

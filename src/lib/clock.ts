@@ -1,19 +1,34 @@
-/** The words for time. Few implement Clock; everybody else is handed one, or a value. */
+/**
+ * Types and helpers for time. Code receives a Clock or a timestamp instead of reading the system
+ * time.
+ */
 
-/** Milliseconds since the epoch, read only from a Clock. Branded so that a duration cannot pass for it. */
+/**
+ * Milliseconds since the epoch, read from a Clock. The type is branded so that it cannot be
+ * confused with a duration.
+ */
 export type InstantMs = number & { readonly __brand: "InstantMs" };
 
-/** The only source of time. Implementations: io/host/system-clock.ts, sim/world.ts, and manager/rehearsal.ts for a time of its own. */
+/**
+ * The only source of time. It is implemented in io/host/system-clock.ts, in the simulator, and in
+ * manager/rehearsal.ts.
+ */
 export interface Clock {
   /** Wall-clock time. */
   now(): InstantMs;
-  /** Calls back once at or after `at` (monotonic inside). The returned function forgets it. */
+  /**
+   * Calls `callback` once, at or after `at`. The delay is measured monotonically. Returns a
+   * function that cancels the timer.
+   */
   wakeAt(at: InstantMs, callback: () => void): () => void;
   /** A monotonic clock, because timeouts must not change when the wall clock is set. Absent if `now` never jumps. */
   readonly monotonic?: Clock;
 }
 
-/** A clock for timeouts: it does not jump when the wall clock is set. Its instants are good for durations only. */
+/**
+ * Returns a clock for timeouts, which does not jump when the wall clock is set. Use its instants
+ * only to compute durations.
+ */
 export function monotonic(clock: Clock): Clock {
   return clock.monotonic ?? clock;
 }
@@ -23,12 +38,12 @@ export function laterInstant(a: InstantMs, b: InstantMs): InstantMs {
   return a > b ? a : b;
 }
 
-/** The instant `durationMs` after `at`. */
+/** Returns the instant `durationMs` after `at`. */
 export function after(at: InstantMs, durationMs: number): InstantMs {
   return (at + durationMs) as InstantMs;
 }
 
-/** Resolves once the time has passed. */
+/** Resolves after `durationMs`. */
 export function sleep(clock: Clock, durationMs: number): Promise<void> {
   return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));
 }

@@ -1,4 +1,7 @@
-/** Goal: our CRC-32C is the world's. Method: the published vectors of RFC 3720 B.4, and one split anywhere. */
+/**
+ * Checks CRC-32C against the test vectors of RFC 3720 B.4, and checks that input can be split at
+ * any position.
+ */
 import { expect, test } from "vitest";
 import { crc32c } from "./crc32c.ts";
 
@@ -15,7 +18,7 @@ test.each(vectors)("crc32c() of %s is the published value", (_name, bytes, expec
   expect(crc32c(bytes)).toBe(expected);
 });
 
-test("crc32c() goes on where an earlier one stopped", () => {
+test("crc32c() continues from an earlier checksum", () => {
   const bytes = Uint8Array.from({ length: 67 }, (_, i) => (i * 37) & 255);
   const whole = crc32c(bytes);
   for (let at = 0; at <= bytes.length; at += 1) {

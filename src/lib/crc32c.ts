@@ -1,9 +1,17 @@
-/** CRC-32C (Castagnoli), the checksum of our files: polynomial 0x1edc6f41 reflected, as in iSCSI (RFC 3720 B.4). */
+/**
+ * CRC-32C (Castagnoli), the checksum used in Shoal's files. The polynomial is 0x1edc6f41,
+ * reflected, as in iSCSI (RFC 3720 B.4).
+ */
 
-/** Eight tables of 256: byte k of a word is looked up in table 7-k, so eight bytes cost eight independent loads. */
-const tables: readonly Uint32Array[] = makeTables();
+/**
+ * Lookup tables for the slicing-by-8 algorithm. Byte k of a word is looked up in table 7-k, so the
+ * eight loads are independent.
+ */
+const tables: readonly Uint32Array[] = createTables();
 
-/** Checksum of `bytes`; to go on over more bytes, hand the result in as `seed`. */
+/**
+ * Returns the checksum of `bytes`. To continue with more bytes, pass the previous result as `seed`.
+ */
 export function crc32c(bytes: Uint8Array, seed = 0): number {
   const [t0, t1, t2, t3, t4, t5, t6, t7] = tables as [
     Uint32Array,
@@ -15,7 +23,7 @@ export function crc32c(bytes: Uint8Array, seed = 0): number {
     Uint32Array,
     Uint32Array,
   ];
-  // Every index below is within its table or its bytes; `| 0` turns the type's undefined away at no cost.
+  // All indexes below are in range, so the cast that removes `undefined` from the type is safe.
   const at = (table: Uint32Array, index: number): number => (table[index] as number) | 0;
   let crc = ~seed;
   let i = 0;
@@ -40,7 +48,7 @@ function byteAt(bytes: Uint8Array, index: number): number {
   return bytes[index] as number;
 }
 
-function makeTables(): Uint32Array[] {
+function createTables(): Uint32Array[] {
   const first = new Uint32Array(256);
   for (let n = 0; n < 256; n += 1) {
     let crc = n;
@@ -49,8 +57,8 @@ function makeTables(): Uint32Array[] {
   }
   const all = [first];
   for (let k = 1; k < 8; k += 1) {
-    const before = all[k - 1] as Uint32Array;
-    all.push(before.map((crc) => (first[crc & 255] as number) ^ (crc >>> 8)));
+    const previous = all[k - 1] as Uint32Array;
+    all.push(previous.map((crc) => (first[crc & 255] as number) ^ (crc >>> 8)));
   }
   return all;
 }

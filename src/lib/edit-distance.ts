@@ -1,4 +1,4 @@
-/** Finds the names that a misspelt word may have meant. */
+/** Suggests names for a misspelled word. */
 
 /** Longer words are not compared, because the cost is the product of the lengths. */
 const wordLengthMax = 128;
@@ -7,8 +7,8 @@ const wordLengthMax = 128;
 export function closestNames(word: string, names: readonly string[]): string[] {
   if (word.length > wordLengthMax) return [];
   const distances = names.map((name) => editDistance(word.toLowerCase(), name.toLowerCase()));
-  const least = distances.reduce((a, b) => Math.min(a, b), word.length < 4 ? 1 : 2);
-  return names.filter((_, at) => distances[at] === least);
+  const minDistance = distances.reduce((a, b) => Math.min(a, b), word.length < 4 ? 1 : 2);
+  return names.filter((_, index) => distances[index] === minDistance);
 }
 
 /** Returns the Levenshtein distance. */

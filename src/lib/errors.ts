@@ -1,19 +1,25 @@
-/** Every error that the world can cause, with its code. Docker's status codes come from `statusOf`. */
+/**
+ * The error type for expected failures, and its codes. `httpStatusForCode` maps the codes to
+ * Docker's HTTP statuses.
+ */
 
 /** Kind of failure; each maps to one HTTP status of the Engine API (moby errdefs). */
 export type ErrorCode =
-  | "invalid" // 400: the request is wrong
+  | "invalid" // 400: the request is invalid
   | "unauthorized" // 401
   | "forbidden" // 403
   | "not-found" // 404
-  | "conflict" // 409: the name is taken, the thing is in use
-  | "out-of-sequence" // 500 in docker ("update out of sequence")
-  | "not-implemented" // 501: an option that does not exist yet, by name
+  | "conflict" // 409: the name is taken or the object is in use
+  | "out-of-sequence" // 500 in Docker ("update out of sequence")
+  | "not-implemented" // 501: the option is not supported yet
   | "unavailable" // 503: no leader, not a manager, disk full
   | "internal" // 500
-  | "failed-precondition"; // 400 in docker (grpc FailedPrecondition), e.g. demoting the last manager
+  | "failed-precondition"; // 400 in Docker (gRPC FailedPrecondition), e.g. demoting the last manager
 
-/** The world failed. `message` is what a user reads: what was being done, on which value, why, what to do next. */
+/**
+ * An expected failure, as opposed to a bug. Users read `message`, which states the operation, the
+ * value, the cause and what to do next.
+ */
 export class ShoalError extends Error {
   override readonly name = "ShoalError";
   readonly code: ErrorCode;
@@ -23,13 +29,13 @@ export class ShoalError extends Error {
   }
 }
 
-/** Makes a ShoalError; reads well after `throw` and inside results. */
+/** Creates a ShoalError. */
 export function failure(code: ErrorCode, message: string, cause?: unknown): ShoalError {
   return new ShoalError(code, message, cause);
 }
 
-/** HTTP status of the Engine API for a code (api/server/httpstatus in moby). */
-export function statusOf(code: ErrorCode): number {
+/** Returns the Engine API's HTTP status for an error code (api/server/httpstatus in moby). */
+export function httpStatusForCode(code: ErrorCode): number {
   switch (code) {
     case "invalid":
     case "failed-precondition":
@@ -54,10 +60,12 @@ export function statusOf(code: ErrorCode): number {
   }
 }
 
-/** The text of whatever was thrown. */
-export function messageOf(error: unknown): string {
+/** Returns the message of any thrown value. */
+export function errorMessage(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   // Node.js reports a failed connection to several addresses, and a failed fetch, without the reason.
-  if (error instanceof AggregateError && error.message === "") return messageOf(error.errors[0]);
-  return error.message === "fetch failed" && error.cause ? messageOf(error.cause) : error.message;
+  if (error instanceof AggregateError && error.message === "") return errorMessage(error.errors[0]);
+  return error.message === "fetch failed" && error.cause
+    ? errorMessage(error.cause)
+    : error.message;
 }

@@ -1,4 +1,4 @@
-/** Durations as Go writes them. */
+/** Parses durations in Go's format. */
 
 const unitNs: Readonly<Record<string, number>> = {
   ns: 1,
@@ -13,7 +13,10 @@ const unitNs: Readonly<Record<string, number>> = {
 
 const termPattern = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/gy;
 
-/** Nanoseconds of a Go duration such as `1h30m`; null when it is none. */
+/**
+ * Parses a Go duration such as `1h30m` into nanoseconds. Returns null if the text is not a valid
+ * duration.
+ */
 export function goDurationNs(text: string): number | null {
   if (text === "0") return 0;
   const terms = text.replace(/^[+-]/, "");

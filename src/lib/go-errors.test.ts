@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { clientMessage, inGoWords } from "./go-errors.ts";
+import { clientMessage, toGoErrorText } from "./go-errors.ts";
 
 test.each([
   ["EEXIST: file already exists, mkdir '/etc/passwd'", "mkdir /etc/passwd: file exists"],
@@ -31,7 +31,7 @@ test.each([
   ["mounting /A: Read-only file system (os error 30)", "mounting /A: read-only file system"],
   ["No such container: ENOENT", "No such container: ENOENT"],
 ])("rewrites %s", (message, expected) => {
-  expect(inGoWords(message)).toBe(expected);
+  expect(toGoErrorText(message)).toBe(expected);
 });
 
 test("reports the cause of an error that only wraps another one", () => {

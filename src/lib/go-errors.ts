@@ -1,8 +1,8 @@
 /**
- * Rewrites system errors in the words of Go's standard library.
- * Docker clients and scripts match "connection refused" or "no such file or directory", not ECONNREFUSED or ENOENT.
+ * Rewrites system errors to match the messages of Go's standard library. Docker clients and scripts
+ * match "connection refused" or "no such file or directory", not ECONNREFUSED or ENOENT.
  */
-import { messageOf } from "./errors.ts";
+import { errorMessage } from "./errors.ts";
 
 const descriptions: Readonly<Record<string, string>> = {
   E2BIG: "argument list too long",
@@ -103,7 +103,7 @@ const rules: readonly (readonly [RegExp, (...groups: string[]) => string])[] = [
 ];
 
 /** Returns `message` with each system error in it rewritten. Other text is unchanged. */
-export function inGoWords(message: string): string {
+export function toGoErrorText(message: string): string {
   return rules.reduce(
     (text, [pattern, rewrite]) =>
       text.replace(pattern, (_match, ...groups: string[]) => rewrite(...groups)),
@@ -113,5 +113,5 @@ export function inGoWords(message: string): string {
 
 /** Returns the text of an error for an API client. */
 export function clientMessage(error: unknown): string {
-  return inGoWords(messageOf(error));
+  return toGoErrorText(errorMessage(error));
 }

@@ -1,22 +1,30 @@
-/** The limits of Go templates, and the error that reports a mistake in one. */
+/** Limits for Go templates, and the error type for invalid templates. */
 import { WorkBudget } from "./work-budget.ts";
 
-/** Longest template, in characters: the largest config fits. */
+/** Maximum template length, in characters. It is large enough for the largest config. */
 export const templateLengthMax: number = 1024 * 1024;
-/** Deepest nesting of blocks, `else if` branches, parentheses and pipeline stages together. */
+/**
+ * Maximum combined nesting depth of blocks, `else if` branches, parentheses and pipeline stages.
+ */
 export const templateDepthMax = 250;
-/** Most steps of the templates that share a budget: words that are parsed, and actions and operands that are evaluated. */
+/**
+ * Maximum number of steps for all templates that share a budget. Parsing a word or evaluating an
+ * action or operand is one step.
+ */
 export const templateStepsMax = 250_000;
-/** Most characters that the templates of one budget produce, including the arguments of functions. */
+/**
+ * Maximum number of characters produced by all templates that share a budget, including function
+ * arguments.
+ */
 export const templateOutputMax: number = 8 * 1024 * 1024;
-/** Largest sum of the widths in one `printf` format, in characters. */
+/** Maximum sum of the widths in one `printf` format, in characters. */
 export const printfWidthMax = 65_536;
 
-/** An error in a template. `place` is null until the position is known. */
-export class Mistake extends Error {
-  place: Place | null = null;
+/** An error in a template. `location` is null until the position is known. */
+export class TemplateError extends Error {
+  place: ActionLocation | null = null;
 }
-export interface Place {
+export interface ActionLocation {
   /** The position of the action in the template. */
   readonly offset: number;
   readonly action: string;
@@ -29,13 +37,13 @@ export interface TemplateBudget {
 
 /** Creates the budget for all templates of one spec, or of one task's files. `factor` scales the limits. */
 export function templateBudget(factor = 1): TemplateBudget {
-  const limited = (limit: number, verb: string, unit: string) => {
+  const createBudget = (limit: number, verb: string, unit: string) => {
     const scaled = Math.round(limit * factor);
     const problem = `the templates ${verb} more than ${scaled} ${unit}`;
-    return new WorkBudget(scaled, () => new Mistake(problem));
+    return new WorkBudget(scaled, () => new TemplateError(problem));
   };
   return {
-    steps: limited(templateStepsMax, "take", "steps"),
-    output: limited(templateOutputMax, "produce", "characters"),
+    steps: createBudget(templateStepsMax, "take", "steps"),
+    output: createBudget(templateOutputMax, "produce", "characters"),
   };
 }

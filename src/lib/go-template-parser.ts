@@ -1,6 +1,11 @@
 /** Parses a Go template into nodes, in one pass over its text. */
 import { abbreviate } from "./abbreviate.ts";
-import { Mistake, type Place, templateDepthMax, templateLengthMax } from "./go-template-limits.ts";
+import {
+  type ActionLocation,
+  TemplateError,
+  templateDepthMax,
+  templateLengthMax,
+} from "./go-template-limits.ts";
 import type { WorkBudget } from "./work-budget.ts";
 
 export type Expression =
@@ -9,7 +14,7 @@ export type Expression =
   | { readonly kind: "variable"; readonly name: string }
   | { readonly kind: "call"; readonly name: string; readonly args: readonly Expression[] };
 interface Action {
-  readonly place: Place;
+  readonly place: ActionLocation;
   readonly expression: Expression;
 }
 interface Block extends Action {
@@ -23,27 +28,27 @@ export type Node =
   | (Block & { readonly kind: "if" | "with" })
   | (Block & { readonly kind: "range"; readonly names: readonly string[] });
 
-type Token = { readonly text: string } | Place;
+type Token = { readonly text: string } | ActionLocation;
 interface Context {
   /** The functions that the template may call, by name. */
   readonly functions: object;
   readonly steps: WorkBudget;
 }
 
-/** Throws a Mistake for an invalid template, and past a limit. */
+/** Throws a TemplateError if the template is invalid or exceeds a limit. */
 export function parseTemplate(text: string, context: Context): readonly Node[] {
   if (text.length > templateLengthMax) {
-    throw new Mistake(`the template has more than ${templateLengthMax} characters`);
+    throw new TemplateError(`the template has more than ${templateLengthMax} characters`);
   }
   return new BlockParser(tokenize(text, context.steps), context).nodes([], 0);
 }
 
-/** Runs `work`; a Mistake that has no position yet gets `place`. */
-export function placed<T>(place: Place, work: () => T): T {
+/** Runs `work`. If it throws a TemplateError without a location, sets the error's location. */
+export function withLocation<T>(location: ActionLocation, work: () => T): T {
   try {
     return work();
   } catch (error) {
-    if (error instanceof Mistake) error.place ??= place;
+    if (error instanceof TemplateError) error.place ??= location;
     throw error;
   }
 }
@@ -55,7 +60,9 @@ function tokenize(text: string, steps: WorkBudget): Token[] {
     if (open < 0) return [...tokens, { text: text.slice(at) }];
     const close = text.indexOf("}}", open);
     if (close < 0) {
-      throw Object.assign(new Mistake("unclosed action"), { place: { offset: open, action: "" } });
+      throw Object.assign(new TemplateError("unclosed action"), {
+        place: { offset: open, action: "" },
+      });
     }
     steps.spend(1);
     let action = text.slice(open + 2, close);
@@ -75,15 +82,15 @@ function tokenize(text: string, steps: WorkBudget): Token[] {
   }
 }
 
-function deeper(depth: number): number {
+function incrementDepth(depth: number): number {
   if (depth < templateDepthMax) return depth + 1;
-  throw new Mistake(`the template is nested more than ${templateDepthMax} levels deep`);
+  throw new TemplateError(`the template is nested more than ${templateDepthMax} levels deep`);
 }
 
 class BlockParser {
   readonly #tokens: readonly Token[];
   readonly #context: Context;
-  #at = 0;
+  #position = 0;
 
   constructor(tokens: readonly Token[], context: Context) {
     this.#tokens = tokens;
@@ -94,7 +101,7 @@ class BlockParser {
   nodes(stops: readonly string[], depth: number): Node[] {
     const nodes: Node[] = [];
     for (;;) {
-      const token = this.#tokens[this.#at++];
+      const token = this.#tokens[this.#position++];
       if (token === undefined) break;
       if ("text" in token) {
         nodes.push({ kind: "text", text: token.text });
@@ -102,50 +109,62 @@ class BlockParser {
       }
       const word = /^\S*/.exec(token.action)?.[0] ?? "";
       if (stops.includes(word)) return nodes;
-      nodes.push(placed(token, () => this.#action(token, word, depth)));
+      nodes.push(withLocation(token, () => this.#action(token, word, depth)));
     }
-    if (stops.length > 0) throw new Mistake("unexpected EOF");
+    if (stops.length > 0) throw new TemplateError("unexpected EOF");
     return nodes;
   }
 
-  #action(place: Place, word: string, depth: number): Node {
-    const { action } = place;
-    if (word === "end" || word === "else") throw new Mistake(`unexpected {{${word}}}`);
+  #action(location: ActionLocation, word: string, depth: number): Node {
+    const { action } = location;
+    if (word === "end" || word === "else") throw new TemplateError(`unexpected {{${word}}}`);
     if (word === "if" || word === "with" || word === "range") {
-      return this.#block(word, place, action.slice(word.length).trim(), deeper(depth));
+      return this.#block(word, location, action.slice(word.length).trim(), incrementDepth(depth));
     }
     const [, name, value] = /^(\$\w+)\s*:?=\s*(\S.*)$/s.exec(action) ?? [];
     const expression = parseExpression(value ?? action, this.#context, depth);
     return name === undefined
-      ? { kind: "print", place, expression }
-      : { kind: "set", place, name, expression };
+      ? { kind: "print", place: location, expression }
+      : { kind: "set", place: location, name, expression };
   }
 
-  #block(kind: "if" | "with" | "range", place: Place, head: string, depth: number): Node {
+  #block(
+    kind: "if" | "with" | "range",
+    location: ActionLocation,
+    head: string,
+    depth: number,
+  ): Node {
     const body = this.nodes(["end", "else"], depth);
-    const stop = this.#tokens[this.#at - 1];
-    const closer = stop !== undefined && "action" in stop ? stop.action : "end";
+    const stop = this.#tokens[this.#position - 1];
+    const closingAction = stop !== undefined && "action" in stop ? stop.action : "end";
     let otherwise: Node[] = [];
-    if (closer.startsWith("else")) {
-      const [, chained, condition] = /^else\s+(if|with)\s+(\S.*)$/s.exec(closer) ?? [];
+    if (closingAction.startsWith("else")) {
+      const [, chained, condition] = /^else\s+(if|with)\s+(\S.*)$/s.exec(closingAction) ?? [];
       otherwise =
         condition === undefined
           ? this.nodes(["end"], depth)
-          : [this.#block(chained === "with" ? "with" : "if", place, condition, deeper(depth))];
+          : [
+              this.#block(
+                chained === "with" ? "with" : "if",
+                location,
+                condition,
+                incrementDepth(depth),
+              ),
+            ];
     }
-    const named =
+    const rangeVariables =
       kind === "range" ? /^(\$\w+)(?:\s*,\s*(\$\w+))?\s*:=\s*(\S.*)$/s.exec(head) : null;
-    const expression = parseExpression(named?.[3] ?? head, this.#context, depth);
-    if (kind !== "range") return { kind, place, expression, body, otherwise };
-    const names = [named?.[1], named?.[2]].filter((name) => name !== undefined);
-    return { kind, place, names, expression, body, otherwise };
+    const expression = parseExpression(rangeVariables?.[3] ?? head, this.#context, depth);
+    if (kind !== "range") return { kind, place: location, expression, body, otherwise };
+    const names = [rangeVariables?.[1], rangeVariables?.[2]].filter((name) => name !== undefined);
+    return { kind, place: location, names, expression, body, otherwise };
   }
 }
 
 function parseExpression(text: string, context: Context, depth: number): Expression {
   const parser = new ExpressionParser(text, context);
   const expression = parser.pipeline(depth);
-  if (parser.next() !== undefined) throw new Mistake("unexpected right paren");
+  if (parser.next() !== undefined) throw new TemplateError("unexpected right paren");
   return expression;
 }
 
@@ -153,7 +172,7 @@ class ExpressionParser {
   readonly #text: string;
   readonly #words: readonly string[];
   readonly #functions: object;
-  #at = 0;
+  #position = 0;
 
   constructor(text: string, { functions, steps }: Context) {
     this.#text = text;
@@ -162,50 +181,51 @@ class ExpressionParser {
   }
 
   next(): string | undefined {
-    return this.#words[this.#at++];
+    return this.#words[this.#position++];
   }
 
   /** Reads commands up to a closing parenthesis or the end. Each result is the last argument of the next command. */
   pipeline(outerDepth: number): Expression {
     let depth = outerDepth;
     let result = this.#command(depth);
-    while (this.#words[this.#at] === "|") {
-      this.#at += 1;
-      depth = deeper(depth);
+    while (this.#words[this.#position] === "|") {
+      this.#position += 1;
+      depth = incrementDepth(depth);
       const stage = this.#command(depth);
       if (stage.kind !== "call") {
-        const shown = JSON.stringify(abbreviate(this.#text));
-        throw new Mistake(`${shown}: only a function can follow a pipe`);
+        const quoted = JSON.stringify(abbreviate(this.#text));
+        throw new TemplateError(`${quoted}: only a function can follow a pipe`);
       }
       result = { ...stage, args: [...stage.args, result] };
     }
-    // The first command ends up below all later stages, so the depth of the result is checked too.
-    if (outerDepth + heightOf(result) > templateDepthMax) deeper(templateDepthMax);
+    // The first command becomes the deepest node of the tree, so the height of the result is
+    // checked too.
+    if (outerDepth + expressionHeight(result) > templateDepthMax) incrementDepth(templateDepthMax);
     return result;
   }
 
   #command(depth: number): Expression {
-    const firstWord = this.#words[this.#at];
+    const firstWord = this.#words[this.#position];
     const terms: Expression[] = [];
     for (;;) {
-      const word = this.#words[this.#at];
+      const word = this.#words[this.#position];
       if (word === undefined || word === "|" || word === ")") break;
-      this.#at += 1;
-      terms.push(word === "(" ? this.#parenthesized(deeper(depth)) : this.#term(word));
+      this.#position += 1;
+      terms.push(word === "(" ? this.#parenthesized(incrementDepth(depth)) : this.#term(word));
     }
     const [first, ...args] = terms;
-    if (first === undefined) throw new Mistake("missing value for command");
+    if (first === undefined) throw new TemplateError("missing value for command");
     if (args.length === 0) return first;
     if (first.kind === "call" && firstWord !== "(") return { ...first, args };
-    throw new Mistake(`can't give argument to non-function ${firstWord}`);
+    throw new TemplateError(`can't give argument to non-function ${firstWord}`);
   }
 
   #parenthesized(depth: number): Expression {
     const inner = this.pipeline(depth);
-    if (this.next() !== ")") throw new Mistake("unclosed left paren");
-    const field = this.#words[this.#at] ?? "";
+    if (this.next() !== ")") throw new TemplateError("unclosed left paren");
+    const field = this.#words[this.#position] ?? "";
     if (!field.startsWith(".") || field.length === 1) return inner;
-    this.#at += 1;
+    this.#position += 1;
     return { kind: "field", from: inner, path: field.slice(1).split(".") };
   }
 
@@ -223,20 +243,20 @@ class ExpressionParser {
     if (word === "true" || word === "false") return { kind: "value", value: word === "true" };
     if (word === "nil") return { kind: "value", value: null };
     if (Object.hasOwn(this.#functions, word)) return { kind: "call", name: word, args: [] };
-    throw new Mistake(`function ${JSON.stringify(abbreviate(word))} not defined`);
+    throw new TemplateError(`function ${JSON.stringify(abbreviate(word))} not defined`);
   }
 }
 
 const heights = new WeakMap<Expression, number>();
 
 /** Returns the number of levels below an expression. Each expression is measured once. */
-function heightOf(expression: Expression): number {
+function expressionHeight(expression: Expression): number {
   const from = expression.kind === "field" && expression.from !== null ? [expression.from] : [];
   const children = expression.kind === "call" ? expression.args : from;
   if (children.length === 0) return 0;
   const height =
     heights.get(expression) ??
-    1 + children.reduce((highest, child) => Math.max(highest, heightOf(child)), 0);
+    1 + children.reduce((highest, child) => Math.max(highest, expressionHeight(child)), 0);
   heights.set(expression, height);
   return height;
 }
@@ -248,7 +268,8 @@ function lex(text: string, steps: WorkBudget): string[] {
   for (let at = 0; at < text.length; at = wordPattern.lastIndex) {
     wordPattern.lastIndex = at;
     const word = wordPattern.exec(text)?.[0];
-    if (word === undefined) throw new Mistake(`unexpected ${JSON.stringify(text[at])} in operand`);
+    if (word === undefined)
+      throw new TemplateError(`unexpected ${JSON.stringify(text[at])} in operand`);
     if (word.trim() === "") continue;
     steps.spend(1);
     words.push(word);
@@ -260,6 +281,6 @@ function unquote(literal: string): string {
   try {
     return String(JSON.parse(literal));
   } catch {
-    throw new Mistake(`invalid syntax: ${abbreviate(literal)}`);
+    throw new TemplateError(`invalid syntax: ${abbreviate(literal)}`);
   }
 }

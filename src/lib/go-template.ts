@@ -1,12 +1,14 @@
 /**
- * Go's text/template, as far as it is used with Docker: fields, pipelines, variables, if, range, with, and `{{-` trimming.
+ * The subset of Go's text/template that is used with Docker: fields, pipelines, variables, if,
+ * range, with, and `{{-` trimming.
  *
- * A template is parsed once and then run with values. Its dialect defines the fields of a value and the functions.
+ * A template is parsed once and then run with values. Its dialect defines field access and the
+ * available functions.
  */
 import { abbreviate } from "./abbreviate.ts";
-import { Mistake, type Place, type TemplateBudget } from "./go-template-limits.ts";
-import { type Expression, type Node, parseTemplate, placed } from "./go-template-parser.ts";
-import { entriesOf, isTrue, show } from "./go-values.ts";
+import { type ActionLocation, type TemplateBudget, TemplateError } from "./go-template-limits.ts";
+import { type Expression, type Node, parseTemplate, withLocation } from "./go-template-parser.ts";
+import { formatGoValue, isTrue, rangeEntries } from "./go-values.ts";
 
 export type Template = (value: unknown) => string;
 export type TemplateFunction = (...args: readonly unknown[]) => unknown;
@@ -15,11 +17,14 @@ export interface Dialect {
   /** The template's name in messages: `template: NAME:1:2: …`. */
   readonly name: string;
   readonly functions: Readonly<Record<string, TemplateFunction>>;
-  /** Returns the field or key `name` of a value. Throws a Mistake if there can be none. */
-  readonly fieldOf: (value: unknown, name: string) => unknown;
+  /**
+   * Returns the field or key `name` of a value. Throws a TemplateError if the value cannot have
+   * that field.
+   */
+  readonly getField: (value: unknown, name: string) => unknown;
   /** Creates the error that the user gets for a template that cannot be parsed or run. */
-  readonly errorOf: (text: string) => Error;
-  /** Parsing and every run spend from this budget. */
+  readonly createError: (text: string) => Error;
+  /** The budget that is charged for parsing and for every run. */
   readonly budget: TemplateBudget;
 }
 
@@ -29,24 +34,27 @@ interface Scope {
   readonly variables: Map<string, unknown>;
 }
 
-/** Most arguments of one function call; they are passed on the stack. */
+/**
+ * Maximum number of arguments in one function call. It is limited because arguments are passed on
+ * the stack.
+ */
 const argumentsMax = 10_000;
 
-/** Parses a template. Parsing and running both throw the error that `errorOf` creates. */
-export function readTemplate(text: string, dialect: Dialect): Template {
-  const { name, errorOf, functions, budget } = dialect;
-  const nodes = reporting(
+/** Parses a template. Parsing and running both throw the error that `createError` returns. */
+export function compileTemplate(text: string, dialect: Dialect): Template {
+  const { name, createError: errorOf, functions, budget } = dialect;
+  const nodes = mapTemplateErrors(
     () => parseTemplate(text, { functions, steps: budget.steps }),
-    ({ message, place }) =>
-      errorOf(`template: ${name}:${positionOf(text, place).line}: ${message}`),
+    ({ message, place: location }) =>
+      errorOf(`template: ${name}:${lineAndColumn(text, location).line}: ${message}`),
   );
   return (value) =>
-    reporting(
+    mapTemplateErrors(
       () => run(nodes, { dialect, dot: value, variables: new Map([["$", value]]) }),
-      ({ message, place }) => {
-        if (place === null) return errorOf(`template: ${name}: ${message}`);
-        const { line, column } = positionOf(text, place);
-        const action = abbreviate(place.action);
+      ({ message, place: location }) => {
+        if (location === null) return errorOf(`template: ${name}: ${message}`);
+        const { line, column } = lineAndColumn(text, location);
+        const action = abbreviate(location.action);
         return errorOf(
           `template: ${name}:${line}:${column}: executing "${name}" at <${action}>: ${message}`,
         );
@@ -54,16 +62,19 @@ export function readTemplate(text: string, dialect: Dialect): Template {
     );
 }
 
-function reporting<T>(work: () => T, errorOf: (mistake: Mistake) => Error): T {
+function mapTemplateErrors<T>(work: () => T, createError: (error: TemplateError) => Error): T {
   try {
     return work();
   } catch (error) {
-    throw error instanceof Mistake ? errorOf(error) : error;
+    throw error instanceof TemplateError ? createError(error) : error;
   }
 }
 
-function positionOf(text: string, place: Place | null): { line: number; column: number } {
-  const lines = text.slice(0, place?.offset ?? 0).split("\n");
+function lineAndColumn(
+  text: string,
+  location: ActionLocation | null,
+): { line: number; column: number } {
+  const lines = text.slice(0, location?.offset ?? 0).split("\n");
   return { line: lines.length, column: lines.at(-1)?.length ?? 0 };
 }
 
@@ -75,16 +86,16 @@ function run(nodes: readonly Node[], scope: Scope): string {
 
 function runNode(node: Node, scope: Scope): string {
   const { budget } = scope.dialect;
-  if (node.kind === "text") return counted(node.text, budget);
-  const result = placed(node.place, () => evaluate(node.expression, scope));
+  if (node.kind === "text") return chargeBudget(node.text, budget);
+  const result = withLocation(node.place, () => evaluate(node.expression, scope));
   if (node.kind === "set") {
     scope.variables.set(node.name, result);
     return "";
   }
-  counted(result, budget);
+  chargeBudget(result, budget);
   switch (node.kind) {
     case "print":
-      return show(result);
+      return formatGoValue(result);
     case "if":
       return run(isTrue(result) ? node.body : node.otherwise, scope);
     case "with":
@@ -92,7 +103,7 @@ function runNode(node: Node, scope: Scope): string {
         ? run(node.body, { ...scope, dot: result })
         : run(node.otherwise, scope);
     case "range": {
-      const entries = entriesOf(result);
+      const entries = rangeEntries(result);
       if (entries.length === 0) return run(node.otherwise, scope);
       const [first, second] = node.names;
       let text = "";
@@ -111,14 +122,14 @@ function runNode(node: Node, scope: Scope): string {
 }
 
 function evaluate(expression: Expression, scope: Scope): unknown {
-  const { budget, fieldOf, functions } = scope.dialect;
+  const { budget, getField: fieldOf, functions } = scope.dialect;
   budget.steps.spend(expression.kind === "field" ? Math.max(1, expression.path.length) : 1);
   switch (expression.kind) {
     case "value":
       return expression.value;
     case "variable":
       if (!scope.variables.has(expression.name))
-        throw new Mistake(`undefined variable ${JSON.stringify(expression.name)}`);
+        throw new TemplateError(`undefined variable ${JSON.stringify(expression.name)}`);
       return scope.variables.get(expression.name);
     case "field": {
       let value = expression.from === null ? scope.dot : evaluate(expression.from, scope);
@@ -128,19 +139,19 @@ function evaluate(expression: Expression, scope: Scope): unknown {
     case "call": {
       const { name } = expression;
       const call = functions[name];
-      if (call === undefined) throw new Mistake(`function "${name}" not defined`);
+      if (call === undefined) throw new TemplateError(`function "${name}" not defined`);
       if (expression.args.length > argumentsMax) {
-        throw new Mistake(`${name} has more than ${argumentsMax} arguments`);
+        throw new TemplateError(`${name} has more than ${argumentsMax} arguments`);
       }
       const args = expression.args.map((arg) => evaluate(arg, scope));
       // `index` reads one entry of its map, so the size of the map does not count.
-      for (const arg of name === "index" ? args.slice(1) : args) counted(arg, budget);
+      for (const arg of name === "index" ? args.slice(1) : args) chargeBudget(arg, budget);
       try {
         const result = call(...args);
-        return typeof result === "string" ? counted(result, budget) : result;
+        return typeof result === "string" ? chargeBudget(result, budget) : result;
       } catch (error) {
-        if (!(error instanceof Mistake)) throw error;
-        throw new Mistake(`error calling ${name}: ${error.message}`);
+        if (!(error instanceof TemplateError)) throw error;
+        throw new TemplateError(`error calling ${name}: ${error.message}`);
       }
     }
     default:
@@ -148,14 +159,16 @@ function evaluate(expression: Expression, scope: Scope): unknown {
   }
 }
 
-/** Spends what it costs to print, sort or compare a value, and returns the value. */
-function counted<T>(value: T, budget: TemplateBudget): T {
+/**
+ * Charges the budget for the cost of printing, sorting or comparing a value, and returns the value.
+ */
+function chargeBudget<T>(value: T, budget: TemplateBudget): T {
   if (typeof value === "string") budget.output.spend(value.length);
   else if (typeof value === "object" && value !== null) {
     for (const [key, inner] of value instanceof Map ? value : Object.entries(value)) {
       budget.steps.spend(1);
-      counted(key, budget);
-      counted(inner, budget);
+      chargeBudget(key, budget);
+      chargeBudget(inner, budget);
     }
   }
   return value;

@@ -1,52 +1,63 @@
-/** Values as Go's templates see and print them, and the functions that every template has. Values are JSON; a Map is a map whatever its keys are. */
-import { Mistake, printfWidthMax } from "./go-template-limits.ts";
+/**
+ * Formats and evaluates values as Go templates do, and defines the built-in template functions.
+ * Values are JSON values or Maps. A Map is always treated as a Go map, never as a struct.
+ */
+import { printfWidthMax, TemplateError } from "./go-template-limits.ts";
 
-/** Most digits after the decimal point that `toFixed` writes. */
+/** Maximum number of decimal places that `toFixed` supports. */
 const precisionMax = 100;
 
-/** A value as Go's %v prints it. */
-export function show(value: unknown): string {
+/** Formats a value like Go's %v. */
+export function formatGoValue(value: unknown): string {
   if (value === null) return "<nil>";
   if (value === undefined) return "<no value>";
-  if (Array.isArray(value)) return `[${value.map(show).join(" ")}]`;
+  if (Array.isArray(value)) return `[${value.map(formatGoValue).join(" ")}]`;
   if (typeof value !== "object") return String(value);
-  if (!isMapLike(value)) return `{${Object.values(value).map(show).join(" ")}}`;
-  return `map[${entriesOf(value)
-    .map(([key, inner]) => `${String(key)}:${show(inner)}`)
+  if (!isMapLike(value)) return `{${Object.values(value).map(formatGoValue).join(" ")}}`;
+  return `map[${rangeEntries(value)
+    .map(([key, inner]) => `${String(key)}:${formatGoValue(inner)}`)
     .join(" ")}]`;
 }
 
-/** False for what Go calls empty. */
+/** Returns false for values that Go templates consider empty. */
 export function isTrue(value: unknown): boolean {
-  if (typeof value === "object" && value !== null) return entriesOf(value).length > 0;
+  if (typeof value === "object" && value !== null) return rangeEntries(value).length > 0;
   return Boolean(value);
 }
 
-/** The items that `range` iterates over: elements with their index, or a map's values by key. */
-export function entriesOf(value: unknown): readonly (readonly [unknown, unknown])[] {
+/**
+ * Returns the items that `range` iterates over: array elements with their index, or map entries
+ * sorted by key.
+ */
+export function rangeEntries(value: unknown): readonly (readonly [unknown, unknown])[] {
   if (Array.isArray(value)) return value.map((inner, at) => [at, inner] as const);
   if (typeof value !== "object" || value === null) return [];
   const entries = value instanceof Map ? [...value] : Object.entries(value);
   return entries.sort(([a], [b]) => (String(a) < String(b) ? -1 : 1));
 }
 
-/** Names with anything but Go field names in them are keys of a map, where an absent key is no error. */
+/**
+ * Returns whether a value is treated as a Go map rather than a struct. An object is a map if it is
+ * empty or has a key that is not an exported Go field name. In a map, a missing key is not an
+ * error.
+ */
 export function isMapLike(value: object): boolean {
   if (value instanceof Map) return true;
   const keys = Object.keys(value);
   return keys.length === 0 || keys.some((key) => !/^[A-Z]\w*$/.test(key));
 }
 
-/** Go's own functions, and docker's `join`. */
+/** Go's built-in template functions, and Docker's `join`. */
 export const goFunctions: Readonly<Record<string, (...args: readonly unknown[]) => unknown>> = {
-  len: (value) => (typeof value === "string" ? value.length : entriesOf(value).length),
-  index: (value, ...keys) => keys.reduce(elementOf, value),
-  join: (list, separator) => (Array.isArray(list) ? list.map(show).join(String(separator)) : ""),
-  print: (...values) => values.map(show).join(""),
-  println: (...values) => `${values.map(show).join(" ")}\n`,
+  len: (value) => (typeof value === "string" ? value.length : rangeEntries(value).length),
+  index: (value, ...keys) => keys.reduce(getElement, value),
+  join: (list, separator) =>
+    Array.isArray(list) ? list.map(formatGoValue).join(String(separator)) : "",
+  print: (...values) => values.map(formatGoValue).join(""),
+  println: (...values) => `${values.map(formatGoValue).join(" ")}\n`,
   printf: (format, ...values) => printf(String(format), values),
-  eq: (first, ...others) => others.map(show).includes(show(first)),
-  ne: (first, second) => show(first) !== show(second),
+  eq: (first, ...others) => others.map(formatGoValue).includes(formatGoValue(first)),
+  ne: (first, second) => formatGoValue(first) !== formatGoValue(second),
   lt: (first, second) => Number(first) < Number(second),
   le: (first, second) => Number(first) <= Number(second),
   gt: (first, second) => Number(first) > Number(second),
@@ -56,8 +67,8 @@ export const goFunctions: Readonly<Record<string, (...args: readonly unknown[]) 
   or: (...values) => values.find(isTrue) ?? values.at(-1),
 };
 
-function elementOf(value: unknown, key: unknown): unknown {
-  // A key that a map of texts lacks is the empty text.
+function getElement(value: unknown, key: unknown): unknown {
+  // A missing key in a string map yields the empty string.
   if (value instanceof Map) return value.get(key) ?? "";
   return (value as Record<string, unknown> | null | undefined)?.[String(key)];
 }
@@ -72,19 +83,19 @@ function printf(format: string, values: readonly unknown[]): string {
       const size = Number(width) || 0;
       widths += Math.abs(size);
       if (widths > printfWidthMax) {
-        throw new Mistake(`the widths add up to more than ${printfWidthMax} characters`);
+        throw new TemplateError(`the widths add up to more than ${printfWidthMax} characters`);
       }
       if (verb === "f" && Number(digits) > precisionMax) {
-        throw new Mistake(`the precision is more than ${precisionMax} digits`);
+        throw new TemplateError(`the precision is more than ${precisionMax} digits`);
       }
       const value = values[next];
       next += 1;
       const text =
         verb === "q"
-          ? JSON.stringify(show(value))
+          ? JSON.stringify(formatGoValue(value))
           : verb === "f"
             ? Number(value).toFixed(Number(digits ?? 6))
-            : show(value);
+            : formatGoValue(value);
       return size < 0 ? text.padEnd(-size) : text.padStart(size);
     },
   );

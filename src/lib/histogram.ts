@@ -1,13 +1,16 @@
-/** Counts values by size: how many were at most each bound, and their sum. */
+/** A histogram that counts observations in buckets and tracks their sum. */
 
-/** Prometheus' own default bounds, in seconds. */
+/** The default bucket bounds of Prometheus, in seconds. */
 export const secondsBounds: readonly number[] = [
   0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ];
 
 export class Histogram {
   readonly bounds: readonly number[];
-  /** Values for each bound that are above the bound before it; those above all bounds come last. */
+  /**
+   * The number of observations in each bucket (not cumulative). The last element counts values
+   * above the highest bound.
+   */
   readonly counts: number[];
   sum = 0;
 
@@ -17,9 +20,9 @@ export class Histogram {
   }
 
   observe(value: number): void {
-    const at = this.bounds.findIndex((bound) => value <= bound);
-    const place = at < 0 ? this.bounds.length : at;
-    this.counts[place] = (this.counts[place] ?? 0) + 1;
+    const index = this.bounds.findIndex((bound) => value <= bound);
+    const bucket = index < 0 ? this.bounds.length : index;
+    this.counts[bucket] = (this.counts[bucket] ?? 0) + 1;
     this.sum += value;
   }
 }

@@ -1,15 +1,15 @@
-/** IPv4 text and blocks, by tables and round trips. */
+/** Tests the parsing and formatting of IPv4 addresses and CIDR blocks. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
+  blockSize,
   contains,
   formatCidr,
   formatIpv4,
-  lastOf,
+  lastAddress,
   overlaps,
   parseCidr,
   parseIpv4,
-  sizeOf,
 } from "./ipv4.ts";
 
 test.each<[string, number | null]>([
@@ -28,7 +28,7 @@ test.each<[string, number | null]>([
   expect(parseIpv4(text)).toBe(expected);
 });
 
-test("every address survives its text", () => {
+test("formatting and parsing an address returns the same address", () => {
   fc.assert(
     fc.property(fc.nat(0xffff_ffff), (address) => {
       expect(parseIpv4(formatIpv4(address))).toBe(address);
@@ -46,12 +46,12 @@ test.each<[string, string | null]>([
   ["1.2.3.4/a", null],
   ["1.2.3.4", null],
   ["1.2.3.4/8/8", null],
-])("parseCidr(%j) lies in %s", (text, block) => {
+])("parseCidr(%j) returns the block %s", (text, block) => {
   const parsed = parseCidr(text);
   expect(parsed === null ? null : formatCidr(parsed.block)).toBe(block);
 });
 
-test("blocks overlap exactly when one holds the other's first address", () => {
+test("blocks overlap if and only if one contains the other's first address", () => {
   const cidr = fc
     .tuple(fc.nat(0xffff_ffff), fc.integer({ min: 0, max: 32 }))
     .map(([address, length]) => parseCidr(`${formatIpv4(address)}/${length}`));
@@ -61,7 +61,7 @@ test("blocks overlap exactly when one holds the other's first address", () => {
       expect(overlaps(a.block, b.block)).toBe(
         contains(a.block, b.block.base) || contains(b.block, a.block.base),
       );
-      expect(lastOf(a.block) - a.block.base + 1).toBe(sizeOf(a.block));
+      expect(lastAddress(a.block) - a.block.base + 1).toBe(blockSize(a.block));
       expect(contains(a.block, a.address)).toBe(true);
     }),
   );

@@ -5,14 +5,17 @@ export type Ipv4 = number;
 
 /** A block of addresses. */
 export interface Cidr {
-  /** Its first address: the bits behind the prefix are zero. */
+  /** The first address of the block. Its host bits are zero. */
   readonly base: Ipv4;
   readonly prefixLength: number;
 }
 
 const octet = /^(0|[1-9]\d{0,2})$/;
 
-/** The address of dotted text; null when it is none. Octets with leading zeros are refused, as Go's net.ParseIP does. */
+/**
+ * Parses a dotted-decimal address, or returns null if it is invalid. Like Go's net.ParseIP, it
+ * rejects octets with leading zeros.
+ */
 export function parseIpv4(text: string): Ipv4 | null {
   const parts = text.split(".");
   if (parts.length !== 4) return null;
@@ -26,49 +29,52 @@ export function parseIpv4(text: string): Ipv4 | null {
   return address;
 }
 
-/** Dotted text of an address. */
+/** Formats an address in dotted-decimal notation. */
 export function formatIpv4(address: Ipv4): string {
   return [24, 16, 8, 0].map((shift) => (address >>> shift) & 0xff).join(".");
 }
 
-/** The address and the block of `a.b.c.d/n` (10.0.1.5/24 lies in 10.0.1.0/24); null when the text is none. */
+/**
+ * Parses `a.b.c.d/n` into the address and its block (10.0.1.5/24 is in 10.0.1.0/24). Returns null
+ * if the text is invalid.
+ */
 export function parseCidr(text: string): { readonly address: Ipv4; readonly block: Cidr } | null {
-  const [before, after, more] = text.split("/");
-  if (before === undefined || after === undefined || more !== undefined) return null;
-  const address = parseIpv4(before);
-  if (address === null || !octet.test(after)) return null;
-  const prefixLength = Number(after);
+  const [addressText, prefixText, extra] = text.split("/");
+  if (addressText === undefined || prefixText === undefined || extra !== undefined) return null;
+  const address = parseIpv4(addressText);
+  if (address === null || !octet.test(prefixText)) return null;
+  const prefixLength = Number(prefixText);
   if (prefixLength > 32) return null;
-  return { address, block: blockAround(address, prefixLength) };
+  return { address, block: containingBlock(address, prefixLength) };
 }
 
-/** `base/n`. */
+/** Formats a block in CIDR notation. */
 export function formatCidr(block: Cidr): string {
   return `${formatIpv4(block.base)}/${block.prefixLength}`;
 }
 
-/** The block of that length in which the address lies. */
-function blockAround(address: Ipv4, prefixLength: number): Cidr {
+/** Returns the block with the given prefix length that contains the address. */
+function containingBlock(address: Ipv4, prefixLength: number): Cidr {
   const size = 2 ** (32 - prefixLength);
   return { base: address - (address % size), prefixLength };
 }
 
-/** How many addresses a block has, its first and last ones included. */
-export function sizeOf(block: Cidr): number {
+/** Returns the number of addresses in a block, including the network and broadcast addresses. */
+export function blockSize(block: Cidr): number {
   return 2 ** (32 - block.prefixLength);
 }
 
-/** The last address of a block: its broadcast address. */
-export function lastOf(block: Cidr): Ipv4 {
-  return block.base + sizeOf(block) - 1;
+/** Returns the last address of a block, which is its broadcast address. */
+export function lastAddress(block: Cidr): Ipv4 {
+  return block.base + blockSize(block) - 1;
 }
 
-/** True when the address lies in the block. */
+/** Returns whether the block contains the address. */
 export function contains(block: Cidr, address: Ipv4): boolean {
-  return address >= block.base && address <= lastOf(block);
+  return address >= block.base && address <= lastAddress(block);
 }
 
 /** True when the blocks share an address. */
 export function overlaps(a: Cidr, b: Cidr): boolean {
-  return a.base <= lastOf(b) && b.base <= lastOf(a);
+  return a.base <= lastAddress(b) && b.base <= lastAddress(a);
 }

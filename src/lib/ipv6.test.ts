@@ -12,7 +12,7 @@ test.each([
   ["10:0:0:0:0:0:0:0", "10::"],
   ["1:2:3:4:5:6:7::", "1:2:3:4:5:6:7:0"],
   ["0:0:1::", "0:0:1::"],
-])("%s is written %s", (text, written) => {
+])("%s is formatted as %s", (text, written) => {
   expect(formatIpv6(parseIpv6(text) ?? -1n)).toBe(written);
 });
 
@@ -28,11 +28,11 @@ test.each([
   "fe80::1%eth0",
   "10.0.0.1",
   "1:2:3:4:5:6:7:8::",
-])("%j is no address", (text) => {
+])("%j is not a valid address", (text) => {
   expect(parseIpv6(text)).toBeNull();
 });
 
-test("blocks", () => {
+test("parses and compares CIDR blocks", () => {
   const [wide, narrow, other] = ["fd00::5/64", "fd00::100/120", "fd01::/64"].map((text) => {
     const block = parseCidr6(text)?.block;
     if (block === undefined) throw new Error(text);

@@ -5,14 +5,17 @@ export type Ipv6 = bigint;
 
 /** A block of addresses. */
 export interface Cidr6 {
-  /** Its first address: the bits behind the prefix are zero. */
+  /** The first address of the block. Its host bits are zero. */
   readonly base: Ipv6;
   readonly prefixLength: number;
 }
 
 const groupCount = 8;
 
-/** The address of text such as `fd00::2`; null when it is none. Neither zones nor IPv4 at its end are read. */
+/**
+ * Parses an address such as `fd00::2`, or returns null if it is invalid. Zones and embedded IPv4
+ * addresses are not supported.
+ */
 export function parseIpv6(text: string): Ipv6 | null {
   const halves = text.split("::");
   if (halves.length > 2) return null;
@@ -27,12 +30,12 @@ export function parseIpv6(text: string): Ipv6 | null {
   return address;
 }
 
-/** The text of an address as RFC 5952 has it: its longest run of zeros is left out. */
+/** Formats an address according to RFC 5952, which omits the longest run of zero groups. */
 export function formatIpv6(address: Ipv6): string {
   const groups = Array.from({ length: groupCount }, (_, at) =>
     ((address >> BigInt(16 * (groupCount - 1 - at))) & 0xffffn).toString(16),
   );
-  // A single zero is written.
+  // A single zero group is not compressed.
   let [first, length] = [0, 1];
   for (let at = 0; at < groupCount; at++) {
     let end = at;
@@ -43,31 +46,39 @@ export function formatIpv6(address: Ipv6): string {
   return `${groups.slice(0, first).join(":")}::${groups.slice(first + length).join(":")}`;
 }
 
-/** The address and the block of `fd00::2/64`; null when the text is none. */
+/**
+ * Parses text such as `fd00::2/64` into the address and its block. Returns null if the text is
+ * invalid.
+ */
 export function parseCidr6(text: string): { readonly address: Ipv6; readonly block: Cidr6 } | null {
-  const [before = "", after = "", more] = text.split("/");
-  const address = parseIpv6(before);
-  const prefixLength = Number(after);
-  if (address === null || more !== undefined || !/^\d{1,3}$/.test(after) || prefixLength > 128) {
+  const [addressText = "", prefixText = "", extra] = text.split("/");
+  const address = parseIpv6(addressText);
+  const prefixLength = Number(prefixText);
+  if (
+    address === null ||
+    extra !== undefined ||
+    !/^\d{1,3}$/.test(prefixText) ||
+    prefixLength > 128
+  ) {
     return null;
   }
-  const size = sizeOf6({ prefixLength });
+  const size = blockSize6({ prefixLength });
   return { address, block: { base: address - (address % size), prefixLength } };
 }
 
-/** `base/n`. */
+/** Formats a block in CIDR notation. */
 export function formatCidr6({ base, prefixLength }: Cidr6): string {
   return `${formatIpv6(base)}/${prefixLength}`;
 }
 
-/** How many addresses a block has. */
-export function sizeOf6({ prefixLength }: Pick<Cidr6, "prefixLength">): bigint {
+/** Returns the number of addresses in a block. */
+export function blockSize6({ prefixLength }: Pick<Cidr6, "prefixLength">): bigint {
   return 1n << BigInt(128 - prefixLength);
 }
 
-/** True when the address lies in the block. */
+/** Returns whether the block contains the address. */
 export function contains6(block: Cidr6, address: Ipv6): boolean {
-  return address >= block.base && address < block.base + sizeOf6(block);
+  return address >= block.base && address < block.base + blockSize6(block);
 }
 
 /** True when the blocks share an address. */

@@ -1,4 +1,7 @@
-/** Goal: only the structure of a JSON text counts towards its limits, in text and in bytes. */
+/**
+ * Checks that only the structure of a JSON document counts toward the limits, for both strings and
+ * bytes.
+ */
 import { expect, test } from "vitest";
 import { checkJsonLimits, jsonDepthMax, jsonValuesMax } from "./json-limits.ts";
 

@@ -1,13 +1,22 @@
-/** Limits on the shape of JSON from outside. They are checked before parsing, in one pass over the text. */
+/**
+ * Limits on the structure of untrusted JSON. They are checked before parsing, in one pass over the
+ * text.
+ */
 import { failure } from "./errors.ts";
 
-/** Deepest nesting of arrays and objects. Deeper values overflow the stack of code that visits them. */
+/**
+ * Maximum nesting depth of arrays and objects. Deeper values would overflow the stack in recursive
+ * code.
+ */
 export const jsonDepthMax = 100;
-/** Most array elements and object members in one document. */
+/** Maximum number of array elements and object members in one document. */
 export const jsonValuesMax = 300_000;
 
-/** Throws ShoalError("invalid") if the text or its UTF-8 bytes exceed a limit. `what` names the document. */
-export function checkJsonLimits(json: string | Uint8Array, what: string): void {
+/**
+ * Throws ShoalError("invalid") if the JSON exceeds a limit. `description` names the document in the
+ * error.
+ */
+export function checkJsonLimits(json: string | Uint8Array, description: string): void {
   const codeAt =
     typeof json === "string" ? (at: number) => json.charCodeAt(at) : (at: number) => json[at];
   let depth = 0;
@@ -21,16 +30,19 @@ export function checkJsonLimits(json: string | Uint8Array, what: string): void {
     } else if (code === quote) inString = true;
     else if (code === closeBracket || code === closeBrace) depth--;
     else if ((code === openBracket || code === openBrace) && ++depth > jsonDepthMax) {
-      throw failure("invalid", `${what} is nested more than ${jsonDepthMax} levels deep`);
+      throw failure("invalid", `${description} is nested more than ${jsonDepthMax} levels deep`);
     } else if (code === comma && ++values > jsonValuesMax) {
-      throw failure("invalid", `${what} has more than ${jsonValuesMax} values`);
+      throw failure("invalid", `${description} has more than ${jsonValuesMax} values`);
     }
   }
 }
 
-/** `JSON.parse` within the limits. Throws ShoalError("invalid") past a limit, and SyntaxError for invalid JSON. */
-export function parseLimitedJson(text: string, what: string): unknown {
-  checkJsonLimits(text, what);
+/**
+ * Checks the limits and then calls `JSON.parse`. Throws ShoalError("invalid") if a limit is
+ * exceeded, and SyntaxError for invalid JSON.
+ */
+export function parseLimitedJson(text: string, description: string): unknown {
+  checkJsonLimits(text, description);
   return JSON.parse(text);
 }
 

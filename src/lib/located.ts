@@ -1,6 +1,6 @@
-/** Values of a text with the lines where they stand, so that whoever refuses one can say where. */
+/** A parsed value with its line number, so that validation errors can point to the line. */
 export interface Located {
-  /** From 1; of a map's entry the line of its key. */
+  /** The line number, starting at 1. For a map entry, this is the line of the key. */
   readonly line: number;
   readonly value:
     | string

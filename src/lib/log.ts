@@ -1,14 +1,17 @@
-/** Structured logging as a contract; io/host/pino-log.ts writes it. Fields first, message second, as pino has it. */
+/**
+ * The interface for structured logging, implemented in io/host/pino-log.ts. As in pino, the fields
+ * come before the message.
+ */
 export interface Log {
   debug(fields: Readonly<Record<string, unknown>>, message: string): void;
   info(fields: Readonly<Record<string, unknown>>, message: string): void;
   warn(fields: Readonly<Record<string, unknown>>, message: string): void;
   error(fields: Readonly<Record<string, unknown>>, message: string): void;
-  /** A log whose lines all carry `fields`. */
+  /** Returns a logger that adds `fields` to every line. */
   child(fields: Readonly<Record<string, unknown>>): Log;
 }
 
-/** A log that keeps nothing: for pure tests and the simulator. */
+/** A logger that discards everything, for unit tests and the simulator. */
 export const silentLog: Log = {
   debug: () => {},
   info: () => {},

@@ -1,7 +1,15 @@
-/** The only source of chance: seeded in the simulator, seeded from the OS in production (io/host/system-random.ts). */
+/**
+ * The only source of randomness. The simulator uses a fixed seed, and production code seeds it from
+ * the OS (io/host/system-random.ts).
+ */
 export interface Random {
-  /** A uniform integer in [0, limit). `limit` is a positive safe integer. */
+  /**
+   * Returns a uniformly distributed integer in [0, limit). `limit` must be a positive safe integer.
+   */
   below(limit: number): number;
-  /** A fresh object id: 25 characters of base 36, about 129 random bits (as swarmkit's identity package). */
+  /**
+   * Returns a new object ID: 25 base-36 characters, or about 129 random bits, as in swarmkit's
+   * identity package.
+   */
   id(): string;
 }

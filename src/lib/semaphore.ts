@@ -1,4 +1,4 @@
-/** A FIFO semaphore: bounds how many pieces of work run at once. */
+/** A FIFO semaphore that limits the number of concurrent operations. */
 import { assert } from "./assert.ts";
 
 export class Semaphore {
@@ -6,7 +6,7 @@ export class Semaphore {
   readonly #waiting: (() => void)[] = [];
 
   constructor(count: number) {
-    assert(count > 0, "a semaphore lets some work run");
+    assert(count > 0, "a semaphore has at least one permit");
     this.#free = count;
   }
 
@@ -14,7 +14,7 @@ export class Semaphore {
     return this.#free === 0;
   }
 
-  /** Runs `work` once fewer than `count` others run. */
+  /** Acquires a permit, runs `work` and releases the permit. */
   async run<T>(work: () => Promise<T>): Promise<T> {
     const release = await this.acquire();
     try {
@@ -24,11 +24,14 @@ export class Semaphore {
     }
   }
 
-  /** Resolves with the function that releases it, which may be called again. Rejects when `signal` aborts the wait. */
+  /**
+   * Resolves with an idempotent function that releases the permit. Rejects if `signal` aborts the
+   * wait.
+   */
   async acquire(signal: AbortSignal | null = null): Promise<() => void> {
     signal?.throwIfAborted();
     if (this.#free > 0) this.#free--;
-    else await this.#turn(signal);
+    else await this.#waitForPermit(signal);
     let released = false;
     return () => {
       if (released) return;
@@ -39,18 +42,18 @@ export class Semaphore {
     };
   }
 
-  #turn(signal: AbortSignal | null): Promise<void> {
+  #waitForPermit(signal: AbortSignal | null): Promise<void> {
     return new Promise((resolve, reject) => {
-      const leave = () => {
-        this.#waiting.splice(this.#waiting.indexOf(turn), 1);
+      const onAbort = () => {
+        this.#waiting.splice(this.#waiting.indexOf(grant), 1);
         reject(signal?.reason);
       };
-      const turn = () => {
-        signal?.removeEventListener("abort", leave);
+      const grant = () => {
+        signal?.removeEventListener("abort", onAbort);
         resolve();
       };
-      this.#waiting.push(turn);
-      signal?.addEventListener("abort", leave, { once: true });
+      this.#waiting.push(grant);
+      signal?.addEventListener("abort", onAbort, { once: true });
     });
   }
 }

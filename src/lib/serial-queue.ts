@@ -1,9 +1,9 @@
-/** Runs pieces of work one after the other, in the order in which they were requested. */
+/** Runs asynchronous operations one at a time, in the order in which they were queued. */
 
 export class SerialQueue {
   #last: Promise<unknown> = Promise.resolve();
 
-  /** Runs `work` when all before it is over, whether it succeeded or failed. */
+  /** Runs `work` after all earlier operations have succeeded or failed. */
   run<T>(work: () => Promise<T>): Promise<T> {
     const run = this.#last.then(work);
     this.#last = run.catch(() => {});

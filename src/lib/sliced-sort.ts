@@ -1,7 +1,7 @@
-/** Sorts long lists without holding the event loop. */
+/** Sorts long lists without blocking the event loop. */
 import type { TimeSlices } from "./time-slices.ts";
 
-/** Texts that are sorted in one call. */
+/** The maximum number of strings that are sorted without yielding. */
 const runLength = 4_096;
 
 /** Sorts like `toSorted()` without a comparator. */

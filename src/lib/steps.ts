@@ -1,6 +1,7 @@
 /**
  * Long computations in pure code are generators that yield where they can be paused. The caller
- * decides whether to run them at once (`finish`) or in slices (time-slices.ts, the controller loop).
+ * either runs them to completion (`finish`) or in time slices (time-slices.ts, the controller
+ * loop).
  */
 export type Steps<T = void> = Generator<undefined, T, undefined>;
 

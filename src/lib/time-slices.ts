@@ -1,7 +1,7 @@
 /** Splits long work into slices, so that the event loop serves other requests in between. */
 import type { Steps } from "./steps.ts";
 
-/** How long one slice may hold the event loop, in milliseconds. */
+/** How long one slice may block the event loop, in milliseconds. */
 const sliceMs = 10;
 
 /** Tracks the slices of one piece of work. A loop calls `if (slices.isOver()) await slices.next()`. */
@@ -36,10 +36,13 @@ export async function runInSlices<T>(steps: Steps<T>, signal?: AbortSignal): Pro
   }
 }
 
-/** All long work takes turns, one slice for each turn of the event loop, so that the slices of many requests do not add up. */
+/**
+ * The queue of paused work. Only one slice runs in each event loop iteration, so that the slices of
+ * many requests do not add up.
+ */
 const waiting: (() => void)[] = [];
 
-/** Resolves in a later turn of the event loop, after the work that was already waiting. */
+/** Resolves in a later event loop iteration, after the work that was already queued. */
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => {
     if (waiting.push(resolve) === 1) setImmediate(resumeFirst);

@@ -1,15 +1,18 @@
-/** The one value from which a daemon scales its timeouts towards other nodes. It adapts to how slow the daemon itself is. */
+/**
+ * The factor by which a daemon scales its timeouts for other nodes. The factor grows when the
+ * daemon itself is slow.
+ */
 import { after, type Clock, type InstantMs, monotonic } from "./clock.ts";
-import { normalDelayMs, Patience } from "./patience.ts";
+import { normalDelayMs, TimeoutMultiplier } from "./timeout-multiplier.ts";
 
-/** Period of the timer whose lateness shows that the process was stalled, in ms. */
+/** The interval of the timer that detects event loop stalls, in ms. */
 const probeMs = 200;
 
 export class Timeouts {
-  /** The least factor: the daemon's `--slowdown`. */
+  /** The minimum factor, set by the daemon's `--slowdown` flag. */
   readonly floor: number;
   readonly #clock: Clock;
-  readonly #patience = new Patience();
+  readonly #multiplier = new TimeoutMultiplier();
   #updatedAt: InstantMs;
   /** Null while the event loop is not watched. */
   #probeDueAt: InstantMs | null = null;
@@ -21,18 +24,21 @@ export class Timeouts {
     this.#updatedAt = this.#clock.now();
   }
 
-  /** The adaptive factor alone: 1 on a healthy node. */
+  /** The adaptive factor, ignoring `floor`. It is 1 on a healthy node. */
   get patience(): number {
     this.#update();
-    return this.#patience.factor;
+    return this.#multiplier.factor;
   }
 
-  /** The factor on timeouts now. */
+  /** The current factor for timeouts. */
   get factor(): number {
     return Math.max(this.floor, this.patience);
   }
 
-  /** Total time for which this process did not run. A peer's silence during that time says nothing about the peer. */
+  /**
+   * The total time for which this process was stalled. A peer that was silent during that time may
+   * still be healthy.
+   */
   get stalledMs(): number {
     this.#update();
     return this.#stalledMs;
@@ -47,7 +53,7 @@ export class Timeouts {
   noteDelay(delayMs: number): void {
     if (delayMs <= normalDelayMs) return;
     this.#update();
-    this.#patience.noteDelay(delayMs);
+    this.#multiplier.noteDelay(delayMs);
   }
 
   /** Measures stalls of the event loop until the returned function is called. */
@@ -65,16 +71,18 @@ export class Timeouts {
     };
   }
 
-  /** Every reader calls this, because after a stall another timer may fire before the probe. */
+  /**
+   * Every getter calls this method, because after a stall another timer may fire before the probe.
+   */
   #update(): void {
     const now = this.#clock.now();
     const lateMs = this.#probeDueAt === null ? 0 : now - this.#probeDueAt;
     const stallMs = lateMs > normalDelayMs ? lateMs : 0;
-    this.#patience.decay(now - this.#updatedAt - stallMs);
+    this.#multiplier.decay(now - this.#updatedAt - stallMs);
     this.#updatedAt = now;
     if (stallMs === 0) return;
     this.#probeDueAt = now;
     this.#stalledMs += stallMs;
-    this.#patience.noteDelay(stallMs);
+    this.#multiplier.noteDelay(stallMs);
   }
 }

@@ -1,11 +1,11 @@
-/** Goal: bounded and ordered work. How: pieces of work that end when the test says so. */
+/** Tests the semaphore and the serial queue with operations that the test completes manually. */
 import { expect, test } from "vitest";
 import { Semaphore } from "./semaphore.ts";
 import { SerialQueue } from "./serial-queue.ts";
 
 const settled = () => new Promise((resolve) => setImmediate(resolve));
 
-test("a semaphore lets the next one in, in order, and forgets one that gave up", async () => {
+test("a semaphore admits waiters in order and skips one that was aborted", async () => {
   const semaphore = new Semaphore(1);
   const entered: string[] = [];
   const first = await semaphore.acquire();
@@ -24,7 +24,7 @@ test("a semaphore lets the next one in, in order, and forgets one that gave up",
   expect(semaphore.full).toBe(false);
 });
 
-test("work of a serial queue waits for what was requested before it, also for what fails", async () => {
+test("a serial queue waits for earlier operations, including those that fail", async () => {
   const queue = new SerialQueue();
   const log: string[] = [];
   let fail: (error: Error) => void = () => {};

@@ -1,16 +1,19 @@
-/** Bounds the work that a user's input may cause. It counts steps, so the result does not depend on the machine's load. */
+/**
+ * Limits the work that user input can cause. It counts steps instead of time, so the result does
+ * not depend on the host's load.
+ */
 export class WorkBudget {
-  readonly #exceeded: () => Error;
-  #left: number;
+  readonly #createError: () => Error;
+  #remaining: number;
 
-  /** `exceeded` creates the error that is thrown when more than `steps` are spent. */
-  constructor(steps: number, exceeded: () => Error) {
-    this.#left = steps;
-    this.#exceeded = exceeded;
+  /** `createError` returns the error that is thrown when more than `steps` are spent. */
+  constructor(steps: number, createError: () => Error) {
+    this.#remaining = steps;
+    this.#createError = createError;
   }
 
   spend(steps: number): void {
-    this.#left -= steps;
-    if (this.#left < 0) throw this.#exceeded();
+    this.#remaining -= steps;
+    if (this.#remaining < 0) throw this.#createError();
   }
 }

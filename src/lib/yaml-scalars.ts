@@ -1,6 +1,6 @@
 /**
- * Plain YAML scalars as the Docker CLI resolves and prints them. Integers are bigints, so that they
- * keep all their digits and can be told from floats.
+ * Resolves and prints plain YAML scalars as the Docker CLI does. Integers are bigints, so that they
+ * keep all their digits and can be distinguished from floats.
  */
 
 /** An unquoted date or time. */
@@ -25,7 +25,10 @@ const keywordGroups: readonly (readonly [YamlScalar, readonly string[]])[] = [
 const keywords = new Map(
   keywordGroups.flatMap(([value, words]) => words.map((word) => [word, value] as const)),
 );
-/** Longer text is not parsed as a number, in characters. A float has at most 309 digits before its point. */
+/**
+ * The maximum length of text that is parsed as a number. A float has at most 309 digits before the
+ * decimal point.
+ */
 const numberLengthMax = 1024;
 
 /** Returns the value of an unquoted scalar. `yes`, `off` and `12:30` are strings. */
@@ -37,7 +40,7 @@ export function resolvePlainScalar(text: string): YamlScalar {
   return parseTimestamp(text) ?? parseInteger(digits) ?? parseFloat64(digits) ?? text;
 }
 
-/** Returns a scalar as Go prints it, which is how it reaches a variable or a label. */
+/** Formats a scalar as Go does. Environment variables and labels receive values in this form. */
 export function formatScalar(value: NonNullable<YamlScalar>): string {
   if (value instanceof YamlTimestamp) return value.text;
   if (typeof value !== "number") return String(value);

@@ -8,7 +8,7 @@ import { failure } from "./errors.ts";
 export function decodeYaml(bytes: Uint8Array, file: string): string {
   const mark = ((bytes[0] ?? 0) << 8) | (bytes[1] ?? 0);
   const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
-  const refusal = (before: string, problem: string) =>
+  const encodingError = (before: string, problem: string) =>
     failure(
       "invalid",
       `${file}: line ${before.split(/\r\n?|\n/).length}: ${problem}; save the file as UTF-8`,
@@ -18,10 +18,11 @@ export function decodeYaml(bytes: Uint8Array, file: string): string {
     text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {
     const [before = ""] = new TextDecoder(encoding).decode(bytes).split("\ufffd", 1);
-    throw refusal(before, `invalid ${encoding.toUpperCase()} bytes`);
+    throw encodingError(before, `invalid ${encoding.toUpperCase()} bytes`);
   }
   const control = text.search(/[^\t\n\r\x20-\x7e\x85\xa0-\ufffd]/);
-  if (control >= 0) throw refusal(text.slice(0, control), "control characters are not allowed");
+  if (control >= 0)
+    throw encodingError(text.slice(0, control), "control characters are not allowed");
   return text;
 }
 

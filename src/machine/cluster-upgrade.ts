@@ -1,5 +1,5 @@
 /** Clusters as their swarm sees them, and the upgrade of one while its services run. */
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { defaultClusterSpec } from "../model/defaults.ts";
 import { membersOf } from "./cluster.ts";
 import type { SwarmNode } from "./engine-api.ts";
@@ -211,7 +211,7 @@ async function askFirst<T>(
         return await ask(driver.url(record));
       }
     } catch (error) {
-      errors.push(messageOf(error));
+      errors.push(errorMessage(error));
     }
   }
   throw failure("unavailable", `no manager answers: ${errors.join("; ") || "none runs"}`);

@@ -1,5 +1,5 @@
 /** Clusters of machines: NAME-m1… are managers, NAME-w1… workers, all in one swarm. */
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { HeartbeatNote } from "./heartbeat-note.ts";
 import { startsAtOnceMax } from "./limits.ts";
 import type { CreateOptions, CreateRequest, Machines } from "./provision.ts";
@@ -191,7 +191,7 @@ export async function eachAtOnce<T>(
   await Promise.all(Array.from({ length: Math.max(1, Math.min(atOnce, items.length)) }, lane));
   if (errors.length === 1) throw errors[0];
   if (errors.length > 1) {
-    throw failure("internal", errors.map(messageOf).join("\n"), new AggregateError(errors));
+    throw failure("internal", errors.map(errorMessage).join("\n"), new AggregateError(errors));
   }
 }
 

@@ -1,5 +1,5 @@
 /** Operations on machines: create in saved steps, start, stop, inspect, remove. */
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import {
   chooseAddress,
   defaultMachineSubnet,
@@ -283,7 +283,7 @@ export class Machines {
       if (summary === null) return { ...known, state: "Timeout", responseMs };
       return { ...known, swarm: summary.swarm, version: summary.version, responseMs };
     } catch (error) {
-      const errors = [unfinished, messageOf(error)].filter((text) => text !== "").join("; ");
+      const errors = [unfinished, errorMessage(error)].filter((text) => text !== "").join("; ");
       return { ...known, errors, responseMs: Date.now() - startedAt };
     }
   }
@@ -373,12 +373,12 @@ export class Machines {
       try {
         record = { ...record, ...(await this.#doStep(record, step)) };
       } catch (error) {
-        const failed: MachineRecord = { ...record, error: messageOf(error) };
+        const failed: MachineRecord = { ...record, error: errorMessage(error) };
         await this.store.save(failed);
         if (!options.keepOnFailure) await this.#powerOffAfter(failed, error);
         throw failure(
           "internal",
-          `creating machine ${record.name}: step ${step}: ${messageOf(error)}; go on with "shoal machine create --resume ${record.name}" or remove it with "shoal machine rm ${record.name}"`,
+          `creating machine ${record.name}: step ${step}: ${errorMessage(error)}; go on with "shoal machine create --resume ${record.name}" or remove it with "shoal machine rm ${record.name}"`,
           error,
         );
       }
@@ -496,7 +496,7 @@ export class Machines {
     try {
       await this.driver(record.driver).kill(record);
     } catch (error) {
-      const both = `${messageOf(cause)}; and switching it off again: ${messageOf(error)}`;
+      const both = `${errorMessage(cause)}; and switching it off again: ${errorMessage(error)}`;
       await this.store.save({ ...record, error: both });
     }
   }
@@ -521,7 +521,7 @@ export function requireProvisioned(record: MachineRecord): void {
 export class PreCreateFailure extends Error {
   override readonly name = "PreCreateFailure";
   constructor(machine: string, cause: unknown) {
-    super(`Error with pre-create check of machine ${machine}: ${messageOf(cause)}`, { cause });
+    super(`Error with pre-create check of machine ${machine}: ${errorMessage(cause)}`, { cause });
   }
 }
 
@@ -540,7 +540,7 @@ function isPassing(error: unknown): boolean {
   const code = (error as { code?: unknown }).code;
   return (
     code === "unavailable" ||
-    /try again|no leader|changing|ECONNREFUSED|ECONNRESET/i.test(messageOf(error))
+    /try again|no leader|changing|ECONNREFUSED|ECONNRESET/i.test(errorMessage(error))
   );
 }
 

@@ -2,7 +2,7 @@
 import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
 import { PassThrough } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { exitCode } from "./process.ts";
 import type { Machines } from "./provision.ts";
 import type { MachineRecord } from "./record.ts";
@@ -63,7 +63,7 @@ export async function scp(
       await pipeline(sender.output, receiver.child.stdin);
     } catch (error) {
       // One side ended early; its exit code and words tell why.
-      broken = messageOf(error);
+      broken = errorMessage(error);
     }
   }
   const codes = await Promise.all([sender.ended, receiver.ended]);

@@ -4,7 +4,7 @@ import { mkdirSync, realpathSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
 import { homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { socketPathBytesMax } from "./limits.ts";
 import { withLock } from "./lock.ts";
 import { checkMachineName, type MachineRecord, parseRecord } from "./record.ts";
@@ -102,7 +102,7 @@ export class MachineStore {
         if (record !== null) records.push(record);
       } catch (error) {
         if (broken === undefined) throw error;
-        broken(name, error instanceof Error ? error : new Error(messageOf(error)));
+        broken(name, error instanceof Error ? error : new Error(errorMessage(error)));
       }
     }
     return records;

@@ -2,7 +2,7 @@
 
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
-import { messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { eachInSteps, type Steps } from "../lib/steps.ts";
@@ -340,7 +340,7 @@ class Leadership {
       return;
     }
     this.#parts.log.warn(
-      { error: messageOf(error), groups: entry.groups.length },
+      { error: errorMessage(error), groups: entry.groups.length },
       "the controllers' entry was not committed; deciding again",
     );
     const cancel = this.#parts.clock.wakeAt(after(this.#parts.clock.now(), proposeRetryMs), () => {
@@ -366,7 +366,7 @@ class Leadership {
 
   #die(what: string, error: unknown): void {
     this.end();
-    const bug = new AssertionError(`${what}: ${messageOf(error)}`);
+    const bug = new AssertionError(`${what}: ${errorMessage(error)}`);
     bug.cause = error;
     if (this.#parts.onBug === undefined) throw bug;
     this.#parts.onBug(bug);

@@ -4,7 +4,7 @@
  */
 import { assert } from "../lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
-import { messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, ShoalError } from "../lib/errors.ts";
 import type {
   Entry,
   HardState,
@@ -498,7 +498,7 @@ class CoreDriver implements RaftDriver {
     this.#tellIdle();
     if (!this.#running) return;
     this.#halt();
-    this.#options.onFatal(error instanceof Error ? error : new Error(messageOf(error)));
+    this.#options.onFatal(error instanceof Error ? error : new Error(errorMessage(error)));
   };
 
   #halt(): void {

@@ -4,7 +4,7 @@ import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { digestOfToken } from "../manager/ca/join-token.ts";
 import { firstManager } from "./join.ts";
@@ -46,7 +46,7 @@ export class AutoJoin {
   /** Makes the first attempt, and schedules more until the node is in a swarm. Never rejects. */
   async run(retryMs: number = retryMsMin): Promise<void> {
     const { clock, log } = this.#parts;
-    const problem = await this.#attempt().catch(messageOf);
+    const problem = await this.#attempt().catch(errorMessage);
     if (problem !== null && problem !== this.#problem) log.warn({}, `joining a swarm: ${problem}`);
     this.#problem = problem;
     if (problem === null || this.#isStopped) return;
@@ -95,7 +95,7 @@ export class AutoJoin {
     } catch (error) {
       if (!isRefusal(error)) throw error;
       this.#refusedToken = token;
-      return `the token was refused: ${messageOf(error)}; write a valid one to ${tokenFile}`;
+      return `the token was refused: ${errorMessage(error)}; write a valid one to ${tokenFile}`;
     }
     await writeChecked(this.#usedPath, { digest });
     log.info({ nodeId: swarm.state()?.nodeId }, "joined the swarm");
@@ -115,7 +115,11 @@ async function readToken(path: string): Promise<string> {
     return (await readFile(path, "utf8")).trim();
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return "";
-    throw failure("unavailable", `reading the join token from ${path}: ${messageOf(error)}`, error);
+    throw failure(
+      "unavailable",
+      `reading the join token from ${path}: ${errorMessage(error)}`,
+      error,
+    );
   }
 }
 

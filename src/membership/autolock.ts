@@ -3,7 +3,7 @@
  * new data key and the node a new key of its own, for those of before may be known to who has the file and its old key.
  */
 import { after, type Clock } from "../lib/clock.ts";
-import { messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { SerialQueue } from "../lib/serial-queue.ts";
 import type { OpenedManager } from "./open-manager.ts";
@@ -47,7 +47,7 @@ export function keepManagerLock(options: ManagerLockOptions): () => Promise<void
     work.run(settle).catch((error: unknown) => {
       const mustWait = error instanceof ShoalError && error.code === "failed-precondition";
       if (!mustWait) {
-        log.warn({ error: messageOf(error) }, "locking this manager's keys is tried again");
+        log.warn({ error: errorMessage(error) }, "locking this manager's keys is tried again");
       }
       const pauseMs = mustWait ? rotateAgainMs : againMs;
       if (isOpen) cancelRetry = clock.wakeAt(after(clock.now(), pauseMs), settleSoon);

@@ -4,7 +4,7 @@ import type { JoinSwarmRequest } from "../backend/swarm.ts";
 import { createNodeKey } from "../io/cluster/certificates.ts";
 import { fetchRoot, requestJoin } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
-import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import { digestOfToken } from "../manager/ca/join-token.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
@@ -80,7 +80,7 @@ async function joinThroughAny(
       return await requestJoin(address, caPem, body, timeouts.factor);
     } catch (error) {
       if (error instanceof ShoalError && error.code !== "unavailable") throw error;
-      failures.push(messageOf(error));
+      failures.push(errorMessage(error));
     }
   }
   throw failure("unavailable", `could not join the swarm: ${failures.join("; ")}`);
@@ -94,7 +94,7 @@ export async function firstManager(addresses: readonly string[], digest: string)
       await fetchRoot(address, digest);
       return /:\d+$/.test(address) ? address : `${address}:2377`;
     } catch (error) {
-      failures.push(messageOf(error));
+      failures.push(errorMessage(error));
     }
   }
   throw failure("unavailable", `could not find the swarm's managers: ${failures.join("; ")}`);

@@ -10,7 +10,7 @@ import type { requestRenewal } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { SerialQueue } from "../lib/serial-queue.ts";
@@ -173,7 +173,7 @@ export class NodeCertificate {
           if (isOpen) await this.renew();
         })
         .catch((error: unknown) => {
-          log.warn({ error: messageOf(error) }, "renewing this node's certificate failed");
+          log.warn({ error: errorMessage(error) }, "renewing this node's certificate failed");
           if (isOpen) this.#lookAt(this.#nextLook());
         });
     });
@@ -194,7 +194,7 @@ export class NodeCertificate {
       try {
         return (await request(manager, this.identity, csrPem)).certificatePem;
       } catch (error) {
-        failures.push(messageOf(error));
+        failures.push(errorMessage(error));
       }
     }
     throw failure(

@@ -15,7 +15,7 @@ import {
 import { channelOf } from "../io/cluster/ws-channel.ts";
 import { assert, present } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { SerialQueue } from "../lib/serial-queue.ts";
@@ -343,7 +343,7 @@ export class SwarmMembership {
         changes
           .run(() => this.#follow(message))
           .catch((error: unknown) =>
-            log.warn({ error: messageOf(error) }, "following the cluster's membership failed"),
+            log.warn({ error: errorMessage(error) }, "following the cluster's membership failed"),
           );
       },
       onRefused: (reason) => this.#refuse(reason === "removed" ? removedText : clonedText),
@@ -387,7 +387,7 @@ export class SwarmMembership {
     changes
       .run(() => this.#stopManager())
       .catch((error: unknown) =>
-        log.warn({ error: messageOf(error) }, "stopping this node's manager failed"),
+        log.warn({ error: errorMessage(error) }, "stopping this node's manager failed"),
       );
   }
 

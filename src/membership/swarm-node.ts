@@ -6,7 +6,7 @@ import { type FindImage, ImageNameServer } from "../image/store/content/image-na
 import { rootDigest } from "../io/cluster/certificates.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { SerialQueue } from "../lib/serial-queue.ts";
 import { Timeouts } from "../lib/timeouts.ts";
 import { digestOfToken } from "../manager/ca/join-token.ts";
@@ -161,7 +161,7 @@ class NodeInSwarm implements SwarmNode {
       } catch (error) {
         keyFile.forget();
         await this.#resumeSaved();
-        const why = messageOf(error);
+        const why = errorMessage(error);
         throw failure("internal", `swarm component could not be started: ${why}`, error);
       }
     });

@@ -10,7 +10,7 @@ import { copyDurably, partSuffix } from "../io/files/copy-durably.ts";
 import { ownEntries } from "../io/files/own-files.ts";
 import { removeIfEmpty } from "../io/files/remove-tree.ts";
 import type { InstantMs } from "../lib/clock.ts";
-import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import type { NodeRole } from "../model/node.ts";
 import type { RightsSummary } from "../wire/node-rights.ts";
 
@@ -160,7 +160,7 @@ async function read(path: string): Promise<string> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {
-    throw unusable(path, messageOf(error), error);
+    throw unusable(path, errorMessage(error), error);
   }
 }
 

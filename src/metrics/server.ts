@@ -2,7 +2,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { promisify } from "node:util";
 import { constants, gzip } from "node:zlib";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 
 export interface MetricsServer {
@@ -35,7 +35,7 @@ export async function openMetrics(options: {
       log.error({ error }, "reading the metrics failed");
       if (response.headersSent) return void response.destroy();
       response.writeHead(500, { "content-type": "text/plain" });
-      response.end(`reading the metrics: ${messageOf(error)}\n`);
+      response.end(`reading the metrics: ${errorMessage(error)}\n`);
     });
   });
   options.limitConnections?.(server);
@@ -43,7 +43,7 @@ export async function openMetrics(options: {
     server.once("listening", resolve);
     server.on("error", (error) => {
       if (server.listening) log.error({ error }, "the metrics could not accept a connection");
-      const why = messageOf(error);
+      const why = errorMessage(error);
       reject(
         failure("unavailable", `cannot listen on ${host}:${port} for the metrics: ${why}`, error),
       );

@@ -1,13 +1,16 @@
-/** The AppArmor profile that a container asks for. */
+/** Determines the AppArmor profile that a container requests. */
 import type { Container } from "./container.ts";
 
-/** Docker's name, so that an operator's own version of the profile applies, and rules that refer to it work. */
+/**
+ * The name is the same as in Docker, so that an operator's customized profile applies and rules
+ * that refer to it keep working.
+ */
 export const defaultAppArmorProfile = "docker-default";
 export const unconfinedProfile = "unconfined";
 
 /** Returns the profile that the security options name, or "" if they name none. */
 export function namedAppArmorProfile(securityOptions: readonly string[]): string {
-  const option = securityOptions.findLast((one) => /^apparmor[=:]/.test(one));
+  const option = securityOptions.findLast((candidate) => /^apparmor[=:]/.test(candidate));
   return option?.slice("apparmor=".length) ?? "";
 }
 

@@ -34,7 +34,7 @@ test.each([
   [{ "shoal.publish.8090": "keep" }, "the service publishes no port 8090 in mode ingress"],
   [{ "shoal.publish.0": "keep" }, "the service publishes no port 0 in mode ingress"],
   [{ "shoal.publish.http": "keep" }, "the service publishes no port http in mode ingress"],
-])("%j is refused", (labels, why) => {
+])("%j is rejected", (labels, why) => {
   expect(() => {
     validateLabelValues("service", labels);
     checkClientAddressLabels({ labels, ports });

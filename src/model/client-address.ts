@@ -1,29 +1,36 @@
-/** Clients' addresses on published ports: labels of a service say whether its tasks see them, on all its ports in mode ingress or on one of them. */
+/**
+ * Service labels that control whether tasks see the client's IP address on ingress ports. A label
+ * applies to all ports or to one port.
+ */
 import { invalidLabel, shoalLabels } from "./labels.ts";
 import type { PublishedPort } from "./port.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 
-/** For all ports; `shoal.publish.8080` is for that published port. */
+/**
+ * This label applies to all ports. With a suffix, as in `shoal.publish.8080`, it applies to that
+ * published port.
+ */
 const publishLabel = shoalLabels.publish.key;
 
 /**
- * `nat`: a node's address instead of the client's, as docker has it. `keep`: the client's address, from every node to every task.
- * `local`: the client's address, and each node leads to its own tasks only.
+ * - `nat`: tasks see a node's address instead of the client's, as in Docker.
+ * - `keep`: tasks see the client's address, and every node routes to every task.
+ * - `local`: tasks see the client's address, and each node routes only to its own tasks.
  */
 export type ClientAddressMode = typeof shoalLabels.publish.fallback;
 
-/** The mode of one port. The labels were checked when the service was written. */
+/** Returns the mode of one port. The labels were validated when the service was stored. */
 export function clientAddressMode(
   labels: Labels,
   { published }: Pick<PublishedPort, "published">,
 ): ClientAddressMode {
-  const word = labels[`${publishLabel}.${published}`] ?? labels[publishLabel];
+  const value = labels[`${publishLabel}.${published}`] ?? labels[publishLabel];
   const { parser, fallback } = shoalLabels.publish;
-  return parser.parse(word ?? "") ?? fallback;
+  return parser.parse(value ?? "") ?? fallback;
 }
 
-/** True when a port of the service shows the client's address. */
+/** Returns whether any port of the service preserves the client's address. */
 export function keepsClientAddress({
   labels,
   ports,
@@ -36,7 +43,7 @@ export function checkClientAddressLabels({
   labels,
   ports,
 }: Pick<ServiceSpec, "labels" | "ports">): void {
-  for (const [label, word] of Object.entries(labels)) {
+  for (const [label, value] of Object.entries(labels)) {
     if (!label.startsWith(`${publishLabel}.`)) continue;
     const number = label.slice(publishLabel.length + 1);
     const isPublished = ports.some(
@@ -45,8 +52,8 @@ export function checkClientAddressLabels({
     if (isPublished) continue;
     throw invalidLabel(
       label,
-      word,
-      `the service publishes no port ${number} in mode ingress; ${publishLabel} is for all its ports`,
+      value,
+      `the service does not publish port ${number} in ingress mode; use ${publishLabel} to configure all ports`,
     );
   }
 }

@@ -1,4 +1,7 @@
-/** The cluster itself: one row, named "default". */
+/**
+ * The cluster's settings and certificate authority. The store has a single cluster row, named
+ * "default".
+ */
 import type { StoredNetworkSecrets } from "./encryption.ts";
 import type { JoinToken } from "./join-token.ts";
 import type { SignInRecord } from "./sign-ins.ts";
@@ -14,61 +17,77 @@ export interface ClusterSpec {
   readonly electionTick: number;
   readonly heartbeatTick: number;
   readonly heartbeatPeriodNs: number;
-  /** True once an update named the period. Otherwise docker's default is only shown, and silent nodes are down sooner. */
+  /**
+   * True once an update has set the heartbeat period. Until then, Docker's default is only
+   * displayed, and silent nodes are marked down sooner.
+   */
   readonly heartbeatIsSet?: boolean;
   readonly nodeCertExpiryNs: number;
   readonly autoLockManagers: boolean;
-  /** Another number than before asks for another root certificate. */
+  /** Changing this number triggers a rotation of the root certificate. */
   readonly forceRotate?: number;
   readonly externalCas?: readonly ExternalCa[];
 }
-/** An authority outside the swarm that signs nodes' certificates, by cfssl's protocol. */
+/** An external certificate authority that signs node certificates using the CFSSL protocol. */
 export interface ExternalCa {
   readonly url: string;
   readonly options: Labels;
-  /** Root certificate that it signs for, as PEM; empty: the swarm's present one. */
+  /**
+   * The root certificate that this CA signs for, in PEM format. Empty means the swarm's current
+   * root.
+   */
   readonly certificatePem: string;
 }
 export interface RootCa {
   readonly certificatePem: string;
   readonly keyPem: string;
-  /** Part of both tokens: SHA-256 of the certificate, base 36, 50 digits. */
+  /** The SHA-256 digest of the certificate, as 50 base-36 digits. Both join tokens contain it. */
   readonly digest: string;
-  /** SHA-256 of its public key, hexadecimal; absent from roots of earlier releases until the first rotation. */
+  /**
+   * The hexadecimal SHA-256 digest of the public key. Roots created by earlier releases lack it
+   * until the first rotation.
+   */
   readonly keyDigest?: string;
-  /** Roots before this one, the last one first. */
+  /** The previous roots, most recent first. */
   readonly earlier?: readonly EarlierRoot[];
 }
 export interface EarlierRoot {
   readonly certificatePem: string;
   readonly digest: string;
   readonly keyDigest: string;
-  /** Certificate of the root that came next, signed by this one: for nodes that know only this one. */
+  /**
+   * The next root's certificate, cross-signed by this root, for nodes that trust only this root.
+   */
   readonly bridgePem: string;
 }
 export interface NextRoot extends RootCa {
   readonly keyDigest: string;
-  /** Its certificate, signed by the present root. */
+  /** This root's certificate, cross-signed by the current root. */
   readonly bridgePem: string;
 }
 export interface Cluster extends Stored {
   readonly spec: ClusterSpec;
   readonly rootCa: RootCa;
-  /** The root that takes the place of `rootCa` when every node has a certificate of it; it signs already. */
+  /**
+   * The new root during a rotation. It already signs certificates, and it replaces `rootCa` when
+   * every node has a certificate from it.
+   */
   readonly nextRoot?: NextRoot | null;
   readonly joinTokens: { readonly worker: string; readonly manager: string };
-  /** Those that users made; absent: none. A rotation of the root certificate ends them. */
+  /**
+   * Additional join tokens that users created, if any. Rotating the root certificate revokes them.
+   */
   readonly madeTokens?: readonly JoinToken[];
-  /** Key that a stopped manager needs to start again; absent without autolock. */
+  /** The key that unlocks a manager after a restart. Absent if autolock is disabled. */
   readonly unlockKey?: string | null;
   readonly addressPools: readonly string[];
-  /** Prefix length of the subnets cut from the pools. */
+  /** The prefix length of the subnets that are allocated from the pools. */
   readonly subnetSize: number;
   readonly dataPathPort: number;
-  /** For encrypted networks; null or absent while there is none. */
+  /** The secrets for encrypted networks. Null or absent if there is no encrypted network. */
   readonly networkSecrets?: StoredNetworkSecrets | null;
   /** Absent until the first sign-in to a dashboard. */
   readonly signIns?: SignInRecord;
-  /** Ids of nodes that were removed: their certificates are refused. */
+  /** The IDs of removed nodes. Their certificates are rejected. */
   readonly removedNodes: readonly string[];
 }

@@ -2,8 +2,8 @@
 
 import { abbreviate } from "../lib/abbreviate.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
-import { type Dialect, readTemplate, type TemplateFunction } from "../lib/go-template.ts";
-import { Mistake, type TemplateBudget, templateBudget } from "../lib/go-template-limits.ts";
+import { compileTemplate, type Dialect, type TemplateFunction } from "../lib/go-template.ts";
+import { type TemplateBudget, TemplateError, templateBudget } from "../lib/go-template-limits.ts";
 import { goFunctions } from "../lib/go-values.ts";
 import type { ServiceSpec } from "./service.ts";
 import { type ContainerSpec, type Mount, placeText, type Task, taskName } from "./task.ts";
@@ -34,7 +34,7 @@ export function expandContainerSpec(
   const values = valuesOf(task, node);
   const budget = templateBudget();
   const expand = (what: string, text: string, detail = "") =>
-    text.includes("{{") ? readTemplate(text, dialectOf(what, {}, budget, detail))(values) : text;
+    text.includes("{{") ? compileTemplate(text, dialectOf(what, {}, budget, detail))(values) : text;
   return {
     ...spec,
     env: spec.env.map((entry) => {
@@ -67,9 +67,9 @@ function expandedHostname(text: string, task: ExpandedTask, node: ExpandedNode):
   if (!text.includes("{{")) return text;
   const dialect = dialectOf("hostname", {}, templateBudget(hostnameBudgetShare));
   if (text.length > hostnameTemplateLengthMax) {
-    throw dialect.errorOf(`the template has more than ${hostnameTemplateLengthMax} characters`);
+    throw dialect.createError(`the template has more than ${hostnameTemplateLengthMax} characters`);
   }
-  return readTemplate(text, dialect)(valuesOf(task, node));
+  return compileTemplate(text, dialect)(valuesOf(task, node));
 }
 
 /** Functions that only templates in secrets and configs have; the first two take the name of a target file. */
@@ -89,14 +89,14 @@ export function expandFile(
   budget: TemplateBudget = templateBudget(),
 ): string {
   if (!content.includes("{{")) return content;
-  return readTemplate(content, dialectOf(what, named(functions), budget))(valuesOf(task, node));
+  return compileTemplate(content, dialectOf(what, named(functions), budget))(valuesOf(task, node));
 }
 
 /** Refuses content that is no template. What it names is known only in a task. */
 export function checkFileTemplate(what: string, content: string): void {
   const nothing = () => "";
   const functions = named({ secret: nothing, config: nothing, env: nothing });
-  readTemplate(content, dialectOf(what, functions, templateBudget()));
+  compileTemplate(content, dialectOf(what, functions, templateBudget()));
 }
 
 function named({ secret, config, env }: FileFunctions): Readonly<Record<string, TemplateFunction>> {
@@ -189,9 +189,9 @@ function dialectOf(
   return {
     name: "expansion",
     functions: { ...goFunctions, ...functions },
-    fieldOf,
+    getField: fieldOf,
     budget,
-    errorOf: (why) => failure("invalid", `expanding ${what} failed: ${detail}${why}`),
+    createError: (why) => failure("invalid", `expanding ${what} failed: ${detail}${why}`),
   };
 }
 
@@ -199,13 +199,13 @@ function fieldOf(value: unknown, name: string): unknown {
   if (value instanceof Map) {
     const found: unknown = value.get(name);
     if (found !== undefined) return found;
-    throw new Mistake(`map has no entry for key "${name}"`);
+    throw new TemplateError(`map has no entry for key "${name}"`);
   }
   if (typeof value === "object" && value !== null && Object.hasOwn(value, name)) {
     return (value as Readonly<Record<string, unknown>>)[name];
   }
   const type = typeof value === "object" ? goTypeOf(value) : typeof value;
-  throw new Mistake(`can't evaluate field ${name} in type ${type}`);
+  throw new TemplateError(`can't evaluate field ${name} in type ${type}`);
 }
 
 /** Go's name of the type, which docker's messages have. */

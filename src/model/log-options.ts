@@ -1,7 +1,7 @@
 /** Log drivers and their options, in docker's words (moby daemon/logger): json-file, local, journald and none. */
 import { failure } from "../lib/errors.ts";
-import { readTemplate } from "../lib/go-template.ts";
-import { Mistake, templateBudget } from "../lib/go-template-limits.ts";
+import { compileTemplate } from "../lib/go-template.ts";
+import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
 import { goFunctions } from "../lib/go-values.ts";
 import type { Labels } from "./stored.ts";
 import type { TaskSpec } from "./task.ts";
@@ -158,15 +158,15 @@ function tagOf(text: string, { id, name, imageId, imageRef }: Tagged): string {
     ["ImageName", imageRef],
     ["DaemonName", "docker"],
   ]);
-  return readTemplate(text, {
+  return compileTemplate(text, {
     name: "log-tag",
     functions: goFunctions,
-    fieldOf: (_value, field) => {
+    getField: (_value, field) => {
       const found = fields.get(field);
-      if (found === undefined) throw new Mistake(`can't evaluate field ${field}`);
+      if (found === undefined) throw new TemplateError(`can't evaluate field ${field}`);
       return found;
     },
-    errorOf: (why) => failure("invalid", why),
+    createError: (why) => failure("invalid", why),
     budget: templateBudget(),
   })({});
 }

@@ -1,5 +1,5 @@
 /** Validation of secrets, configs and references to them before they are stored, in swarmkit's words (swarmkit manager/controlapi). */
-import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import { validateLabelValues } from "./labels.ts";
 import type { SecretSpec } from "./secret.ts";
 import type { FileReference } from "./task.ts";
@@ -29,7 +29,7 @@ export function validateFileSpec(noun: FileNoun, spec: SecretSpec): void {
   try {
     validateLabelValues(noun, spec.labels);
   } catch (error) {
-    throw invalid(messageOf(error));
+    throw invalid(errorMessage(error));
   }
   const bytes = bytesOf(spec.data);
   const limit = dataBytesLimit[noun];

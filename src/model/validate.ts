@@ -1,7 +1,7 @@
 /** Validation of specs before they are stored, in swarmkit's words (swarmkit manager/controlapi). Shapes were checked before. */
 
 import { nsPerMs } from "../lib/clock.ts";
-import { failure, messageOf, type ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import { parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import { isSignal } from "../lib/signals.ts";
 import { checkClientAddressLabels } from "./client-address.ts";
@@ -67,7 +67,7 @@ function validateLabels(spec: ServiceSpec): void {
     taskDevicesOf(spec.labels);
     if (scheduleOf(spec.labels) === null || isJob(spec)) return;
   } catch (error) {
-    throw invalid(messageOf(error));
+    throw invalid(errorMessage(error));
   }
   throw invalid(`label ${scheduleLabel} is for jobs only: use mode replicated-job or global-job`);
 }
@@ -155,7 +155,7 @@ export function validateClusterSpec(spec: ClusterSpec): void {
   try {
     validateLabelValues("swarm", spec.labels);
   } catch (error) {
-    throw invalid(messageOf(error));
+    throw invalid(errorMessage(error));
   }
 }
 
@@ -163,7 +163,7 @@ function expanded(spec: ServiceSpec): ContainerSpec {
   try {
     return sampleContainerSpec(spec);
   } catch (error) {
-    throw invalid(messageOf(error));
+    throw invalid(errorMessage(error));
   }
 }
 
@@ -241,7 +241,7 @@ function validatePlacement(placement: Placement | null): void {
   try {
     parseConstraints(placement?.constraints ?? []);
   } catch (error) {
-    throw invalid(messageOf(error));
+    throw invalid(errorMessage(error));
   }
 }
 
@@ -403,7 +403,7 @@ function requireVolume({ source, volume }: Mount): void {
   try {
     validateMountedVolume(driver, spec);
   } catch (error) {
-    throw invalid(`ContainerSpec: ${messageOf(error)}`);
+    throw invalid(`ContainerSpec: ${errorMessage(error)}`);
   }
 }
 

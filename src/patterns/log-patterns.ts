@@ -1,6 +1,6 @@
 /** The log options `labels-regex` and `env-regex`, which select the labels and variables that are added to each line. */
 import { runInNewContext } from "node:vm";
-import { failure, messageOf } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { type LoggedContainer, logDetailsOf, logPatternsOf } from "../model/log-options.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { isPattern, matchingValues } from "./patterns.ts";
@@ -52,6 +52,6 @@ function matchStored(option: string, text: string, names: readonly string[]): Re
   try {
     return new Set(runInNewContext(code, { text, names }, { timeout: storedPatternMsMax }));
   } catch (error) {
-    throw failure("invalid", `invalid ${option}: ${text}: ${messageOf(error)}`, error);
+    throw failure("invalid", `invalid ${option}: ${text}: ${errorMessage(error)}`, error);
   }
 }

@@ -1,5 +1,5 @@
 /** The requirements of a group of like tasks, read once for the group. */
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../model/constraint.ts";
 import { type Company, companyOf } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
@@ -89,6 +89,6 @@ function constraintsOf(
   try {
     return { constraints: parseConstraints(expressions), constraintError: null };
   } catch (error) {
-    return { constraints: [], constraintError: messageOf(error) };
+    return { constraints: [], constraintError: errorMessage(error) };
   }
 }

@@ -3,7 +3,7 @@
  * behind them and is skipped by an older one. Entries are encoded once, however many peers get them.
  */
 import { assert } from "../lib/assert.ts";
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import { MEMBERS_MAX, PEER_ID_LENGTH_MAX } from "../raft/limits.ts";
 import { assertMembership } from "../raft/membership.ts";
 import type { Entry, Membership, Message, PeerId, Snapshot } from "../raft/types.ts";
@@ -107,7 +107,7 @@ export function readMembership(from: ByteReader): Membership {
     assertMembership(membership);
   } catch (error) {
     // A bug when it is our own; here it is a peer's word.
-    from.fail(`its membership cannot be: ${messageOf(error)}`);
+    from.fail(`its membership cannot be: ${errorMessage(error)}`);
   }
   return membership;
 }

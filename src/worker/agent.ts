@@ -1,6 +1,6 @@
 /** The agent of a worker: takes assignments, runs their tasks and reports statuses, also while no manager answers. */
 import { after, type Clock } from "../lib/clock.ts";
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { Semaphore } from "../lib/semaphore.ts";
@@ -361,7 +361,7 @@ class WorkerAgent implements Agent {
       .then(() => saved)
       .catch((error: unknown) => {
         // A full disk must not keep the node from doing what it is told; it is told again after a restart.
-        this.#options.log.error({ error: messageOf(error) }, "keeping the assignments failed");
+        this.#options.log.error({ error: errorMessage(error) }, "keeping the assignments failed");
       })
       .then(async () => {
         if (this.#stopped) return;
@@ -454,7 +454,7 @@ class WorkerAgent implements Agent {
       }
     } catch (error) {
       this.#orphansKnown = false;
-      log.warn({ error: messageOf(error) }, "removing orphans was put off");
+      log.warn({ error: errorMessage(error) }, "removing orphans was put off");
     }
   }
 
@@ -544,12 +544,12 @@ class WorkerAgent implements Agent {
   }
 
   #describeFailed(error: unknown): void {
-    this.#options.log.warn({ error: messageOf(error) }, "describing this node failed");
+    this.#options.log.warn({ error: errorMessage(error) }, "describing this node failed");
   }
 
   #write(what: string, write: Promise<void>): void {
     const done = write.catch((error: unknown) => {
-      this.#options.log.error({ error: messageOf(error) }, `keeping ${what} failed`);
+      this.#options.log.error({ error: errorMessage(error) }, `keeping ${what} failed`);
     });
     this.#writes = this.#writes.then(() => done);
   }

@@ -1,6 +1,6 @@
 /** The agent's heartbeats on one connection to a manager, and what the replies show about that connection. */
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
-import { normalDelayMs, type Patience } from "../lib/patience.ts";
+import { normalDelayMs, type TimeoutMultiplier } from "../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import {
   abandonAfterOverdueTimes,
@@ -15,7 +15,7 @@ export interface HeartbeatsParts {
   readonly clock: Clock;
   readonly timeouts: Timeouts;
   /** Of this node's link. It outlives the connection. */
-  readonly link: Patience;
+  readonly link: TimeoutMultiplier;
   readonly send: (sequence: number) => void;
   /** A reply is overdue. The connection may still recover. */
   readonly onOverdue: () => void;

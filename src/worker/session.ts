@@ -1,9 +1,9 @@
 /** The agent's session with the leader, through any manager. It is opened again whenever it is lost. */
 import { after, type Clock, monotonic } from "../lib/clock.ts";
-import { messageOf } from "../lib/errors.ts";
+import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import { Patience } from "../lib/patience.ts";
 import type { Random } from "../lib/random.ts";
+import { TimeoutMultiplier } from "../lib/timeout-multiplier.ts";
 import { Timeouts } from "../lib/timeouts.ts";
 import type { NodeLoad } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -56,7 +56,7 @@ export class Session {
   readonly #options: SessionOptions;
   readonly #clock: Clock;
   readonly #timeouts: Timeouts;
-  readonly #link = new Patience();
+  readonly #link = new TimeoutMultiplier();
   /** Managers that failed this agent since its last welcome, least recent first. */
   readonly #failed = new Set<string>();
   #connection: Connection | null = null;
@@ -150,7 +150,7 @@ export class Session {
         this.#isDialing = false;
         if (!this.#needsConnection()) return;
         const isNews = this.#problem === null;
-        this.#problem = `no manager answers at ${addresses.join(", ")} (${messageOf(error)}); what runs here goes on. If the managers have other addresses now, run \`docker swarm join\` with one of them`;
+        this.#problem = `no manager answers at ${addresses.join(", ")} (${errorMessage(error)}); what runs here goes on. If the managers have other addresses now, run \`docker swarm join\` with one of them`;
         if (isNews) this.#options.log.warn({}, this.#problem);
         this.#retry();
       },

@@ -1,7 +1,7 @@
 /** The content of a task's container beside its image: its spec with templates expanded, its secrets and its configs. */
 import type { ContainerFile } from "../engine/containers/records.ts";
 import { failure } from "../lib/errors.ts";
-import { Mistake, templateBudget } from "../lib/go-template-limits.ts";
+import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
 import { type ExpandedNode, expandContainerSpec, expandFile } from "../model/expand.ts";
 import type { Secret } from "../model/secret.ts";
 import type { FileReference } from "../model/task.ts";
@@ -46,7 +46,7 @@ function filesOf(
     const targets = new Map(references[noun].toReversed().map((one) => [one.file.name, one]));
     return (target: string) => {
       const reference = targets.get(target);
-      if (reference === undefined) throw new Mistake(`${noun} target ${target} not found`);
+      if (reference === undefined) throw new TemplateError(`${noun} target ${target} not found`);
       return dataOf(noun, reference).toString();
     };
   };

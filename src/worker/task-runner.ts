@@ -3,7 +3,7 @@
 import { containerIdOf } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, nsPerMs } from "../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
@@ -241,7 +241,7 @@ export class TaskRunner {
     if (error instanceof AssertionError) throw error;
     // Stopped in the middle because something else is wanted now.
     if (this.#stopped || (this.#changes !== seen && isAbort(error))) return;
-    const text = messageOf(error);
+    const text = errorMessage(error);
     const transient = error instanceof ShoalError && error.code === "unavailable";
     if (transient || step === "shutdown" || step === "remove") {
       this.#options.log.warn({ task: this.#task.id, step, error: text }, "step put off");

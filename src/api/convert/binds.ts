@@ -1,7 +1,7 @@
 /** Mounts of a user's container, from `Binds`, `Mounts`, `Tmpfs` and `Volumes` (moby volume/mounts). */
 
 import { posix } from "node:path";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { mountsMax, requireAtMost } from "../../model/spec-limits.ts";
 import type { Mount, VolumeOptions } from "../../model/task.ts";
 import { mergeTmpfsOptions } from "../../model/tmpfs-options.ts";
@@ -99,7 +99,7 @@ function readBind(bind: string, volumeDriver: string): Mount {
     ]);
     return checked(mount);
   } catch (error) {
-    throw wrong(messageOf(error));
+    throw wrong(errorMessage(error));
   }
 }
 
@@ -184,7 +184,7 @@ function checked(mount: Mount): Mount {
       ],
     ]);
   } catch (error) {
-    throw wrongMount(kind, messageOf(error));
+    throw wrongMount(kind, errorMessage(error));
   }
   return { ...mount, target: posix.resolve(target) };
 }

@@ -1,7 +1,7 @@
 /** The state of a container in docker's words (moby daemon/container/state.go). */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import { inGoWords } from "../../lib/go-errors.ts";
+import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { Container, ContainerHealth } from "../../model/container.ts";
 import { humanDuration, timeText } from "./time.ts";
 
@@ -45,7 +45,7 @@ export function writeState(container: Container): object {
     Dead: container.state === "dead",
     Pid: container.state === "running" ? container.pid : 0,
     ExitCode: container.exitCode,
-    Error: inGoWords(container.error),
+    Error: toGoErrorText(container.error),
     StartedAt: timeText(container.startedAt),
     FinishedAt: timeText(container.finishedAt),
     ...(container.health !== null && { Health: writeHealthState(container, container.health) }),

@@ -1,6 +1,6 @@
 /** The networks that a user's container asks for, from docker's JSON (moby daemon/container_operations.go, runconfig). */
 import { isIPv4 } from "node:net";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { formatIpv6, parseIpv6 } from "../../lib/ipv6.ts";
 import { validateEndpointOptions } from "../../model/endpoint-options.ts";
 import {
@@ -57,7 +57,7 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
   } catch (error) {
     throw failure(
       error instanceof ShoalError ? error.code : "invalid",
-      `invalid config for network ${networkName}: invalid endpoint settings:\n${messageOf(error)}`,
+      `invalid config for network ${networkName}: invalid endpoint settings:\n${errorMessage(error)}`,
     );
   }
   return endpoint;

@@ -1,7 +1,14 @@
 /** `Status` of an inspected network: how many addresses of each subnet are in use and available. */
 
 import type { LocalNetwork } from "../../backend/networks.ts";
-import { contains, type Ipv4, lastOf, parseCidr, parseIpv4, sizeOf } from "../../lib/ipv4.ts";
+import {
+  blockSize,
+  contains,
+  type Ipv4,
+  lastAddress,
+  parseCidr,
+  parseIpv4,
+} from "../../lib/ipv4.ts";
 import type { Network } from "../../model/network.ts";
 import { isSwarmNetwork } from "./network.ts";
 
@@ -24,8 +31,9 @@ export function writeNetworkStatus(
     (text) => parseIpv4(text) ?? [],
   );
   const endpoints = new Set(allocated.filter((address) => contains(block, address)));
-  const used = new Set([block.base, lastOf(block), ...reserved, ...endpoints]);
-  const available = sizeOf(range) - [...used].filter((address) => contains(range, address)).length;
+  const used = new Set([block.base, lastAddress(block), ...reserved, ...endpoints]);
+  const available =
+    blockSize(range) - [...used].filter((address) => contains(range, address)).length;
   const subnets = { [subnet]: { IPsInUse: used.size, DynamicIPsAvailable: available } };
   if (network.ipv6 !== undefined) {
     // The subnet's own address and the gateway are reserved. Every endpoint needs an IPv4 address too, so no more are available.

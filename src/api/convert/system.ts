@@ -2,7 +2,7 @@
 
 import type { LocalSwarm, SystemInfo } from "../../backend/system.ts";
 import type { InstantMs } from "../../lib/clock.ts";
-import { inGoWords } from "../../lib/go-errors.ts";
+import { toGoErrorText } from "../../lib/go-errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 import { logDrivers } from "../../model/log-options.ts";
@@ -181,7 +181,7 @@ function writeLocalSwarm(swarm: LocalSwarm): object {
     NodeAddr: swarm.nodeAddress,
     LocalNodeState: swarm.state,
     ControlAvailable: swarm.controlAvailable,
-    Error: inGoWords(swarm.error),
+    Error: toGoErrorText(swarm.error),
     RemoteManagers:
       swarm.managers.length === 0
         ? null

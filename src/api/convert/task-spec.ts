@@ -1,6 +1,6 @@
 /** Task specs, from docker's JSON and back. */
 
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { defaultRestart } from "../../model/defaults.ts";
 import { planInterfaces, validateEndpointOptions } from "../../model/endpoint-options.ts";
 import { logDrivers } from "../../model/log-options.ts";
@@ -83,7 +83,7 @@ export function readNetworks(fields: GoJsonReader): readonly NetworkAttachmentSp
       {},
     );
   } catch (error) {
-    throw failure("invalid", messageOf(error), error);
+    throw failure("invalid", errorMessage(error), error);
   }
   return networks;
 }

@@ -1,5 +1,5 @@
 /** Tasks as docker's JSON tells them. */
-import { inGoWords } from "../../lib/go-errors.ts";
+import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { Network } from "../../model/network.ts";
 import { shownSlot, type Task } from "../../model/task.ts";
 import { errorWithNotice } from "../../model/task-notice.ts";
@@ -81,7 +81,7 @@ function writeTaskStatus(task: Task): object {
     Timestamp: timeText(status.at),
     State: status.state,
     Message: status.message,
-    Err: errorWithNotice(inGoWords(status.error ?? ""), task),
+    Err: errorWithNotice(toGoErrorText(status.error ?? ""), task),
     ContainerStatus: container,
     PortStatus: omitEmpty({ Ports: status.ports?.map(writePort) }),
   });

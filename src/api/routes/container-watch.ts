@@ -2,7 +2,7 @@
 
 import type { ContainerUsage } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
-import { inGoWords } from "../../lib/go-errors.ts";
+import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { ApiContext } from "../context.ts";
 import { writeUsage } from "../convert/usage.ts";
 import { clientSignal, openStream } from "../reply.ts";
@@ -33,7 +33,7 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
         const { exitCode, error } = await ended;
         const body = {
           StatusCode: exitCode,
-          ...(error !== "" && { Error: { Message: inGoWords(error) } }),
+          ...(error !== "" && { Error: { Message: toGoErrorText(error) } }),
         };
         await stream.write(`${JSON.stringify(body)}\n`);
       } catch (error) {

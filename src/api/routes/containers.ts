@@ -3,7 +3,7 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Backend } from "../../backend/backend.ts";
 import type { InstantMs } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
 import type { Container } from "../../model/container.ts";
 import { legacyLinks, linkNames } from "../../model/links.ts";
@@ -84,7 +84,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
           bytes += written;
         } catch (error) {
           // It started or went meanwhile, or cannot go: the others still can.
-          log.warn({ id, error: messageOf(error) }, "a container was not pruned");
+          log.warn({ id, error: errorMessage(error) }, "a container was not pruned");
         }
       }
       return sendJson(reply, { ContainersDeleted: removed, SpaceReclaimed: bytes });

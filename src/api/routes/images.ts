@@ -2,7 +2,7 @@
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { RemovedImage } from "../../backend/images.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
@@ -196,7 +196,7 @@ function readPlatform(text: string): string {
     } = parseLimitedJson(text, "the platform") as Readonly<Record<string, string>>;
     return [os, architecture, variant].filter((part) => part !== "").join("/");
   } catch (error) {
-    throw failure("invalid", `invalid platform ${text}: ${messageOf(error)}`, error);
+    throw failure("invalid", `invalid platform ${text}: ${errorMessage(error)}`, error);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Does one thing to each argument, also after one failed; failures are told at the end. */
 
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import { type Cli, warn } from "../cli.ts";
 import { serviceHint } from "../suggestions.ts";
 
@@ -15,7 +15,7 @@ export async function forEach(
     try {
       await work(item);
     } catch (error) {
-      const message = messageOf(error);
+      const message = errorMessage(error);
       warn(cli, `${message}${await serviceHint(cli, message)}`);
       code = 1;
     }

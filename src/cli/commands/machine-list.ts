@@ -1,5 +1,5 @@
 /** `shoal machine ls`. */
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { listTimeoutMs } from "../../machine/limits.ts";
 import type { MachineView } from "../../machine/provision.ts";
 import type { Cli } from "../cli.ts";
@@ -43,7 +43,7 @@ export const ls: CommandSpec = {
         swarm: "",
         version: "",
         labels: [],
-        errors: messageOf(error),
+        errors: errorMessage(error),
         responseMs: 0,
       }),
     );
@@ -101,7 +101,7 @@ function expressionOf(text: string): RegExp {
   try {
     return new RegExp(text);
   } catch (error) {
-    throw failure("invalid", `filter name=${text}: ${messageOf(error)}`, error);
+    throw failure("invalid", `filter name=${text}: ${errorMessage(error)}`, error);
   }
 }
 

@@ -1,6 +1,6 @@
 /** The flags of `shoal machine create` for virtual machines that boot a stock operating system. */
 import { readFileSync } from "node:fs";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { parseStockSystem, type StockGuest, stockSystems } from "../../machine/record.ts";
 import type { Cli } from "../cli.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
@@ -47,6 +47,6 @@ function userData(file: string | null): string | null {
   try {
     return file === null ? null : readFileSync(file, "utf8");
   } catch (error) {
-    throw failure("invalid", `reading --user-data ${file}: ${messageOf(error)}`, error);
+    throw failure("invalid", `reading --user-data ${file}: ${errorMessage(error)}`, error);
   }
 }

@@ -1,7 +1,7 @@
 /** `shoal machine`: the machines of this box, with docker-machine's verbs, columns and exit codes. */
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { eachAtOnce } from "../../machine/cluster.ts";
 import { copyDelta } from "../../machine/delta.ts";
 import { startsAtOnceMax } from "../../machine/limits.ts";
@@ -330,7 +330,7 @@ function ask(
         try {
           say(cli, await answer(machines, machine));
         } catch (error) {
-          warn(cli, messageOf(error));
+          warn(cli, errorMessage(error));
           code = 1;
         }
       }
@@ -400,7 +400,7 @@ async function eachMachine(
     try {
       await work(name);
     } catch (error) {
-      warn(cli, messageOf(error));
+      warn(cli, errorMessage(error));
       code = 1;
     }
   });

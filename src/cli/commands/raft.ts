@@ -1,5 +1,5 @@
 /** `shoal raft`: the Raft log of a manager that is not running, looked at and repaired. */
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import {
   checkRaft,
   type LogReport,
@@ -111,6 +111,6 @@ async function readable<T>(work: () => Promise<T>): Promise<T> {
     return await work();
   } catch (error) {
     const refused = (error as { readonly code?: unknown } | null)?.code === "failed-precondition";
-    throw new Refusal(messageOf(error), refused ? problemsExitCode : unreadableExitCode);
+    throw new Refusal(errorMessage(error), refused ? problemsExitCode : unreadableExitCode);
   }
 }

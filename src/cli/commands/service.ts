@@ -1,6 +1,6 @@
 /** `shoal service`: create, ls, ps, inspect, logs, scale, update, rm, rollback and explain. */
 
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type {
   ExplanationJson,
   NetworkJson,
@@ -254,7 +254,7 @@ const scale: CommandSpec = {
       try {
         scaled.push(await scaleOne(cli, name, Number(replicas)));
       } catch (error) {
-        errors.push(`${name}: ${messageOf(error)}`);
+        errors.push(`${name}: ${errorMessage(error)}`);
       }
     }
     if (!flags.on("detach")) for (const id of scaled) await waitForService(cli, id, false);

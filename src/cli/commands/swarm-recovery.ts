@@ -3,7 +3,7 @@
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Readable } from "node:stream";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { InfoJson, RecoveryJson } from "../../specs/engine-types.ts";
 import { type Cli, say, sayLines, warn } from "../cli.ts";
 import { type Call, type CommandSpec, Refusal } from "../command.ts";
@@ -186,7 +186,7 @@ async function passphraseOf(path: string | null): Promise<string | null> {
   try {
     text = await readFile(path, "utf8");
   } catch (error) {
-    throw failure("invalid", `reading the passphrase: ${messageOf(error)}`, error);
+    throw failure("invalid", `reading the passphrase: ${errorMessage(error)}`, error);
   }
   const passphrase = text.split(/\r?\n/)[0] ?? "";
   if (passphrase !== "") return passphrase;

@@ -1,5 +1,5 @@
 /** `shoal swarm`: init, join, join-token, leave, update, ca, unlock-key, unlock. */
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, say } from "../cli.ts";
@@ -144,7 +144,7 @@ const init: CommandSpec = {
 
 /** The daemon says what it could not choose, and each client how its user can (docker's adds the same). */
 function addressHint(error: unknown): never {
-  const message = messageOf(error);
+  const message = errorMessage(error);
   if (!/could not (?:choose an IP address to advertise|find the system's IP)/.test(message)) {
     throw error;
   }

@@ -1,6 +1,6 @@
 /** `shoal version`, `shoal info` and `shoal events`. */
 
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
 import { filterMap, timestamp } from "../../specs/values.ts";
 import { say, sayLines, warn } from "../cli.ts";
@@ -83,7 +83,7 @@ const version: CommandSpec = {
       cli.out.write(renderColumns(lines, 19, 1));
     }
     if (problem === null) return 0;
-    warn(cli, messageOf(problem));
+    warn(cli, errorMessage(problem));
     return 1;
   },
 };

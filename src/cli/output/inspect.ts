@@ -1,5 +1,5 @@
 /** `inspect`: the objects as they are, indented by four, or one template for each. */
-import { messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { type Cli, warn } from "../cli.ts";
 import { goJson, parseTemplate } from "./template.ts";
 
@@ -24,7 +24,7 @@ export async function inspectAll(
       found.push(await get(reference));
     } catch (error) {
       // The others are still shown, as docker does; a daemon that is not there ends it.
-      errors.push(messageOf(error));
+      errors.push(errorMessage(error));
       if (!(error instanceof ShoalError) || error.code === "unavailable") break;
     }
   }

@@ -1,18 +1,18 @@
 /** Docker's `--format`: Go templates over the JSON that the API answers. A field that is not there is refused by name. */
 import { failure } from "../../lib/errors.ts";
-import { readTemplate, type Template } from "../../lib/go-template.ts";
-import { Mistake, templateBudget } from "../../lib/go-template-limits.ts";
+import { compileTemplate, type Template } from "../../lib/go-template.ts";
+import { TemplateError, templateBudget } from "../../lib/go-template-limits.ts";
 import { goFunctions, isMapLike } from "../../lib/go-values.ts";
 
 /** Reads a template. Throws `invalid` with docker's "template parsing error" for one that cannot be read. */
 export function parseTemplate(text: string): Template {
-  return readTemplate(text, {
+  return compileTemplate(text, {
     name: "",
     functions,
-    fieldOf,
+    getField: fieldOf,
     // The template runs in the user's own process, once for each row of a list.
     budget: templateBudget(Number.POSITIVE_INFINITY),
-    errorOf: (why) => failure("invalid", `template parsing error: ${why}`),
+    createError: (why) => failure("invalid", `template parsing error: ${why}`),
   });
 }
 
@@ -22,7 +22,7 @@ function fieldOf(value: unknown, name: string): unknown {
     return (value as Record<string, unknown>)[name];
   }
   if (typeof value !== "object" || Array.isArray(value) || !isMapLike(value)) {
-    throw new Mistake(`can't evaluate field ${name}`);
+    throw new TemplateError(`can't evaluate field ${name}`);
   }
   return undefined;
 }

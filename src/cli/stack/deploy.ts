@@ -1,6 +1,6 @@
 /** Creates what a stack file describes, in the Docker CLI's order: networks, secrets, configs, services. */
 
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type {
   NetworkJson,
   ServiceJson,
@@ -99,7 +99,7 @@ async function attempt<T>(action: string, request: Promise<T>): Promise<T> {
   try {
     return await request;
   } catch (error) {
-    throw failure("invalid", `failed to ${action}: ${messageOf(error)}`, error);
+    throw failure("invalid", `failed to ${action}: ${errorMessage(error)}`, error);
   }
 }
 

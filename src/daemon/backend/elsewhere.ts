@@ -5,7 +5,7 @@ import type { ElsewhereBackend } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { openEngine } from "../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../io/cluster/listener.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { taskOfContainer } from "../../manager/control/task-containers.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
@@ -60,7 +60,7 @@ async function connectTo(node: Node, identity: TlsIdentity): Promise<Duplex> {
   try {
     return await openEngine(node.clusterAddress, identity, node.id);
   } catch (error) {
-    const reason = `node ${name}, which has this container, cannot be asked: ${messageOf(error)}`;
+    const reason = `node ${name}, which has this container, cannot be asked: ${errorMessage(error)}`;
     throw failure("unavailable", reason, error);
   }
 }

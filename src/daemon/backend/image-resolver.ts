@@ -10,7 +10,7 @@ import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
 import { type LocalBlobs, Repository } from "../../image/registry-client/repository.ts";
 import { abortable } from "../../image/store/content/abortable.ts";
 import { after, type Clock } from "../../lib/clock.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { PinnedImage } from "../../manager/control/pinned-images.ts";
 import type { Image } from "../../model/image.ts";
@@ -65,7 +65,7 @@ export async function resolveImage(
     const error = isLate
       ? failure("unavailable", `registry ${domain} did not answer within ${timeoutMs / 1000} s`)
       : cause;
-    const fields = { image: familiarReference(reference), error: messageOf(error) };
+    const fields = { image: familiarReference(reference), error: errorMessage(error) };
     if (fallback === null || !(fallback.isIndependent || error instanceof UnknownImage)) {
       log.warn(fields, "the registry did not resolve the image");
       throw error;

@@ -3,7 +3,7 @@ import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
 import { instantNs } from "../../engine/rfc3339.ts";
 import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -136,7 +136,7 @@ class MergedLogs {
     this.#pull(task)
       .catch((error: unknown) => {
         if (this.#stop.signal.aborted) return;
-        const [why, node] = [messageOf(error), this.#nodeName(task.nodeId ?? "")];
+        const [why, node] = [errorMessage(error), this.#nodeName(task.nodeId ?? "")];
         this.#failures.push(why.includes(node) ? why : `node ${node}: ${why}`);
       })
       .finally(() => {

@@ -1,7 +1,7 @@
 /** Has every node try its ways to the others, and says what is wrong. */
 import type { NetworkFinding } from "../../backend/networks.ts";
 import { requestNetworkCheck } from "../../io/cluster/client.ts";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { dataPathOf } from "../../manager/dispatcher/assignments-peers.ts";
 import { ingressNetwork } from "../../manager/ingress.ts";
@@ -51,7 +51,7 @@ export async function examineNetworks(
       try {
         return { ...known, reply: await slots.run(() => ask(0)) };
       } catch (error) {
-        return { ...known, reply: messageOf(error) };
+        return { ...known, reply: errorMessage(error) };
       }
     }),
   );

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import type { ResolvConf } from "../../engine/containers/etc-files.ts";
-import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import { parseCidr } from "../../lib/ipv4.ts";
 import type { AutoJoinSettings } from "../../membership/auto-join.ts";
 import { defaultDataRoot } from "../../model/defaults.ts";
@@ -161,7 +161,7 @@ function withFile({ values, configFile }: Arguments): Settings {
   } catch (error) {
     const isAbsent = (error as NodeJS.ErrnoException).code === "ENOENT";
     if (isAbsent && configFile === null) return mergeSettings(values, new Map());
-    const why = isAbsent ? "no such file" : messageOf(error);
+    const why = isAbsent ? "no such file" : errorMessage(error);
     throw failure("invalid", `unable to configure shoald with file ${path}: ${why}`, error);
   }
 }

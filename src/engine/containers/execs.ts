@@ -7,7 +7,7 @@ import type {
   ProgramStream,
   TerminalSize,
 } from "../../backend/containers.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeExec } from "../../wire/native.ts";
 import { type NativeCore, NativeError } from "../native-core.ts";
@@ -101,7 +101,7 @@ export class Execs implements ExecBackend {
     try {
       return await this.#begin(call, request, attached !== null);
     } catch (error) {
-      const text = error instanceof NativeError ? error.reason : messageOf(error);
+      const text = error instanceof NativeError ? error.reason : errorMessage(error);
       const code = cannotBeRun(text) ? notExecutable : notFound;
       this.#change(id, { startFailed: true });
       this.ended(id, code);

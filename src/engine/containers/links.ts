@@ -1,5 +1,5 @@
 /** Other containers that one reaches by names of its own (`--link`) on the default network: lines of its /etc/hosts, and docker's variables. */
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import { legacyLinks, withLinkTargets } from "../../model/links.ts";
@@ -73,7 +73,7 @@ function findTarget(containers: readonly Container[], reference: string): Contai
   } catch (error) {
     throw failure(
       "invalid",
-      `could not get container for ${reference}: ${messageOf(error)}`,
+      `could not get container for ${reference}: ${errorMessage(error)}`,
       error,
     );
   }

@@ -1,6 +1,6 @@
 /** One run of a container that a user made: what it needs before its program starts, and what is given back after its end. */
 import { after, type Clock } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
@@ -123,7 +123,7 @@ export class ContainerRuns {
     const isFree = networks.release(id);
     // The next start, or the next meeting with the core, tries again.
     const tell = (error: unknown) =>
-      log.warn({ id, error: messageOf(error) }, "giving back what a container had failed");
+      log.warn({ id, error: errorMessage(error) }, "giving back what a container had failed");
     if (!staysInCore) await this.delete(entry).catch(tell);
     await isFree;
     await context.volumes.rest(entry.container);

@@ -1,5 +1,5 @@
 /** Why a container did not start: the exit code and the error that docker would give it. */
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { NativeError } from "../native-core.ts";
 
 /** Exit codes of a shell for a program that it does not find, and for one that it cannot run. */
@@ -23,7 +23,7 @@ export function startFailure(error: unknown): StartFailure {
   if (error instanceof ShoalError && !(error instanceof NativeError)) {
     return { exitCode: failed, error };
   }
-  const reason = error instanceof NativeError ? error.reason : messageOf(error);
+  const reason = error instanceof NativeError ? error.reason : errorMessage(error);
   const text = `failed to create task for container: OCI runtime create failed: ${reason}`;
   if (cannotBeRun(text)) {
     // Older clients exit with 126 only if they find these words.

@@ -1,6 +1,6 @@
 /** Containers of services' tasks: each is made in the core at once, runs once, and is removed. */
 import type { Clock, InstantMs } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
@@ -131,7 +131,7 @@ export class TaskContainers {
         if (entry.container.state !== "created") return entry.container;
       }
       if (!(error instanceof ShoalError && error.code === "unavailable")) {
-        entry.container = { ...entry.container, error: messageOf(error) };
+        entry.container = { ...entry.container, error: errorMessage(error) };
       }
       throw error;
     } finally {
@@ -191,7 +191,7 @@ export class TaskContainers {
       if (!entry.removing) await records.save(entry.container, true);
     } catch (error) {
       // A full disk must not hide an end; the code stays with the core until the container is removed.
-      log.error({ id, error: messageOf(error) }, "recording an exit failed");
+      log.error({ id, error: errorMessage(error) }, "recording an exit failed");
     }
     onEnd(id);
     table.publish(id, "die", dieAttributes(entry.container));

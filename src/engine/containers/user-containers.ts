@@ -1,6 +1,6 @@
 /** The life of containers that users make: started any number of times with the same files, until they are removed. */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
@@ -129,7 +129,7 @@ export class UserContainers {
       await this.#options.turns.take(id, () => this.#meet(id, isFirst));
     } catch (error) {
       if (error instanceof ShoalError && error.code === "unavailable") throw error;
-      this.#options.log.error({ id, error: messageOf(error) }, "taking a container over failed");
+      this.#options.log.error({ id, error: errorMessage(error) }, "taking a container over failed");
     }
   }
 
@@ -203,7 +203,7 @@ export class UserContainers {
       if (before.host?.autoRemove) await this.#remove(entry, false);
       else await records.save(entry.container, true);
     } catch (problem) {
-      log.warn({ id: before.id, error: messageOf(problem) }, "after a container did not start");
+      log.warn({ id: before.id, error: errorMessage(problem) }, "after a container did not start");
     }
     throw error;
   }
@@ -230,7 +230,7 @@ export class UserContainers {
       life.isEndUnwritten = false;
     } catch (error) {
       // A full disk must not hide an end.
-      log.error({ id, error: messageOf(error) }, "recording an exit failed");
+      log.error({ id, error: errorMessage(error) }, "recording an exit failed");
       life.isEndUnwritten = true;
     }
     this.#options.onEnd(id);
@@ -257,7 +257,7 @@ export class UserContainers {
       try {
         await this.#run(entry);
       } catch (error) {
-        log.warn({ id, error: messageOf(error) }, "starting a container again failed");
+        log.warn({ id, error: errorMessage(error) }, "starting a container again failed");
         if (!this.#isTemporary(entry, error)) return;
         this.#planRestart(entry, nextWaitMs(waitMs));
       }
@@ -274,7 +274,7 @@ export class UserContainers {
     );
     return (
       (error instanceof ShoalError && error.code === "unavailable") ||
-      /no space left on device/i.test(messageOf(error)) ||
+      /no space left on device/i.test(errorMessage(error)) ||
       others.some((other) => other?.container.restarting === true)
     );
   }
@@ -318,7 +318,7 @@ export class UserContainers {
   async #note({ container }: Entry, durable: boolean): Promise<void> {
     const { records, log } = this.#options;
     await records.save(container, durable).catch((error: unknown) => {
-      log.error({ id: container.id, error: messageOf(error) }, "a container's record is behind");
+      log.error({ id: container.id, error: errorMessage(error) }, "a container's record is behind");
     });
   }
 

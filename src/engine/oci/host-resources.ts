@@ -1,5 +1,5 @@
 /** Parts of the host that a container takes, looked up before its configuration is made. */
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { Mount } from "../../model/task.ts";
 import type { HostDevice, HostFacts } from "../containers/records.ts";
@@ -72,6 +72,6 @@ function limitedDevicesOf({ resources }: HostConfig): readonly string[] {
 
 /** The system's words for an error: `no such file or directory`. */
 function reasonOf(error: unknown): string {
-  const text = messageOf(error);
+  const text = errorMessage(error);
   return /^[A-Z0-9]+: ([^,]+),/.exec(text)?.[1] ?? text;
 }

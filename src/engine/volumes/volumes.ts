@@ -1,7 +1,7 @@
 /** The volumes of one machine: made when they are asked for, mounted while a container has them, kept until they are removed. */
 import { randomBytes } from "node:crypto";
 import type { Clock } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import {
@@ -258,7 +258,7 @@ export class Volumes {
         .catch((error: unknown) => {
           // The container has ended all the same; the volume is still listed, and can be removed later.
           this.#options.log.warn(
-            { volume: source, error: messageOf(error) },
+            { volume: source, error: errorMessage(error) },
             "releasing a volume failed",
           );
         });

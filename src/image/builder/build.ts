@@ -5,7 +5,7 @@
 
 import { join } from "node:path";
 import type { BuildLine, BuildOutcome, BuildPlace, BuildRequest } from "../../backend/builds.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { signalName } from "../../lib/signals.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
@@ -392,7 +392,7 @@ export class Build {
       if (state.file.diffIds.length > 0) {
         await this.#keepForCache(state).catch((problem: unknown) => {
           const { log } = this.#options;
-          log.warn({ error: messageOf(problem) }, "could not cache the steps of a failed build");
+          log.warn({ error: errorMessage(problem) }, "could not cache the steps of a failed build");
         });
       }
       throw error;

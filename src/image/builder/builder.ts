@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import type { BuildBackend, BuildLine, BuildRequest } from "../../backend/builds.ts";
 import { inFaultScope, outsideFaultScopes, reportFault } from "../../io/faults/fault-scope.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { Refusal } from "../dockerfile/parse-error.ts";
 import { Build, type BuilderOptions } from "./build.ts";
@@ -111,7 +111,7 @@ async function removeLeftoverContainers({
     if (spec.labels[buildLabel] === undefined) continue;
     if (spec.labels[buildLabel] === mayRemainLabelValue && state === "exited") continue;
     await control.remove(id, { force: true, volumes: true }).catch((error: unknown) => {
-      log.warn({ id, error: messageOf(error) }, "could not remove a leftover build container");
+      log.warn({ id, error: errorMessage(error) }, "could not remove a leftover build container");
     });
   }
 }

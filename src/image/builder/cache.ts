@@ -6,7 +6,7 @@
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Digest } from "../format/content-store.ts";
 
@@ -47,7 +47,7 @@ export class BuildCache {
     } catch (error) {
       // Losing the cache makes builds slower but does not affect their results.
       log.warn(
-        { error: messageOf(error) },
+        { error: errorMessage(error) },
         "could not read the build cache; starting with an empty cache",
       );
     }

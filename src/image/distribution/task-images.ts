@@ -4,7 +4,7 @@
  */
 
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";
 import { readRegistryAuth } from "../../model/registry-auth.ts";
@@ -201,7 +201,7 @@ async function fetchFromNodes(
       return null;
     } catch (error) {
       signal.throwIfAborted();
-      reason = messageOf(error);
+      reason = errorMessage(error);
       log.warn({ image: name, pin, error: reason }, "could not fetch the image from another node");
     }
   }

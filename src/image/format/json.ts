@@ -3,7 +3,7 @@
  * expected.
  */
 
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
 
 /**
@@ -20,7 +20,7 @@ export function parseStoredJson(bytes: Uint8Array, label: string): unknown {
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (error) {
-    throw failure("invalid", `${label} is not valid JSON: ${messageOf(error)}`, error);
+    throw failure("invalid", `${label} is not valid JSON: ${errorMessage(error)}`, error);
   }
 }
 

@@ -1,5 +1,5 @@
 /** The registry's errors: the codes of the distribution specification and their HTTP statuses. */
-import { messageOf, ShoalError, statusOf } from "../../lib/errors.ts";
+import { errorMessage, httpStatusForCode, ShoalError } from "../../lib/errors.ts";
 
 const statuses = {
   NAME_INVALID: 400,
@@ -46,9 +46,9 @@ export function toErrorResponse(error: unknown): {
   const status = isRegistryError
     ? statuses[error.code]
     : error instanceof ShoalError
-      ? statusOf(error.code)
+      ? httpStatusForCode(error.code)
       : 500;
   const code = isRegistryError ? error.code : "UNKNOWN";
-  const body = JSON.stringify({ errors: [{ code, message: messageOf(error), detail: null }] });
+  const body = JSON.stringify({ errors: [{ code, message: errorMessage(error), detail: null }] });
   return { status, headers: isRegistryError ? error.headers : {}, body };
 }

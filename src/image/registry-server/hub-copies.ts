@@ -4,7 +4,7 @@
  */
 
 import { after, type InstantMs } from "../../lib/clock.ts";
-import { messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Digest } from "../format/content-store.ts";
 import type { BlobSource } from "../format/registry.ts";
@@ -85,7 +85,7 @@ export class HubCopies implements Upstream {
     } catch (error) {
       if (!(error instanceof ShoalError) && !(error instanceof DOMException)) throw error;
       log.debug(
-        { name, reference, error: messageOf(error) },
+        { name, reference, error: errorMessage(error) },
         "could not fetch the manifest from Docker Hub",
       );
       return null;

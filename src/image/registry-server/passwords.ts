@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { compare } from "bcryptjs";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { passwordsBytesMax, verifiedPasswordsMax } from "./limits.ts";
 
 /**
@@ -38,7 +38,7 @@ export class Passwords {
       this.#hashes = parsePasswords(await readFile(this.#path, "utf8"));
       this.#loadedMtimeMs = mtimeMs;
     } catch (error) {
-      const reason = messageOf(error);
+      const reason = errorMessage(error);
       throw failure(
         "invalid",
         `reading the registry's passwords in ${this.#path}: ${reason}`,

@@ -6,7 +6,7 @@ import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { ConnectionLimit, listenerCaps } from "../../io/connections/connection-limit.ts";
 import { inFaultScope, reportFault } from "../../io/faults/fault-scope.ts";
 import { after, type Clock } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { RegistryError, toErrorResponse } from "./errors.ts";
 import { cleanupIntervalMs } from "./limits.ts";
@@ -67,7 +67,7 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
   let cancelCleanup = () => {};
   const clean = () => {
     inFaultScope("registry", log, () => registry.clean()).catch((error: unknown) => {
-      log.warn({ error: messageOf(error) }, "cleaning the registry failed");
+      log.warn({ error: errorMessage(error) }, "cleaning the registry failed");
     });
     cancelCleanup = clock.wakeAt(after(clock.now(), cleanupIntervalMs), clean);
   };

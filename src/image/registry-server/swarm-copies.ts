@@ -4,7 +4,7 @@
  */
 
 import { after } from "../../lib/clock.ts";
-import { messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import {
   copiesWanted,
@@ -122,7 +122,7 @@ export class SwarmCopies {
         await this.#syncRows(manager);
       } catch (error) {
         if (!(error instanceof ShoalError)) throw error;
-        log.warn({ error: messageOf(error) }, "copying images of the swarm's registries failed");
+        log.warn({ error: errorMessage(error) }, "copying images of the swarm's registries failed");
         clock.wakeAt(after(clock.now(), copyRetryMs), () => void this.sync());
       }
     }

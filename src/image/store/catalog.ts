@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { after, type Clock } from "../../lib/clock.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { Image, ImageUsage } from "../../model/image.ts";
@@ -136,7 +136,10 @@ export class ImageCatalog {
     this.#cleanupCoveredUntil = after(this.#clock.now(), cleanSlackMs);
     this.#clock.wakeAt(after(this.#clock.now(), partialRetentionMs + cleanSlackMs), () => {
       this.runExclusive(() => this.#removeExpired()).catch((error: unknown) => {
-        this.#log.warn({ error: messageOf(error) }, "could not remove the leftovers of old pulls");
+        this.#log.warn(
+          { error: errorMessage(error) },
+          "could not remove the leftovers of old pulls",
+        );
       });
     });
   }
@@ -148,7 +151,7 @@ export class ImageCatalog {
         if (this.layers.bytes(diffId) !== null || !blob || !this.content.has(blob.digest)) continue;
         const archive = this.content.path(blob.digest);
         await this.layers.ensure(diffId, archive, blob.digest).catch((error: unknown) => {
-          const fields = { image: record.id, layer: diffId, error: messageOf(error) };
+          const fields = { image: record.id, layer: diffId, error: errorMessage(error) };
           this.#log.error(
             fields,
             "unpacking a lost layer again failed; load or pull the image again",

@@ -8,7 +8,7 @@ import { unmountAllBelow } from "../../io/files/mount.ts";
 import { ownEntries } from "../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../io/files/remove-tree.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import { applyChanges } from "../format/changes.ts";
@@ -518,7 +518,7 @@ class DiskImageStore implements ImageStore {
     const { log } = this.#options;
     this.#catalog
       .runExclusive(() => this.#catalog.dropUnused(digests))
-      .catch((error: unknown) => log.warn({ error: messageOf(error) }, "removing blobs failed"));
+      .catch((error: unknown) => log.warn({ error: errorMessage(error) }, "removing blobs failed"));
   }
 
   async #temporaryDirectory(): Promise<string> {

@@ -1,7 +1,7 @@
 /** The host's AppArmor: its loaded profiles, and the loading of the default one. */
 import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { defaultAppArmorProfile, unconfinedProfile } from "../../model/apparmor.ts";
 import { defaultProfileText } from "./default-profile.ts";
@@ -99,7 +99,7 @@ export class AppArmor {
         resolve(
           error.code === "ENOENT"
             ? "apparmor_parser is not installed. Install the apparmor package."
-            : `apparmor_parser failed: ${stderr.trim() || messageOf(error)}`,
+            : `apparmor_parser failed: ${stderr.trim() || errorMessage(error)}`,
         );
       });
       // A parser that exits early is reported by the callback.

@@ -8,7 +8,7 @@ import {
 } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import type { InstantMs } from "../../lib/clock.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { RootCa } from "../../manager/ca/authority.ts";
 
 /** Least remaining life of a root that a user gives. */
@@ -147,7 +147,7 @@ function readKey(keyPem: string, certificate: X509Certificate): string {
   } catch (error) {
     const why = keyPem.includes("ENCRYPTED")
       ? "it is encrypted; give it without a passphrase"
-      : messageOf(error);
+      : errorMessage(error);
     throw failure("invalid", `could not read the desired CA key: ${why}`, error);
   }
   if (!certificate.checkPrivateKey(key)) {

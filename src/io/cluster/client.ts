@@ -11,7 +11,7 @@ import {
   type SecureContext,
 } from "node:tls";
 import { WebSocket } from "ws";
-import { type ErrorCode, failure, messageOf } from "../../lib/errors.ts";
+import { type ErrorCode, errorMessage, failure } from "../../lib/errors.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { connectTimeoutMs, messageBytesMax, requestTimeoutMs } from "../../wire/limits.ts";
@@ -135,7 +135,7 @@ export async function requestNodeRights(
     const reply = await ask(options, null, `asking ${address} for the rights of node ${nodeId}`);
     return (reply as NodeRightsReply).rights;
   } catch (error) {
-    throw failure("unavailable", messageOf(error), error);
+    throw failure("unavailable", errorMessage(error), error);
   }
 }
 
@@ -190,7 +190,7 @@ export async function openSocket(
         .finally(() => socket.terminate());
     });
     socket.once("error", (error) =>
-      reject(failure("unavailable", `connecting to ${address}: ${messageOf(error)}`, error)),
+      reject(failure("unavailable", `connecting to ${address}: ${errorMessage(error)}`, error)),
     );
   });
 }
@@ -235,7 +235,7 @@ export async function openEngine(
     });
     outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
     outgoing.once("error", (error) =>
-      reject(failure("unavailable", `${doing}: ${messageOf(error)}`, error)),
+      reject(failure("unavailable", `${doing}: ${errorMessage(error)}`, error)),
     );
     outgoing.end();
   });
@@ -283,7 +283,7 @@ export async function* readLogs(
       response.socket.setTimeout(silentMsMax);
     }
   } catch (error) {
-    throw failure("unavailable", `reading logs from ${address}: ${messageOf(error)}`, error);
+    throw failure("unavailable", `reading logs from ${address}: ${errorMessage(error)}`, error);
   }
 }
 
@@ -393,7 +393,7 @@ async function send(
       // The node has closed an idle connection just when it was used again.
       if (outgoing.reusedSocket && !isAnswered && error.code === "ECONNRESET") {
         resolve(send(options, body, doing));
-      } else reject(failure("unavailable", `${doing}: ${messageOf(error)}`, error));
+      } else reject(failure("unavailable", `${doing}: ${errorMessage(error)}`, error));
     });
     outgoing.end(body === null ? undefined : JSON.stringify(body));
   });
@@ -426,7 +426,7 @@ function refusal(status: number, text: string, doing: string): Error {
     message = body.message ?? text;
     code = body.code ?? (status === 403 ? "forbidden" : status === 404 ? "not-found" : code);
   } catch (error) {
-    message = `${text.slice(0, 200)} (${messageOf(error)})`;
+    message = `${text.slice(0, 200)} (${errorMessage(error)})`;
   }
   return failure(code, `${doing}: ${message}`);
 }

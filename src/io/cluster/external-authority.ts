@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { type RequestOptions, request } from "node:https";
 import * as x509 from "@peculiar/x509";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { CertificateAuthority, Identity, RootCa } from "../../manager/ca/authority.ts";
 import { certificatesIn, keyDigest, signingKeyOf } from "./authority-keys.ts";
 import { certificateAuthority, identityOf, roleUnits } from "./certificates.ts";
@@ -58,7 +58,7 @@ export function authorityWith(identity: () => TlsIdentity): CertificateAuthority
           await send(url, root, identity(), { method: "GET" }, null);
           return;
         } catch (error) {
-          problems.push(messageOf(error));
+          problems.push(errorMessage(error));
         }
       }
       throw failure("invalid", problems.join("; ") || "none is given for it");
@@ -82,7 +82,7 @@ async function askAny(
       }
       return pem;
     } catch (error) {
-      problems.push(`${url}: ${messageOf(error)}`);
+      problems.push(`${url}: ${errorMessage(error)}`);
     }
   }
   throw failure("unavailable", `no external CA signed a certificate: ${problems.join("; ")}`);

@@ -8,7 +8,7 @@ import { createServer, type Server } from "node:https";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import { type WebSocket, WebSocketServer } from "ws";
-import { failure, messageOf, ShoalError, statusOf } from "../../lib/errors.ts";
+import { errorMessage, failure, httpStatusForCode, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
@@ -149,13 +149,13 @@ class MutualTlsListener implements ClusterListener {
     const log = this.#log;
     this.#server.on("request", (request, response) => {
       this.#answer(request, response).catch((error: unknown) => {
-        log.error({ error: messageOf(error) }, "answering a node failed");
+        log.error({ error: errorMessage(error) }, "answering a node failed");
         response.destroy();
       });
     });
     this.#server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
       this.#upgrade(request, socket, head).catch((error: unknown) => {
-        log.debug({ error: messageOf(error) }, "upgrading a connection failed");
+        log.debug({ error: errorMessage(error) }, "upgrading a connection failed");
         socket.destroy();
       });
     });
@@ -248,7 +248,7 @@ class MutualTlsListener implements ClusterListener {
       await this.#route(url, request, response);
     } catch (error) {
       const { status, code } = refusalOf(error);
-      const message = messageOf(error);
+      const message = errorMessage(error);
       if (status === 500) {
         this.#log.error({ path: url.pathname, error: message }, "answering a node failed");
       }
@@ -355,12 +355,12 @@ function webSocketServer(maxPayload: number): WebSocketServer {
 
 function refusalOf(error: unknown): { readonly status: number; readonly code: string } {
   return error instanceof ShoalError
-    ? { status: statusOf(error.code), code: error.code }
+    ? { status: httpStatusForCode(error.code), code: error.code }
     : { status: 500, code: "internal" };
 }
 
 function refuseUpgrade(socket: Duplex, error: unknown): void {
-  const body = JSON.stringify({ message: messageOf(error) });
+  const body = JSON.stringify({ message: errorMessage(error) });
   // The rest of what a refused node says is read, or its connection would stay open.
   socket.resume();
   socket.end(
@@ -416,7 +416,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
   try {
     return parseLimitedJson(text, "the request");
   } catch (error) {
-    throw failure("invalid", `the request is no JSON: ${messageOf(error)}`, error);
+    throw failure("invalid", `the request is no JSON: ${errorMessage(error)}`, error);
   }
 }
 

@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { writeFileAtomic } from "../files/atomic-files.ts";
 import { lockedText, openedText } from "./locked-keys.ts";
@@ -152,7 +152,7 @@ class PemKeyFile implements LockableKeyFile {
       return await readFile(this.path, "utf8");
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return "";
-      throw failure("internal", `reading ${this.path}: ${messageOf(error)}`, error);
+      throw failure("internal", `reading ${this.path}: ${errorMessage(error)}`, error);
     }
   }
 
@@ -209,7 +209,7 @@ function parseDataKeys(text: string, path: string): DataKeys | null {
   try {
     outer = JSON.parse(Buffer.from(body, "base64").toString("utf8"));
   } catch (error) {
-    throw damaged(path, messageOf(error));
+    throw damaged(path, errorMessage(error));
   }
   if (
     typeof outer?.value !== "object" ||

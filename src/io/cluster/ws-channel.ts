@@ -1,6 +1,6 @@
 /** A Channel over a websocket: one msgpack message a frame, bounded by what waits to be sent. Its user detects a silent peer. */
 import type { WebSocket } from "ws";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { decode, encode } from "../../wire/codec.ts";
 import { channelBufferedBytesMax } from "../../wire/limits.ts";
@@ -24,13 +24,13 @@ export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
     try {
       message = decode(data, "a session message") as In;
     } catch (error) {
-      return finish(messageOf(error));
+      return finish(errorMessage(error));
     }
     if (receive === null) waiting.push(message);
     else receive(message);
   });
   socket.on("close", (code, reason) => finish(reason.toString() || `connection closed (${code})`));
-  socket.on("error", (error) => finish(messageOf(error)));
+  socket.on("error", (error) => finish(errorMessage(error)));
 
   return {
     send(message) {

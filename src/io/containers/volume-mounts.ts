@@ -1,7 +1,7 @@
 /** The file systems that the options of volumes describe: `type`, `device` and `o`. Any other mount belongs to the operator. */
 import { lookup } from "node:dns/promises";
 import { realpath, stat } from "node:fs/promises";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Volume } from "../../model/volume.ts";
 import { type MountEntry, mountAt, mountFileSystem, unmountTree } from "../files/mount.ts";
 import { isPresent } from "../files/own-files.ts";
@@ -23,7 +23,7 @@ export class VolumeMounts {
     } catch (error) {
       throw failure(
         "invalid",
-        `error while mounting volume '${mountpoint}': failed to mount local volume: mount ${device}:${mountpoint}: ${messageOf(error)}`,
+        `error while mounting volume '${mountpoint}': failed to mount local volume: mount ${device}:${mountpoint}: ${errorMessage(error)}`,
         error,
       );
     }

@@ -3,7 +3,7 @@ import { chmod, lstat, mkdir, realpath, rename, rm, stat } from "node:fs/promise
 import { join } from "node:path";
 import type { VolumeStore } from "../../engine/volumes/volume-store.ts";
 import type { InstantMs } from "../../lib/clock.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { isVolumeName, type Volume } from "../../model/volume.ts";
 import { readJson } from "../files/atomic-files.ts";
 import { bytesBelow } from "../files/bytes-below.ts";
@@ -122,7 +122,7 @@ export async function volumeSubpath(mountpoint: string, subpath: string): Promis
   const base = await realpath(mountpoint);
   const path = join(base, subpath);
   const real = await realpath(path).catch((error: NodeJS.ErrnoException) => {
-    const reason = error.code === "ENOENT" ? "no such file or directory" : messageOf(error);
+    const reason = error.code === "ENOENT" ? "no such file or directory" : errorMessage(error);
     throw failure("not-found", `cannot access path ${path}: lstat ${path}: ${reason}`, error);
   });
   if (real === base || real.startsWith(`${base}/`)) return real;

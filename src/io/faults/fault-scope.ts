@@ -3,7 +3,7 @@
  * an unhandled rejection all reach the process, which normally stops. If they come from work in a scope, only that work fails.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 
 /** How long faults are still attributed to a scope after its work has ended, in milliseconds. */
@@ -54,7 +54,7 @@ export function inFaultScope<T>(
 export function reportFault(component: string, log: Log, error: unknown): ShoalError {
   log.error({ error }, `a request to the ${component} failed unexpectedly`);
   if (error instanceof ShoalError) return error;
-  return failure("internal", `the ${component} failed unexpectedly: ${messageOf(error)}`, error);
+  return failure("internal", `the ${component} failed unexpectedly: ${errorMessage(error)}`, error);
 }
 
 /** For the process's handlers of uncaught errors. Returns false if the error belongs to no scope and must stop the daemon. */

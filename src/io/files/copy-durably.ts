@@ -1,7 +1,7 @@
 /** A copy of a folder that is whole and durable, or not there. */
 import { constants, cp, open, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { syncDirectory } from "./atomic-files.ts";
 
 /** The end of the name of a copy that is not finished. */
@@ -33,7 +33,7 @@ export async function copyDurably(
     await syncDirectory(dirname(to));
   } catch (error) {
     await rm(part, { recursive: true, force: true });
-    throw failure("unavailable", `copying ${from} to ${to}: ${messageOf(error)}`, error);
+    throw failure("unavailable", `copying ${from} to ${to}: ${errorMessage(error)}`, error);
   }
 }
 

@@ -3,7 +3,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parse } from "yaml";
 import type { DeviceFile } from "../../engine/oci/cdi.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 
 /** Throws invalid naming a file that cannot be read. */
@@ -19,7 +19,7 @@ export async function deviceFiles(
         const text = await readFile(path, "utf8");
         files.push({ path, content: name.endsWith(".json") ? JSON.parse(text) : parse(text) });
       } catch (error) {
-        const why = messageOf(error);
+        const why = errorMessage(error);
         throw failure("invalid", `reading the device description ${path}: ${why}`, error);
       }
     }

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { chmod, rm } from "node:fs/promises";
 import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 
 const request = "shutdown\n";
 const success = "done\n";
@@ -36,7 +36,7 @@ function serve(socket: Socket, shutDown: () => Promise<void>): void {
     if (data.toString() !== request) return void socket.destroy();
     const timer = setInterval(() => socket.write(" "), keepAliveMs);
     void shutDown()
-      .then(() => success, messageOf)
+      .then(() => success, errorMessage)
       .then((reply) => {
         clearInterval(timer);
         socket.end(reply);

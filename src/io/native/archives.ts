@@ -1,7 +1,7 @@
 /** Archives to and from the native core: each has a connection of its own, whose last frame is the result (native/crates/core/src/layers.rs). */
 import type { Duplex } from "node:stream";
 import { type NativeArguments, NativeError } from "../../engine/native-core.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import {
   type NativePacked,
   type NativeReply,
@@ -127,7 +127,10 @@ class ByteReader {
       const next = await this.#chunks.next();
       if (next.done !== true) return next.value;
     } catch (error) {
-      throw failure("unavailable", `reading from the native core (${call}): ${messageOf(error)}`);
+      throw failure(
+        "unavailable",
+        `reading from the native core (${call}): ${errorMessage(error)}`,
+      );
     }
     throw failure(
       "unavailable",

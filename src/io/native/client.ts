@@ -7,7 +7,7 @@ import {
   NativeError,
   type NativeStreamCall,
 } from "../../engine/native-core.ts";
-import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import {
   type NativeCall,
@@ -94,7 +94,7 @@ class SocketNativeClient implements NativeClient {
       }
     });
     socket.on("error", (error) => {
-      this.#options.log.debug({ error: messageOf(error) }, "native core connection failed");
+      this.#options.log.debug({ error: errorMessage(error) }, "native core connection failed");
     });
     socket.on("close", () => this.#lost(socket));
   }
@@ -215,7 +215,7 @@ class SocketNativeClient implements NativeClient {
         for (const listener of [...this.#connectedListeners]) listener();
       },
       (error: unknown) => {
-        this.#options.log.warn({ error: messageOf(error) }, "native core refused the hello");
+        this.#options.log.warn({ error: errorMessage(error) }, "native core refused the hello");
         socket.destroy();
       },
     );

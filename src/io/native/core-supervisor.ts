@@ -13,7 +13,7 @@ import { connect, type Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import type { NativeCore } from "../../engine/native-core.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { connectNative } from "./client.ts";
 
@@ -90,7 +90,7 @@ class ProcessSupervisor implements CoreSupervisor {
     // Data on this connection is not for us, but unread it would fill the socket.
     socket.resume();
     socket.on("error", (error) =>
-      this.#options.log.debug({ error: messageOf(error) }, "native core watch broke"),
+      this.#options.log.debug({ error: errorMessage(error) }, "native core watch broke"),
     );
     socket.once("close", () => this.#revive());
   }
@@ -102,7 +102,7 @@ class ProcessSupervisor implements CoreSupervisor {
     this.#waitMs = Math.min(this.#waitMs * 2, restartMsMax);
     this.#timer = setTimeout(() => {
       this.start().catch((error: unknown) => {
-        this.#options.log.error({ error: messageOf(error) }, "starting the native core failed");
+        this.#options.log.error({ error: errorMessage(error) }, "starting the native core failed");
         this.#revive();
       });
     }, waitMs);
@@ -152,7 +152,7 @@ class ProcessSupervisor implements CoreSupervisor {
       const paths = containers.filter(({ pid }) => pid > 0).map(({ pid }) => `/proc/${pid}/ns/net`);
       if (paths.length > 0) await promisify(execFile)(binary, ["hold-lookups", ...paths]);
     } catch (error) {
-      log.warn({ error: messageOf(error) }, "name lookups may fail until the new core runs");
+      log.warn({ error: errorMessage(error) }, "name lookups may fail until the new core runs");
     }
   }
 
@@ -174,7 +174,7 @@ class ProcessSupervisor implements CoreSupervisor {
         { detached: true, stdio: ["ignore", output, output] },
       );
       child.once("error", (error) => {
-        ended = messageOf(error);
+        ended = errorMessage(error);
         deadline = 0;
       });
       child.once("exit", (code, signal) => {

@@ -1,7 +1,7 @@
 /** Asks the container core whether the data root's file system can hold the root file systems of containers. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 
 const checkTimeoutMs = 30_000;
 
@@ -19,6 +19,6 @@ export async function checkStorage(coreBinary: string, dataRoot: string): Promis
     });
     return JSON.parse(stdout) as StorageCheck;
   } catch (error) {
-    return { supportsDType: null, overlayProblem: messageOf(error).trim() };
+    return { supportsDType: null, overlayProblem: errorMessage(error).trim() };
   }
 }

@@ -2,7 +2,7 @@
  * Reading the Raft log after a stop of any kind. A torn tail (the last save, which nobody was told of) is cut;
  * damage before it stops the manager: to go on without an entry that was acknowledged could lose committed state.
  */
-import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Entry, HardState, SavedState, Snapshot } from "../../raft/types.ts";
 import { keyOf, type LogCipher, type LogKey } from "./cipher.ts";
@@ -137,7 +137,7 @@ async function readSnapshot(
   try {
     bytes = await disk.read(name);
   } catch (error) {
-    const why = `the snapshot that the log goes on from cannot be read: ${messageOf(error)}`;
+    const why = `the snapshot that the log goes on from cannot be read: ${errorMessage(error)}`;
     throw damage(disk, name, 0, why);
   }
   const frame = snapshotFrame(bytes);

@@ -3,7 +3,7 @@
  * a failed write or sync ends the log for ever. Snapshots are written beside the saves, not between them.
  */
 import { assert, present } from "../../lib/assert.ts";
-import { type ErrorCode, failure, messageOf, type ShoalError } from "../../lib/errors.ts";
+import { type ErrorCode, errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { HardState, SavedState, Snapshot, Storage } from "../../raft/types.ts";
 import { keyOf, type LogCipher, type LogKey } from "./cipher.ts";
@@ -219,7 +219,7 @@ export class SegmentedLog implements RaftLog {
     } catch (error) {
       throw failure(
         "unavailable",
-        `changing the data key of ${this.#disk.path}: ${messageOf(error)}; the key is what it was`,
+        `changing the data key of ${this.#disk.path}: ${errorMessage(error)}; the key is what it was`,
         error,
       );
     } finally {
@@ -355,8 +355,8 @@ export class SegmentedLog implements RaftLog {
     const advice = full
       ? "free space on that device and start the manager again"
       : "what the device holds is not known now; check the device and start the manager again";
-    const message = `${doing} in ${this.#disk.path}: ${messageOf(error)}. This manager stops: ${advice}.`;
-    this.#log.error({ directory: this.#disk.path, error: messageOf(error) }, "raft log failed");
+    const message = `${doing} in ${this.#disk.path}: ${errorMessage(error)}. This manager stops: ${advice}.`;
+    this.#log.error({ directory: this.#disk.path, error: errorMessage(error) }, "raft log failed");
     this.#dead = failure(code, message, error);
     return this.#dead;
   }
@@ -465,7 +465,7 @@ export class SegmentedLog implements RaftLog {
       return size;
     } catch (error) {
       this.#log.warn(
-        { directory: this.#disk.path, bytes: size, error: messageOf(error) },
+        { directory: this.#disk.path, bytes: size, error: errorMessage(error) },
         "raft log: could not allocate the next segment; new work is refused until there is room",
       );
       // Half of it would only keep the device full.
@@ -513,7 +513,7 @@ export class SegmentedLog implements RaftLog {
       await this.#disk.remove(name);
     } catch (error) {
       this.#log.warn(
-        { file: `${this.#disk.path}/${name}`, error: messageOf(error) },
+        { file: `${this.#disk.path}/${name}`, error: errorMessage(error) },
         "raft log: leftover",
       );
     }
@@ -563,7 +563,7 @@ export class SegmentedLog implements RaftLog {
       await cipher.retire();
     } catch (error) {
       this.#log.warn(
-        { file: cipher.source, error: messageOf(error) },
+        { file: cipher.source, error: errorMessage(error) },
         "raft log: could not forget the old data key; it is tried again after the next snapshot",
       );
     } finally {

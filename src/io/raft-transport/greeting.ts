@@ -5,7 +5,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { RawData, WebSocket } from "ws";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { PeerId } from "../../raft/types.ts";
 import { decodeLinkFrame, encodeLinkFrame, type Hello } from "../../wire/raft-link.ts";
 import type { PeerObjection } from "./identity.ts";
@@ -88,7 +88,7 @@ export function greet(
       }
       hello = frame;
     } catch (error) {
-      refuse(messageOf(error));
+      refuse(errorMessage(error));
       return;
     }
     const why = objection(hello, self, expected, first) ?? self.objection(socket, hello.from);

@@ -3,7 +3,7 @@
  * bounded queue while the socket is slow. A connection that hears nothing is ended.
  */
 import type { RawData, WebSocket } from "ws";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Message, PeerId } from "../../raft/types.ts";
 import { raftFrameBytesMax, raftFrameMessagesMax } from "../../wire/limits.ts";
@@ -130,7 +130,7 @@ export class RaftLink {
       else frame = decodeLinkFrame(bytes);
     } catch (error) {
       this.#log.warn(
-        { peer: this.peer, error: messageOf(error) },
+        { peer: this.peer, error: errorMessage(error) },
         "raft connection closed: bad frame",
       );
       this.terminate();

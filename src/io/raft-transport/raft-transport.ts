@@ -4,7 +4,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { ClientOptions, WebSocket } from "ws";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Message, PeerId, Transport } from "../../raft/types.ts";
 import { raftFrameBytesMax } from "../../wire/limits.ts";
@@ -233,7 +233,7 @@ class WebSocketTransport implements RaftTransport {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
     socket.on("error", (error) => {
-      this.#log.debug({ error: messageOf(error) }, "raft connection");
+      this.#log.debug({ error: errorMessage(error) }, "raft connection");
       socket.terminate();
     });
   }
@@ -271,7 +271,7 @@ class WebSocketTransport implements RaftTransport {
           if (!this.#over) this.#adopt(socket, outcome, this.#self);
         });
       },
-      (error: unknown) => failed(messageOf(error)),
+      (error: unknown) => failed(errorMessage(error)),
     );
   }
 

@@ -3,7 +3,7 @@
  * lost connection, checked as a whole before anybody sees them.
  */
 import { crc32c } from "../../lib/crc32c.ts";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Message, PeerId, Snapshot } from "../../raft/types.ts";
 import { raftSnapshotBytesMax } from "../../wire/limits.ts";
@@ -311,7 +311,7 @@ export class SnapshotReceiver {
       // The system gives memory as it is written: an offer alone costs none.
       bytes = new Uint8Array(offer.bytes);
     } catch (error) {
-      const text = messageOf(error);
+      const text = errorMessage(error);
       this.#log.error({ from, bytes: offer.bytes, error: text }, "no memory for a raft snapshot");
       return false;
     }

@@ -5,7 +5,7 @@ import { access, mkdir, open, readFile, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { Level } from "level";
 import { present } from "../../lib/assert.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { completeTask } from "../../model/complete.ts";
 import { defaultDataPathPort } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
@@ -91,7 +91,7 @@ class LevelWorkerDb implements WorkerDb {
         );
       }
       if (error instanceof ShoalError) throw error;
-      throw this.#damaged(cause === undefined ? messageOf(error) : messageOf(cause), error);
+      throw this.#damaged(cause === undefined ? errorMessage(error) : errorMessage(cause), error);
     }
     if (mark !== null && mark.sequence > this.#sequence) {
       const missing = mark.sequence - this.#sequence;
@@ -203,7 +203,7 @@ class LevelWorkerDb implements WorkerDb {
       for (const [key, text] of before) this.#setRecord(key, text);
       throw failure(
         "internal",
-        `writing to ${this.#directory}: ${messageOf(error)}; is its disk full?`,
+        `writing to ${this.#directory}: ${errorMessage(error)}; is its disk full?`,
         error,
       );
     }
@@ -277,7 +277,7 @@ class LevelWorkerDb implements WorkerDb {
       text = await readFile(this.#markPath, "utf8");
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
-      throw this.#damaged(messageOf(error), error);
+      throw this.#damaged(errorMessage(error), error);
     }
     const match = /^(\d{16}) (\S+) (open |clean)\n/.exec(text);
     // Torn by a power loss: it says nothing.

@@ -8,7 +8,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { killWaitMs, pollMs } from "../limits.ts";
 import { pause } from "../process.ts";
 
@@ -44,7 +44,7 @@ export function makeCgroup(path: string): void {
         mkdirSync(directory);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== "EEXIST") {
-          throw failure("internal", `making cgroup ${directory}: ${messageOf(error)}`, error);
+          throw failure("internal", `making cgroup ${directory}: ${errorMessage(error)}`, error);
         }
       }
       if (version === 1) inheritProcessors(directory);
@@ -190,7 +190,7 @@ function removeOne(directory: string, keep: readonly string[] = []): boolean {
     const code = (error as NodeJS.ErrnoException).code ?? "";
     if (code === "ENOENT") return true;
     if (code === "EBUSY" || keep.includes(code)) return false;
-    throw failure("internal", `removing cgroup ${directory}: ${messageOf(error)}`, error);
+    throw failure("internal", `removing cgroup ${directory}: ${errorMessage(error)}`, error);
   }
 }
 

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, constants, existsSync, openSync, readFileSync } from "node:fs";
 import { access, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { parseAddress } from "../address-pool.ts";
 import type { Driver, DriverFeatures, SpawnOptions } from "../driver.ts";
 import { endFailingSyncs, failSyncs } from "../faults/failing-sync.ts";
@@ -155,7 +155,7 @@ export class NetnsDriver implements Driver {
       } catch (error) {
         throw failure(
           "failed-precondition",
-          `the netns driver needs ${program}: ${messageOf(error)}; build it with script/setup`,
+          `the netns driver needs ${program}: ${errorMessage(error)}; build it with script/setup`,
           error,
         );
       }

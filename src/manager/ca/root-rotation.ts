@@ -6,7 +6,7 @@
 
 import { present } from "../../lib/assert.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Cluster, ClusterSpec, RootCa } from "../../model/cluster.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
@@ -95,7 +95,7 @@ async function mustSign(
   } catch (error) {
     throw failure(
       "invalid",
-      `there must be at least one valid, reachable external CA corresponding to the ${which} CA certificate: ${messageOf(error)}`,
+      `there must be at least one valid, reachable external CA corresponding to the ${which} CA certificate: ${errorMessage(error)}`,
       error,
     );
   }

@@ -1,6 +1,6 @@
 /** Decides when a node with a session has been silent for too long. Silence that is not the node's fault does not count. */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
-import { boundedPatience, Patience } from "../../lib/patience.ts";
+import { clampTimeoutMultiplier, TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
 import type { Store } from "../../store/types.ts";
 import type { ToManager } from "../../wire/session.ts";
@@ -27,7 +27,7 @@ export interface HeartbeatMonitorParts {
 interface LinkHistory {
   readonly instance: string | undefined;
   /** From the lateness of heartbeats as they arrive here. */
-  readonly observed: Patience;
+  readonly observed: TimeoutMultiplier;
   /** From the lateness of replies as they arrive at the agent. */
   reported: number;
   heartbeatAt: InstantMs;
@@ -58,8 +58,8 @@ export class HeartbeatMonitor {
     const known = before?.instance === session.instance ? before : undefined;
     const history: LinkHistory = {
       instance: session.instance,
-      observed: known?.observed ?? new Patience(),
-      reported: boundedPatience(reportedPatience),
+      observed: known?.observed ?? new TimeoutMultiplier(),
+      reported: clampTimeoutMultiplier(reportedPatience),
       heartbeatAt: now,
       excusedMs: this.#excusedMs(session),
       returnedAt: known?.returnedAt ?? null,
@@ -92,7 +92,7 @@ export class HeartbeatMonitor {
     const excusedMs = this.#excusedMs(session);
     const gapMs = now - history.heartbeatAt - (excusedMs - history.excusedMs);
     history.observed.noteInterval(gapMs, session.heartbeatMs * session.scale);
-    history.reported = boundedPatience(heartbeat.patience);
+    history.reported = clampTimeoutMultiplier(heartbeat.patience);
     history.heartbeatAt = now;
     history.excusedMs = excusedMs;
     this.#noteGap(session, history, gapMs);

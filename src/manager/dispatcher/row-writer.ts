@@ -1,7 +1,7 @@
 /** Writes rows for sessions: batches writes that come close together, and retries a conflict on the fresh row. */
 import { AssertionError } from "../../lib/assert.ts";
 import { after, type Clock } from "../../lib/clock.ts";
-import { messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Action, Proposer, Store, View } from "../../store/types.ts";
 import {
@@ -93,7 +93,7 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
         if (!(error instanceof ShoalError)) throw asBug(error);
         if (error.code === "invalid") rowsMax = Math.ceil(batch.length / 2);
         log.warn(
-          { error: messageOf(error), rows: batch.length },
+          { error: errorMessage(error), rows: batch.length },
           "statuses not stored; again soon",
         );
         settle(batch, () => false);
@@ -135,7 +135,9 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
 }
 
 function asBug(error: unknown): AssertionError {
-  const bug = new AssertionError(`proposing statuses fails with a ShoalError: ${messageOf(error)}`);
+  const bug = new AssertionError(
+    `proposing statuses fails with a ShoalError: ${errorMessage(error)}`,
+  );
   bug.cause = error;
   return bug;
 }

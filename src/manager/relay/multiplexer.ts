@@ -1,7 +1,7 @@
 /** One end of a relay connection: many sessions over one channel, with a send window, fair queues and keepalives. */
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
-import { messageOf } from "../../lib/errors.ts";
-import { Patience } from "../../lib/patience.ts";
+import { errorMessage } from "../../lib/errors.ts";
+import { TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { decode, encode } from "../../wire/codec.ts";
 import { messageBytesMax } from "../../wire/limits.ts";
@@ -37,7 +37,7 @@ export class Multiplexer<Out, In> {
   readonly #clock: Clock;
   readonly #streams = new Map<number, Stream<Out, In>>();
   readonly #queue = new SendQueue();
-  readonly #patience = new Patience();
+  readonly #patience = new TimeoutMultiplier();
   #lastStream = 0;
   #sentBytes = 0;
   #confirmedBytes = 0;
@@ -139,7 +139,7 @@ export class Multiplexer<Out, In> {
     try {
       whole = encode(message);
     } catch (error) {
-      this.#abort(stream, `encoding a session message: ${messageOf(error)}`);
+      this.#abort(stream, `encoding a session message: ${errorMessage(error)}`);
       return;
     }
     for (let at = 0; at < whole.byteLength; at += chunkBytesMax) {
@@ -236,7 +236,7 @@ export class Multiplexer<Out, In> {
     try {
       message = decode(whole, "a session message") as In;
     } catch (error) {
-      this.#abort(stream, messageOf(error));
+      this.#abort(stream, errorMessage(error));
       return;
     }
     found.channel.deliver(message);

@@ -1,6 +1,6 @@
 /** A follower's relay connection to the current leader. It is opened before any node needs it, and again whenever it is lost. */
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
-import { messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import { redialMs } from "./limits.ts";
@@ -77,7 +77,7 @@ export class RelayClient {
       },
       (error: unknown) => {
         if (this.#leader !== leader) return;
-        log.debug({ address: leader.address, error: messageOf(error) }, "relay dial failed");
+        log.debug({ address: leader.address, error: errorMessage(error) }, "relay dial failed");
         const isEarlierRelease = error instanceof ShoalError && error.code === "not-found";
         this.#state = isEarlierRelease ? "unsupported" : "idle";
         onChange();

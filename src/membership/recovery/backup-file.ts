@@ -5,7 +5,7 @@
 import { createCipheriv, createDecipheriv, createHash, randomBytes, scrypt } from "node:crypto";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import { failure, messageOf, type ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import { backupBytesMax } from "./backup-content.ts";
 
 const magic = "shoal swarm backup, format ";
@@ -117,7 +117,7 @@ async function decompressed(body: Uint8Array, name: string): Promise<Uint8Array>
   try {
     return await decompress(body, { maxOutputLength: backupBytesMax });
   } catch (error) {
-    throw unusable(name, messageOf(error));
+    throw unusable(name, errorMessage(error));
   }
 }
 

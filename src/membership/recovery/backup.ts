@@ -1,7 +1,7 @@
 /** Backups as files of this machine: what `shoal swarm backup` and `restore` do. */
 import { readFile } from "node:fs/promises";
 import { writeFileAtomic } from "../../io/files/atomic-files.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { packBackup, unpackBackup } from "./backup-file.ts";
 
 export { type BackupSummary, summaryOf } from "./backup-content.ts";
@@ -16,7 +16,7 @@ export async function saveBackup(
   try {
     await writeFileAtomic(path, file);
   } catch (error) {
-    throw failure("unavailable", `writing the backup: ${messageOf(error)}`, error);
+    throw failure("unavailable", `writing the backup: ${errorMessage(error)}`, error);
   }
   return file.length;
 }
@@ -27,7 +27,7 @@ export async function readBackupFile(path: string, passphrase: string | null): P
   try {
     file = await readFile(path);
   } catch (error) {
-    throw failure("not-found", `reading the backup: ${messageOf(error)}`, error);
+    throw failure("not-found", `reading the backup: ${errorMessage(error)}`, error);
   }
   return await unpackBackup(file, path, passphrase);
 }

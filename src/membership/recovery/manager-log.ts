@@ -7,7 +7,7 @@ import { openRaftLog } from "../../io/raft-log/raft-log.ts";
 import type { RaftLog } from "../../io/raft-log/segmented-log.ts";
 import { assert, present } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { certifyNode } from "../../manager/admission.ts";
@@ -130,7 +130,7 @@ async function withLog<T>(
     return await use(storage);
   } finally {
     await storage.close().catch((error: unknown) => {
-      log.warn({ directory, error: messageOf(error) }, "closing a raft log failed");
+      log.warn({ directory, error: errorMessage(error) }, "closing a raft log failed");
     });
   }
 }

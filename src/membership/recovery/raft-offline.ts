@@ -7,7 +7,7 @@ import { openDataKeyCipher } from "../../io/raft-log/data-key-cipher.ts";
 import { type OpenLogDisk, openLogDisk } from "../../io/raft-log/log-disk.ts";
 import { type Checked, checkLog, type LogReport } from "../../io/raft-log/offline/check.ts";
 import { planRepair, type RepairStep, repairLog } from "../../io/raft-log/offline/repair.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { readUnlockKey } from "../../manager/ca/unlock-key.ts";
 import { defaultDataRoot } from "../../model/defaults.ts";
 
@@ -110,7 +110,7 @@ async function mustBe(path: string, kind: "isFile" | "isDirectory"): Promise<voi
   try {
     if ((await stat(path))[kind]()) return;
   } catch (error) {
-    throw failure("not-found", `reading ${path}: ${messageOf(error)}`, error);
+    throw failure("not-found", `reading ${path}: ${errorMessage(error)}`, error);
   }
   throw failure("not-found", `${path} is no ${kind === "isFile" ? "file" : "directory"}`);
 }

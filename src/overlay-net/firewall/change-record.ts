@@ -2,7 +2,7 @@
 import { readFile, readlink } from "node:fs/promises";
 import { join } from "node:path";
 import { readChecked, writeCheckedQuickly } from "../../io/files/checked-json.ts";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 
@@ -54,7 +54,10 @@ export class ChangeRecord {
       );
     } catch (error) {
       // A full disk must not keep containers off the network.
-      this.#log.warn({ error: messageOf(error) }, "could not record the changes to the firewall");
+      this.#log.warn(
+        { error: errorMessage(error) },
+        "could not record the changes to the firewall",
+      );
     }
   }
 

@@ -1,7 +1,7 @@
 /** Keeps the host's firewall and IP forwarding as containers need them, and repairs them after other programs change them. */
 import type { NativeCore } from "../../engine/native-core.ts";
 import { after, type Clock } from "../../lib/clock.ts";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NativeResults } from "../../wire/native.ts";
 import type { HostFirewall } from "../node/host-firewall.ts";
@@ -149,7 +149,7 @@ export class ManagedFirewall implements HostFirewall {
       await work();
       this.#errors.delete(job);
     } catch (error) {
-      this.#errors.set(job, messageOf(error));
+      this.#errors.set(job, errorMessage(error));
     }
   }
 

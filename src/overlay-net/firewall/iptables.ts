@@ -1,7 +1,7 @@
 /** Keeps Shoal's chains and the FORWARD policy in the iptables filter tables of one address family. */
 
 import { readText } from "../../io/host-inspection/read.ts";
-import { messageOf } from "../../lib/errors.ts";
+import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NativeResults } from "../../wire/native.ts";
 import type { ChangeRecord } from "./change-record.ts";
@@ -72,7 +72,7 @@ export class Iptables {
         ? "nft"
         : "legacy";
     } catch (error) {
-      if (!hasCode(error, "ENOENT")) errors.push(messageOf(error));
+      if (!hasCode(error, "ENOENT")) errors.push(errorMessage(error));
     }
     const exists = {
       nft: state.tables.includes(`${this.#prefix} filter`),
@@ -87,7 +87,7 @@ export class Iptables {
         listings.push({ tool, backend, text: await this.#applyWith(tool, isDefault, state) });
       } catch (error) {
         // An nftables table with the name "filter" does not imply that the host uses iptables.
-        if (backend === "legacy" || !hasCode(error, "ENOENT")) errors.push(messageOf(error));
+        if (backend === "legacy" || !hasCode(error, "ENOENT")) errors.push(errorMessage(error));
       }
     }
     return { listings, errors };

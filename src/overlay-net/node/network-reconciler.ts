@@ -1,7 +1,7 @@
 /** Reconciles the kernel's networks and the resolver's names with what a node's tasks and containers need, one pass at a time. */
 import type { NativeCore } from "../../engine/native-core.ts";
 import { after, type Clock, sleep } from "../../lib/clock.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
@@ -121,7 +121,7 @@ export class NetworkReconciler {
       await createGateway?.(networks.map(({ subnet }) => subnet));
       this.#gatewayProblem = null;
     } catch (error) {
-      const problem = messageOf(error);
+      const problem = errorMessage(error);
       if (problem !== this.#gatewayProblem)
         log.warn({ error: problem }, "creating docker_gwbridge failed");
       this.#gatewayProblem = problem;
@@ -310,8 +310,8 @@ export class NetworkReconciler {
       else this.#told = "";
     } catch (error) {
       this.#have = null;
-      this.#answer(pass, { all: messageOf(error) });
-      this.#retryLater([messageOf(error)]);
+      this.#answer(pass, { all: errorMessage(error) });
+      this.#retryLater([errorMessage(error)]);
     }
   }
 

@@ -1,6 +1,6 @@
 /** Places of users' containers on networks of the cluster: asked of a manager before a container starts, given back after its end, and compared with what managers hold each time they say that. */
 import { after, type Clock } from "../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container } from "../../model/container.ts";
 import { type InterfaceSettings, planInterfaces } from "../../model/endpoint-options.ts";
@@ -137,7 +137,7 @@ export class ContainerPlaces {
     try {
       await managers.detach(taskIds);
     } catch (error) {
-      log.warn({ error: messageOf(error) }, "giving back containers' addresses is tried again");
+      log.warn({ error: errorMessage(error) }, "giving back containers' addresses is tried again");
       for (const id of taskIds) this.#freed.delete(id);
       this.#compareLater();
     }
@@ -161,7 +161,7 @@ export class ContainerPlaces {
       }
       this.#places.delete(key);
       const why = `container ${container.name} has lost its place on network ${place.networkName}; restart it`;
-      log.warn({ id: container.id, error: messageOf(error) }, why);
+      log.warn({ id: container.id, error: errorMessage(error) }, why);
       onLost(container.id, network);
     }
   }

@@ -2,7 +2,7 @@
 
 import { containerIdOf } from "../../engine/containers/task-container-id.ts";
 import type { NativeArguments, NativeCore } from "../../engine/native-core.ts";
-import { messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
 import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
@@ -102,7 +102,7 @@ export class ResolverReconciler {
       return true;
     } catch (error) {
       if (error instanceof ShoalError && error.code === "unavailable") throw error;
-      refused.set(id, messageOf(error));
+      refused.set(id, errorMessage(error));
       return false;
     }
   }

@@ -1,7 +1,7 @@
 /** Networks of a node's tasks: the attachments that the managers gave, and those that the node adds. */
 
 import { containerIdOf } from "../../engine/containers/task-container-id.ts";
-import { failure, messageOf, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { planInterfaces } from "../../model/endpoint-options.ts";
 import { taskName } from "../../model/task.ts";
 import type { AssignedTask } from "../../wire/session.ts";
@@ -138,7 +138,11 @@ export class TaskNetworks implements Networks {
       return await this.#reconciler.applyFor(task.id);
     } catch (error) {
       if (error instanceof ShoalError && error.code !== "unavailable") throw error;
-      throw failure("unavailable", `waiting for the task's networks: ${messageOf(error)}`, error);
+      throw failure(
+        "unavailable",
+        `waiting for the task's networks: ${errorMessage(error)}`,
+        error,
+      );
     }
   }
 

@@ -1,13 +1,13 @@
 /** Which addresses and subnets of an overlay network are given out next, and which hardware address goes with one. */
 import { assert } from "../../lib/assert.ts";
 import {
+  blockSize,
   type Cidr,
   contains,
   formatIpv4,
   type Ipv4,
-  lastOf,
+  lastAddress,
   overlaps,
-  sizeOf,
 } from "../../lib/ipv4.ts";
 
 /** 02:42 and the address, as Docker's overlay: whoever knows the one knows the other. */
@@ -28,7 +28,7 @@ export function defaultGateway(subnet: Cidr): Ipv4 {
 
 /** True when an endpoint or gateway may have this address: in the subnet, and neither its network nor its broadcast address. */
 export function isHostAddress(subnet: Cidr, address: Ipv4): boolean {
-  return contains(subnet, address) && address !== subnet.base && address !== lastOf(subnet);
+  return contains(subnet, address) && address !== subnet.base && address !== lastAddress(subnet);
 }
 
 /** Addresses of a subnet that endpoints cannot have, beside its gateway. */
@@ -63,7 +63,7 @@ export class AddressPool {
     this.#subnet = subnet;
     this.#range = range;
     this.#barred = new Set([gateway, ...reserved].filter((address) => this.#isHost(address)));
-    this.#cursor = contains(range, cursor) ? cursor : lastOf(range);
+    this.#cursor = contains(range, cursor) ? cursor : lastAddress(range);
     this.#used = new Set();
     for (const address of used) {
       if (this.#isHost(address) && !this.#barred.has(address)) this.#used.add(address);
@@ -72,9 +72,9 @@ export class AddressPool {
 
   /** How many endpoints fit: all addresses but the network's, the broadcast's, the gateway's and those that are reserved. */
   get capacity(): number {
-    const ends = [this.#subnet.base, lastOf(this.#subnet)];
+    const ends = [this.#subnet.base, lastAddress(this.#subnet)];
     const notHosts = ends.filter((address) => contains(this.#range, address)).length;
-    return sizeOf(this.#range) - notHosts - this.#barred.size;
+    return blockSize(this.#range) - notHosts - this.#barred.size;
   }
   get usedCount(): number {
     return this.#used.size;
@@ -89,7 +89,7 @@ export class AddressPool {
     if (this.#used.size >= this.capacity) return null;
     let address = this.#cursor;
     do {
-      address = address >= lastOf(this.#range) ? this.#range.base : address + 1;
+      address = address >= lastAddress(this.#range) ? this.#range.base : address + 1;
     } while (!this.#isFree(address));
     this.#used.add(address);
     this.#cursor = address;
@@ -118,9 +118,9 @@ export function firstFreeSubnet(
     for (const block of inTheWay) {
       if (base + size - 1 < block.base) break;
       // The first whole block behind this one; blocks that lie inside an earlier one change nothing.
-      base = Math.max(base, Math.ceil((lastOf(block) + 1) / size) * size);
+      base = Math.max(base, Math.ceil((lastAddress(block) + 1) / size) * size);
     }
-    if (base + size - 1 <= lastOf(pool)) return { base, prefixLength };
+    if (base + size - 1 <= lastAddress(pool)) return { base, prefixLength };
   }
   return null;
 }

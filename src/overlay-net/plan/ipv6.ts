@@ -1,15 +1,15 @@
 /** IPv6 of a network beside its IPv4. Each address has its counterpart at the same place of the other subnet, so that one search gives both. */
 import { assert } from "../../lib/assert.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
-import { type Cidr, parseCidr, parseIpv4, sizeOf } from "../../lib/ipv4.ts";
+import { blockSize, type Cidr, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import {
+  blockSize6,
   contains6,
   formatCidr6,
   formatIpv6,
   overlaps6,
   parseCidr6,
   parseIpv6,
-  sizeOf6,
 } from "../../lib/ipv6.ts";
 
 export interface Ipv6Subnet {
@@ -63,7 +63,7 @@ export function planIpv6(
   ) {
     return wrong(`it doesn't contain the ip-range ${range}`);
   }
-  if (sizeOf6(pool) < BigInt(sizeOf(four.block))) {
+  if (blockSize6(pool) < BigInt(blockSize(four.block))) {
     return wrong(
       `${range === undefined ? "it" : "its ip-range"} has fewer addresses than the network's IPv4 subnet, a /${four.block.prefixLength}; take one of /64`,
     );
@@ -104,12 +104,12 @@ export function ipv6On(
 export function counterpart(six: Ipv6Subnet, four: Cidr, address: string): string {
   const first = firstOf(six);
   const found = formatIpv6(first + placeOf(four, address));
-  return found === six.gateway ? formatIpv6(first + BigInt(sizeOf(four) - 1)) : found;
+  return found === six.gateway ? formatIpv6(first + BigInt(blockSize(four) - 1)) : found;
 }
 
 /** The IPv4 address whose counterpart this is; null when it is none's. */
 export function counterpartOf(six: Ipv6Subnet, four: Cidr, address: string): number | null {
-  const [first, last] = [firstOf(six), BigInt(sizeOf(four) - 1)];
+  const [first, last] = [firstOf(six), BigInt(blockSize(four) - 1)];
   const value = parseIpv6(parseIpv6(address) === first + last ? six.gateway : address);
   if (value === null) return null;
   const place = value - first;

@@ -1,7 +1,7 @@
 /** Services of a stack file as the specs that the Engine API takes, in docker's way. */
 
 import { parseReference } from "../../image/format/reference.ts";
-import { failure, messageOf } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { dependsOnLabel } from "../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";
 import type {
@@ -80,7 +80,7 @@ function imageOf(service: Part, name: string): string {
   try {
     if (!/^[0-9a-f]{64}$/.test(image)) parseReference(image);
   } catch (error) {
-    throw refusal(messageOf(error));
+    throw refusal(errorMessage(error));
   }
   return image;
 }

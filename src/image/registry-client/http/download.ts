@@ -5,7 +5,7 @@
 import { unescape as percentDecode } from "node:querystring";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
-import { failure, messageOf } from "../../../lib/errors.ts";
+import { errorMessage, failure } from "../../../lib/errors.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
 import { downloadIdleTimeoutMs, downloadRedirectsMax } from "../limits.ts";
 import type { Environment } from "./proxy.ts";
@@ -38,7 +38,7 @@ export class Downloader {
     }
     const fail = (error: unknown): never => {
       signal.throwIfAborted();
-      throw downloadError(messageOf(error), error);
+      throw downloadError(errorMessage(error), error);
     };
     const { origin, pathname, search, username, password } = new URL(address);
     const login = Buffer.from(`${percentDecode(username)}:${percentDecode(password)}`).toString(

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
-import { failure, messageOf, type ShoalError } from "../../../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../../../lib/errors.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
 import type { EndpointTls } from "../endpoints.ts";
 import {
@@ -165,7 +165,7 @@ export class Transport {
         requestTls: { timeout: connectMs, ...(tls !== null && this.#trust.optionsFor(tls)) },
       });
     } catch (error) {
-      throw failure("invalid", `using the proxy ${maskCredentials(proxy)}: ${messageOf(error)}`);
+      throw failure("invalid", `using the proxy ${maskCredentials(proxy)}: ${errorMessage(error)}`);
     }
   }
 
@@ -185,7 +185,7 @@ export class Transport {
           connectTls ??= buildConnector({ timeout: connectMs, ...this.#trust.optionsFor(tls) });
         } catch (cause) {
           httpSocket.destroy();
-          return callback(new Error(`loading the TLS certificates: ${messageOf(cause)}`), null);
+          return callback(new Error(`loading the TLS certificates: ${errorMessage(cause)}`), null);
         }
         connectTls({ ...options, httpSocket }, callback);
       });
@@ -244,6 +244,6 @@ function describeNetworkError(url: string, error: unknown): string {
     case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
       return "tls: failed to verify certificate: x509: certificate signed by unknown authority";
     default:
-      return messageOf(inner);
+      return errorMessage(inner);
   }
 }

@@ -9,7 +9,7 @@ import { join, posix, relative } from "node:path";
 import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { createTarDecoder } from "modern-tar";
-import { failure, messageOf, ShoalError } from "../../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import {
   type Compression,
   compressionHeadBytes,
@@ -292,7 +292,7 @@ function toArchiveError(error: unknown): Error {
   }
   return failure(
     "invalid",
-    `reading the archive: it is corrupt or not a tar archive: ${messageOf(error)}`,
+    `reading the archive: it is corrupt or not a tar archive: ${errorMessage(error)}`,
     error,
   );
 }

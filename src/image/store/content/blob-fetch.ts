@@ -8,7 +8,7 @@ import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ownEntries } from "../../../io/files/own-files.ts";
 import { after, type Clock, monotonic } from "../../../lib/clock.ts";
-import { failure, messageOf, ShoalError } from "../../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import { type ContentStore, type Digest, digestHex } from "../../format/content-store.ts";
@@ -334,6 +334,6 @@ async function wrapSourceErrors<T>(operation: Promise<T>, digest: Digest): Promi
     return await operation;
   } catch (error) {
     if (error instanceof ShoalError) throw error;
-    throw failure("unavailable", `blob ${digest}: ${messageOf(error)}`, error);
+    throw failure("unavailable", `blob ${digest}: ${errorMessage(error)}`, error);
   }
 }

@@ -4,7 +4,7 @@
  * the task that needs the image.
  */
 
-import { messageOf } from "../../../lib/errors.ts";
+import { errorMessage } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import type { Channel } from "../../../wire/channel.ts";
 import type { NamedImage, ToAgent, ToManager } from "../../../wire/session.ts";
@@ -117,7 +117,10 @@ export class ImageNameServer {
       this.#searches.get(key) ??
       this.#find(name, platform, new AbortController().signal)
         .catch((error: unknown) => {
-          this.#log.warn({ image: name, error: messageOf(error) }, "looking for an image failed");
+          this.#log.warn(
+            { image: name, error: errorMessage(error) },
+            "looking for an image failed",
+          );
           return null;
         })
         .finally(() => this.#searches.delete(key));

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { syncDirectory } from "../../../io/files/atomic-files.ts";
 import { ownEntries } from "../../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../../io/files/remove-tree.ts";
-import { messageOf } from "../../../lib/errors.ts";
+import { errorMessage } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import { type Digest, digestHex } from "../../format/content-store.ts";
@@ -143,7 +143,7 @@ export class LayerCache {
         await removeTree(join(this.#root, name));
       } catch (error) {
         // The next start tries again, and the images are consistent either way.
-        this.#log.warn({ layer: name, error: messageOf(error) }, "removing a layer failed");
+        this.#log.warn({ layer: name, error: errorMessage(error) }, "removing a layer failed");
       }
     }
   }

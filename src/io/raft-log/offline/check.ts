@@ -1,5 +1,5 @@
 /** Looking at a Raft log that nobody uses: what is in it, what is wrong with it, and what can be done. Changes nothing. */
-import { messageOf } from "../../../lib/errors.ts";
+import { errorMessage } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
 import type { HardState, Membership } from "../../../raft/types.ts";
 import { keyOf, type LogCipher } from "../cipher.ts";
@@ -98,7 +98,7 @@ export async function checkLog(disk: LogDisk, cipher: LogCipher | null): Promise
     found = await recover(disk, silentLog, cipher);
   } catch (error) {
     // The scan goes on after the first thing that is wrong; what only shows when all is put together, this error says.
-    const message = messageOf(error);
+    const message = errorMessage(error);
     const told = scan.problems.some(
       ({ file, offset }) =>
         message.includes(`${file} is damaged at byte ${offset}`) ||
@@ -305,7 +305,7 @@ class Scan {
     try {
       return await this.#disk.read(name);
     } catch (error) {
-      this.note(name, 0, "damage", `it cannot be read: ${messageOf(error)}`);
+      this.note(name, 0, "damage", `it cannot be read: ${errorMessage(error)}`);
       return null;
     }
   }

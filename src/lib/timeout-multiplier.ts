@@ -1,25 +1,29 @@
 /**
- * A factor on timeouts that rises with observed delays and decays while there are none. It follows the local health
- * multiplier of Lifeguard (Dadgar et al., 2018).
+ * A timeout multiplier that grows when delays are observed and decays otherwise. It is based on the
+ * local health multiplier of Lifeguard (Dadgar et al., 2018).
  */
 
-/** Largest factor. It turns the 3 s after which a silent node is down into 24 s. */
-export const patienceMax = 8;
+/**
+ * The maximum multiplier. It extends the time until a silent node is marked down from 3 s to 24 s.
+ */
+export const timeoutMultiplierMax = 8;
 /** A delay up to this length is normal, in ms. One TCP retransmission takes at least 200 ms. */
 export const normalDelayMs = 100;
 /** Each further delay of this length adds 1 to the factor, in ms. */
 const delayPerStepMs = 300;
-/** Most that one delay adds, so that only repeated delays lead to the largest factor. */
+/**
+ * The maximum that a single delay adds, so that only repeated delays reach the maximum multiplier.
+ */
 const stepsPerDelayMax = 2;
-/** Time in which the part of the factor above 1 falls to half, in ms. */
+/** The half-life of the part of the factor above 1, in ms. */
 const halfLifeMs = 4_000;
-/** Less than this above 1 counts as 1. */
+/** A factor that exceeds 1 by less than this is rounded down to 1. */
 const negligibleSteps = 0.05;
 
-export class Patience {
+export class TimeoutMultiplier {
   #steps = 0;
 
-  /** From 1 to `patienceMax`. */
+  /** The current multiplier, from 1 to `timeoutMultiplierMax`. */
   get factor(): number {
     return 1 + this.#steps;
   }
@@ -28,7 +32,7 @@ export class Patience {
   noteDelay(delayMs: number): void {
     if (delayMs <= normalDelayMs) return;
     const steps = Math.min((delayMs - normalDelayMs) / delayPerStepMs, stepsPerDelayMax);
-    this.#steps = Math.min(this.#steps + steps, patienceMax - 1);
+    this.#steps = Math.min(this.#steps + steps, timeoutMultiplierMax - 1);
   }
 
   /** Records time without a delay. */
@@ -45,7 +49,9 @@ export class Patience {
   }
 }
 
-/** A factor that another node reported, forced into the valid range. */
-export function boundedPatience(reported: unknown): number {
-  return typeof reported === "number" && reported > 1 ? Math.min(reported, patienceMax) : 1;
+/** Clamps a multiplier that another node reported to the valid range. */
+export function clampTimeoutMultiplier(reported: unknown): number {
+  return typeof reported === "number" && reported > 1
+    ? Math.min(reported, timeoutMultiplierMax)
+    : 1;
 }
