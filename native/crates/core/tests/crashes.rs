@@ -106,7 +106,7 @@ fn the_next_core_learns_of_a_start_in_flight_when_the_core_was_killed() {
     let mut client = core.client();
     assert_eq!(client.by_id("state", "slow")["status"], "created");
     signal(libc::SIGCONT);
-    until("the container to be said to run", || {
+    until("the container to be reported as running", || {
         client.by_id("state", "slow")["status"] == "running"
     });
     assert!(client.by_id("state", "slow")["startedAtMs"].is_u64());

@@ -166,7 +166,7 @@ fn a_full_data_root_stops_no_container() {
     let record: Value = serde_json::from_slice(&record).expect("JSON");
     assert!(
         record["lostLogRecords"].as_u64() > Some(0),
-        "what is lost is counted: {record}"
+        "lost records are counted: {record}"
     );
     client.delete("a");
     core.expect_clean();

@@ -15,8 +15,7 @@ const ZYGOTE_KIB_MAX: u64 = 180;
 
 /// Returns the anonymous memory of a process, in KiB.
 fn anonymous_kib(pid: i32) -> u64 {
-    let text =
-        fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("a process that lives");
+    let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("a running process");
     let line = text.lines().find(|line| line.starts_with("Anonymous:"));
     line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok())
         .expect("a figure of smaps")

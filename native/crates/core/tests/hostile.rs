@@ -4,7 +4,7 @@
 mod bundle;
 mod support;
 
-use bundle::{Bundle, requires_root, said};
+use bundle::{Bundle, capture, requires_root};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -44,7 +44,7 @@ fn the_container_inherits_no_privileges_from_the_caller() {
         "--ambient-caps=+kill,+net_admin,+sys_ptrace",
     ];
     let run = wrapped_command(&caller, &bundle, &["run", &bundle.id]).output();
-    let run = said(run.expect("setpriv runs"));
+    let run = capture(run.expect("setpriv runs"));
     let mut expected = "Groups:\t \n".to_owned();
     for (set, mask) in [
         ("Inh", KILL),
@@ -145,7 +145,7 @@ fn where_mounts_are_forbidden_the_binary_is_a_sealed_copy() {
         "--inh-caps=-sys_admin",
     ];
     let run = wrapped_command(&caller, &bundle, &["run", &bundle.id]).output();
-    let run = said(run.expect("setpriv runs"));
+    let run = capture(run.expect("setpriv runs"));
     // It fails later, because creating namespaces is not allowed either.
     assert_eq!(run.code, 1, "{run:?}");
     assert!(!run.err.contains("own binary"), "{run:?}");
@@ -166,7 +166,7 @@ fn no_descriptor_of_the_caller_reaches_an_exec() {
     let leak = "exec 7<>/dev/null 8</ 9</etc/passwd; exec \"$@\"";
     let args = ["exec", &bundle.id, "ls", "/proc/self/fd"];
     let exec = wrapped_command(&["sh", "-c", leak, "sh"], &bundle, &args).output();
-    let exec = said(exec.expect("sh runs"));
+    let exec = capture(exec.expect("sh runs"));
     // Expect the three standard streams and the directory being listed.
     assert_eq!(
         (exec.code, exec.out.as_str()),
@@ -190,7 +190,7 @@ fn a_hard_limit_above_the_hosts_is_capped() {
     bundle.write();
     let limit = "ulimit -Sn 400; ulimit -Hn 500; exec setpriv --bounding-set=-sys_resource --inh-caps=-sys_resource \"$@\"";
     let run = wrapped_command(&["sh", "-c", limit, "sh"], &bundle, &["run", &bundle.id]).output();
-    let run = said(run.expect("sh runs"));
+    let run = capture(run.expect("sh runs"));
     assert_eq!((run.code, run.out.as_str()), (0, "111\n500\n"), "{run:?}");
     bundle.assert_nothing_left(&bundle.id);
 }
@@ -242,7 +242,7 @@ fn an_id_that_is_a_path_is_refused_by_every_command() {
         vec!["create", ".."],
     ]);
     for args in commands {
-        let said = said(
+        let result = capture(
             bundle
                 .command(&[])
                 .arg("--root")
@@ -251,9 +251,9 @@ fn an_id_that_is_a_path_is_refused_by_every_command() {
                 .output()
                 .expect("runs"),
         );
-        assert_ne!(said.code, 0, "{args:?}: {said:?}");
+        assert_ne!(result.code, 0, "{args:?}: {result:?}");
         let word = "invalid container ID format";
-        assert!(said.err.contains(word), "{args:?}: {said:?}");
+        assert!(result.err.contains(word), "{args:?}: {result:?}");
         assert!(!bundle.root().join("outside").exists(), "{args:?}");
     }
     assert_eq!(bundle.status(&bundle.id), "running");

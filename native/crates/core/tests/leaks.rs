@@ -96,7 +96,7 @@ fn many_lifecycles_leak_no_mount_cgroup_namespace_descriptor_or_process() {
     for number in 0..lifecycles {
         run_lifecycle(&core, &mut client, number);
     }
-    eprintln!("{lifecycles} lives: {:?}", began.elapsed());
+    eprintln!("{lifecycles} lifecycles: {:?}", began.elapsed());
     core.expect_clean();
     until("what there was before", || counts(&core) == before);
     // A pool starts another thread when two calls overlap, but never one per lifecycle.

@@ -2,7 +2,7 @@
 
 mod bundle;
 
-use bundle::{Bundle, eventually, requires_root, said};
+use bundle::{Bundle, capture, eventually, requires_root};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Read;
@@ -34,7 +34,7 @@ fn a_container_is_created_started_killed_and_deleted() {
     );
     let pid = fs::read_to_string(bundle.dir.join("pid")).expect("pid file");
     assert_eq!(state["pid"].to_string(), pid);
-    assert!(!bundle::groups(id).is_empty(), "it has a group");
+    assert!(!bundle::groups(id).is_empty(), "it has a cgroup");
 
     bundle.ok(&["start", id]);
     assert_eq!(bundle.status(id), "running");
@@ -194,7 +194,7 @@ fn a_hostile_bundle_fails_with_a_one_line_error_and_leaves_nothing() {
         ),
         ("no root", |c| c["root"] = Value::Null, &["root.path"]),
         (
-            "a root that is not there",
+            "a missing root",
             |c| c["root"]["path"] = json!("nothere"),
             &["nothere"],
         ),
@@ -249,7 +249,7 @@ fn a_hostile_bundle_fails_with_a_one_line_error_and_leaves_nothing() {
             &["\"nope\"", "executable file not found in $PATH"],
         ),
         (
-            "a program that is not there",
+            "a missing executable",
             |c| c["process"]["args"] = json!(["/nope"]),
             &["/nope", "no such file or directory"],
         ),
@@ -269,13 +269,17 @@ fn a_hostile_bundle_fails_with_a_one_line_error_and_leaves_nothing() {
         break_config(&mut bundle.config);
         bundle.write();
         for command in ["create", "run"] {
-            let said = bundle.invoke_detached(&[command, &bundle.id]);
-            assert_eq!(said.code, 1, "{name}: {said:?}");
-            assert_eq!(said.err.trim_end().lines().count(), 1, "{name}: {said:?}");
+            let result = bundle.invoke_detached(&[command, &bundle.id]);
+            assert_eq!(result.code, 1, "{name}: {result:?}");
+            assert_eq!(
+                result.err.trim_end().lines().count(),
+                1,
+                "{name}: {result:?}"
+            );
             for word in words {
                 assert!(
-                    said.err.contains(word),
-                    "{name}: {word:?} is not in {said:?}"
+                    result.err.contains(word),
+                    "{name}: {word:?} is not in {result:?}"
                 );
             }
             bundle.assert_nothing_left(&bundle.id);
@@ -296,29 +300,29 @@ fn a_config_parse_error_includes_its_location() {
         (&b""[..], "config.json"),
     ] {
         fs::write(&path, bytes).expect("written");
-        let said = bundle.invoke(&["run", &bundle.id]);
+        let result = bundle.invoke(&["run", &bundle.id]);
         assert_eq!(
-            (said.code, said.err.trim_end().lines().count()),
+            (result.code, result.err.trim_end().lines().count()),
             (1, 1),
-            "{said:?}"
+            "{result:?}"
         );
-        assert!(said.err.contains(word), "{said:?}");
+        assert!(result.err.contains(word), "{result:?}");
     }
     fs::remove_file(&path).expect("removed");
-    let said = bundle.invoke(&["run", &bundle.id]);
+    let result = bundle.invoke(&["run", &bundle.id]);
     assert!(
-        said.err.contains("JSON specification file") && said.err.contains("not found"),
-        "{said:?}"
+        result.err.contains("JSON specification file") && result.err.contains("not found"),
+        "{result:?}"
     );
-    let said = bundle.invoke(&["run", "--bundle", "/nonexistent", &bundle.id]);
-    assert!(said.err.contains("/nonexistent"), "{said:?}");
+    let result = bundle.invoke(&["run", "--bundle", "/nonexistent", &bundle.id]);
+    assert!(result.err.contains("/nonexistent"), "{result:?}");
     for id in ["", "..", "a/b", "a b", ".x"] {
         bundle.write();
-        let said = bundle.invoke(&["run", id]);
-        assert_eq!(said.code, 1, "{id:?}");
+        let result = bundle.invoke(&["run", id]);
+        assert_eq!(result.code, 1, "{id:?}");
         assert!(
-            said.err.contains("invalid container ID format"),
-            "{id:?}: {said:?}"
+            result.err.contains("invalid container ID format"),
+            "{id:?}: {result:?}"
         );
     }
     bundle.assert_nothing_left(&bundle.id);
@@ -332,7 +336,7 @@ fn the_log_file_has_the_error_in_the_format_that_callers_parse() {
     let mut bundle = Bundle::new();
     bundle.config["process"]["args"] = json!(["nope"]);
     bundle.write();
-    let said = bundle.invoke_detached(&[
+    let result = bundle.invoke_detached(&[
         "--log",
         "log.json",
         "--log-format",
@@ -340,7 +344,7 @@ fn the_log_file_has_the_error_in_the_format_that_callers_parse() {
         "create",
         &bundle.id,
     ]);
-    assert_eq!(said.code, 1);
+    assert_eq!(result.code, 1);
     let log = fs::read_to_string(bundle.dir.join("log.json")).expect("log");
     let last: Value = serde_json::from_str(log.lines().last().expect("a line")).expect("JSON");
     assert_eq!(last["level"], "error");
@@ -349,7 +353,7 @@ fn the_log_file_has_the_error_in_the_format_that_callers_parse() {
         message.contains("exec: \"nope\": executable file not found in $PATH"),
         "{message}"
     );
-    assert_eq!(said.err.trim_end(), message);
+    assert_eq!(result.err.trim_end(), message);
 }
 
 #[test]
@@ -374,8 +378,8 @@ fn hooks_receive_the_container_state_and_a_failed_hook_leaves_nothing() {
         "poststop": note("poststop", &bundle),
     });
     bundle.write();
-    let said = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(said.code, 0, "{said:?}");
+    let result = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
     let text = fs::read_to_string(bundle.dir.join("hooks")).expect("hooks ran");
     let order: Vec<&str> = text.lines().filter(|line| !line.contains('"')).collect();
     assert_eq!(order, ["createRuntime", "poststart", "poststop"], "{text}");
@@ -397,11 +401,11 @@ fn hooks_receive_the_container_state_and_a_failed_hook_leaves_nothing() {
         };
         bundle.config["hooks"] = json!({kind: [{"path": program}]});
         bundle.write();
-        let said = bundle.invoke_detached(&["run", &bundle.id]);
-        assert_ne!(said.code, 0, "{kind}: {said:?}");
+        let result = bundle.invoke_detached(&["run", &bundle.id]);
+        assert_ne!(result.code, 0, "{kind}: {result:?}");
         assert!(
-            said.err.contains(&format!("running {kind} hook #0")),
-            "{kind}: {said:?}"
+            result.err.contains(&format!("running {kind} hook #0")),
+            "{kind}: {result:?}"
         );
         bundle.assert_nothing_left(&bundle.id);
     }
@@ -459,7 +463,7 @@ fn descriptors_are_passed_as_requested() {
                 }
             })
         };
-        said(command.output().expect("run"))
+        capture(command.output().expect("run"))
     };
     let kept = with(&["run", "--preserve-fds", "1", &bundle.id], None);
     assert!(kept.out.starts_with("hello\n"), "{kept:?}");

@@ -14,8 +14,8 @@ use std::os::unix::process::CommandExt;
 fn running() -> Bundle {
     let bundle = Bundle::new();
     bundle.write();
-    let said = bundle.invoke_detached(&["run", "--detach", &bundle.id]);
-    assert_eq!(said.code, 0, "{said:?}");
+    let result = bundle.invoke_detached(&["run", "--detach", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
     bundle
 }
 
@@ -127,11 +127,11 @@ fn a_paused_container_rejects_exec_and_can_be_resumed() {
     let id = bundle.id.as_str();
     bundle.ok(&["pause", id]);
     assert_eq!(bundle.status(id), "paused");
-    let said = bundle.invoke(&["exec", id, "true"]);
-    assert_eq!(said.code, 255);
+    let result = bundle.invoke(&["exec", id, "true"]);
+    assert_eq!(result.code, 255);
     assert!(
-        said.err.contains("cannot exec in a paused container"),
-        "{said:?}"
+        result.err.contains("cannot exec in a paused container"),
+        "{result:?}"
     );
     let again = bundle.invoke(&["pause", id]);
     assert_eq!(again.code, 1, "{again:?}");
@@ -297,8 +297,8 @@ fn a_foreground_terminal_is_forwarded_resized_and_restored() {
         }
         text.clone()
     };
-    let said = read_until("33 77", &mut master);
-    assert!(said.contains("/dev/pts/0"), "{said:?}");
+    let result = read_until("33 77", &mut master);
+    assert!(result.contains("/dev/pts/0"), "{result:?}");
     master.write_all(b"you\n").expect("input");
     read_until("heard you", &mut master);
     assert_eq!(run.wait().expect("run").code(), Some(5));
@@ -325,8 +325,8 @@ fn a_detached_terminal_is_sent_to_the_console_socket() {
     );
     bundle.assert_nothing_left(&bundle.id);
     let listener = UnixListener::bind(bundle.dir.join("console")).expect("socket");
-    let said = bundle.invoke_detached(&["create", "--console-socket", "console", &bundle.id]);
-    assert_eq!(said.code, 0, "{said:?}");
+    let result = bundle.invoke_detached(&["create", "--console-socket", "console", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
     let (connection, _) = listener.accept().expect("connected");
     let mut name = [0u8; 256];
     let (_, mut fds) = shoal_runtime::sys::socket::receive_with_fds(
@@ -361,13 +361,13 @@ fn help_version_spec_and_features_need_no_container() {
             .args(args)
             .output()
             .expect("runs");
-        bundle::said(output)
+        bundle::capture(output)
     };
     for args in [&["--help"][..], &["-h"], &["help"], &[]] {
-        let said = invoke(args);
+        let result = invoke(args);
         assert!(
-            said.code == 0 && said.out.starts_with("NAME:\n"),
-            "{args:?}: {said:?}"
+            result.code == 0 && result.out.starts_with("NAME:\n"),
+            "{args:?}: {result:?}"
         );
     }
     for command in [
@@ -389,10 +389,10 @@ fn help_version_spec_and_features_need_no_container() {
         "checkpoint",
         "restore",
     ] {
-        let said = invoke(&[command, "--help"]);
+        let result = invoke(&[command, "--help"]);
         assert!(
-            said.code == 0 && said.out.contains(&format!("shoal-core {command} - ")),
-            "{command}: {said:?}"
+            result.code == 0 && result.out.contains(&format!("shoal-core {command} - ")),
+            "{command}: {result:?}"
         );
     }
     assert!(

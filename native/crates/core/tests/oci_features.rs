@@ -37,9 +37,9 @@ fn assert_runs(bundle: &mut Bundle, description: &str, set: impl FnOnce(&mut Val
     set(&mut bundle.config);
     bundle.write();
     bundle.config = whole;
-    let said = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(said.code, 0, "{description}: {said:?}");
-    said.out
+    let result = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(result.code, 0, "{description}: {result:?}");
+    result.out
 }
 
 /// Returns this process's capability bounding set, which a container's cannot exceed.
@@ -338,7 +338,7 @@ fn a_systemd_cgroup_path_creates_a_scope_if_systemd_is_running() {
     assert_eq!(
         systemds(),
         Vec::<String>::new(),
-        "nobody is asked where systemd does not run"
+        "no D-Bus call is made without systemd"
     );
 
     use_private_run(&mut bundle, &bus, true);
@@ -366,8 +366,11 @@ fn a_systemd_cgroup_path_creates_a_scope_if_systemd_is_running() {
     );
 
     refuses.store(true, Ordering::Relaxed);
-    let said = bundle.invoke(&["--systemd-cgroup", "create", &id]);
+    let result = bundle.invoke(&["--systemd-cgroup", "create", &id]);
     let expected = format!("asking systemd for scope gaps-{id}.scope: Permission denied");
-    assert!(said.code == 1 && said.err.contains(&expected), "{said:?}");
+    assert!(
+        result.code == 1 && result.err.contains(&expected),
+        "{result:?}"
+    );
     bundle.assert_nothing_left(&id);
 }

@@ -159,9 +159,9 @@ fn a_device_moves_with_its_addresses_and_is_up_inside() {
         bundle.config["hooks"] = json!({"createRuntime": [{"path": "/bin/sh", "args":
             ["sh", "-c", format!("test ! -e /sys/class/net/{host} && touch {}", seen.display())]}]});
         bundle.write();
-        let said = bundle.invoke(&["run", &bundle.id]);
-        assert_eq!(said.code, 0, "{said:?}");
-        assert_kept(&said.out);
+        let result = bundle.invoke(&["run", &bundle.id]);
+        assert_eq!(result.code, 0, "{result:?}");
+        assert_kept(&result.out);
         assert!(seen.exists(), "the hook has run when it was gone");
         bundle.assert_nothing_left(&bundle.id);
         // Nothing else holds the namespace, so the virtual device is destroyed with it.
@@ -178,9 +178,9 @@ fn a_device_stays_in_a_preexisting_namespace() {
     let mut bundle = bundle_printing_interface(&veth, "ctr0", "ctr0");
     join(&mut bundle, &netns.path());
     bundle.write();
-    let said = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(said.code, 0, "{said:?}");
-    assert_kept(&said.out);
+    let result = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert_kept(&result.out);
     bundle.assert_nothing_left(&bundle.id);
     assert!(veth.find().is_none(), "it is not the host's any more");
     // A second device with the same name is rejected before it is moved.
@@ -188,9 +188,9 @@ fn a_device_stays_in_a_preexisting_namespace() {
     let mut bundle = bundle_printing_interface(&second, "ctr0", "ctr0");
     join(&mut bundle, &netns.path());
     bundle.write();
-    let said = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(said.code, 1, "{said:?}");
-    assert!(said.err.contains("\"ctr0\" is taken"), "{said:?}");
+    let result = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(result.code, 1, "{result:?}");
+    assert!(result.err.contains("\"ctr0\" is taken"), "{result:?}");
     assert!(second.find().is_some_and(|link| link.up), "untouched");
     bundle.assert_nothing_left(&bundle.id);
 }
@@ -208,9 +208,9 @@ fn a_device_moves_into_a_user_namespace_too() {
         bundle.config["linux"][field] = json!([{"containerID": 0, "hostID": 0, "size": 65536}]);
     }
     bundle.write();
-    let said = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(said.code, 0, "{said:?}");
-    assert_kept(&said.out);
+    let result = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert_kept(&result.out);
     bundle.assert_nothing_left(&bundle.id);
 }
 
@@ -234,9 +234,9 @@ fn a_failed_creation_returns_its_devices_to_the_host() {
         bundle.config["linux"]["netDevices"][second.host.as_str()] = json!({});
         fail(&mut bundle.config);
         bundle.write();
-        let said = bundle.invoke(&["run", &bundle.id]);
-        assert_eq!(said.code, 1, "{said:?}");
-        assert!(said.err.contains(word), "{word}: {said:?}");
+        let result = bundle.invoke(&["run", &bundle.id]);
+        assert_eq!(result.code, 1, "{result:?}");
+        assert!(result.err.contains(word), "{word}: {result:?}");
         for veth in [&mut first, &mut second] {
             let link = veth.find().expect("it is the host's again");
             assert!(link.up && link.mtu == MTU, "{link:?}");
@@ -277,13 +277,13 @@ fn invalid_devices_fail_with_a_one_line_error_that_names_the_field() {
         let mut bundle = bundle_printing_interface(&veth, "", "lo");
         change(&mut bundle);
         bundle.write();
-        let said = bundle.invoke(&["run", &bundle.id]);
-        assert_eq!(said.code, 1, "{word}: {said:?}");
+        let result = bundle.invoke(&["run", &bundle.id]);
+        assert_eq!(result.code, 1, "{word}: {result:?}");
         assert!(
-            said.err.contains(word) && said.err.contains("linux.netDevices"),
-            "{word}: {said:?}"
+            result.err.contains(word) && result.err.contains("linux.netDevices"),
+            "{word}: {result:?}"
         );
-        assert_eq!(said.err.trim().lines().count(), 1, "{said:?}");
+        assert_eq!(result.err.trim().lines().count(), 1, "{result:?}");
         assert!(veth.find().is_some_and(|link| link.up), "untouched");
         bundle.assert_nothing_left(&bundle.id);
     }

@@ -3,7 +3,7 @@
 
 mod bundle;
 
-use bundle::{Bundle, CommandOutput, requires_root, said};
+use bundle::{Bundle, CommandOutput, capture, requires_root};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -84,7 +84,7 @@ fn run_to_completion(mut command: Command, bundle: &Bundle) -> CommandOutput {
         .stdout(out)
         .stderr(err)
         .status();
-    let [out, err] = paths.map(|path| fs::read_to_string(path).expect("what was said"));
+    let [out, err] = paths.map(|path| fs::read_to_string(path).expect("the captured output"));
     let code = status.expect("it runs").code().unwrap_or(-1);
     CommandOutput { code, out, err }
 }
@@ -268,7 +268,7 @@ fn without_pivot(bundle: &Bundle, before: &str, after: &str) -> CommandOutput {
         .current_dir(&bundle.dir)
         .stdin(Stdio::null())
         .output();
-    said(output.expect("unshare runs"))
+    capture(output.expect("unshare runs"))
 }
 
 #[test]

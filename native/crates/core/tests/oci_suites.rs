@@ -3,7 +3,7 @@
 
 mod bundle;
 
-use bundle::{Bundle, eventually, groups, requires_root, said};
+use bundle::{Bundle, capture, eventually, groups, requires_root};
 use serde_json::json;
 use std::fs;
 use std::io::Write;
@@ -14,10 +14,10 @@ use std::process::Stdio;
 /// Runs the bundle, asserts success and returns its output.
 fn output(bundle: &Bundle) -> String {
     bundle.write();
-    let said = bundle.invoke(&["run", &bundle.id]);
-    assert_eq!(said.code, 0, "{said:?}");
+    let result = bundle.invoke(&["run", &bundle.id]);
+    assert_eq!(result.code, 0, "{result:?}");
     bundle.assert_nothing_left(&bundle.id);
-    said.out
+    result.out
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn exec_reads_its_process_from_a_pipe_and_its_user_from_the_container() {
         .write_all(process.to_string().as_bytes())
         .expect("written");
     drop(stdin);
-    let outcome = said(exec.wait_with_output().expect("ended"));
+    let outcome = capture(exec.wait_with_output().expect("ended"));
     assert_eq!(
         (outcome.code, outcome.out.as_str()),
         (0, "piped\n"),
@@ -114,12 +114,12 @@ fn a_container_does_not_inherit_the_callers_cpu_affinity() {
     on_one_cpu(&mut create);
     let file = fs::File::create(&out).expect("file");
     assert!(create.stdout(file).status().expect("run").success());
-    eventually("it has said its CPUs", || {
+    eventually("the container to print its CPUs", || {
         fs::read_to_string(&out).is_ok_and(|text| text.ends_with('\n'))
     });
     let mut exec = bundle.command(&["exec", &bundle.id, "grep", "Cpus_all", "/proc/self/status"]);
     on_one_cpu(&mut exec);
-    let later = said(exec.output().expect("exec"));
+    let later = capture(exec.output().expect("exec"));
     for text in [fs::read_to_string(&out).expect("cpus"), later.out] {
         assert!(
             text.contains("Cpus_allowed_list:") && !text.contains("list:\t0\n"),
@@ -341,7 +341,7 @@ fn an_externally_frozen_process_is_deleted() {
     let outcome = bundle.invoke(&["delete", "--force", &bundle.id]);
     // Clean up regardless of the result.
     fs::write(other.join("freezer.state"), "THAWED").expect("thawed");
-    eventually("the group is empty", || fs::remove_dir(&other).is_ok());
+    eventually("the cgroup is empty", || fs::remove_dir(&other).is_ok());
     assert_eq!(outcome.code, 0, "{outcome:?}");
     bundle.assert_nothing_left(&bundle.id);
 }
@@ -478,7 +478,7 @@ fn a_bind_mount_in_a_user_namespace_keeps_the_sources_restrictions() {
             .output()
             .expect("unshare");
         bundle.assert_nothing_left(&bundle.id);
-        said(output)
+        capture(output)
     };
     for (host, options) in [
         ("ro", json!(["bind", "rw"])),

@@ -95,7 +95,7 @@ fn a_non_blocking_log_counts_lost_records_and_restarts_its_writer() {
     send(writer, libc::SIGSTOP);
     let pid = client.by_id("state", "a")["pid"].as_i64().expect("pid");
     core.open_gate();
-    until("the program has ended", || {
+    until("the process has exited", || {
         fs::metadata(format!("/proc/{pid}")).is_err()
     });
     send(writer, libc::SIGCONT);
@@ -462,7 +462,9 @@ fn seccomp_profiles_apply_to_init_and_execs() {
         create["seccomp"] = seccomp;
         begin(&core, &mut client, create);
         let line = format!("Seccomp:\t{mode}\n");
-        until("its mode is told", || core.log_text(id).contains(&line));
+        until("the seccomp mode to be logged", || {
+            core.log_text(id).contains(&line)
+        });
         let mut exec = Stream::open(
             &core,
             core.exec(id, "e", &["grep", "^Seccomp:", "/proc/self/status"]),

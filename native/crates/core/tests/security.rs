@@ -293,14 +293,14 @@ fn each_container_has_a_session_keyring_of_its_own() {
     const KEYCTL_GET_KEYRING_ID: i64 = 0;
     const SESSION_KEYRING: i64 = -3;
     // SAFETY: no pointers.
-    let ours =
+    let host_value =
         unsafe { libc::syscall(libc::SYS_keyctl, KEYCTL_GET_KEYRING_ID, SESSION_KEYRING, 1) };
     let core = Core::start();
     let ask = format!(
         "exec /usr/bin/perl -e 'print syscall({}, {KEYCTL_GET_KEYRING_ID}, {SESSION_KEYRING}, 0)'",
         libc::SYS_keyctl
     );
-    let mut seen = vec![ours.to_string()];
+    let mut seen = vec![host_value.to_string()];
     for id in ["one", "two"] {
         let text = script_output(&core, id, &ask, |create| {
             bind_host_libraries(create);
@@ -309,7 +309,7 @@ fn each_container_has_a_session_keyring_of_its_own() {
             text.parse::<i64>().is_ok_and(|number| number > 0),
             "{text:?}"
         );
-        assert!(!seen.contains(&text), "{text} is somebody else's: {seen:?}");
+        assert!(!seen.contains(&text), "{text} is shared: {seen:?}");
         seen.push(text);
     }
     core.expect_clean();
@@ -396,9 +396,9 @@ fn the_container_shares_no_namespace_with_the_host() {
     );
     let text = script_output(&core, "spaces", &script, |_| {});
     assert_eq!(text.lines().count(), kinds.len());
-    for (kind, container_value) in kinds.iter().zip(text.lines()) {
-        let ours = fs::read_link(format!("/proc/self/ns/{kind}")).expect("namespace");
-        assert_ne!(ours.to_string_lossy(), container_value);
+    for (kind, container_namespace) in kinds.iter().zip(text.lines()) {
+        let host_value = fs::read_link(format!("/proc/self/ns/{kind}")).expect("namespace");
+        assert_ne!(host_value.to_string_lossy(), container_namespace);
     }
     core.expect_clean();
 }

@@ -296,11 +296,11 @@ fn a_core_may_be_killed_at_any_moment() {
                 .spawn()
         });
         let mut output = core.stdout.take().unwrap();
-        let mut told = Vec::new();
-        while !told.ends_with(b"ready\n") {
+        let mut received = Vec::new();
+        while !received.ends_with(b"ready\n") {
             let mut byte = [0];
             output.read_exact(&mut byte).unwrap();
-            told.push(byte[0]);
+            received.push(byte[0]);
         }
         thread::sleep(Duration::from_micros(kill * 1700));
         core.kill().unwrap();

@@ -42,7 +42,7 @@ fn containers_have_ipv6_connectivity_egress_and_published_ports() {
         (h2.as_path(), "outside", 8000),
     ]
     .map(|(namespace, name, port)| Server::start_on(namespace, "::", name, port));
-    for (who, client, address, answer) in [
+    for (label, client, address, answer) in [
         ("a neighbour", c3, "[fd00::2]:80", "c2 fd00::3"),
         ("the way out", c2, "[fc01::2]:8000", "outside fc01::1"),
         ("another machine", h2, "[fc01::1]:8080", "c2 fc01::2"),
@@ -55,12 +55,16 @@ fn containers_have_ipv6_connectivity_egress_and_published_ports() {
             "c2 ::ffff:10.77.0.2",
         ),
     ] {
-        let actual = ask(client, address).unwrap_or_else(|error| panic!("{who}: {error}"));
-        assert_eq!(actual, answer, "{who}");
+        let actual = ask(client, address).unwrap_or_else(|error| panic!("{label}: {error}"));
+        assert_eq!(actual, answer, "{label}");
     }
-    for (who, client) in [("a neighbour", c3), ("itself", c2)] {
-        let actual = ask(client, "[fc01::1]:8080").unwrap_or_else(|error| panic!("{who}: {error}"));
-        assert!(actual.starts_with("c2 fd73:686f:616c::"), "{who}: {actual}");
+    for (label, client) in [("a neighbour", c3), ("itself", c2)] {
+        let actual =
+            ask(client, "[fc01::1]:8080").unwrap_or_else(|error| panic!("{label}: {error}"));
+        assert!(
+            actual.starts_with("c2 fd73:686f:616c::"),
+            "{label}: {actual}"
+        );
     }
     // A neighboring host with a route to the network still cannot reach it.
     let outside = network.fixture.full_name("h2");

@@ -111,7 +111,10 @@ fn containers_reach_each_other_over_vxlan() {
         &one,
         json!([{"op": "fdb-put", "sandbox": "ov-1", "mac": mac(4), "remote": "10.77.0.9"}]),
     );
-    assert!(!pings(&c2, "10.0.9.4", "56"), "sent to where nobody is");
+    assert!(
+        !pings(&c2, "10.0.9.4", "56"),
+        "forwarded to an unreachable node"
+    );
     apply_all(
         &one,
         json!([{"op": "fdb-remove", "sandbox": "ov-1", "mac": mac(4), "remote": "10.77.0.2"}]),
@@ -201,7 +204,11 @@ fn drift_is_repaired() {
             "the dump shows {damage:?}"
         );
         apply_all(&one, expected.clone());
-        assert_eq!(one.network_dump().unwrap(), good, "mended after {damage:?}");
+        assert_eq!(
+            one.network_dump().unwrap(),
+            good,
+            "repaired after {damage:?}"
+        );
     }
     // Different settings under the same names replace the existing devices.
     apply_all(

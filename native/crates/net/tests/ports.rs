@@ -38,15 +38,15 @@ fn every_host_forwards_to_every_task() {
             241,
         ),
     ];
-    for (who, client, address, node) in clients {
+    for (label, client, address, node) in clients {
         let mut answers: Vec<String> = (0..4)
-            .map(|_| ask(client, address).unwrap_or_else(|error| panic!("{who}: {error}")))
+            .map(|_| ask(client, address).unwrap_or_else(|error| panic!("{label}: {error}")))
             .collect();
-        assert_eq!(answers[..2], answers[2..], "{who}: in turn");
+        assert_eq!(answers[..2], answers[2..], "{label}: round-robin");
         answers.truncate(2);
         answers.sort();
         let expected = [2, 4].map(|task| format!("c{task} 10.0.9.{node}"));
-        assert_eq!(answers, expected, "{who}");
+        assert_eq!(answers, expected, "{label}");
     }
     network.publish("tcp", 8080, &[]);
     for address in ["10.77.0.1:8080", "127.0.0.1:8080"] {
@@ -95,18 +95,18 @@ fn every_host_forwards_to_every_task_preserving_the_client_address() {
             "10.77.0.2",
         ),
     ];
-    for (who, client, host, seen) in clients {
+    for (label, client, host, seen) in clients {
         let mut answers: Vec<String> = (0..2)
             .map(|_| {
                 ask(client, &format!("{host}:8080"))
-                    .unwrap_or_else(|error| panic!("{who}: {error}"))
+                    .unwrap_or_else(|error| panic!("{label}: {error}"))
             })
             .collect();
         answers.sort();
         assert_eq!(
             answers,
             [2, 4].map(|task| format!("c{task} {seen}")),
-            "{who}"
+            "{label}"
         );
     }
     // Replies in a UDP flow return through the host that its latest packet came through.

@@ -415,7 +415,7 @@ fn a_container_can_run_and_query_its_own_name_server() {
     assert_eq!(
         ask(&c2, "web", A).2,
         [Ipv4Addr::new(10, 0, 9, 2)],
-        "the resolver answers beside it"
+        "the resolver still answers"
     );
     assert_eq!(
         parse_response(&tcp(&c2, &[question("web", A)])[0]).2.len(),

@@ -25,7 +25,7 @@ fn connections_are_balanced_round_robin() {
         assert_eq!(
             refused.kind(),
             io::ErrorKind::ConnectionRefused,
-            "nobody is there"
+            "no peer is reachable"
         );
         assert!(pings(client, SERVICE, "56"), "the address itself answers");
     }

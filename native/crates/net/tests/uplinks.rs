@@ -53,7 +53,7 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
     let (c2, c3) = (network.container(2), network.container(3));
     let _servers = [(c2, "c2", 80), (h2.as_path(), "outside", 8000)]
         .map(|(namespace, name, port)| Server::start(namespace, name, port));
-    for (who, client, address, answer) in [
+    for (label, client, address, answer) in [
         ("the way out", c3, "10.77.0.2:8000", "outside 10.0.9.3"),
         ("a published port", h2, "10.77.0.1:8080", "c2 10.77.0.2"),
         ("the machine itself", h1, "10.77.0.1:8080", "c2 10.77.0.1"),
@@ -70,12 +70,12 @@ fn containers_keep_their_addresses_and_the_device_has_its_name() {
             "c2 169.254.127.1",
         ),
     ] {
-        let actual = ask(client, address).unwrap_or_else(|error| panic!("{who}: {error}"));
-        assert_eq!(actual, answer, "{who}");
+        let actual = ask(client, address).unwrap_or_else(|error| panic!("{label}: {error}"));
+        assert_eq!(actual, answer, "{label}");
     }
     assert!(
         ask(h2, "10.0.9.2:80").is_err(),
-        "nobody comes in by the address itself"
+        "the address is not directly reachable"
     );
 
     // Switch back to masquerading, which replaces the containers' addresses with the host's.

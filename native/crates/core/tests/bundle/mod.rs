@@ -135,7 +135,7 @@ impl Bundle {
 
     /// Runs a command to completion. It must not leave a process that holds its output open.
     pub fn invoke(&self, args: &[&str]) -> CommandOutput {
-        said(self.command(args).output().expect("the command runs"))
+        capture(self.command(args).output().expect("the command runs"))
     }
 
     /// Like `invoke`, but captures the output in files, for commands that leave a container
@@ -166,19 +166,19 @@ impl Bundle {
 
     /// Runs a command and asserts that it succeeds.
     pub fn ok(&self, args: &[&str]) -> String {
-        let said = self.invoke(args);
-        assert_eq!(said.code, 0, "{args:?}: {said:?}");
-        said.out
+        let result = self.invoke(args);
+        assert_eq!(result.code, 0, "{args:?}: {result:?}");
+        result.out
     }
 
     /// Returns the container's state, or `None` if it does not exist.
     pub fn state(&self, id: &str) -> Option<Value> {
-        let said = self.invoke(&["state", id]);
-        if said.code != 0 {
-            assert!(said.err.contains("does not exist"), "{said:?}");
+        let result = self.invoke(&["state", id]);
+        if result.code != 0 {
+            assert!(result.err.contains("does not exist"), "{result:?}");
             return None;
         }
-        Some(serde_json::from_str(&said.out).expect("state is JSON"))
+        Some(serde_json::from_str(&result.out).expect("state is JSON"))
     }
 
     pub fn status(&self, id: &str) -> String {
@@ -194,7 +194,7 @@ impl Bundle {
     /// Asserts that no state, cgroup, mount or process of the container remains.
     pub fn assert_nothing_left(&self, id: &str) {
         assert!(!self.root().join(id).exists(), "state of {id} is left");
-        assert_eq!(groups(id), Vec::<PathBuf>::new(), "groups of {id} are left");
+        assert_eq!(groups(id), Vec::<PathBuf>::new(), "cgroups of {id} remain");
         let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mountinfo");
         let dir = self.dir.display().to_string();
         assert!(!mounts.contains(&dir), "mounts below {dir} are left");
@@ -220,7 +220,7 @@ impl Drop for Bundle {
     }
 }
 
-pub fn said(output: Output) -> CommandOutput {
+pub fn capture(output: Output) -> CommandOutput {
     CommandOutput {
         code: output.status.code().unwrap_or(-1),
         out: String::from_utf8_lossy(&output.stdout).into_owned(),

@@ -65,7 +65,7 @@ impl Fixture {
 
 impl Drop for Fixture {
     fn drop(&mut self) {
-        fs::remove_dir_all(&self.directory).expect("a test removes what it made");
+        fs::remove_dir_all(&self.directory).expect("the test cleans up its resources");
     }
 }
 

@@ -292,7 +292,7 @@ fn invalid_calls_return_descriptive_errors() {
     assert_eq!(
         fs::read_to_string(fixture.layer("one").join("a")).unwrap(),
         "1",
-        "the one that is there stays"
+        "the existing device is kept"
     );
     let body = |archive: &Path, destination: &Path| json!({"archive": archive, "diffId": null, "destination": destination});
     assert_eq!(

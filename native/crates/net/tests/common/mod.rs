@@ -127,7 +127,7 @@ impl Drop for Fixture {
                 .args(["netns", "del", namespace])
                 .output();
         }
-        fs::remove_dir_all(&self.directory).expect("a test removes what it made");
+        fs::remove_dir_all(&self.directory).expect("the test cleans up its resources");
     }
 }
 
