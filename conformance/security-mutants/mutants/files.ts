@@ -404,7 +404,7 @@ const proc: readonly SecurityMutant[] = [
         replace: "    let resolve = 0;\n",
       },
     ],
-    test: runtime("labels::tests::a_label_is_written_to_a_bare_procfs_only"),
+    test: runtime("labels::tests::a_label_is_written_only_to_an_unmodified_procfs"),
   },
   {
     name: "label-to-another-file-system",
@@ -417,7 +417,7 @@ const proc: readonly SecurityMutant[] = [
         replace: "    if false {",
       },
     ],
-    test: runtime("labels::tests::a_label_is_written_to_a_bare_procfs_only"),
+    test: runtime("labels::tests::a_label_is_written_only_to_an_unmodified_procfs"),
   },
   {
     name: "proc-is-anything",

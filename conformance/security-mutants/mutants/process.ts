@@ -427,7 +427,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "    if false {",
       },
     ],
-    test: runtime("labels::tests::read_refuses_a_label_that_nothing_would_heed"),
+    test: runtime("labels::tests::read_rejects_a_label_for_a_disabled_module"),
   },
   {
     name: "label-not-written",
@@ -440,7 +440,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "drop(written);",
       },
     ],
-    test: runtime("labels::tests::apply_fails_where_the_kernel_does_not_take_the_label"),
+    test: runtime("labels::tests::apply_fails_if_the_kernel_rejects_the_label"),
   },
   {
     name: "device-given-away",

@@ -331,7 +331,7 @@ fn clone_init(
             affinity::move_child_off_cpu(pid);
             pid
         }
-        process::Side::Child if needs_intermediate => init::run_between(&args),
+        process::Side::Child if needs_intermediate => init::run_intermediate(&args),
         process::Side::Child => init::run(&args),
     };
     drop(args);

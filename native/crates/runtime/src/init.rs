@@ -1,6 +1,8 @@
-//! The container's first process (init), from clone to exec: it builds the root, waits for the start, then becomes the program.
+//! The container's init process, from clone to exec. It sets up the root filesystem, waits to be
+//! started, and then executes the container's command.
 //!
-//! Its parent has one thread (the monitor or the command line), so that a child may allocate before exec.
+//! Its parent (the monitor or the command line) is single-threaded, so the child can safely
+//! allocate memory before exec.
 
 use crate::channel::{self, InitMessage, NO_PROGRAM, ParentMessage};
 use crate::filesystem::{Filesystem, MountSources};
@@ -20,49 +22,50 @@ use shoal_seccomp::Program as Filter;
 use std::cell::Cell;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
-/// A namespace to join, opened by the parent, which can reach its path.
+/// A namespace to join. The parent opens it, because init may not be able to access its path.
 pub(crate) struct NamespaceFd {
     pub kind: i32,
     pub path: String,
     pub fd: OwnedFd,
 }
 
-/// Arguments of init, which has them as a copy of its parent's memory.
+/// The arguments for init, which inherits them in its copy of the parent's memory.
 pub(crate) struct InitArgs<'a> {
     pub plan: &'a Plan,
     pub context: &'a MountContext,
-    /// Mounts that the parent had to open; taken once.
+    /// The mount sources that the parent had to open. They are consumed on first use.
     pub sources: Cell<MountSources>,
-    /// The container's root if it is mounted already, attached nowhere.
+    /// The container's root filesystem as a detached mount, if it has been mounted in advance.
     pub root: Cell<Option<OwnedFd>>,
     /// The socket that delivers the network namespace (`Options::network`).
     pub network: Cell<Option<OwnedFd>>,
     /// The empty mount namespace that init copies instead of the host's.
     pub empty_mounts: Option<BorrowedFd<'a>>,
-    /// `CLONE_NEW*` of the namespaces that init is cloned into. The others it enters later.
+    /// The `CLONE_NEW*` flags that init is cloned with. It enters the other namespaces later.
     pub cloned: i32,
     pub joins: &'a [NamespaceFd],
     pub stdio: &'a Stdio,
-    /// Init's end of the channel. It closes with init, or at exec.
+    /// Init's end of the channel. It is closed when init exits or executes the command.
     pub channel: OwnedFd,
-    /// The socket of `StartGate::Socket`.
+    /// The listening socket for `StartGate::Socket`.
     pub listener: Option<OwnedFd>,
-    /// A v2 group to start in.
+    /// The v2 cgroup to clone init into.
     pub cgroup: Option<OwnedFd>,
-    /// Descriptors that init only holds.
+    /// Descriptors that init keeps open but does not use.
     pub held: &'a [BorrowedFd<'a>],
     pub preserve_fds: u32,
     pub state: Option<&'a State>,
     pub seccomp: Option<&'a Filter>,
     pub no_pivot: bool,
     pub new_keyring: bool,
-    /// The pipe of `StartGate::Immediately`: the start follows at once.
+    /// The pipe for `StartGate::Immediately`. If it is set, the start message follows immediately.
     pub exec: Option<BorrowedFd<'a>>,
     pub labels: &'a Labels,
 }
 
-/// Runs as the process between parent and init: enters what holds only for children, clones init as its sibling, and ends.
-pub(crate) fn run_between(args: &InitArgs<'_>) -> ! {
+/// The entry point of the intermediate process. It enters the namespaces that take effect only for
+/// children, clones init as its sibling, and exits.
+pub(crate) fn run_intermediate(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
     let first = channel::open_intermediate_pidfd(channel);
     match enter_and_clone(args) {
@@ -80,7 +83,7 @@ pub(crate) fn run_between(args: &InitArgs<'_>) -> ! {
 }
 
 fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
-    process::set_undumpable().doing("hiding init from the container")?;
+    process::set_undumpable().doing("making init non-dumpable")?;
     let kinds = &args.plan.namespaces;
     join(args, |kind| {
         !matches!(kind, libc::CLONE_NEWNS | libc::CLONE_NEWCGROUP)
@@ -88,7 +91,7 @@ fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
     let mut new = args.cloned;
     if kinds.makes(NEWTIME) {
         new &= !NEWTIME;
-        process::unshare(NEWTIME).doing("making a time namespace")?;
+        process::unshare(NEWTIME).doing("creating a time namespace")?;
         userns::set_time_offsets(&args.plan.spec.linux.time_offsets)?;
     }
     process::clone(&process::Clone {
@@ -99,8 +102,10 @@ fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
     .map_err(|error| userns::cloning_failed(kinds, &error))
 }
 
-/// Joins the wanted kinds. The host's privilege may be needed for some, that of a joined user namespace for others.
-fn join(args: &InitArgs<'_>, wanted: impl Fn(i32) -> bool) -> Result<(), Failure> {
+/// Joins the namespaces that `should_join` selects. Some require host privileges and others require
+/// the joined user namespace, so a join that fails with EPERM is retried after joining the user
+/// namespace.
+fn join(args: &InitArgs<'_>, should_join: impl Fn(i32) -> bool) -> Result<(), Failure> {
     let enter = |opened: &NamespaceFd| {
         process::join_namespace(opened.fd.as_fd(), opened.kind).doing(format_args!(
             "joining {} namespace {:?}",
@@ -108,22 +113,25 @@ fn join(args: &InitArgs<'_>, wanted: impl Fn(i32) -> bool) -> Result<(), Failure
             opened.path
         ))
     };
-    let joins = args.joins.iter().filter(|opened| wanted(opened.kind));
-    let user = joins.clone().find(|one| one.kind == libc::CLONE_NEWUSER);
-    let mut later = Vec::new();
-    for opened in joins.filter(|one| one.kind != libc::CLONE_NEWUSER) {
+    let joins = args.joins.iter().filter(|opened| should_join(opened.kind));
+    let user = joins
+        .clone()
+        .find(|namespace| namespace.kind == libc::CLONE_NEWUSER);
+    let mut retries = Vec::new();
+    for opened in joins.filter(|namespace| namespace.kind != libc::CLONE_NEWUSER) {
         match enter(opened) {
             Err(failure) if user.is_some() && failure.errno == Some(libc::EPERM) => {
-                later.push(opened);
+                retries.push(opened);
             }
             other => other?,
         }
     }
     user.map_or(Ok(()), enter)?;
-    later.into_iter().try_for_each(enter)
+    retries.into_iter().try_for_each(enter)
 }
 
-/// Runs as the new process; never returns. The reader of `exec` is told when there will be no program.
+/// The entry point of init. Never returns. If the command cannot be executed, it notifies the
+/// reader of the `exec` pipe.
 pub(crate) fn run(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
     close_others(args);
@@ -133,26 +141,26 @@ pub(crate) fn run(args: &InitArgs<'_>) -> ! {
             .unwrap_or_else(|failed| channel::exit_with_error(channel, failed));
     }
     channel::send(channel, &InitMessage::Ready);
-    let starter = args.exec.is_none().then(|| await_start(args)).flatten();
-    let starter = starter.as_ref().map_or(channel, AsFd::as_fd);
-    let Err(failed) = start(args, null.as_ref(), starter);
+    let reply_socket = args.exec.is_none().then(|| await_start(args)).flatten();
+    let reply_socket = reply_socket.as_ref().map_or(channel, AsFd::as_fd);
+    let Err(failed) = start(args, null.as_ref(), reply_socket);
     if let Some(exec) = args.exec {
-        // Nobody may wait for it any more.
+        // Ignore errors, because the pipe may no longer have a reader.
         drop(file::write(exec, NO_PROGRAM));
     }
-    channel::exit_with_error(starter, failed)
+    channel::exit_with_error(reply_socket, failed)
 }
 
-/// Forgets everything of the parent's that is not init's.
+/// Closes all inherited descriptors that init does not need.
 fn close_others(args: &InitArgs<'_>) {
     let mut kept: Vec<RawFd> = args.stdio.fds();
     kept.push(args.channel.as_raw_fd());
     kept.extend(args.listener.iter().map(AsRawFd::as_raw_fd));
     kept.extend(args.held.iter().map(AsRawFd::as_raw_fd));
-    for given in [&args.root, &args.network] {
-        let fd = given.take();
+    for slot in [&args.root, &args.network] {
+        let fd = slot.take();
         kept.extend(fd.iter().map(AsRawFd::as_raw_fd));
-        given.set(fd);
+        slot.set(fd);
     }
     kept.extend(args.empty_mounts.iter().map(AsRawFd::as_raw_fd));
     kept.extend(args.joins.iter().map(|opened| opened.fd.as_raw_fd()));
@@ -163,27 +171,29 @@ fn close_others(args: &InitArgs<'_>) {
     streams::close_all_but(&mut kept);
 }
 
-/// Waits for the start; gives whom to answer when that is not the channel.
+/// Waits for the start message. Returns the connection to reply on if the message arrived through
+/// the socket.
 fn await_start(args: &InitArgs<'_>) -> Option<OwnedFd> {
     let Some(listener) = &args.listener else {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
         return None;
     };
     loop {
-        let Ok(starter) = socket::accept(listener.as_fd()) else {
+        let Ok(reply_socket) = socket::accept(listener.as_fd()) else {
             process::exit_now(1);
         };
-        let mut word = [0u8; 8];
-        // A connection that closes without a word is no start.
-        if let Ok(length) = socket::receive(starter.as_fd(), &mut word)
-            && ParentMessage::Start.is(&word[..length])
+        let mut message = [0u8; 8];
+        // Ignore connections that close without sending the start message.
+        if let Ok(length) = socket::receive(reply_socket.as_fd(), &mut message)
+            && ParentMessage::Start.is(&message[..length])
         {
-            return Some(starter);
+            return Some(reply_socket);
         }
     }
 }
 
-/// Everything that needs the host's view or full privilege; gives a stdin for a program that has none.
+/// Performs the setup that needs access to the host or full privileges. Returns /dev/null if the
+/// process needs it as stdin.
 fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let plan = args.plan;
     let spec = &plan.spec;
@@ -193,24 +203,25 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     if plan.namespaces.has(libc::CLONE_NEWUSER) {
         userns::become_root(&spec.process.user)?;
     }
-    process::die_with_parent(libc::SIGKILL).doing("binding init to its parent")?;
-    process::set_undumpable().doing("hiding init from the container")?;
-    rustix::process::setsid().doing("making a session")?;
+    process::die_with_parent(libc::SIGKILL).doing("setting init's parent-death signal")?;
+    process::set_undumpable().doing("making init non-dumpable")?;
+    rustix::process::setsid().doing("creating a session")?;
     process::set_umask(0);
-    let between = plan.namespaces.need_two_steps();
+    let has_intermediate = plan.namespaces.need_two_steps();
     join(args, |kind| match kind {
         libc::CLONE_NEWCGROUP => false,
         libc::CLONE_NEWNS => true,
-        _ => !between,
+        _ => !has_intermediate,
     })?;
     let stdin = args.stdio.null()?;
-    files(args)?;
-    // The container's own /dev/null, where it has a real one, so that the program finds stdin by a path that it has.
+    set_up_rootfs(args)?;
+    // Prefer the container's /dev/null if it is valid, so that stdin has a path that exists in the
+    // container.
     Ok(stdin.map(|stdin| devices::null(libc::O_RDONLY).unwrap_or(stdin)))
 }
 
-/// Builds the root and enters it.
-fn files(args: &InitArgs<'_>) -> Result<(), Failure> {
+/// Sets up the root filesystem and enters it.
+fn set_up_rootfs(args: &InitArgs<'_>) -> Result<(), Failure> {
     let plan = args.plan;
     let sources = args.sources.take();
     let root = args.root.take();
@@ -222,11 +233,11 @@ fn files(args: &InitArgs<'_>) -> Result<(), Failure> {
         }
         (root, _) => Filesystem::begin(&Kernel, &plan.files, args.context, sources, root)?,
     };
-    let ask = |index| channel::request_source(args.channel.as_fd(), index);
-    files.set_source_provider(&ask);
+    let fetch_source = |index| channel::request_source(args.channel.as_fd(), index);
+    files.set_source_provider(&fetch_source);
     let mut enter = || enter_cgroup(args);
-    let shown = is_shown(args);
-    files.mount_all(&mut || enter_network(args), &mut enter, shown)?;
+    let visible_early = is_visible_early(args);
+    files.mount_all(&mut || enter_network(args), &mut enter, visible_early)?;
     set_names(plan)?;
     if let Stdio::Terminal { console_socket } = args.stdio {
         let size = plan.spec.process.console_size.as_ref();
@@ -251,38 +262,40 @@ fn set_names(plan: &Plan) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Enters the network namespace that somebody has made, or makes one; lo is up then.
+/// Enters the network namespace that was prepared in advance, or creates one. In both cases, the
+/// loopback interface is up afterwards.
 fn enter_network(args: &InitArgs<'_>) -> Result<(), Failure> {
     if !args.plan.makes(libc::CLONE_NEWNET) {
         return Ok(());
     }
-    if let Some(giver) = args.network.take() {
-        if let Some(network) = socket::receive_fd(giver.as_fd()) {
+    if let Some(provider) = args.network.take() {
+        if let Some(network) = socket::receive_fd(provider.as_fd()) {
             return process::join_namespace(network.as_fd(), libc::CLONE_NEWNET)
                 .doing("entering the network namespace");
         }
-        process::unshare(libc::CLONE_NEWNET).doing("making a network namespace")?;
+        process::unshare(libc::CLONE_NEWNET).doing("creating a network namespace")?;
     }
     process::loopback_up().doing("bringing lo up")
 }
 
 fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let view = channel::join_cgroups(args.channel.as_fd())?;
-    // Here the parent has done what it does to this process from outside.
+    // The parent has finished configuring this process, so the CPU affinity can be reset.
     affinity::reset();
     if args.plan.makes(libc::CLONE_NEWCGROUP) {
-        process::unshare(libc::CLONE_NEWCGROUP).doing("making a cgroup namespace")?;
+        process::unshare(libc::CLONE_NEWCGROUP).doing("creating a cgroup namespace")?;
     }
     join(args, |kind| kind == libc::CLONE_NEWCGROUP)?;
     Ok(view)
 }
 
-/// Whether somebody sees the container before it is finished: hooks, and who moves network devices in.
-fn is_shown(args: &InitArgs<'_>) -> bool {
-    is_shown_to_parent(args) || !args.plan.spec.hooks.create_container.is_empty()
+/// Returns whether hooks or the network device setup can see the container before its filesystem is
+/// complete.
+fn is_visible_early(args: &InitArgs<'_>) -> bool {
+    is_visible_to_parent(args) || !args.plan.spec.hooks.create_container.is_empty()
 }
 
-fn is_shown_to_parent(args: &InitArgs<'_>) -> bool {
+fn is_visible_to_parent(args: &InitArgs<'_>) -> bool {
     let spec = &args.plan.spec;
     let hooks = &spec.hooks;
     !hooks.prestart.is_empty()
@@ -290,24 +303,29 @@ fn is_shown_to_parent(args: &InitArgs<'_>) -> bool {
         || !spec.linux.net_devices.is_empty()
 }
 
-/// The host's hooks are run by the parent, those of the container's namespaces here, while the host's programs can still be reached.
+/// Has the parent run the host-side hooks, then runs the createContainer hooks. This happens before
+/// the pivot, while the host's executables are still accessible.
 fn run_creation_hooks(args: &InitArgs<'_>, root: BorrowedFd<'_>) -> Result<(), Failure> {
-    let wanted = &args.plan.spec.hooks;
-    if is_shown_to_parent(args) {
+    let hooks_config = &args.plan.spec.hooks;
+    if is_visible_to_parent(args) {
         channel::send(args.channel.as_fd(), &InitMessage::Mounted);
         channel::expect(args.channel.as_fd(), ParentMessage::HooksDone);
     }
-    let Some(state) = args.state.filter(|_| !wanted.create_container.is_empty()) else {
+    let Some(state) = args
+        .state
+        .filter(|_| !hooks_config.create_container.is_empty())
+    else {
         return Ok(());
     };
-    // Where runc has them begin, so that a hook can say `./lib` for the container's /lib.
+    // Run the hooks from the container's root, as runc does, so that `./lib` refers to the
+    // container's /lib.
     rustix::process::fchdir(root).doing("entering the container's root")?;
-    let state = inside(state, Status::Creating);
-    hooks::run("createContainer", &wanted.create_container, &state)
+    let state = state_in_container(state, Status::Creating);
+    hooks::run("createContainer", &hooks_config.create_container, &state)
 }
 
-/// The state as the container sees it: its own pid namespace has another pid for init.
-fn inside(state: &State, status: Status) -> State {
+/// Returns the state as seen from inside the container, where init has a different PID.
+fn state_in_container(state: &State, status: Status) -> State {
     State {
         status,
         pid: i32::try_from(std::process::id()).unwrap_or(0),
@@ -315,29 +333,37 @@ fn inside(state: &State, status: Status) -> State {
     }
 }
 
-/// Prepares a start by socket, before which the parent ends. The program is looked up, so that a creation that could never be started fails.
+/// Prepares for a start through the socket, which happens after the parent has exited. Looks up the
+/// executable now, so that a container that could never start fails at creation.
 fn outlive_parent(plan: &Plan) -> Result<(), StartError> {
-    // A configuration without a process can be created; only its start fails.
+    // A container without a process can be created. It fails only when it is started.
     if let Some(name) = plan.spec.process.args.first() {
         lookup::find(name, &plan.spec.process.env)?;
     }
-    process::die_with_parent(0).doing("unbinding init from its parent")?;
-    // As with runc, SIGTERM ends a created container.
+    process::die_with_parent(0).doing("clearing init's parent-death signal")?;
+    // As with runc, SIGTERM terminates a created container.
     process::end_on_signals();
     Ok(())
 }
 
-/// Becomes the program; returns only with the reason why not.
+/// Executes the container's command. Returns only on failure.
 fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -> NoReturn {
     let plan = args.plan;
     let spec = &plan.spec;
-    // Where a hook names no environment it has the program's, as with runc, on which hooks have come to rely.
-    let mut wanted = spec.hooks.start_container.clone();
-    for hook in wanted.iter_mut().filter(|hook| hook.env.is_empty()) {
+    // As in runc, a hook without its own environment gets that of the container process. Existing
+    // hooks rely on this.
+    let mut start_hooks = spec.hooks.start_container.clone();
+    for hook in start_hooks.iter_mut().filter(|hook| hook.env.is_empty()) {
         hook.env = environment::complete(&spec.process.env, spec.process.user.uid);
     }
-    let state = args.state.filter(|_| !wanted.is_empty());
-    let prepare = |state| Prepared::new("startContainer", &wanted, &inside(state, Status::Created));
+    let state = args.state.filter(|_| !start_hooks.is_empty());
+    let prepare = |state| {
+        Prepared::new(
+            "startContainer",
+            &start_hooks,
+            &state_in_container(state, Status::Created),
+        )
+    };
     let hooks = state.map(prepare).transpose()?;
     let program = Program {
         process: &spec.process,
@@ -356,7 +382,9 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
     };
     let ready = program::prepare(&program)?;
     if args.exec.is_some() {
-        // Until here it was done while the parent commits. Who waits longer for its start keeps the host's privilege, and fails at the start only.
+        // The preparation above ran while the parent was committing the container. With the other
+        // start gates, init keeps its host privileges while it waits, and preparation errors are
+        // reported at start.
         channel::expect(channel, ParentMessage::Start);
     }
     program::execute(&program, &ready, hooks)

@@ -1,4 +1,5 @@
-//! Labels of the kernel's security modules: the AppArmor profile and SELinux label of a process, written where nothing of an image can redirect them (CVE-2025-52881).
+//! Applies the AppArmor profile and SELinux label of a process. They are written through a private
+//! procfs, so that an image cannot redirect the writes (CVE-2025-52881).
 
 use crate::sys::Syscall;
 use crate::sysctl::{self};
@@ -6,14 +7,15 @@ use shoal_protocol::{Doing, Failure, oci};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Longest label that fits a write to procfs: a page, less the word before and the end.
+/// The maximum label length. A procfs write is limited to one page, including the command prefix
+/// and the terminator.
 const LABEL_BYTES_MAX: usize = 4000;
-/// The profile that is none.
+/// The AppArmor profile name that means no confinement.
 const UNCONFINED: &str = "unconfined";
-/// From <linux/magic.h>.
+/// The magic number of selinuxfs (<linux/magic.h>).
 const SELINUX_MAGIC: i64 = 0xf97c_ff8c;
 
-/// Which modules this machine runs, as its own files tell (not the container's).
+/// The security modules that are enabled on the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Modules {
     pub apparmor: bool,
@@ -21,7 +23,7 @@ pub struct Modules {
 }
 
 impl Modules {
-    /// Asks the host. To be called before the root is changed.
+    /// Detects the modules from the host's files. Must be called before the root is changed.
     pub fn of_host(calls: &dyn Syscall) -> Self {
         let enabled = std::fs::read("/sys/module/apparmor/parameters/enabled");
         let selinux = calls
@@ -34,7 +36,7 @@ impl Modules {
     }
 }
 
-/// Labels of a process, checked; empty is none.
+/// The validated security labels of a process. An empty string means no label.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Labels {
     apparmor: String,
@@ -42,8 +44,8 @@ pub struct Labels {
 }
 
 impl Labels {
-    /// Reads process.apparmorProfile and process.selinuxLabel. A label that no module would heed is refused: the container would run
-    /// unconfined, which nobody asked for.
+    /// Validates process.apparmorProfile and process.selinuxLabel. A label for a module that is not
+    /// enabled is rejected, because the container would silently run unconfined.
     pub fn read(process: &oci::Process, modules: Modules) -> Result<Self, Failure> {
         let (apparmor, selinux) = (&process.apparmor_profile, &process.selinux_label);
         let apparmor = match apparmor.as_str() {
@@ -63,85 +65,87 @@ impl Labels {
         })
     }
 
-    /// Whether there is nothing to apply.
+    /// Returns whether no label is set.
     pub fn is_empty(&self) -> bool {
         self.apparmor.is_empty() && self.selinux.is_empty()
     }
 
-    /// Asks for the labels, which take hold at exec; the SELinux label also for keys made from here on, so before the session keyring.
-    /// The calling process must be privileged still and in its own pid namespace; it has one thread.
+    /// Sets the labels, which take effect at exec. The SELinux label also applies to keys created
+    /// afterwards, so call this before creating the session keyring. The caller must be
+    /// single-threaded, still privileged, and in its own PID namespace.
     pub fn apply(&self, calls: &dyn Syscall) -> Result<(), Failure> {
         if self.is_empty() {
             return Ok(());
         }
         let proc_root = sysctl::private_proc(calls)?;
-        for wish in self.wishes() {
-            let written = match write(calls, proc_root.as_fd(), wish.attribute, &wish.text) {
+        for attr in self.attr_writes() {
+            let written = match write(calls, proc_root.as_fd(), attr.attribute, &attr.text) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    wish.formerly.map_or(Err(error), |name| {
-                        write(calls, proc_root.as_fd(), name, &wish.text)
+                    attr.legacy_attribute.map_or(Err(error), |name| {
+                        write(calls, proc_root.as_fd(), name, &attr.text)
                     })
                 }
                 other => other,
             };
-            written.doing(format_args!("setting {}", wish.label))?;
+            written.doing(format_args!("setting {}", attr.label))?;
         }
         Ok(())
     }
 
-    /// Files and labels to write, in this order.
-    fn wishes(&self) -> Vec<Wish> {
-        let mut all = Vec::new();
+    /// Returns the attribute writes, in order.
+    fn attr_writes(&self) -> Vec<AttrWrite> {
+        let mut writes = Vec::new();
         if !self.selinux.is_empty() {
-            all.extend(["exec", "keycreate"].map(|attribute| Wish {
+            writes.extend(["exec", "keycreate"].map(|attribute| AttrWrite {
                 attribute,
-                formerly: None,
+                legacy_attribute: None,
                 text: self.selinux.clone(),
                 label: format!("process.selinuxLabel {:?}", self.selinux),
             }));
         }
         if !self.apparmor.is_empty() {
-            all.push(Wish {
+            writes.push(AttrWrite {
                 attribute: "apparmor/exec",
-                formerly: Some("exec"),
+                legacy_attribute: Some("exec"),
                 text: format!("exec {}", self.apparmor),
                 label: format!("process.apparmorProfile {:?}", self.apparmor),
             });
         }
-        all
+        writes
     }
 }
 
-/// One write to a file below /proc/PID/attr.
+/// A write to a file under /proc/PID/attr.
 #[derive(Debug, PartialEq, Eq)]
-struct Wish {
+struct AttrWrite {
     attribute: &'static str,
-    /// Where kernels without the first place have it (before 5.8).
-    formerly: Option<&'static str>,
+    /// The attribute to use on kernels that lack `attribute` (before 5.8).
+    legacy_attribute: Option<&'static str>,
     text: String,
-    /// Field and value, for a refusal.
+    /// The configuration field and value, for error messages.
     label: String,
 }
 
 fn check(field: &str, label: &str, module: &str, enabled: bool) -> Result<(), Failure> {
-    let refuse = |why: String| Err(Failure::invalid(format!("reading {field}"), why));
+    let refuse = |reason: String| Err(Failure::invalid(format!("reading {field}"), reason));
     if label.is_empty() {
         return Ok(());
     }
     if label.len() > LABEL_BYTES_MAX || label.contains(['\0', '\n']) {
         return refuse(format!(
-            "{label:?} is over {LABEL_BYTES_MAX} bytes or holds a NUL byte or a line's end"
+            "{label:?} is longer than {LABEL_BYTES_MAX} bytes or contains a NUL byte or a newline"
         ));
     }
     if !enabled {
         return refuse(format!(
-            "{label:?} is given, and {module} is not enabled on this machine"
+            "{label:?} is specified, but {module} is not enabled on this host"
         ));
     }
     Ok(())
 }
 
-/// Writes one of this process's attributes in one write, as the kernel takes them. `self` is a link, so it is not used.
+/// Writes an attribute of this process in a single write, as the kernel requires. The path uses the
+/// PID, because `self` is a symlink.
 fn write(calls: &dyn Syscall, proc_root: BorrowedFd<'_>, name: &str, text: &str) -> io::Result<()> {
     let path = format!("{}/attr/{name}", std::process::id());
     sysctl::write(calls, proc_root, &path, text)

@@ -1,4 +1,5 @@
-//! How one Linux container is made, told apart, limited and ended: the verbs that the resident core and an OCI command line share.
+//! Creates, isolates, limits and destroys Linux containers. This crate is shared by the
+//! long-running core and the OCI command line.
 
 pub mod caps;
 pub mod cgroup;

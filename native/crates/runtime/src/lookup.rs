@@ -1,4 +1,4 @@
-//! Finding the program that `args[0]` names, with Docker's words and exit codes when it cannot be run.
+//! Resolves the executable in `args[0]`. Failures use Docker's error messages and exit codes.
 
 use rustix::io::Errno;
 use shoal_protocol::{Failure, FailureCode, describe};
@@ -6,20 +6,21 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 
-/// Where a name without a slash is looked for when the environment has no PATH.
+/// The search path that is used if the environment has no PATH.
 const PATH_DEFAULT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Exit codes of a program that was not found, or found and not runnable, as shells and docker have them.
+/// The exit codes that shells and Docker use for a command that is not found or not executable.
 pub const EXIT_NOT_FOUND: i32 = 127;
 pub const EXIT_NOT_RUNNABLE: i32 = 126;
 
-/// A program that could not be started: the failure of `start` and the code with which the container ends.
+/// A failure to start a container process: the error that `start` returns, and the container's exit
+/// code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StartError {
     pub failure: Failure,
     pub exit_code: i32,
 }
 
-/// A failure before there is a program.
+/// Converts a failure that occurred before the command was executed.
 impl From<Failure> for StartError {
     fn from(failure: Failure) -> Self {
         Self {
@@ -29,10 +30,10 @@ impl From<Failure> for StartError {
     }
 }
 
-/// The path to execute, looked up in the current root by the PATH of `env`.
+/// Resolves the executable in the current root, using the PATH in `env`.
 pub fn find(name: &str, env: &[String]) -> Result<String, StartError> {
     if name.contains('/') {
-        runnable(name).map_err(|error| unstartable(name, &error))?;
+        check_executable(name).map_err(|error| start_error(name, &error))?;
         return Ok(name.to_owned());
     }
     let path = env
@@ -43,13 +44,13 @@ pub fn find(name: &str, env: &[String]) -> Result<String, StartError> {
     let mut denied = false;
     for dir in path.split(':') {
         let candidate = format!("{}/{name}", if dir.is_empty() { "." } else { dir });
-        match runnable(&candidate) {
+        match check_executable(&candidate) {
             Ok(()) => return Ok(candidate),
             Err(error) => denied |= error.kind() == io::ErrorKind::PermissionDenied,
         }
     }
     if denied && !name.is_empty() {
-        return Err(unstartable(name, &Errno::ACCESS.into()));
+        return Err(start_error(name, &Errno::ACCESS.into()));
     }
     Err(StartError {
         failure: failure(name, "executable file not found in $PATH", libc::ENOENT),
@@ -57,8 +58,8 @@ pub fn find(name: &str, env: &[String]) -> Result<String, StartError> {
     })
 }
 
-/// Meaning of a failed execve or a missing file for the caller.
-pub fn unstartable(name: &str, error: &io::Error) -> StartError {
+/// Converts an error from execve or from a missing file to a `StartError`.
+pub fn start_error(name: &str, error: &io::Error) -> StartError {
     let errno = error.raw_os_error().unwrap_or(libc::EIO);
     let (text, exit_code) = match errno {
         libc::ENOENT | libc::ENOTDIR => ("no such file or directory".into(), EXIT_NOT_FOUND),
@@ -71,16 +72,17 @@ pub fn unstartable(name: &str, error: &io::Error) -> StartError {
     }
 }
 
-/// How the failure of a program begins that is there and that the kernel refuses.
+/// The prefix of the error for an executable that exists but that the kernel refuses to run.
 pub const REFUSED: &str = "exec ";
 
-/// Meaning of a failed execve(2) of a file that is there (its interpreter may be missing), in runc's words.
+/// Builds the error, in runc's wording, for a failed execve(2) of a file that exists. For example,
+/// its interpreter may be missing.
 pub(crate) fn refused(name: &str, error: &io::Error) -> StartError {
-    let mut failed = unstartable(name, error);
+    let mut result = start_error(name, error);
     let quoted = format!("exec: {name:?}: ");
-    failed.failure.message = failed.failure.message.replacen(&quoted, "", 1);
-    failed.failure.doing = format!("{REFUSED}{}", name.escape_debug());
-    failed
+    result.failure.message = result.failure.message.replacen(&quoted, "", 1);
+    result.failure.doing = format!("{REFUSED}{}", name.escape_debug());
+    result
 }
 
 fn failure(name: &str, text: &str, errno: i32) -> Failure {
@@ -92,7 +94,7 @@ fn failure(name: &str, text: &str, errno: i32) -> Failure {
     }
 }
 
-fn runnable(path: &str) -> io::Result<()> {
+fn check_executable(path: &str) -> io::Result<()> {
     let meta = fs::metadata(path)?;
     if meta.is_dir() {
         return Err(io::Error::from_raw_os_error(libc::EISDIR));

@@ -1,4 +1,4 @@
-//! Paths that a container may not see (masked) or may not write (read-only).
+//! Masks paths in a container or makes them read-only.
 
 use crate::devices;
 use crate::rootfs_path::Dir;
@@ -8,8 +8,9 @@ use shoal_protocol::{Doing, Failure};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Covers each path: a directory by an empty read-only one, anything else by /dev/null. What is not there is left so. `null` is a tree of
-/// `null_tree`, for a process that does not see the host's /dev.
+/// Masks each directory with an empty read-only directory, and any other file with /dev/null.
+/// Missing paths are skipped. `null` is a mount from `null_tree`, for a process that cannot access
+/// the host's /dev.
 pub fn mask(
     root: Dir<'_>,
     paths: &[Vec<String>],
@@ -17,59 +18,61 @@ pub fn mask(
 ) -> Result<(), Failure> {
     let calls = root.calls;
     let (mut directory, mut file) = (None, None);
-    each(root, paths, "masking", |target| {
+    for_each_existing(root, paths, "masking", |target| {
         if calls.stat(target)?.is_dir() {
-            return cover(calls, &mut directory, target, || empty_directory(calls));
+            return apply_mask(calls, &mut directory, target, || empty_directory(calls));
         }
-        cover(calls, &mut file, target, || {
+        apply_mask(calls, &mut file, target, || {
             null.take().map_or_else(|| null_tree(calls), Ok)
         })
     })
 }
 
-/// Puts a cover on a target. The first one is `fresh`, each other a copy of it: one that was only copied would have to be taken apart, for
-/// which the kernel waits for an RCU grace period.
-fn cover(
+/// Mounts a mask over a target. The first target gets the mount from `create_mask`, and later
+/// targets get clones of it. A separate template mount would have to be destroyed, which waits for
+/// an RCU grace period.
+fn apply_mask(
     calls: &dyn Syscall,
     first: &mut Option<OwnedFd>,
     target: BorrowedFd<'_>,
-    fresh: impl FnOnce() -> io::Result<OwnedFd>,
+    create_mask: impl FnOnce() -> io::Result<OwnedFd>,
 ) -> io::Result<()> {
     if let Some(first) = first {
         let copy = calls.open_tree(first.as_fd(), false)?;
         return calls.move_mount(copy.as_fd(), target);
     }
-    let made = fresh()?;
-    calls.move_mount(made.as_fd(), target)?;
-    *first = Some(made);
+    let mask_mount = create_mask()?;
+    calls.move_mount(mask_mount.as_fd(), target)?;
+    *first = Some(mask_mount);
     Ok(())
 }
 
-/// The host's /dev/null, read-only and attached nowhere. It is no peer of the host's /dev, in whose mounts it may have been copied.
+/// Returns a detached, read-only mount of the host's /dev/null. It is made private, so that it is
+/// not a peer of the host's /dev.
 pub(crate) fn null_tree(calls: &dyn Syscall) -> io::Result<OwnedFd> {
     let null = devices::open_null_with(calls, libc::O_PATH)?;
     let tree = calls.open_tree(null.as_fd(), false)?;
-    let own = MountAttr {
+    let attributes = MountAttr {
         propagation: libc::MS_PRIVATE,
         ..READ_ONLY
     };
-    calls.mount_setattr(tree.as_fd(), &own, false)?;
+    calls.mount_setattr(tree.as_fd(), &attributes, false)?;
     Ok(tree)
 }
 
-/// A directory that nothing can be made in, attached nowhere.
+/// Returns a detached mount of an empty, read-only directory.
 fn empty_directory(calls: &dyn Syscall) -> io::Result<OwnedFd> {
-    let draft = FsContext::new(calls, "tmpfs")?;
-    draft.set("source", "tmpfs")?;
-    draft.set("size", "0")?;
-    draft.set("nr_inodes", "1")?;
-    draft.mount(libc::MOUNT_ATTR_RDONLY | INERT)
+    let context = FsContext::new(calls, "tmpfs")?;
+    context.set("source", "tmpfs")?;
+    context.set("size", "0")?;
+    context.set("nr_inodes", "1")?;
+    context.mount(libc::MOUNT_ATTR_RDONLY | INERT)
 }
 
-/// Makes each path, with all below it, read-only. What is not there is left so.
+/// Makes each path read-only, recursively. Missing paths are skipped.
 pub fn make_readonly(root: Dir<'_>, paths: &[Vec<String>]) -> Result<(), Failure> {
     let calls = root.calls;
-    each(root, paths, "making read-only", |target| {
+    for_each_existing(root, paths, "making read-only", |target| {
         let tree = calls.open_tree(target, true)?;
         calls.mount_setattr(tree.as_fd(), &READ_ONLY, true)?;
         calls.move_mount(tree.as_fd(), target)
@@ -78,17 +81,17 @@ pub fn make_readonly(root: Dir<'_>, paths: &[Vec<String>]) -> Result<(), Failure
 
 const READ_ONLY: MountAttr<'static> = MountAttr::READ_ONLY;
 
-fn each(
+fn for_each_existing(
     root: Dir<'_>,
     paths: &[Vec<String>],
     what: &str,
-    mut act: impl FnMut(BorrowedFd<'_>) -> io::Result<()>,
+    mut action: impl FnMut(BorrowedFd<'_>) -> io::Result<()>,
 ) -> Result<(), Failure> {
     for parts in paths {
-        let done = root
+        let result = root
             .find(parts)
-            .and_then(|found| found.map_or(Ok(()), |target| act(target.as_fd())));
-        done.doing(format_args!("{what} /{}", parts.join("/")))?;
+            .and_then(|found| found.map_or(Ok(()), |target| action(target.as_fd())));
+        result.doing(format_args!("{what} /{}", parts.join("/")))?;
     }
     Ok(())
 }

@@ -1,71 +1,78 @@
-//! Mount options in the words of mount(8) and of runtime-spec's table, told apart into attributes, propagation and file system data.
+//! Parses the mount options of mount(8) and runtime-spec into mount attributes, propagation
+//! settings and filesystem data.
 
 use shoal_protocol::Failure;
 
-/// Meaning of a list of options.
+/// The parsed options of a mount.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Options {
-    /// `MOUNT_ATTR_*` of the mount itself. What is not named stays as the source of a bind has it.
+    /// The `MOUNT_ATTR_*` flags to set and clear on the mount itself. A bind mount inherits
+    /// unspecified flags from its source.
     pub set: u64,
     pub clear: u64,
-    /// Attributes that hold for every mount below too, as `rro`.
+    /// The attributes that also apply to all submounts, such as `rro`.
     pub set_recursive: u64,
     pub clear_recursive: u64,
-    /// `MS_*` of the file system, for those that know more than attributes (`sync`, `dirsync`, ...).
+    /// The filesystem's `MS_*` flags that have no mount attribute (`sync`, `dirsync` and others).
     pub flags: libc::c_ulong,
-    /// (`MS_SHARED`, `MS_SLAVE`, `MS_PRIVATE` or `MS_UNBINDABLE`, recursive), in their order.
+    /// The propagation changes in order: `MS_SHARED`, `MS_SLAVE`, `MS_PRIVATE` or `MS_UNBINDABLE`,
+    /// and whether the change is recursive.
     pub propagation: Vec<(u64, bool)>,
     pub bind: bool,
     pub recursive: bool,
-    /// Change what is mounted at the destination already.
+    /// Whether to modify the existing mount at the destination.
     pub remount: bool,
-    /// A tmpfs begins with what the image has at its destination.
+    /// Whether to populate a tmpfs with the image's contents at the destination.
     pub copy_up: bool,
-    /// Owners are seen by the mappings; recursive or not.
+    /// Set for an ID-mapped mount. The value is whether the mapping is recursive.
     pub idmap: Option<bool>,
-    /// The mappings themselves, as crun has them: `idmap=uids=0-1000-10#10-2000-5;gids=@0-0-10` (see `id_maps`).
+    /// The ID mappings in crun's syntax: `idmap=uids=0-1000-10#10-2000-5;gids=@0-0-10` (see
+    /// `id_maps`).
     pub id_maps: Option<String>,
-    /// A source that is a link becomes a link in the container (crun).
+    /// Whether a source that is a symlink is recreated as a symlink in the container (a crun
+    /// extension).
     pub copy_symlink: bool,
-    /// The last component of the source is not followed (crun).
+    /// Whether to avoid following a symlink in the last component of the source (a crun extension).
     pub source_nofollow: bool,
-    /// The last component of the destination is not followed (crun).
+    /// Whether to avoid following a symlink in the last component of the destination (a crun
+    /// extension).
     pub target_nofollow: bool,
-    /// Options for the file system itself: `size=64m`, `newinstance`. A bind has none to tell, and ignores it.
+    /// Filesystem-specific options, such as `size=64m` or `newinstance`. Bind mounts ignore them.
     pub data: Vec<(String, Option<String>)>,
 }
 
 impl Options {
-    /// Whether the mount itself is made read-only.
+    /// Returns whether the mount is read-only.
     pub fn readonly(&self) -> bool {
         (self.set | self.set_recursive) & libc::MOUNT_ATTR_RDONLY != 0
     }
 
-    /// Whether any attribute of the mount itself is asked for, to be set or cleared.
-    pub fn names_attributes(&self) -> bool {
+    /// Returns whether any non-recursive mount attribute is set or cleared.
+    pub fn has_attributes(&self) -> bool {
         (self.set, self.clear) != (0, 0)
     }
 
-    /// Whether a key is among the data.
+    /// Returns whether the filesystem-specific options include `key`.
     pub fn has_data(&self, key: &str) -> bool {
-        self.data.iter().any(|(known, _)| known == key)
+        self.data.iter().any(|(name, _)| name == key)
     }
 }
 
 #[derive(Clone, Copy)]
-enum Meaning {
-    Nothing,
+enum Effect {
+    Ignored,
     Set(u64),
     Clear(u64),
     SetAll(u64),
     ClearAll(u64),
-    /// A value of the field of access times, which holds one value at a time.
+    /// A value for the access time mode. The modes are mutually exclusive.
     Atime(u64),
     AtimeAll(u64),
-    /// Takes an earlier `noatime` back, and leaves the times of a bind's source as they are.
-    Unatime,
+    /// Cancels an earlier `noatime`, without changing the access time mode that a bind mount
+    /// inherits.
+    CancelNoatime,
     Flag(libc::c_ulong),
-    Unflag(libc::c_ulong),
+    ClearFlag(libc::c_ulong),
     Propagation(u64, bool),
     Bind(bool),
     Remount,
@@ -76,16 +83,17 @@ enum Meaning {
     TargetNofollow,
 }
 
-use Meaning as M;
+use Effect as M;
 
-/// Every option that the kernel is told otherwise than as data, in the order of the alphabet, by which it is searched (and `features` lists them).
-const TABLE: [(&str, Meaning); 67] = [
+/// All options that are not passed to the filesystem as data. The table must be sorted for binary
+/// search. `features` lists it in this order.
+const TABLE: [(&str, Effect); 67] = [
     ("acl", M::Flag(libc::MS_POSIXACL)),
-    ("async", M::Unflag(libc::MS_SYNCHRONOUS)),
-    ("atime", M::Unatime),
+    ("async", M::ClearFlag(libc::MS_SYNCHRONOUS)),
+    ("atime", M::CancelNoatime),
     ("bind", M::Bind(false)),
     ("copy-symlink", M::CopySymlink),
-    ("defaults", M::Nothing),
+    ("defaults", M::Ignored),
     ("dest-nofollow", M::TargetNofollow),
     ("dev", M::Clear(libc::MOUNT_ATTR_NODEV)),
     ("diratime", M::Clear(libc::MOUNT_ATTR_NODIRATIME)),
@@ -94,19 +102,19 @@ const TABLE: [(&str, Meaning); 67] = [
     ("idmap", M::Idmap(false)),
     ("iversion", M::Flag(libc::MS_I_VERSION)),
     ("lazytime", M::Flag(libc::MS_LAZYTIME)),
-    ("loud", M::Unflag(libc::MS_SILENT)),
+    ("loud", M::ClearFlag(libc::MS_SILENT)),
     ("mand", M::Flag(libc::MS_MANDLOCK)),
-    ("noacl", M::Unflag(libc::MS_POSIXACL)),
+    ("noacl", M::ClearFlag(libc::MS_POSIXACL)),
     ("noatime", M::Atime(libc::MOUNT_ATTR_NOATIME)),
     ("nodev", M::Set(libc::MOUNT_ATTR_NODEV)),
     ("nodiratime", M::Set(libc::MOUNT_ATTR_NODIRATIME)),
     ("noexec", M::Set(libc::MOUNT_ATTR_NOEXEC)),
-    ("noiversion", M::Unflag(libc::MS_I_VERSION)),
-    ("nolazytime", M::Unflag(libc::MS_LAZYTIME)),
-    ("nomand", M::Unflag(libc::MS_MANDLOCK)),
-    // The kernel updates access times relatively unless told otherwise: there is nothing else to go back to.
-    ("norelatime", M::Nothing),
-    ("nostrictatime", M::Nothing),
+    ("noiversion", M::ClearFlag(libc::MS_I_VERSION)),
+    ("nolazytime", M::ClearFlag(libc::MS_LAZYTIME)),
+    ("nomand", M::ClearFlag(libc::MS_MANDLOCK)),
+    // relatime is the kernel's default, so there is no other mode to revert to.
+    ("norelatime", M::Ignored),
+    ("nostrictatime", M::Ignored),
     ("nosuid", M::Set(libc::MOUNT_ATTR_NOSUID)),
     ("nosymfollow", M::Set(libc::MOUNT_ATTR_NOSYMFOLLOW)),
     ("private", M::Propagation(libc::MS_PRIVATE, false)),
@@ -150,92 +158,103 @@ const TABLE: [(&str, Meaning); 67] = [
     ("unbindable", M::Propagation(libc::MS_UNBINDABLE, false)),
 ];
 
-/// Written by fstab(5)'s tools and by Docker's; none of them is for the kernel.
+/// Options that fstab(5) tools and Docker use. They are not passed to the kernel.
 const FOR_TOOLS: [&str; 5] = ["auto", "noauto", "nofail", "_netdev", "nouser"];
 
-/// The names of all options that are understood, for `features`.
+/// Returns the names of all recognized options, for `features`.
 pub fn names() -> Vec<&'static str> {
     TABLE.iter().map(|(name, _)| *name).collect()
 }
 
-/// Value of `rootfsPropagation`: (`MS_*`, recursive); None for a word that is no propagation.
-pub fn propagation(word: &str) -> Option<(u64, bool)> {
-    match meaning(word)? {
+/// Parses a `rootfsPropagation` value into its `MS_*` flag and whether it is recursive. Returns
+/// `None` if it is not a propagation type.
+pub fn propagation(name: &str) -> Option<(u64, bool)> {
+    match find_effect(name)? {
         M::Propagation(kind, recursive) => Some((kind, recursive)),
         _ => None,
     }
 }
 
-fn meaning(option: &str) -> Option<Meaning> {
+fn find_effect(option: &str) -> Option<Effect> {
     match TABLE.binary_search_by(|(name, _)| (*name).cmp(option)) {
-        Ok(at) => Some(TABLE[at].1),
-        Err(_) => FOR_TOOLS.contains(&option).then_some(M::Nothing),
+        Ok(index) => Some(TABLE[index].1),
+        Err(_) => FOR_TOOLS.contains(&option).then_some(M::Ignored),
     }
 }
 
-/// Reads a mount's options, the later ones over the earlier; what is in no table is the file system's own.
+/// Parses a mount's options. Later options override earlier ones. Unrecognized options are passed
+/// to the filesystem as data.
 pub fn parse(destination: &str, options: &[String]) -> Result<Options, Failure> {
-    let mut read = Options::default();
+    let mut parsed = Options::default();
     for option in options {
         if option.contains('\0') {
             return Err(Failure::invalid(
                 format!("reading the options of the mount on {destination:?}"),
-                format!("option {option:?} holds a NUL byte"),
+                format!("option {option:?} contains a NUL byte"),
             ));
         }
-        match meaning(option) {
-            Some(meaning) => apply(&mut read, meaning),
+        match find_effect(option) {
+            Some(effect) => apply(&mut parsed, effect),
             None if option.is_empty() => {}
             None if option.starts_with("idmap=") || option.starts_with("ridmap=") => {
-                read.idmap = Some(option.starts_with('r'));
+                parsed.idmap = Some(option.starts_with('r'));
                 let (_, text) = option.split_once('=').unwrap_or_default();
-                read.id_maps = Some(text.to_owned());
+                parsed.id_maps = Some(text.to_owned());
             }
-            None => read.data.push(match option.split_once('=') {
+            None => parsed.data.push(match option.split_once('=') {
                 Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
                 None => (option.clone(), None),
             }),
         }
     }
-    Ok(read)
+    Ok(parsed)
 }
 
-fn apply(read: &mut Options, meaning: Meaning) {
-    let mut own = |on, off| change(&mut read.set, &mut read.clear, on, off);
-    let mut all = |on, off| change(&mut read.set_recursive, &mut read.clear_recursive, on, off);
-    match meaning {
-        M::Nothing => {}
-        M::Set(bits) => own(bits, 0),
-        M::Clear(bits) => own(0, bits),
-        M::Atime(value) => own(value, libc::MOUNT_ATTR__ATIME),
-        M::Unatime => {
-            if read.set & libc::MOUNT_ATTR__ATIME == libc::MOUNT_ATTR_NOATIME {
-                read.set &= !libc::MOUNT_ATTR__ATIME;
+fn apply(parsed: &mut Options, effect: Effect) {
+    let mut change_top =
+        |to_set, to_clear| change(&mut parsed.set, &mut parsed.clear, to_set, to_clear);
+    let mut change_recursive = |to_set, to_clear| {
+        change(
+            &mut parsed.set_recursive,
+            &mut parsed.clear_recursive,
+            to_set,
+            to_clear,
+        )
+    };
+    match effect {
+        M::Ignored => {}
+        M::Set(bits) => change_top(bits, 0),
+        M::Clear(bits) => change_top(0, bits),
+        M::Atime(value) => change_top(value, libc::MOUNT_ATTR__ATIME),
+        M::CancelNoatime => {
+            if parsed.set & libc::MOUNT_ATTR__ATIME == libc::MOUNT_ATTR_NOATIME {
+                parsed.set &= !libc::MOUNT_ATTR__ATIME;
             }
         }
-        M::SetAll(bits) => all(bits, 0),
-        M::ClearAll(bits) => all(0, bits),
-        M::AtimeAll(value) => all(value, libc::MOUNT_ATTR__ATIME),
-        M::Flag(flag) => read.flags |= flag,
-        M::Unflag(flag) => read.flags &= !flag,
-        M::Propagation(kind, recursive) => read.propagation.push((kind, recursive)),
+        M::SetAll(bits) => change_recursive(bits, 0),
+        M::ClearAll(bits) => change_recursive(0, bits),
+        M::AtimeAll(value) => change_recursive(value, libc::MOUNT_ATTR__ATIME),
+        M::Flag(flag) => parsed.flags |= flag,
+        M::ClearFlag(flag) => parsed.flags &= !flag,
+        M::Propagation(kind, recursive) => parsed.propagation.push((kind, recursive)),
         M::Bind(recursive) => {
-            read.bind = true;
-            read.recursive |= recursive;
+            parsed.bind = true;
+            parsed.recursive |= recursive;
         }
-        M::Remount => read.remount = true,
-        M::CopyUp => read.copy_up = true,
-        M::Idmap(recursive) => read.idmap = Some(recursive),
-        M::CopySymlink => read.copy_symlink = true,
-        M::SourceNofollow => read.source_nofollow = true,
-        M::TargetNofollow => read.target_nofollow = true,
+        M::Remount => parsed.remount = true,
+        M::CopyUp => parsed.copy_up = true,
+        M::Idmap(recursive) => parsed.idmap = Some(recursive),
+        M::CopySymlink => parsed.copy_symlink = true,
+        M::SourceNofollow => parsed.source_nofollow = true,
+        M::TargetNofollow => parsed.target_nofollow = true,
     }
 }
 
-/// The field of access times must be cleared to be set; every other bit is either set or cleared.
-fn change(set: &mut u64, clear: &mut u64, on: u64, off: u64) {
-    *set = (*set & !off) | on;
-    *clear = (*clear & !(on & !libc::MOUNT_ATTR__ATIME)) | off;
+/// Updates a pair of set and clear masks. The access time field must be cleared in order to be set.
+/// Every other bit is either set or cleared.
+fn change(set: &mut u64, clear: &mut u64, to_set: u64, to_clear: u64) {
+    *set = (*set & !to_clear) | to_set;
+    *clear = (*clear & !(to_set & !libc::MOUNT_ATTR__ATIME)) | to_clear;
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<PreparedProgram<'a>, 
     assume(program)?;
     let path = lookup::find(name, &process.env)?;
     let env = environment::complete(&process.env, process.user.uid);
-    let text = |text| sys::c_string(text).map_err(|error| lookup::unstartable(name, &error));
+    let text = |text| sys::c_string(text).map_err(|error| lookup::start_error(name, &error));
     Ok(PreparedProgram {
         name,
         path: text(&path)?,

@@ -248,7 +248,9 @@ fn mount_overlay(
             }
             overlay_by_options(calls, &options, dir, attributes).map_err(explain)
         }
-        Err((error, complaint)) => Err(explained(calls, &layers, doing(), &error, complaint)),
+        Err((error, kernel_message)) => {
+            Err(explained(calls, &layers, doing(), &error, kernel_message))
+        }
     }
 }
 
@@ -258,7 +260,7 @@ fn explained(
     layers: &[&str],
     doing: String,
     error: &io::Error,
-    complaint: Option<String>,
+    kernel_message: Option<String>,
 ) -> Failure {
     for layer in layers {
         if calls.open(layer, libc::O_PATH | libc::O_DIRECTORY).is_err() {
@@ -269,8 +271,8 @@ fn explained(
         }
     }
     let mut failure = Failure::io(doing, error);
-    if let Some(complaint) = complaint {
-        failure.message = format!("{}: {complaint}", failure.message);
+    if let Some(kernel_message) = kernel_message {
+        failure.message = format!("{}: {kernel_message}", failure.message);
     }
     failure
 }
@@ -296,10 +298,10 @@ fn overlay(
         draft.set("upperdir", &format!("{dir}/{UPPER}"))?;
         draft.set("workdir", &format!("{dir}/{WORK}"))
     };
-    configure().map_err(|error| (error, draft.complaint()))?;
+    configure().map_err(|error| (error, draft.kernel_message()))?;
     let root = draft
         .mount(attributes)
-        .map_err(|error| (error, draft.complaint()))?;
+        .map_err(|error| (error, draft.kernel_message()))?;
     expect_writable(calls, &root, dir).map_err(|error| (error, None))?;
     Ok(root)
 }

@@ -196,7 +196,7 @@ impl FilesystemPlan {
                 // Without a cgroup namespace, the cgroup mount is bind-mounted from the host.
                 let is_bound_from_host =
                     is_cgroup_mount(planned) && !self.owns(libc::CLONE_NEWCGROUP);
-                !is_bound_from_host && mounts::can_be_taken(planned, root)
+                !is_bound_from_host && mounts::can_mount_without_host(planned, root)
             })
     }
 
@@ -209,7 +209,7 @@ impl FilesystemPlan {
     ) -> Result<HostMountFds, Failure> {
         let mut opened = sources.0.into_iter();
         let tree = |planned: &PlannedMount| match opened.next().flatten() {
-            None if planned.options.bind => mounts::taken_tree(calls, planned).map(Some),
+            None if planned.options.bind => mounts::clone_source_tree(calls, planned).map(Some),
             opened => Ok(opened),
         };
         let sources = self.mounts.iter().map(tree).collect::<Result<_, _>>()?;
@@ -237,8 +237,11 @@ impl FilesystemPlan {
             let options = &planned.options;
             let is_shared = matches!(options.propagation.last(), Some((libc::MS_SHARED, _)));
             match opened.next().flatten() {
-                None if options.bind && is_shared && mounts::can_be_taken(planned, root) => {
-                    mounts::taken_tree(calls, planned).map(Some)
+                None if options.bind
+                    && is_shared
+                    && mounts::can_mount_without_host(planned, root) =>
+                {
+                    mounts::clone_source_tree(calls, planned).map(Some)
                 }
                 opened => Ok(opened),
             }

@@ -20,7 +20,7 @@ fn process(apparmor: &str, selinux: &str) -> oci::Process {
 }
 
 #[test]
-fn read_refuses_a_label_that_nothing_would_heed() {
+fn read_rejects_a_label_for_a_disabled_module() {
     for (apparmor, selinux, word) in [
         (
             "docker-default",
@@ -52,12 +52,12 @@ fn read_refuses_a_label_that_nothing_would_heed() {
 }
 
 #[test]
-fn wishes_are_what_the_modules_read() {
+fn attr_writes_use_the_format_of_each_module() {
     let labels = Labels::read(&process("docker-default", "a:b:c:s0"), BOTH).expect("labels");
     let written: Vec<_> = labels
-        .wishes()
+        .attr_writes()
         .into_iter()
-        .map(|wish| (wish.attribute, wish.text))
+        .map(|attr| (attr.attribute, attr.text))
         .collect();
     assert_eq!(
         written,
@@ -68,17 +68,17 @@ fn wishes_are_what_the_modules_read() {
         ]
     );
     let unconfined = Labels::read(&process(UNCONFINED, ""), BOTH).expect("labels");
-    assert_eq!(unconfined.wishes()[0].text, "exec unconfined");
+    assert_eq!(unconfined.attr_writes()[0].text, "exec unconfined");
 }
 
-/// CVE-2025-52881: a path that leads over a link, or to a file that is not procfs's.
+/// CVE-2025-52881: the path passes through a symlink, or leads to a file that is not on procfs.
 #[test]
-fn a_label_is_written_to_a_bare_procfs_only() {
+fn a_label_is_written_only_to_an_unmodified_procfs() {
     let dir = std::env::temp_dir().join(format!("shoal-labels-{}", std::process::id()));
     let attributes = dir.join(format!("{}/attr", std::process::id()));
     std::fs::create_dir_all(&attributes).expect("directories");
     std::fs::write(attributes.join("exec"), "as it was").expect("a file");
-    // In earnest an attribute of procfs, of another process.
+    // This is a real procfs file, but it belongs to another process.
     let comm = "/proc/self/comm";
     std::os::unix::fs::symlink(comm, attributes.join("keycreate")).expect("a link");
     let before = std::fs::read(comm).expect("comm");
@@ -95,17 +95,19 @@ fn a_label_is_written_to_a_bare_procfs_only() {
     assert_eq!(told, [Some(libc::EXDEV), Some(libc::ELOOP)]);
 }
 
-/// A kernel without the module must make the start fail, not run the program unlabelled; one with it does not know this label.
+/// If the kernel lacks the module, the start must fail instead of running the process without a
+/// label. If the kernel has the module, it rejects this unknown label.
 #[test]
-fn apply_fails_where_the_kernel_does_not_take_the_label() {
-    // SAFETY: geteuid takes nothing and cannot fail.
+fn apply_fails_if_the_kernel_rejects_the_label() {
+    // SAFETY: geteuid takes no arguments and cannot fail.
     if unsafe { libc::geteuid() } != 0 {
         eprintln!("SKIPPED: mounting a private procfs needs root");
         return;
     }
     for (apparmor, selinux) in [("no-such-profile", ""), ("", "no_such_label")] {
         let labels = Labels::read(&process(apparmor, selinux), BOTH).expect("labels");
-        // A thread of its own may write attributes of itself only; a fork has one thread, whose number is the process's.
+        // A thread can write only its own attributes. Fork, so that the child has a single thread
+        // whose ID equals the PID.
         let pid = match process::fork().expect("fork") {
             process::Side::Child => {
                 let told = labels.apply(&Kernel);

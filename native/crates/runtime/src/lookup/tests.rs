@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn refused_has_runcs_words() {
+fn refused_uses_the_runc_wording() {
     let failed = refused("/run.sh", &io::Error::from_raw_os_error(libc::ENOENT));
     assert_eq!(failed.exit_code, EXIT_NOT_FOUND);
     assert_eq!(
@@ -11,7 +11,7 @@ fn refused_has_runcs_words() {
 }
 
 #[test]
-fn find_uses_path_and_dockers_words() {
+fn find_searches_path_and_uses_docker_messages() {
     let dir = std::env::temp_dir().join(format!("shoal-lookup-{}", std::process::id()));
     fs::create_dir_all(dir.join("sub")).expect("dir");
     let make = |name: &str, mode: u32| {

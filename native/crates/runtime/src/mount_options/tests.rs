@@ -6,7 +6,7 @@ fn read(options: &[&str]) -> Result<Options, Failure> {
 }
 
 #[test]
-fn parse_tells_attributes_from_data() {
+fn parse_separates_attributes_from_data() {
     let options = read(&[
         "nosuid",
         "strictatime",
@@ -30,7 +30,7 @@ fn parse_tells_attributes_from_data() {
 }
 
 #[test]
-fn parse_reads_binds() {
+fn parse_recognizes_bind_options() {
     let options = read(&["rbind", "ro", "rprivate", "rslave", "sync"]).expect("options");
     assert!(options.bind && options.recursive && options.readonly());
     assert_eq!(
@@ -66,15 +66,15 @@ fn the_later_option_wins() {
 fn every_option_is_found_in_the_table() {
     assert!(TABLE.is_sorted_by(|(one, _), (next, _)| one < next));
     for name in names().into_iter().chain(FOR_TOOLS) {
-        assert!(meaning(name).is_some(), "{name}");
+        assert!(find_effect(name).is_some(), "{name}");
     }
     for name in ["", "zz", "_", "siz", "ro "] {
-        assert!(meaning(name).is_none(), "{name}");
+        assert!(find_effect(name).is_none(), "{name}");
     }
 }
 
 #[test]
-fn propagation_knows_its_eight_words_only() {
+fn propagation_accepts_only_the_eight_valid_names() {
     assert_eq!(propagation("rshared"), Some((libc::MS_SHARED, true)));
     for word in ["", "ro", "sharedd"] {
         assert_eq!(propagation(word), None, "{word}");

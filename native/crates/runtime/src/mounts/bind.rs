@@ -1,6 +1,6 @@
-//! Bind mounts: a copy of the host's mount, changed before it is visible in the container.
+//! Bind mounts. The source mount is cloned and configured before it is attached in the container.
 
-use super::{Mounter, PlannedMount, complain};
+use super::{Mounter, PlannedMount, mount_failure};
 use crate::mount_options::Options;
 use crate::rootfs_path::Kind;
 use crate::sys::{self, MountAttr, Syscall};
@@ -11,14 +11,14 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 impl Mounter<'_> {
-    /// Binds the source, or its prepared tree, to the destination.
+    /// Bind-mounts the source, or the tree that was prepared for it, onto the destination.
     pub(super) fn bind(
         &mut self,
         planned: &PlannedMount,
         prepared: Option<OwnedFd>,
     ) -> Result<(), Failure> {
-        let doing = || doing(planned);
-        let failed = |error| complain(doing(), &error);
+        let doing = || describe_bind(planned);
+        let to_failure = |error| mount_failure(doing(), &error);
         let options = &planned.options;
         let from_outside = prepared.is_some();
         let tree = match prepared {
@@ -30,13 +30,13 @@ impl Mounter<'_> {
                 }
                 self.calls
                     .open_tree(source.as_fd(), options.recursive)
-                    .map_err(failed)?
+                    .map_err(to_failure)?
             }
         };
-        let source = self.calls.stat(tree.as_fd()).map_err(failed)?;
+        let source = self.calls.stat(tree.as_fd()).map_err(to_failure)?;
         if planned.destination == ["proc"] {
             let kind = self.calls.file_system(tree.as_fd());
-            if kind.map_err(|error| complain(doing(), &error))? != PROC_SUPER_MAGIC {
+            if kind.map_err(|error| mount_failure(doing(), &error))? != PROC_SUPER_MAGIC {
                 return Err(Failure::invalid(
                     doing(),
                     "\"/proc\" cannot be mounted because it is not of type proc",
@@ -49,99 +49,110 @@ impl Mounter<'_> {
             Kind::File
         };
         let target = self.target(planned, kind)?;
-        let act = || -> io::Result<()> {
+        let attempt = || -> io::Result<()> {
             if from_outside && options.propagation.is_empty() {
-                // Made in the host's mount namespace, it would still tell the host of mounts in the container.
+                // The tree was created in the host's mount namespace, so it would otherwise
+                // propagate the container's mounts to the host.
                 let private = MountAttr::propagation(libc::MS_PRIVATE);
                 self.calls.mount_setattr(tree.as_fd(), &private, true)?;
             }
             self.change_bind(tree.as_fd(), options)?;
             self.put(tree.as_fd(), target.fd.as_fd(), options)
         };
-        act().map_err(|error| {
-            if sys::is(&error, libc::EPERM) && options.names_attributes() {
-                return locked(planned);
+        attempt().map_err(|error| {
+            if sys::is(&error, libc::EPERM) && options.has_attributes() {
+                return locked_attribute_failure(planned);
             }
-            let differs = self
+            let is_type_mismatch = self
                 .calls
                 .stat(target.fd.as_fd())
                 .is_ok_and(|target| target.is_dir() != source.is_dir());
-            // move_mount(2) says EINVAL for what mount(2) has its own word for.
-            let error = if differs && sys::is(&error, libc::EINVAL) {
+            // move_mount(2) returns EINVAL for a file and directory mismatch, where mount(2)
+            // returns ENOTDIR.
+            let error = if is_type_mismatch && sys::is(&error, libc::EINVAL) {
                 io::Error::from_raw_os_error(libc::ENOTDIR)
             } else {
                 error
             };
-            complain(doing(), &error)
+            mount_failure(doing(), &error)
         })
     }
 
-    /// The attributes of a bind. As with runc and crun, a bind that names any attribute has exactly those it names, whatever its source has
-    /// (`-v /read-only:/x:rw`); one that names none keeps the source's.
+    /// Sets the attributes of a bind mount. As in runc and crun, a bind that specifies any
+    /// attribute gets exactly the specified ones, regardless of its source (`-v /read-only:/x:rw`).
+    /// A bind that specifies none keeps the source's attributes.
     fn change_bind(&self, tree: BorrowedFd<'_>, options: &Options) -> io::Result<()> {
-        let userns = self.owns(libc::CLONE_NEWUSER) && options.names_attributes();
+        let userns = self.owns(libc::CLONE_NEWUSER) && options.has_attributes();
         let before = if userns {
             self.calls.mount_flags(tree)?
         } else {
             0
         };
-        let whole = exactly(options, userns);
-        match change(self.calls, tree, &whole) {
-            // A user namespace around us may have locked what was not even named: it stays.
+        let exact_options = exact_attributes(options, userns);
+        match change(self.calls, tree, &exact_options) {
+            // An enclosing user namespace may have locked attributes that were not specified. Retry
+            // without clearing them.
             Err(error) if sys::is(&error, libc::EPERM) => change(self.calls, tree, options),
             other => other,
         }?;
-        // A tree that comes from outside has no locks yet, and must not become more in the container than the host let it be.
-        if userns && loosened(before, self.calls.mount_flags(tree)?) {
+        // A tree that was opened outside the container has no locked attributes yet. It must not
+        // become less restricted than it is on the host.
+        if userns && lifts_locked_flags(before, self.calls.mount_flags(tree)?) {
             return Err(io::Error::from_raw_os_error(libc::EPERM));
         }
         Ok(())
     }
 
-    /// A source that is a link is made again as a link; false when it is none.
+    /// If the source is a symlink, recreates it at the destination. Returns false if it is not a
+    /// symlink.
     fn copy_symlink(
         &mut self,
         planned: &PlannedMount,
         source: BorrowedFd<'_>,
     ) -> Result<bool, Failure> {
-        let doing = || format!("copying the link to {:?}", planned.mount.destination);
-        let act = || -> io::Result<bool> {
+        let doing = || format!("copying the symlink to {:?}", planned.mount.destination);
+        let attempt = || -> io::Result<bool> {
             if !self.calls.stat(source)?.is(libc::S_IFLNK) {
                 return Ok(false);
             }
             let link = self.calls.readlinkat(source, "")?;
-            let (name, above) = planned.destination.split_last().ok_or(Errno::INVAL)?;
-            let parent = self.root.make(above, Kind::Directory)?;
+            let (name, parents) = planned.destination.split_last().ok_or(Errno::INVAL)?;
+            let parent = self.root.make(parents, Kind::Directory)?;
             match self.calls.symlinkat(&link, parent.as_fd(), name) {
                 Err(error) if sys::is(&error, libc::EEXIST) => {
-                    let there = self.calls.readlinkat(parent.as_fd(), name)?;
-                    if there == link { Ok(true) } else { Err(error) }
+                    let existing = self.calls.readlinkat(parent.as_fd(), name)?;
+                    if existing == link {
+                        Ok(true)
+                    } else {
+                        Err(error)
+                    }
                 }
                 other => other.map(|()| true),
             }
         };
-        act().map_err(|error| Failure::io(doing(), &error))
+        attempt().map_err(|error| Failure::io(doing(), &error))
     }
 }
 
-/// The detached tree of a bind, made in the caller's user namespace, its owners mapped by `owners`.
-/// None where the caller may not make it: the container's first process then tries itself.
+/// Creates the detached tree for a bind mount in the caller's user namespace, ID-mapped through
+/// `owners`. Returns `None` if the caller cannot create it, in which case the container's init
+/// tries instead.
 pub fn source_tree(
     calls: &dyn Syscall,
     planned: &PlannedMount,
     owners: Option<BorrowedFd<'_>>,
 ) -> Result<Option<OwnedFd>, Failure> {
     let source = match open_source(calls, planned) {
-        // An earlier mount of the container may bring it, below its root.
+        // An earlier mount under the container's root may provide the source.
         Err(failure) if owners.is_none() && failure.code == FailureCode::Invalid => {
             return Ok(None);
         }
         other => other?,
     };
-    let doing = || doing(planned);
+    let doing = || describe_bind(planned);
     let tree = match calls.open_tree(source.as_fd(), planned.options.recursive) {
         Err(error) if sys::is(&error, libc::EPERM) && owners.is_none() => return Ok(None),
-        other => other.map_err(|error| complain(doing(), &error))?,
+        other => other.map_err(|error| mount_failure(doing(), &error))?,
     };
     if owners.is_some() {
         let change = MountAttr {
@@ -152,10 +163,12 @@ pub fn source_tree(
         calls
             .mount_setattr(tree.as_fd(), &change, recursive)
             .map_err(|error| {
-                let mut failure = complain(format!("{}, mapping its owners", doing()), &error);
+                let mut failure =
+                    mount_failure(format!("{}, applying the ID mapping", doing()), &error);
                 if sys::is(&error, libc::EINVAL) {
                     failure.message =
-                        "its file system does not support idmapped mounts; leave idmap out".into();
+                        "its file system does not support idmapped mounts; remove the idmap option"
+                            .into();
                 }
                 failure
             })?;
@@ -163,22 +176,26 @@ pub fn source_tree(
     Ok(Some(tree))
 }
 
-/// The detached tree of a bind, for a process that is about to leave the host's mounts.
-pub(crate) fn taken_tree(calls: &dyn Syscall, planned: &PlannedMount) -> Result<OwnedFd, Failure> {
+/// Creates the detached tree for a bind mount, for a process that is about to leave the host's
+/// mount namespace.
+pub(crate) fn clone_source_tree(
+    calls: &dyn Syscall,
+    planned: &PlannedMount,
+) -> Result<OwnedFd, Failure> {
     let source = open_source(calls, planned)?;
     calls
         .open_tree(source.as_fd(), planned.options.recursive)
-        .map_err(|error| complain(doing(planned), &error))
+        .map_err(|error| mount_failure(describe_bind(planned), &error))
 }
 
-fn doing(planned: &PlannedMount) -> String {
+fn describe_bind(planned: &PlannedMount) -> String {
     format!(
         "binding {:?} to {:?}",
         planned.mount.source, planned.mount.destination
     )
 }
 
-/// Opens the source of a bind (O_PATH) as the host sees it.
+/// Opens the source of a bind mount on the host, with O_PATH.
 pub(super) fn open_source(calls: &dyn Syscall, planned: &PlannedMount) -> Result<OwnedFd, Failure> {
     let source = &planned.mount.source;
     let options = &planned.options;
@@ -188,15 +205,15 @@ pub(super) fn open_source(calls: &dyn Syscall, planned: &PlannedMount) -> Result
         0
     };
     let opened = calls.open(source, libc::O_PATH | nofollow).and_then(|fd| {
-        let link = options.copy_symlink && !calls.stat(fd.as_fd())?.is(libc::S_IFLNK);
-        if link && !options.source_nofollow {
-            // Only a link is wanted unfollowed.
+        let is_plain_file = options.copy_symlink && !calls.stat(fd.as_fd())?.is(libc::S_IFLNK);
+        if is_plain_file && !options.source_nofollow {
+            // The source is not a symlink, so open it normally.
             return calls.open(source, libc::O_PATH);
         }
         Ok(fd)
     });
     opened.map_err(|error| {
-        let doing = doing(planned);
+        let doing = describe_bind(planned);
         if error.kind() == io::ErrorKind::NotFound {
             Failure::invalid(doing, format!("bind source path does not exist: {source}"))
         } else {
@@ -205,58 +222,59 @@ pub(super) fn open_source(calls: &dyn Syscall, planned: &PlannedMount) -> Result
     })
 }
 
-/// Flags of a mount that stay set in a user namespace that it is passed on to, and those of access times, which stay as they are
-/// (mount_namespaces(7), "Restrictions on mount namespaces").
+/// The mount flags that a less privileged user namespace cannot clear, and the access time flags,
+/// which it cannot change (mount_namespaces(7), "Restrictions on mount namespaces").
 const LOCKED: u64 = libc::ST_RDONLY | libc::ST_NOSUID | libc::ST_NODEV | libc::ST_NOEXEC;
-const LOCKED_TIMES: u64 = libc::ST_NOATIME | libc::ST_NODIRATIME | libc::ST_RELATIME;
+const LOCKED_ATIME: u64 = libc::ST_NOATIME | libc::ST_NODIRATIME | libc::ST_RELATIME;
 
-/// Whether a change took what would be locked away.
-fn loosened(before: u64, after: u64) -> bool {
-    before & !after & LOCKED != 0 || (before ^ after) & LOCKED_TIMES != 0
+/// Returns whether a change removed or altered a flag that the kernel would lock.
+fn lifts_locked_flags(before: u64, after: u64) -> bool {
+    before & !after & LOCKED != 0 || (before ^ after) & LOCKED_ATIME != 0
 }
 
-/// In runc's words.
-fn locked(planned: &PlannedMount) -> Failure {
+/// Builds the error for a locked attribute, in runc's wording.
+fn locked_attribute_failure(planned: &PlannedMount) -> Failure {
     Failure::invalid(
         format!(
             "unable to start container process: error during container init: error mounting {:?} to rootfs at {:?}",
             planned.mount.source, planned.mount.destination
         ),
-        "operation not permitted: an attribute that the source has cannot be taken away in a user namespace; leave it out of options",
+        "operation not permitted: an attribute of the source mount cannot be cleared in a user namespace; remove the option that clears it",
     )
 }
 
-/// Attributes that a bind has only when it names them.
+/// The attributes that a bind mount has only if they are specified.
 const NAMED_ONLY: u64 = libc::MOUNT_ATTR_RDONLY
     | libc::MOUNT_ATTR_NOSUID
     | libc::MOUNT_ATTR_NODEV
     | libc::MOUNT_ATTR_NOEXEC
     | libc::MOUNT_ATTR_NOSYMFOLLOW;
 
-const KINDS_OF_TIMES: u64 = libc::MOUNT_ATTR_NOATIME | libc::MOUNT_ATTR_STRICTATIME;
+const ATIME_MODES: u64 = libc::MOUNT_ATTR_NOATIME | libc::MOUNT_ATTR_STRICTATIME;
 
-/// The options with what they leave out cleared, if they name any attribute. In a user namespace what the kernel would lock there
-/// (mount_namespaces(7)) is kept.
-fn exactly(options: &Options, userns: bool) -> Options {
+/// If the options specify any attribute, returns them with the unspecified attributes cleared. In a
+/// user namespace, attributes that the kernel would lock are kept (mount_namespaces(7)).
+fn exact_attributes(options: &Options, userns: bool) -> Options {
     let (set, mut clear) = (options.set, options.clear);
-    if options.names_attributes() {
-        let all = if userns {
+    if options.has_attributes() {
+        let clearable = if userns {
             libc::MOUNT_ATTR_NOSYMFOLLOW
         } else {
             NAMED_ONLY
         };
-        clear |= all & !set;
+        clear |= clearable & !set;
         let times = (
             clear & libc::MOUNT_ATTR__ATIME != 0,
             set & libc::MOUNT_ATTR_NODIRATIME != 0,
         );
         match times {
-            // Locked as it is, and not asked to be another kind.
-            (false, false) if userns && set & KINDS_OF_TIMES == 0 => {
+            // The access time mode is locked, and no other mode was requested.
+            (false, false) if userns && set & ATIME_MODES == 0 => {
                 clear &= !libc::MOUNT_ATTR_NODIRATIME;
             }
             _ if userns => {}
-            // `nodiratime` alone goes with relative times, and a time alone with those of directories, as for mount(2).
+            // As with mount(2), `nodiratime` alone implies relatime, and an access time mode alone
+            // also applies to directories.
             (false, true) => clear |= libc::MOUNT_ATTR__ATIME,
             (true, false) => clear |= libc::MOUNT_ATTR_NODIRATIME,
             _ => {}
@@ -269,7 +287,8 @@ fn exactly(options: &Options, userns: bool) -> Options {
     }
 }
 
-/// The attributes that are asked for, on top of what the mount has: for itself, then for everything below.
+/// Applies the requested attributes on top of the existing ones, first to the mount itself and then
+/// recursively.
 pub(super) fn change(
     calls: &dyn Syscall,
     tree: BorrowedFd<'_>,

@@ -1,6 +1,7 @@
-//! The container's view of its own control groups: a mount of a cgroup namespace's root, or a bind of the group's directories.
+//! Mounts a container's own cgroups inside it, either as a new mount in its cgroup namespace or as
+//! bind mounts of the cgroup directories.
 
-use super::{MountContext, Mounter, PlannedMount, complain};
+use super::{MountContext, Mounter, PlannedMount, mount_failure};
 use crate::proc;
 use crate::rootfs_path::Kind;
 use crate::sys::mount::INERT;
@@ -12,25 +13,25 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 impl Mounter<'_> {
-    /// Mounts the view, as the layout of the machine has it, whatever version the entry names: the one that is `given` (`bound`), or one of its
-    /// own making.
+    /// Mounts the container's cgroups in the host's layout, regardless of the version that the
+    /// mount entry names. Uses the `prepared` tree (see `bound`) if there is one.
     pub(super) fn cgroup(
         &mut self,
         planned: &PlannedMount,
-        given: Option<OwnedFd>,
+        prepared: Option<OwnedFd>,
     ) -> Result<(), Failure> {
-        let doing = || format!("mounting control groups on {:?}", planned.mount.destination);
+        let doing = || format!("mounting cgroups on {:?}", planned.mount.destination);
         let target = self.target(planned, Kind::Directory)?;
-        let view = View {
+        let view = CgroupMounter {
             calls: self.calls,
             context: self.context,
             namespaced: self.owns(libc::CLONE_NEWCGROUP),
             readonly: readonly(planned),
         };
-        let act = || -> io::Result<()> {
+        let attempt = || -> io::Result<()> {
             let put = |tree: BorrowedFd<'_>| self.put(tree, target.fd.as_fd(), &planned.options);
-            match (given, &self.context.cgroups) {
-                (Some(given), _) => put(given.as_fd()),
+            match (prepared, &self.context.cgroups) {
+                (Some(prepared), _) => put(prepared.as_fd()),
                 (None, None) => {
                     let group = self.context.groups.first().map(std::path::PathBuf::as_path);
                     let tree = view.hierarchy("cgroup2", "", group)?;
@@ -38,8 +39,9 @@ impl Mounter<'_> {
                     put(tree.as_fd())
                 }
                 (None, Some(views)) => {
-                    let tmpfs = places(self.calls, views)?;
-                    // First of all: before Linux 6.15 nothing can be attached to what is attached nowhere.
+                    let tmpfs = create_tmpfs(self.calls, views)?;
+                    // Attach the tmpfs first, because before Linux 6.15 nothing can be mounted onto
+                    // a detached mount.
                     put(tmpfs.as_fd())?;
                     view.fill(tmpfs.as_fd(), views, |controllers, group| {
                         view.hierarchy("cgroup", controllers, group)
@@ -48,66 +50,71 @@ impl Mounter<'_> {
                 }
             }
         };
-        act().map_err(|error| complain(doing(), &error))
+        attempt().map_err(|error| mount_failure(doing(), &error))
     }
 }
 
-/// The view of v1 groups as a tree that is attached nowhere, made by who has made the groups: binds of their directories, which a cgroup namespace
-/// with its root there shows as it shows mounts of its own. None where the machine cannot (before Linux 6.15) or has nothing to bind.
+/// Builds a detached tree that bind-mounts the container's v1 cgroup directories. The process that
+/// created the cgroups calls this. In a cgroup namespace rooted at those cgroups, the binds look
+/// the same as new mounts.
+///
+/// Returns `None` if the kernel does not support this (before Linux 6.15) or there is nothing to
+/// bind.
 pub(crate) fn bound(
     calls: &dyn Syscall,
     context: &MountContext,
     planned: &PlannedMount,
 ) -> Option<OwnedFd> {
     let views = context.cgroups.as_ref()?;
-    let view = View {
+    let view = CgroupMounter {
         calls,
         context,
         namespaced: false,
         readonly: readonly(planned),
     };
-    let act = || -> io::Result<OwnedFd> {
-        let tmpfs = places(calls, views)?;
+    let attempt = || -> io::Result<OwnedFd> {
+        let tmpfs = create_tmpfs(calls, views)?;
         view.fill(tmpfs.as_fd(), views, |_, group| {
             let path = group.and_then(Path::to_str);
             calls.open_tree_path(path.ok_or(io::ErrorKind::NotFound)?, false)
         })?;
-        // As the mounts that they are copies of, they would be peers of the host's.
-        let own = MountAttr {
+        // Make the clones private. Otherwise they would be peers of the host's mounts.
+        let attributes = MountAttr {
             clear: libc::MOUNT_ATTR_RDONLY & !view.readonly,
             propagation: libc::MS_PRIVATE,
             ..MountAttr::default()
         };
-        view.protect(tmpfs.as_fd(), own)?;
+        view.protect(tmpfs.as_fd(), attributes)?;
         Ok(tmpfs)
     };
-    // Without it init mounts them, and tells what is wrong.
-    act().ok()
+    // On failure, init mounts the cgroups itself and reports any error.
+    attempt().ok()
 }
 
 fn readonly(planned: &PlannedMount) -> u64 {
     (planned.options.set | planned.options.set_recursive) & libc::MOUNT_ATTR_RDONLY
 }
 
-struct View<'a> {
+struct CgroupMounter<'a> {
     calls: &'a dyn Syscall,
     context: &'a MountContext,
-    /// It is made in the container's own cgroup namespace.
+    /// Whether the mount is created in the container's own cgroup namespace.
     namespaced: bool,
-    /// `ATTR_RDONLY` or 0.
+    /// Either `MOUNT_ATTR_RDONLY` or 0.
     readonly: u64,
 }
 
-/// The tmpfs that a view is mounted in: a directory for each hierarchy, and links for the controllers that share one.
-fn places(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<OwnedFd> {
-    let draft = FsContext::new(calls, "tmpfs")?;
-    draft.set("source", "tmpfs")?;
-    draft.set("mode", "755")?;
-    let tmpfs = draft.mount(INERT)?;
+/// Creates the tmpfs that holds the cgroup mounts, with a directory for each hierarchy and symlinks
+/// for co-mounted controllers.
+fn create_tmpfs(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<OwnedFd> {
+    let fs_context = FsContext::new(calls, "tmpfs")?;
+    fs_context.set("source", "tmpfs")?;
+    fs_context.set("mode", "755")?;
+    let tmpfs = fs_context.mount(INERT)?;
     for (name, controllers) in views {
         calls.mkdirat(tmpfs.as_fd(), name, 0o755)?;
         for alias in controllers.split(',') {
-            // A named hierarchy (name=systemd) has no controller to link.
+            // A named hierarchy (name=systemd) has no controller that needs a symlink.
             if alias != name && !alias.contains('=') {
                 calls.symlinkat(name, tmpfs.as_fd(), alias)?;
             }
@@ -116,8 +123,9 @@ fn places(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<OwnedFd
     Ok(tmpfs)
 }
 
-impl View<'_> {
-    /// Puts what `tree` gives of a hierarchy's controllers and the container's group in the place of each.
+impl CgroupMounter<'_> {
+    /// Mounts each hierarchy on its directory in `tmpfs`. `tree` creates the mount from the
+    /// hierarchy's controllers and the container's cgroup.
     fn fill(
         &self,
         tmpfs: BorrowedFd<'_>,
@@ -125,22 +133,24 @@ impl View<'_> {
         tree: impl Fn(&str, Option<&Path>) -> io::Result<OwnedFd>,
     ) -> io::Result<()> {
         for (name, controllers) in views {
-            let tree = tree(controllers, self.group_of(name))?;
+            let tree = tree(controllers, self.find_cgroup(name))?;
             self.calls.move_mount_at(tree.as_fd(), tmpfs, name)?;
         }
         Ok(())
     }
 
-    /// Sets what a copy of the host's mount does not have by itself, for all that is mounted there at once, beside `further` changes.
-    fn protect(&self, tree: BorrowedFd<'_>, further: MountAttr<'_>) -> io::Result<()> {
+    /// Recursively applies the restrictive attributes that a clone of a host mount lacks, along
+    /// with the changes in `extra`.
+    fn protect(&self, tree: BorrowedFd<'_>, extra: MountAttr<'_>) -> io::Result<()> {
         let change = MountAttr {
             set: INERT | self.readonly,
-            ..further
+            ..extra
         };
         self.calls.mount_setattr(tree, &change, true)
     }
 
-    /// One hierarchy as the container may see it: of its cgroup namespace, or else its own group only, which is still to be protected.
+    /// Returns a mount of one hierarchy: a new mount in the container's cgroup namespace, or else a
+    /// bind of the container's cgroup. The caller must still call `protect`.
     fn hierarchy(
         &self,
         kind: &str,
@@ -148,16 +158,18 @@ impl View<'_> {
         group: Option<&Path>,
     ) -> io::Result<OwnedFd> {
         if self.namespaced || group.is_none() {
-            match self.mounted(kind, controllers) {
+            match self.new_mount(kind, controllers) {
                 Err(error) if group.is_none() => return Err(error),
-                // Not allowed in this user namespace, or mounted elsewhere with other options.
+                // Fall back to a bind. Mounting is not permitted in this user namespace, or the
+                // hierarchy is mounted elsewhere with different options.
                 Err(_) => {}
                 tree => return tree,
             }
         }
         let path = group.and_then(Path::to_str).ok_or(Errno::NOENT)?;
         match self.calls.open_tree_path(path, true) {
-            // A container that may have no group is in its caller's, and sees that one, as with runc.
+            // A container that could not create a cgroup stays in its caller's cgroup. Show that
+            // cgroup, as runc does.
             Err(error) if is(&error, libc::ENOENT) && !self.namespaced => {
                 let groups = proc::read("/proc/self/cgroup")?;
                 let own = inherited(path, &self.context.group, &groups, controllers);
@@ -167,24 +179,24 @@ impl View<'_> {
         }
     }
 
-    fn mounted(&self, kind: &str, controllers: &str) -> io::Result<OwnedFd> {
-        let draft = FsContext::new(self.calls, kind)?;
-        draft.set("source", kind)?;
+    fn new_mount(&self, kind: &str, controllers: &str) -> io::Result<OwnedFd> {
+        let fs_context = FsContext::new(self.calls, kind)?;
+        fs_context.set("source", kind)?;
         for controller in controllers.split(',').filter(|name| !name.is_empty()) {
             match controller.split_once('=') {
-                Some((key, value)) => draft.set(key, value)?,
-                None => draft.flag(controller)?,
+                Some((key, value)) => fs_context.set(key, value)?,
+                None => fs_context.flag(controller)?,
             }
         }
         if controllers.contains('=') {
-            draft.flag("none")?;
+            fs_context.flag("none")?;
         }
-        draft.mount(INERT | self.readonly)
+        fs_context.mount(INERT | self.readonly)
     }
 
-    /// The container's group in the hierarchy that is mounted as `name`: mounts of hierarchies lie side by side,
-    /// so that of all groups the one with this name nearest to the root is meant.
-    fn group_of(&self, name: &str) -> Option<&Path> {
+    /// Returns the container's cgroup in the hierarchy that is mounted as `name`. Hierarchy mount
+    /// points are siblings, so this is the path in which `name` appears closest to the root.
+    fn find_cgroup(&self, name: &str) -> Option<&Path> {
         let depth = |group: &Path| {
             group
                 .iter()
@@ -199,16 +211,17 @@ impl View<'_> {
     }
 }
 
-/// The directory of this process's own group, by /proc/self/cgroup, in the hierarchy in which the container's would be `wanted`: its mount,
-/// then `group`. `controllers` are the hierarchy's; none is the v2 one.
-fn inherited(wanted: &str, group: &str, groups: &str, controllers: &str) -> Option<String> {
-    let mount = wanted.strip_suffix(group.trim_end_matches('/'))?;
-    let own = groups.lines().find_map(|line| {
+/// Returns the directory of this process's cgroup in one hierarchy, from the contents of
+/// /proc/self/cgroup. `container_dir` is the hierarchy's mount point followed by `group`.
+/// `controllers` identifies the hierarchy and is empty for v2.
+fn inherited(container_dir: &str, group: &str, groups: &str, controllers: &str) -> Option<String> {
+    let mount = container_dir.strip_suffix(group.trim_end_matches('/'))?;
+    let own_path = groups.lines().find_map(|line| {
         let (_, line) = line.split_once(':')?;
         let (names, path) = line.split_once(':')?;
         (names == controllers).then_some(path)
     })?;
-    Some(format!("{mount}{}", own.trim_end_matches('/')))
+    Some(format!("{mount}{}", own_path.trim_end_matches('/')))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Mounts of a file system type: the usual ones by fsopen(2) into a descriptor, every other one of the kernel by mount(2).
+//! Mounts new filesystems. Common types use fsopen(2), and all other types use mount(2).
 
-use super::{Mounter, PlannedMount, bind, complain, copy_up};
+use super::{Mounter, PlannedMount, bind, copy_up, mount_failure};
 use crate::mount_options::Options;
 use crate::rootfs_path::Kind;
 use crate::sys::{self, FsContext, file};
@@ -9,10 +9,10 @@ use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Types whose options are the same for fsopen as for mount(2).
-const BY_DESCRIPTOR: [&str; 6] = ["proc", "tmpfs", "devpts", "mqueue", "sysfs", "ramfs"];
+/// The filesystem types that accept the same options with fsopen as with mount(2).
+const FSOPEN_TYPES: [&str; 6] = ["proc", "tmpfs", "devpts", "mqueue", "sysfs", "ramfs"];
 
-/// (attribute of a mount, the same for mount(2)).
+/// Pairs of a mount attribute and the equivalent mount(2) flag.
 const ATTRIBUTES: [(u64, libc::c_ulong); 6] = [
     (libc::MOUNT_ATTR_RDONLY, libc::MS_RDONLY),
     (libc::MOUNT_ATTR_NOSUID, libc::MS_NOSUID),
@@ -22,7 +22,7 @@ const ATTRIBUTES: [(u64, libc::c_ulong); 6] = [
     (libc::MOUNT_ATTR_NOSYMFOLLOW, libc::MS_NOSYMFOLLOW),
 ];
 
-/// Flags of the file system that every type takes by name.
+/// The filesystem flags that every type accepts as a named option.
 const NAMED_FLAGS: [(libc::c_ulong, &str); 4] = [
     (libc::MS_SYNCHRONOUS, "sync"),
     (libc::MS_DIRSYNC, "dirsync"),
@@ -30,7 +30,7 @@ const NAMED_FLAGS: [(libc::c_ulong, &str); 4] = [
     (libc::MS_LAZYTIME, "lazytime"),
 ];
 
-/// The flags of mount(2) that mean the same.
+/// Converts the options to mount(2) flags.
 pub(super) fn flags(options: &Options) -> libc::c_ulong {
     let set = options.set | options.set_recursive;
     let mut flags = options.flags;
@@ -47,7 +47,7 @@ pub(super) fn flags(options: &Options) -> libc::c_ulong {
     }
 }
 
-/// The data string of mount(2).
+/// Formats the filesystem-specific options as the data argument of mount(2).
 pub(super) fn data(options: &Options) -> String {
     let texts: Vec<String> = options
         .data
@@ -61,22 +61,22 @@ pub(super) fn data(options: &Options) -> String {
 }
 
 impl Mounter<'_> {
-    /// Mounts a file system of the entry's type.
+    /// Mounts a new filesystem of the entry's type.
     pub(super) fn fs_mount(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
         let kind = planned.mount.kind.as_str();
         let doing = || format!("mounting {kind} on {:?}", planned.mount.destination);
         let target = self.target(planned, Kind::Directory)?;
         let mut options = planned.options.clone();
         options.set |= options.set_recursive;
-        let labelled = !matches!(kind, "proc" | "sysfs") && !options.has_data("context");
-        if labelled && !self.label.is_empty() {
+        let needs_label = !matches!(kind, "proc" | "sysfs") && !options.has_data("context");
+        if needs_label && !self.label.is_empty() {
             options
                 .data
                 .push(("context".into(), Some(self.label.to_owned())));
         }
-        if !BY_DESCRIPTOR.contains(&kind) {
+        if !FSOPEN_TYPES.contains(&kind) {
             return self
-                .classic(planned, &options, target.fd.as_fd())
+                .legacy_mount(planned, &options, target.fd.as_fd())
                 .map_err(|error| {
                     if sys::is(&error, libc::ENODEV) {
                         return Failure::invalid(
@@ -84,50 +84,57 @@ impl Mounter<'_> {
                             format!("file system type {kind:?} is not known to this kernel"),
                         );
                     }
-                    complain(doing(), &error)
+                    mount_failure(doing(), &error)
                 });
         }
-        let late = kind == "tmpfs" && options.set & libc::MOUNT_ATTR_RDONLY != 0;
+        let is_readonly_later = kind == "tmpfs" && options.set & libc::MOUNT_ATTR_RDONLY != 0;
         if kind == "tmpfs" {
-            // Files in it are made while it can be written to.
+            // Mount it writable for now, so that files can be created in it during setup.
             options.set &= !libc::MOUNT_ATTR_RDONLY;
             if self.context.nodev {
                 options.set |= libc::MOUNT_ATTR_NODEV;
             }
         }
-        let mut act = || -> io::Result<OwnedFd> {
-            let was = if kind == "tmpfs" && target.existed {
+        let mut attempt = || -> io::Result<OwnedFd> {
+            let existing = if kind == "tmpfs" && target.existed {
                 Some(self.calls.stat(target.fd.as_fd())?)
             } else {
                 None
             };
-            if let Some(was) = was.filter(|_| !options.has_data("mode")) {
-                // As the image has it; a mount point of our own making leaves the kernel's 1777.
-                let mode = format!("{:o}", was.mode & 0o7777);
+            if let Some(existing) = existing.filter(|_| !options.has_data("mode")) {
+                // Use the mode of the image's directory. If the mount point was just created, keep
+                // the kernel's default of 1777.
+                let mode = format!("{:o}", existing.mode & 0o7777);
                 options.data.push(("mode".into(), Some(mode)));
             }
-            let tree = self.draft(kind, &planned.mount.source, &mut options)?;
-            if options.copy_up && was.is_some() {
+            let tree = self.detached_mount(kind, &planned.mount.source, &mut options)?;
+            if options.copy_up && existing.is_some() {
                 copy_up::copy(target.fd.as_fd(), tree.as_fd())?;
             }
             self.put(tree.as_fd(), target.fd.as_fd(), &options)?;
             Ok(tree)
         };
-        let tree = act().map_err(|error| complain(doing(), &error))?;
-        if late {
+        let tree = attempt().map_err(|error| mount_failure(doing(), &error))?;
+        if is_readonly_later {
             self.late_readonly.push(tree);
         }
         Ok(())
     }
 
-    /// A detached file system of this type, or of the host's where a user namespace may not make one.
-    fn draft(&self, kind: &str, source: &str, options: &mut Options) -> io::Result<OwnedFd> {
-        match self.fresh(kind, source, options) {
+    /// Creates a detached mount of this type. Falls back to cloning the host's mount if the user
+    /// namespace may not create one.
+    fn detached_mount(
+        &self,
+        kind: &str,
+        source: &str,
+        options: &mut Options,
+    ) -> io::Result<OwnedFd> {
+        match self.new_mount(kind, source, options) {
             Err(error) if sys::is(&error, libc::EPERM) => {
                 let host = match kind {
                     // Another user namespace owns the network namespace.
                     "sysfs" => "/sys",
-                    // Another user namespace owns the ipc namespace.
+                    // Another user namespace owns the IPC namespace.
                     "mqueue" => "/dev/mqueue",
                     _ => return Err(error),
                 };
@@ -136,7 +143,7 @@ impl Mounter<'_> {
                 bind::change(self.calls, tree.as_fd(), options)?;
                 Ok(tree)
             }
-            // The group of terminals (gid=5) may not be mapped.
+            // The tty group (gid=5) might not be mapped, so retry without it.
             Err(error)
                 if kind == "devpts"
                     && error.kind() == io::ErrorKind::InvalidInput
@@ -144,38 +151,38 @@ impl Mounter<'_> {
                     && self.owns(libc::CLONE_NEWUSER) =>
             {
                 options.data.retain(|(key, _)| key != "gid");
-                self.fresh(kind, source, options)
+                self.new_mount(kind, source, options)
             }
             other => other,
         }
     }
 
-    fn fresh(&self, kind: &str, source: &str, options: &Options) -> io::Result<OwnedFd> {
-        let draft = FsContext::new(self.calls, kind)?;
-        draft.set("source", if source.is_empty() { kind } else { source })?;
+    fn new_mount(&self, kind: &str, source: &str, options: &Options) -> io::Result<OwnedFd> {
+        let fs_context = FsContext::new(self.calls, kind)?;
+        fs_context.set("source", if source.is_empty() { kind } else { source })?;
         for (key, value) in &options.data {
             let set = match value {
-                Some(value) => draft.set(key, value),
-                None => draft.flag(key),
+                Some(value) => fs_context.set(key, value),
+                None => fs_context.flag(key),
             };
-            set.map_err(|error| match draft.complaint() {
-                Some(complaint) => io::Error::new(
+            set.map_err(|error| match fs_context.kernel_message() {
+                Some(kernel_message) => io::Error::new(
                     io::ErrorKind::InvalidInput,
-                    format!("option {key}: {complaint}"),
+                    format!("option {key}: {kernel_message}"),
                 ),
                 None => error,
             })?;
         }
         for (flag, name) in NAMED_FLAGS {
             if options.flags & flag != 0 {
-                draft.flag(name)?;
+                fs_context.flag(name)?;
             }
         }
-        draft.mount(options.set)
+        fs_context.mount(options.set)
     }
 
-    /// mount(2) onto the open mount point, by its descriptor's name in the host's /proc.
-    fn classic(
+    /// Calls mount(2) on an open mount point, through the descriptor's path in the host's /proc.
+    fn legacy_mount(
         &self,
         planned: &PlannedMount,
         options: &Options,

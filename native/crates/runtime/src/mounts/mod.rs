@@ -1,4 +1,4 @@
-//! The mounts of a configuration, put onto a root by descriptor, in their order.
+//! Performs the configured mounts in order, addressing the container's root by descriptor.
 
 mod bind;
 mod cgroup;
@@ -7,8 +7,8 @@ mod fs_mount;
 mod id_maps;
 mod planned;
 
+pub(crate) use bind::clone_source_tree;
 pub use bind::source_tree;
-pub(crate) use bind::taken_tree;
 pub(crate) use cgroup::bound as bound_view;
 pub use planned::{MOUNTS_MAX, MountIdMapping, PlannedMount, plan, warnings};
 
@@ -22,39 +22,44 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 
-/// File systems that are made of nothing of the host's.
-const OWN: [&str; 7] = [
+/// The filesystem types that need no source on the host.
+const VIRTUAL_FILESYSTEMS: [&str; 7] = [
     "proc", "tmpfs", "devpts", "mqueue", "sysfs", "cgroup", "cgroup2",
 ];
 
-/// Whether the mount can be made by a process that does not see the host's mounts, if it takes the trees of binds along.
-pub(crate) fn can_be_taken(planned: &PlannedMount, root: &std::path::Path) -> bool {
+/// Returns whether a process outside the host's mount namespace can perform this mount, provided
+/// that it clones bind sources in advance.
+pub(crate) fn can_mount_without_host(planned: &PlannedMount, root: &std::path::Path) -> bool {
     let options = &planned.options;
-    let plain = if options.bind {
-        // Below the root it is what earlier mounts have put there.
+    let is_self_contained = if options.bind {
+        // A source under the container's root may depend on earlier mounts.
         !options.copy_symlink && !std::path::Path::new(&planned.mount.source).starts_with(root)
     } else {
-        !options.copy_up && OWN.contains(&planned.mount.kind.as_str())
+        !options.copy_up && VIRTUAL_FILESYSTEMS.contains(&planned.mount.kind.as_str())
     };
-    plain && !options.remount
+    is_self_contained && !options.remount
 }
 
-/// Context of all mounts.
+/// Settings that are shared by all mounts of a container.
 #[derive(Debug, Clone, Default)]
 pub struct MountContext {
-    /// v1 hierarchies as (directory, controllers) at /sys/fs/cgroup, or None for one v2 mount.
+    /// The v1 hierarchies under /sys/fs/cgroup as (directory, controllers), or `None` for a single
+    /// v2 mount.
     pub cgroups: Option<Vec<(String, String)>>,
-    /// The container's own group in each hierarchy, for a container that has no cgroup namespace.
+    /// The container's cgroup directory in each hierarchy, for a container that has no cgroup
+    /// namespace.
     pub groups: Vec<PathBuf>,
-    /// Their common end: the group below each hierarchy's mount.
+    /// The cgroup path within each hierarchy, which is the common suffix of `groups`.
     pub group: String,
-    /// No device rule limits the container: file systems that it can write are mounted nodev.
+    /// Whether writable filesystems are mounted nodev, because no device rules restrict the
+    /// container.
     pub nodev: bool,
 }
 
-/// Directories whose identity programs rely on: an image that has a link there is refused.
-const REAL: [&str; 3] = ["proc", "sys", "dev"];
-/// The only files of /proc that something may be mounted on: lxcfs shows a container's own figures there (as runc allows).
+/// Directories that programs trust. An image in which one of them is a symlink is rejected.
+const TRUSTED_DIRS: [&str; 3] = ["proc", "sys", "dev"];
+/// The only files in /proc that may be mounted over, as in runc. lxcfs uses them to show a
+/// container's own metrics.
 pub(super) const PROC_ALLOWED: [&str; 11] = [
     "proc/cpuinfo",
     "proc/diskstats",
@@ -69,30 +74,30 @@ pub(super) const PROC_ALLOWED: [&str; 11] = [
     "proc/sys/crypto/fips_enabled",
 ];
 
-/// Mounts onto one root.
+/// Performs mounts under one container root.
 pub struct Mounter<'a> {
     pub calls: &'a dyn Syscall,
     pub root: Dir<'a>,
     pub context: &'a MountContext,
-    /// `CLONE_NEW*` of the container's own namespaces.
+    /// The container's namespaces, as `CLONE_NEW*` flags.
     pub owned: u64,
-    /// SELinux's label of every file system that is made (`context=`); empty without.
+    /// The SELinux label for new filesystems (`context=`), or empty for none.
     pub label: &'a str,
-    /// File systems that become read-only once everything that is made in them is there.
+    /// The filesystems to make read-only after setup has finished writing to them.
     late_readonly: Vec<OwnedFd>,
-    /// Which of `REAL` have been seen to be no links.
-    seen: [bool; REAL.len()],
+    /// Which of the `TRUSTED_DIRS` have been verified not to be symlinks.
+    verified: [bool; TRUSTED_DIRS.len()],
 }
 
-/// Where something is mounted.
+/// An open mount point.
 struct Target {
     fd: OwnedFd,
-    /// It was there before, and not made for the mount.
+    /// Whether the mount point already existed, as opposed to being created for this mount.
     existed: bool,
 }
 
 impl<'a> Mounter<'a> {
-    /// A mounter that has mounted nothing yet.
+    /// Creates a mounter for the given root.
     pub fn new(root: Dir<'a>, context: &'a MountContext, owned: u64) -> Self {
         Self {
             calls: root.calls,
@@ -101,11 +106,11 @@ impl<'a> Mounter<'a> {
             owned,
             label: "",
             late_readonly: Vec::new(),
-            seen: [false; REAL.len()],
+            verified: [false; TRUSTED_DIRS.len()],
         }
     }
 
-    /// Mounts one entry; `source` is its tree where that has been made outside the container.
+    /// Performs one mount. `source` is its mount tree, if that was created outside the container.
     pub fn mount(
         &mut self,
         planned: &PlannedMount,
@@ -123,7 +128,7 @@ impl<'a> Mounter<'a> {
         }
     }
 
-    /// The file systems that become read-only when the container is built.
+    /// Returns the filesystems to make read-only at the end of setup.
     pub fn into_late_readonly(self) -> Vec<OwnedFd> {
         self.late_readonly
     }
@@ -132,48 +137,49 @@ impl<'a> Mounter<'a> {
         self.owned & u64::from(kind.cast_unsigned()) != 0
     }
 
-    /// The mount point of an entry, made where it is missing.
+    /// Opens the mount point for an entry, creating it if it is missing.
     fn target(&mut self, planned: &PlannedMount, kind: Kind) -> Result<Target, Failure> {
         let doing = || format!("opening the mount point {:?}", planned.mount.destination);
         let parts = &planned.destination;
         let strict = matches!(planned.mount.kind.as_str(), "proc" | "sysfs")
             && !planned.options.bind
-            || parts.len() == 1 && REAL.contains(&parts[0].as_str());
+            || parts.len() == 1 && TRUSTED_DIRS.contains(&parts[0].as_str());
         let target = if strict {
             let real = self
                 .root
                 .make_real_directory(parts)
                 .map_err(|error| devices::directory_failure(&doing(), &error))?;
-            // A mount onto a real directory shows one.
-            let index = REAL.iter().position(|real| [*real] == parts[..]);
-            if let Some(seen) = index.and_then(|index| self.seen.get_mut(index)) {
-                *seen = true;
+            // The directory is not a symlink, and mounting over it does not change that.
+            let index = TRUSTED_DIRS.iter().position(|real| [*real] == parts[..]);
+            if let Some(verified) = index.and_then(|index| self.verified.get_mut(index)) {
+                *verified = true;
             }
             Target {
                 fd: real,
                 existed: true,
             }
         } else {
-            self.expect_real(planned)?;
-            let made = if planned.options.target_nofollow {
+            self.check_trusted_dir(planned)?;
+            let result = if planned.options.target_nofollow {
                 self.root.make_nofollow(parts, kind)
             } else {
                 self.root.make_or_find(parts, kind)
             };
-            let (fd, existed) = made.map_err(|error| Failure::io(doing(), &error))?;
+            let (fd, existed) = result.map_err(|error| Failure::io(doing(), &error))?;
             Target { fd, existed }
         };
         self.guard_proc(planned, target.fd.as_fd())?;
         Ok(target)
     }
 
-    /// /proc, /sys and /dev above a mount point are no links.
-    fn expect_real(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
+    /// If the mount point is under /proc, /sys or /dev, verifies that this directory is not a
+    /// symlink.
+    fn check_trusted_dir(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
         let first = &planned.destination[0];
-        let Some(index) = REAL.iter().position(|real| real == first) else {
+        let Some(index) = TRUSTED_DIRS.iter().position(|real| real == first) else {
             return Ok(());
         };
-        if self.seen[index] {
+        if self.verified[index] {
             return Ok(());
         }
         let opened = self.calls.openat2(
@@ -191,16 +197,17 @@ impl<'a> Mounter<'a> {
                 &error,
             )),
             _ => {
-                self.seen[index] = true;
+                self.verified[index] = true;
                 Ok(())
             }
         }
     }
 
-    /// Whatever the path says: nothing goes over procfs but what `PROC_ALLOWED` names (CVE-2019-19921, CVE-2025-52881).
+    /// Rejects any mount point that resolves into procfs, except for those in `PROC_ALLOWED`
+    /// (CVE-2019-19921, CVE-2025-52881).
     fn guard_proc(&self, planned: &PlannedMount, target: BorrowedFd<'_>) -> Result<(), Failure> {
         let on_proc = self.calls.file_system(target).doing(format_args!(
-            "looking at the mount point {:?}",
+            "inspecting the mount point {:?}",
             planned.mount.destination
         ))? == PROC_SUPER_MAGIC;
         let path = planned.destination.join("/");
@@ -209,11 +216,11 @@ impl<'a> Mounter<'a> {
         }
         Err(Failure::invalid(
             format!("mounting on {:?}", planned.mount.destination),
-            "it leads into /proc, where nothing may be mounted; choose another destination",
+            "it resolves into /proc, where mounts are not allowed; choose another destination",
         ))
     }
 
-    /// Propagation, then the mount becomes visible.
+    /// Sets the propagation of a tree and attaches it to the target.
     fn put(
         &self,
         tree: BorrowedFd<'_>,
@@ -232,11 +239,11 @@ impl<'a> Mounter<'a> {
         Ok(())
     }
 
-    /// Changes what is mounted at the destination already.
+    /// Modifies the existing mount at the destination.
     fn remount(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
         let doing = || format!("remounting {:?}", planned.mount.destination);
         let options = &planned.options;
-        let act = || -> io::Result<()> {
+        let attempt = || -> io::Result<()> {
             let target = self.root.find(&planned.destination)?.ok_or(Errno::NOENT)?;
             if options.bind || (options.data.is_empty() && options.flags == 0) {
                 bind::change(self.calls, target.as_fd(), options)?;
@@ -252,12 +259,13 @@ impl<'a> Mounter<'a> {
             }
             self.propagate(target.as_fd(), options)
         };
-        act().map_err(|error| complain(doing(), &error))
+        attempt().map_err(|error| mount_failure(doing(), &error))
     }
 }
 
-/// A value that the file system refuses is the caller's; anything else is the machine's.
-fn complain(doing: String, error: &io::Error) -> Failure {
+/// Converts a mount error to a failure. A value that the filesystem rejects is reported as invalid
+/// input, and anything else as a system error.
+fn mount_failure(doing: String, error: &io::Error) -> Failure {
     let mut failure = Failure::io(doing, error);
     if error.kind() == io::ErrorKind::InvalidInput {
         failure.code = shoal_protocol::FailureCode::Invalid;

@@ -243,7 +243,7 @@ impl<'c> FsContext<'c> {
     }
 
     /// The kernel's message about the last failure, if there is one.
-    pub fn complaint(&self) -> Option<String> {
+    pub fn kernel_message(&self) -> Option<String> {
         self.calls.fs_complaint(self.fs.as_fd())
     }
 }

@@ -3,12 +3,12 @@ use crate::mount_options::parse;
 
 fn of(options: &[&str], userns: bool) -> (u64, u64) {
     let options: Vec<String> = options.iter().map(|option| (*option).to_owned()).collect();
-    let whole = exactly(&parse("/x", &options).expect("options"), userns);
+    let whole = exact_attributes(&parse("/x", &options).expect("options"), userns);
     (whole.set, whole.clear)
 }
 
 #[test]
-fn exactly_clears_what_is_not_named_unless_nothing_is() {
+fn exact_attributes_clears_unspecified_ones_if_any_is_specified() {
     assert_eq!(
         of(&["rbind", "rprivate", "norelatime", "atime"], false),
         (0, 0)
@@ -28,18 +28,21 @@ fn exactly_clears_what_is_not_named_unless_nothing_is() {
 }
 
 #[test]
-fn loosened_tells_what_a_user_namespace_keeps() {
-    assert!(loosened(libc::ST_RDONLY | libc::ST_NODEV, libc::ST_NODEV));
-    assert!(loosened(libc::ST_NOATIME, libc::ST_RELATIME));
-    assert!(loosened(0, libc::ST_NODIRATIME));
-    assert!(!loosened(
+fn lifts_locked_flags_detects_changes_that_a_user_namespace_forbids() {
+    assert!(lifts_locked_flags(
+        libc::ST_RDONLY | libc::ST_NODEV,
+        libc::ST_NODEV
+    ));
+    assert!(lifts_locked_flags(libc::ST_NOATIME, libc::ST_RELATIME));
+    assert!(lifts_locked_flags(0, libc::ST_NODIRATIME));
+    assert!(!lifts_locked_flags(
         libc::ST_NOEXEC,
         libc::ST_NOEXEC | libc::ST_RDONLY
     ));
 }
 
 #[test]
-fn exactly_leaves_access_times_alone_in_a_user_namespace_unless_a_kind_is_named() {
+fn exact_attributes_keeps_the_atime_mode_in_a_user_namespace_unless_specified() {
     assert_eq!(
         of(&["bind", "diratime"], true),
         (0, libc::MOUNT_ATTR_NOSYMFOLLOW)
@@ -50,7 +53,7 @@ fn exactly_leaves_access_times_alone_in_a_user_namespace_unless_a_kind_is_named(
 }
 
 #[test]
-fn exactly_has_one_kind_of_access_times() {
+fn exact_attributes_selects_a_single_atime_mode() {
     let (set, clear) = of(&["bind", "nodiratime"], false);
     assert_eq!(set, libc::MOUNT_ATTR_NODIRATIME);
     assert_eq!(clear, NAMED_ONLY | libc::MOUNT_ATTR__ATIME);

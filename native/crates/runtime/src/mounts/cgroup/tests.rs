@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn inherited_is_found_by_the_hierarchys_controllers() {
+fn the_inherited_cgroup_is_found_by_its_controllers() {
     let groups = "9:name=systemd:/a\n4:memory:/up/here\n2:cpu,cpuacct:/\n0::/v2\n";
     for (wanted, controllers, own) in [
         (

@@ -9,7 +9,7 @@ fn mapping(container_id: u32, host_id: u32, size: u32) -> IdMapping {
 }
 
 #[test]
-fn read_takes_lists_and_ids_of_the_container() {
+fn read_accepts_lists_and_container_relative_ids() {
     let own = [mapping(0, 100_000, 10), mapping(10, 200_000, 10)];
     let (uids, gids) =
         read("uids=0-1000-10#10-2000-5;gids=@0-12-3", (&own, &own)).expect("mappings");
@@ -18,7 +18,7 @@ fn read_takes_lists_and_ids_of_the_container() {
 }
 
 #[test]
-fn read_refuses_the_rest() {
+fn read_rejects_invalid_mappings() {
     let own = [mapping(0, 100_000, 10)];
     for bad in [
         "",
