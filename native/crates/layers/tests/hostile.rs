@@ -266,7 +266,7 @@ fn invalid_entries() -> Vec<Case> {
         ("non-numeric size", sized(b"0000000000x"), "invalid size"),
         ("negative size", sized(&[0xff; 12]), "invalid size"),
         (
-            "size over the size limit",
+            "huge size",
             sized(b"\x80\0\0\0\x7f\xff\xff\xff\xff\xff\xff\xff"),
             "truncated",
         ),

@@ -147,7 +147,7 @@ impl Hosts {
 
 #[test]
 fn an_encrypted_network_sends_no_plaintext() {
-    const NAME: &str = "nothing_of_an_encrypted_network_is_readable_on_the_cable";
+    const NAME: &str = "an_encrypted_network_sends_no_plaintext";
     if !can_run(NAME) {
         return;
     }
