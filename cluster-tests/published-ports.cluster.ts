@@ -166,7 +166,7 @@ describe("ports that show the client's address", () => {
   test("a label that means nothing is refused by name", async () => {
     for (const [label, why] of [
       ["shoal.publish=always", "expected nat, keep or local"],
-      ["shoal.publish.8082=keep", "the service publishes no port 8082 in mode ingress"],
+      ["shoal.publish.8082=keep", "the service does not publish port 8082 in ingress mode"],
     ] as const) {
       const flags = ["--publish", "8081:80", "--label", label];
       await expect(services.create("bad", flags)).rejects.toThrow(`invalid label ${label}: ${why}`);

@@ -30,10 +30,10 @@ test.each([
 test.each([
   [{ "shoal.publish": "snat" }, "invalid label shoal.publish=snat: expected nat, keep or local"],
   [{ "shoal.publish.8080": "" }, "expected nat, keep or local"],
-  [{ "shoal.publish.8081": "keep" }, "the service publishes no port 8081 in mode ingress"],
-  [{ "shoal.publish.8090": "keep" }, "the service publishes no port 8090 in mode ingress"],
-  [{ "shoal.publish.0": "keep" }, "the service publishes no port 0 in mode ingress"],
-  [{ "shoal.publish.http": "keep" }, "the service publishes no port http in mode ingress"],
+  [{ "shoal.publish.8081": "keep" }, "the service does not publish port 8081 in ingress mode"],
+  [{ "shoal.publish.8090": "keep" }, "the service does not publish port 8090 in ingress mode"],
+  [{ "shoal.publish.0": "keep" }, "the service does not publish port 0 in ingress mode"],
+  [{ "shoal.publish.http": "keep" }, "the service does not publish port http in ingress mode"],
 ])("%j is rejected", (labels, why) => {
   expect(() => {
     validateLabelValues("service", labels);

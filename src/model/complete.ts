@@ -1,4 +1,7 @@
-/** Rows of earlier releases lack fields that came later: here they get them, with the values that mean what was so then. */
+/**
+ * Upgrades rows that earlier releases stored. Fields that were added later get the values that
+ * preserve the old behavior.
+ */
 import { withDefaults } from "../lib/with-defaults.ts";
 import type { Container } from "./container.ts";
 import { nsPerSecond } from "./defaults.ts";
@@ -7,12 +10,12 @@ import type { Node } from "./node.ts";
 import type { Service, ServiceSpec } from "./service.ts";
 import type { ContainerSpec, Task, TaskSpec } from "./task.ts";
 
-type Lacking<T, K extends keyof T> = Omit<T, K> & Partial<Pick<T, K>>;
+type WithOptional<T, K extends keyof T> = Omit<T, K> & Partial<Pick<T, K>>;
 
-/** A container's spec of any release. */
+/** Adds the missing fields to a container spec from an earlier release. */
 function completeContainerSpec(spec: ContainerSpec): ContainerSpec {
   if ("registryAuth" in spec) return spec;
-  const { mounts, ...rest } = spec as Lacking<ContainerSpec, LaterContainerField>;
+  const { mounts, ...rest } = spec as WithOptional<ContainerSpec, AddedSpecField>;
   return {
     tty: false,
     openStdin: false,
@@ -27,7 +30,7 @@ function completeContainerSpec(spec: ContainerSpec): ContainerSpec {
     ),
   };
 }
-type LaterContainerField =
+type AddedSpecField =
   | "tty"
   | "openStdin"
   | "health"
@@ -36,20 +39,20 @@ type LaterContainerField =
   | "seccomp"
   | "registryAuth";
 
-/** A task's spec of any release. */
+/** Adds the missing fields to a task spec from an earlier release. */
 function completeTaskSpec(spec: TaskSpec): TaskSpec {
   if ("genericReservations" in spec) return spec;
-  const rest = spec as Lacking<TaskSpec, "genericReservations">;
+  const rest = spec as WithOptional<TaskSpec, "genericReservations">;
   return { genericReservations: [], ...rest, container: completeContainerSpec(rest.container) };
 }
 
 function completeServiceSpec(spec: ServiceSpec): ServiceSpec {
   if ("ports" in spec) return spec;
-  const rest = spec as Lacking<ServiceSpec, "ports">;
+  const rest = spec as WithOptional<ServiceSpec, "ports">;
   return { ports: [], ...rest, task: completeTaskSpec(rest.task) };
 }
 
-/** A service of any release. */
+/** Adds the missing fields to a service from an earlier release. */
 export function completeService<S extends Omit<Service, "meta">>(service: S): S {
   if ("endpoint" in service) return service;
   const { spec, previousSpec } = service as S;
@@ -61,54 +64,54 @@ export function completeService<S extends Omit<Service, "meta">>(service: S): S 
   };
 }
 
-/** A task of any release. */
+/** Adds the missing fields to a task from an earlier release. */
 export function completeTask<T extends Pick<Task, "id" | "spec" | "hostPorts">>(task: T): T {
   if ("hostPorts" in task) return task;
   const { spec } = task as T;
   return { ...(task as T), hostPorts: [], genericResources: [], spec: completeTaskSpec(spec) };
 }
 
-/** A network of any release. */
+/** Adds the missing fields to a network from an earlier release. */
 export function completeNetwork<N extends Pick<Network, "id" | "spec" | "removed">>(network: N): N {
   if ("removed" in network) return network;
   const { spec } = network as N;
-  const later: Pick<NetworkSpec, "addressRange" | "reservedAddresses"> = {
+  const defaults: Pick<NetworkSpec, "addressRange" | "reservedAddresses"> = {
     addressRange: null,
     reservedAddresses: {},
   };
-  return { ...(network as N), removed: false, spec: { ...later, ...spec } };
+  return { ...(network as N), removed: false, spec: { ...defaults, ...spec } };
 }
 
-/** A node of any release. */
+/** Adds the missing fields to a node from an earlier release. */
 export function completeNode<N extends Omit<Node, "meta">>(node: N): N {
   if ("changedVersion" in node) return node;
   const { description } = node as N;
   return {
-    ...laterNodeFields,
+    ...nodeDefaults,
     ...(node as N),
     description: description && withDefaults({ genericResources: [] }, description),
   };
 }
 
-/** A container's record of any release. */
+/** Adds the missing fields to a container record from an earlier release. */
 export function completeContainer(record: Container): Container {
   if ("paused" in record) return record;
-  const { mounts, ...rest } = record as Lacking<Container, LaterContainer>;
+  const { mounts, ...rest } = record as WithOptional<Container, AddedRecordField>;
   return {
     healthcheck: null,
     health: null,
     paused: false,
     logDriver: { name: rest.logPath === "" ? "none" : "json-file", options: {} },
-    spec: specOf({ mounts, ...rest }),
+    spec: deriveSpec({ mounts, ...rest }),
     ...rest,
     mounts: mounts.map((mount) => withDefaults({ isAnonymous: false, hostPath: null }, mount)),
   };
 }
 
-type LaterContainer = "healthcheck" | "health" | "spec" | "paused" | "logDriver";
+type AddedRecordField = "healthcheck" | "health" | "spec" | "paused" | "logDriver";
 
-/** The spec of a container whose record has none yet. */
-function specOf(record: Omit<Container, LaterContainer>): ContainerSpec {
+/** Derives a spec from a container record that was stored without one. */
+function deriveSpec(record: Omit<Container, AddedRecordField>): ContainerSpec {
   return {
     image: record.imageRef,
     labels: record.labels,
@@ -144,4 +147,4 @@ function specOf(record: Omit<Container, LaterContainer>): ContainerSpec {
 }
 
 /** The defaults of the node fields that the first release did not store. */
-const laterNodeFields = { ingressAddress: null, changedVersion: 0 } as const;
+const nodeDefaults = { ingressAddress: null, changedVersion: 0 } as const;

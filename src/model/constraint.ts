@@ -1,4 +1,7 @@
-/** The grammar of placement constraints (swarmkit manager/constraint/constraint.go); scheduler/constraint.ts says what they mean. */
+/**
+ * Parses placement constraints (swarmkit manager/constraint/constraint.go). scheduler/constraint.ts
+ * evaluates them.
+ */
 import { failure } from "../lib/errors.ts";
 
 export interface Constraint {
@@ -7,20 +10,21 @@ export interface Constraint {
   readonly value: string;
 }
 
-/** In the order in which an expression is searched for them. */
+/** The operators, in the order in which the parser searches for them. */
 const operators = ["==", "!="] as const;
 const keyPattern = /^[a-z_][a-z0-9\-_.]+$/i;
 const valuePattern = /^[a-z0-9:\-_\t\n\f\r .*()?+[\]\\^$|/]+$/i;
 
 /**
- * Parses `key==value` and `key!=value`; all of them must hold. Globs and regular expressions mean themselves.
- * An unknown key is no error here: it admits no node. Throws ShoalError("invalid") in swarmkit's words on the first that is malformed.
+ * Parses `key==value` and `key!=value` expressions. Glob and regular expression characters are
+ * literal. An unknown key is accepted, but matches no node. Throws ShoalError("invalid") with
+ * swarmkit's message for the first malformed expression.
  */
 export function parseConstraints(expressions: readonly string[]): readonly Constraint[] {
   return expressions.map(parseConstraint);
 }
 
-/** As a user writes it. */
+/** Formats a constraint as `key==value` or `key!=value`. */
 export function formatConstraint(constraint: Constraint): string {
   return constraint.key + constraint.operator + constraint.value;
 }

@@ -1,4 +1,4 @@
-/** A container of this node, as `docker ps` and `docker inspect` tell it. */
+/** A container on this node, with the data that `docker ps` and `docker inspect` report. */
 import type { InstantMs } from "../lib/clock.ts";
 import type { HostConfig } from "./host-config.ts";
 import type { PublishedPort } from "./port.ts";
@@ -9,9 +9,9 @@ import type { TaskDevices } from "./task-devices.ts";
 
 export interface ContainerHealth {
   readonly status: "starting" | "healthy" | "unhealthy";
-  /** Failures in a row. */
+  /** The number of consecutive failures. */
   readonly failingStreak: number;
-  /** The last ones, oldest first. */
+  /** The most recent results, oldest first. */
   readonly results: readonly {
     readonly startedAtMs: number;
     readonly endedAtMs: number;
@@ -20,24 +20,24 @@ export interface ContainerHealth {
   }[];
 }
 
-/** Something that is mounted in a container. A volume always has its name as the source. */
+/** A mount in a container. For a volume, the source is always the volume's name. */
 export interface MountPoint extends Mount {
-  /** A volume that was made for this container, and goes with it. */
+  /** True for a volume that was created for this container and is removed with it. */
   readonly isAnonymous: boolean;
-  /** Where a volume's content lies on the node; null for everything else. */
+  /** The path of a volume's data on the node. Null for other kinds of mounts. */
   readonly hostPath: string | null;
-  /** Applies to a bind that names no propagation. Absent: rprivate. */
+  /** The propagation for a bind mount that does not specify one. Defaults to rprivate. */
   readonly defaultPropagation?: "rslave";
 }
 
 export interface Container {
   /** 64 hex digits. */
   readonly id: string;
-  /** Without the leading slash. */
+  /** The name, without the leading slash. */
   readonly name: string;
   readonly imageRef: string;
   readonly imageId: string;
-  /** The spec that it was made from, without credentials. */
+  /** The spec that the container was created from, without credentials. */
   readonly spec: ContainerSpec;
   readonly labels: Labels;
   readonly createdAt: InstantMs;
@@ -49,11 +49,11 @@ export interface Container {
   readonly hostname: string;
   readonly stopSignal: string;
   readonly stopTimeoutSeconds: number;
-  /** The AppArmor profile of the current or last run. Absent or empty: none. */
+  /** The AppArmor profile of the current or last run. Absent or empty if no profile was applied. */
   readonly appArmorProfile?: string;
-  /** As the service and its image have it; null: neither says anything. */
+  /** The health check from the service and the image. Null if neither defines one. */
   readonly healthcheck: HealthConfig | null;
-  /** Null where nothing is checked, and before it has started. */
+  /** Null if the container has no health check or has not started yet. */
   readonly health: ContainerHealth | null;
   readonly mounts: readonly MountPoint[];
   readonly limits: Limits;
@@ -61,19 +61,22 @@ export interface Container {
   readonly capabilityAdd: readonly string[];
   readonly capabilityDrop: readonly string[];
   readonly state: "created" | "running" | "exited" | "dead";
-  /** Runs, and is held. */
+  /** True if the container is running but its processes are frozen. */
   readonly paused: boolean;
   readonly pid: number;
   readonly startedAt: InstantMs | null;
   readonly finishedAt: InstantMs | null;
   readonly exitCode: number;
   readonly oomKilled: boolean;
-  /** Why it could not start; empty otherwise. */
+  /** The reason why the container failed to start, or an empty string. */
   readonly error: string;
   readonly logPath: string;
-  /** Directory of its own files, such as `hosts`. Absent: the directory of `logPath`. */
+  /**
+   * The directory for the container's files, such as `hosts`. Defaults to the directory of
+   * `logPath`.
+   */
   readonly directory?: string;
-  /** The ports and volumes that its image declares. Absent: none. */
+  /** The ports and volumes that the image declares, if any. */
   readonly declared?: {
     readonly exposedPorts: readonly string[];
     readonly volumes: readonly string[];
@@ -87,37 +90,48 @@ export interface Container {
     readonly gateway: string;
     readonly mac: string;
     readonly aliases: readonly string[];
-    /** Absent: none. */
+    /** Absent if the interface has no IPv6 address. */
     readonly ipv6?: {
       readonly address: string;
       readonly prefixLength: number;
       readonly gateway: string;
     };
-    /** True for the network of published ports, which containers do not use themselves. Absent: false. */
+    /** True for the ingress network, which only carries traffic to published ports. */
     readonly ingress?: boolean;
-    /** True for its interface on `docker_gwbridge`, which the node adds and inspect does not show. Absent: false. */
+    /**
+     * True for the interface on `docker_gwbridge`, which the node adds and `docker inspect` does
+     * not show.
+     */
     readonly isGateway?: true;
-    /** Name of its interface. Absent: `eth` and its place. */
+    /** The interface name. Defaults to `ethN`, where N is the index in this list. */
     readonly interfaceName?: string;
-    /** Sysctls of its interface. Absent: none. */
+    /** The sysctls of the interface, if any. */
     readonly sysctls?: readonly string[];
-    /** A sysctl disables IPv6 on its interface. Absent: false. */
+    /** True if a sysctl disables IPv6 on the interface. */
     readonly ipv6Disabled?: true;
   }[];
-  /** True: it runs in the node's own network namespace. Absent: false. */
+  /** True if the container runs in the host's network namespace. */
   readonly hostNetwork?: boolean;
-  /** Ports of the node that lead to it, each with its number. Absent: none. */
+  /** The host ports that are published to the container, with their allocated numbers. */
   readonly ports?: readonly PublishedPort[];
-  /** Of a container that a user made; absent: a task's. Only those with it start again after their end. */
+  /**
+   * The host config of a standalone container. Absent for a task's container. Only standalone
+   * containers can be restarted after they exit.
+   */
   readonly host?: HostConfig;
-  /** Devices of a task; absent: none. */
+  /** The devices of a task, if any. */
   readonly devices?: TaskDevices;
-  /** Starts that its restart policy has made since it was last started by hand; absent: none. */
+  /** The number of restarts by the restart policy since the last manual start. Defaults to 0. */
   readonly restartCount?: number;
-  /** True: it has ended, and its restart policy starts it again soon. Absent: false. */
+  /** True if the container has exited and its restart policy is about to restart it. */
   readonly restarting?: boolean;
-  /** True: an update has set the PID limit, so inspect shows 0 instead of null for no limit. Absent: false. */
+  /**
+   * True if an update has set the PID limit. `docker inspect` then shows 0 instead of null when
+   * there is no limit.
+   */
   readonly hasUpdatedPids?: boolean;
-  /** True: its user stopped it, and the restart policy `unless-stopped` lets it be. Absent: false. */
+  /**
+   * True if a user stopped the container, so that the `unless-stopped` policy does not restart it.
+   */
   readonly stoppedByUser?: boolean;
 }

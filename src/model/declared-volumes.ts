@@ -2,7 +2,10 @@
 import type { Container } from "./container.ts";
 import type { Mount } from "./task.ts";
 
-/** Returns true for the anonymous volume of `-v PATH`. One of `--mount` is an entry of `Mounts` instead. */
+/**
+ * Returns true for an anonymous volume from `-v PATH`. An anonymous volume from `--mount` is listed
+ * in `Mounts` instead.
+ */
 export function isVolumesEntry({ host }: Container, { kind, source, written }: Mount): boolean {
   return host !== undefined && kind === "volume" && source === null && written?.field !== "Mounts";
 }
@@ -11,10 +14,13 @@ export function isVolumesEntry({ host }: Container, { kind, source, written }: M
 export function declaredVolumes(container: Container): readonly string[] {
   const { declared, mounts, spec } = container;
   const requested = spec.mounts.filter((mount) => isVolumesEntry(container, mount));
-  const ofImage =
+  const imageVolumes =
     declared?.volumes ??
     mounts.filter(({ isAnonymous }) => isAnonymous).map(({ target }) => target);
   return [
-    ...new Set([...ofImage, ...requested.map(({ target, written }) => written?.target ?? target)]),
+    ...new Set([
+      ...imageVolumes,
+      ...requested.map(({ target, written }) => written?.target ?? target),
+    ]),
   ];
 }

@@ -1,4 +1,4 @@
-/** The defaults that docker's users know, each in one place. */
+/** Default values, most of which match Docker's. */
 
 import type { ClusterSpec } from "./cluster.ts";
 import type { UpdateConfig } from "./service.ts";

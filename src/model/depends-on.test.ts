@@ -1,6 +1,8 @@
-/** Goal: the label names services and conditions, and no circle. How: tables of labels. */
+/**
+ * Tests the parsing and validation of the depends_on label, and the detection of dependency cycles.
+ */
 import { expect, test } from "vitest";
-import { dependenciesOf, dependencyCircle, validateDependsOn } from "./depends-on.ts";
+import { findDependencyCycle, parseDependencies, validateDependsOn } from "./depends-on.ts";
 
 const label = "shoal.depends_on";
 const stack = "com.docker.stack.namespace";
@@ -18,21 +20,24 @@ test.each([
     ],
   ],
   ["db:nonsense, :healthy", []],
-])("%j names %j", (text, want) => {
-  const found = dependenciesOf({ [label]: text });
+])("parses %j as %j", (text, want) => {
+  const found = parseDependencies({ [label]: text });
   expect(found.map(({ name, condition }) => [name, condition])).toEqual(want);
 });
 
-test("a name is looked for in the same stack first", () => {
-  const [found] = dependenciesOf({ [label]: "DB", [stack]: "shop" });
+test("a name is looked up in the same stack first", () => {
+  const [found] = parseDependencies({ [label]: "DB", [stack]: "shop" });
   expect(found?.serviceNames).toEqual(["shop_db", "db"]);
 });
 
-test.each(["db:nonsense", ":healthy", "a, b:"])("%j is refused or taken whole", (text) => {
-  const check = () => validateDependsOn({ [label]: text });
-  if (text === "a, b:") expect(check).not.toThrow();
-  else expect(check).toThrow("is no service with a condition");
-});
+test.each(["db:nonsense", ":healthy", "a, b:"])(
+  "%j is either rejected or parsed completely",
+  (text) => {
+    const check = () => validateDependsOn({ [label]: text });
+    if (text === "a, b:") expect(check).not.toThrow();
+    else expect(check).toThrow("is no service with a condition");
+  },
+);
 
 test.each([
   [{ a: "a" }, ["s_a", "s_a"]],
@@ -40,7 +45,7 @@ test.each([
   [{ a: "b c", b: "d", c: "d", d: "" }, null],
   [{ a: "b", b: "c", c: "b" }, null],
   [{ a: "gone" }, null],
-])("of %j the circle through a is %j", (given, want) => {
+])("in %j, the cycle through a is %j", (given, want) => {
   const specs = new Map(
     Object.entries(given).map(([name, text]) => [
       `s_${name}`,
@@ -49,5 +54,5 @@ test.each([
   );
   const a = specs.get("s_a");
   if (a === undefined) throw new Error("no service a");
-  expect(dependencyCircle(a, (name) => specs.get(name))).toEqual(want);
+  expect(findDependencyCycle(a, (name) => specs.get(name))).toEqual(want);
 });

@@ -1,4 +1,7 @@
-/** Dependencies of services, that their tasks wait for before they start: a label, because docker's command drops `depends_on` of a stack file. */
+/**
+ * Service dependencies, which a service's tasks wait for before they start. They are declared in a
+ * label because the Docker CLI drops `depends_on` from stack files.
+ */
 
 import { failure } from "../lib/errors.ts";
 import { labelText, shoalLabels } from "./labels.ts";
@@ -9,19 +12,22 @@ export const dependsOnLabel: string = shoalLabels.dependsOn.key;
 const stackLabel = "com.docker.stack.namespace";
 
 export interface Dependency {
-  /** As the user wrote it. */
+  /** The name as written in the label. */
   readonly name: string;
-  /** The services that it can mean, in lower case, the first that is there: one of the same stack comes before others. */
+  /**
+   * The candidate service names, in lower case. The first that exists is used, and a service in the
+   * same stack has priority.
+   */
   readonly serviceNames: readonly string[];
   /**
-   * `running`: one of its tasks runs, and is healthy if it has a health check.
-   * `started`: the same, or the service has finished or has no task to run.
-   * `completed`: all of its tasks exited with code 0.
+   * - `running`: at least one task is running, and is healthy if it has a health check.
+   * - `started`: like `running`, but also met if the service has finished or has no task to run.
+   * - `completed`: all tasks exited with code 0.
    */
   readonly condition: "started" | "running" | "completed";
 }
 
-/** The words for each condition, those of stack files among them. */
+/** Maps each accepted keyword, including those of stack files, to its condition. */
 const conditions: ReadonlyMap<string, Dependency["condition"]> = new Map([
   ["", "started"],
   ["running", "running"],
@@ -33,53 +39,61 @@ const conditions: ReadonlyMap<string, Dependency["condition"]> = new Map([
   ["service_completed_successfully", "completed"],
 ]);
 
-/** The services that the label names, as `db, migrate:completed`. What validateDependsOn refuses is left out: labels of earlier releases were free. */
-export function dependenciesOf(labels: Labels): readonly Dependency[] {
+/**
+ * Parses a label value such as `db, migrate:completed`. Invalid entries are skipped, because
+ * earlier releases did not validate the label.
+ */
+export function parseDependencies(labels: Labels): readonly Dependency[] {
   const stack = labels[stackLabel] ?? "";
-  return entriesOf(labels).flatMap((entry) => {
-    const { name, condition } = partsOf(entry);
+  return splitEntries(labels).flatMap((entry) => {
+    const { name, condition } = parseEntry(entry);
     if (name === "" || condition === undefined) return [];
     const names = stack === "" ? [name] : [`${stack}_${name}`, name];
-    return [{ name, condition, serviceNames: names.map((one) => one.toLowerCase()) }];
+    return [{ name, condition, serviceNames: names.map((candidate) => candidate.toLowerCase()) }];
   });
 }
 
-/** Throws ShoalError("invalid") on an entry that names no service or no condition. */
+/** Throws ShoalError("invalid") if an entry has no service name or has an unknown condition. */
 export function validateDependsOn(labels: Labels): void {
-  for (const entry of entriesOf(labels)) {
-    const { name, condition } = partsOf(entry);
+  for (const entry of splitEntries(labels)) {
+    const { name, condition } = parseEntry(entry);
     if (name !== "" && condition !== undefined) continue;
     throw failure(
       "invalid",
-      `label ${dependsOnLabel}: "${entry}" is no service with a condition (NAME, NAME:healthy or NAME:completed)`,
+      `label ${dependsOnLabel}: "${entry}" is not a valid dependency (expected NAME, NAME:healthy or NAME:completed)`,
     );
   }
 }
 
-function entriesOf(labels: Labels): readonly string[] {
+function splitEntries(labels: Labels): readonly string[] {
   return (labelText(shoalLabels.dependsOn, labels) ?? "")
     .split(/[\s,]+/)
     .filter((entry) => entry !== "");
 }
 
-function partsOf(entry: string): {
+function parseEntry(entry: string): {
   readonly name: string;
   readonly condition: Dependency["condition"] | undefined;
 } {
-  const [name = "", word = ""] = entry.split(/:(.*)/s);
-  return { name, condition: conditions.get(word) };
+  const [name = "", keyword = ""] = entry.split(/:(.*)/s);
+  return { name, condition: conditions.get(keyword) };
 }
 
-/** The services that wait for each other in a circle, from `spec` to itself; null: there is no circle. `find` knows the others. */
-export function dependencyCircle(
+/**
+ * Returns the names in a dependency cycle from `spec` back to itself, or null if there is none.
+ * `find` looks up other services.
+ */
+export function findDependencyCycle(
   spec: Pick<ServiceSpec, "name" | "labels">,
   find: (serviceName: string) => Pick<ServiceSpec, "name" | "labels"> | undefined,
 ): readonly string[] | null {
   const seen = new Set<string>();
   const target = spec.name.toLowerCase();
   const search = (from: Pick<ServiceSpec, "name" | "labels">): readonly string[] | null => {
-    for (const { serviceNames } of dependenciesOf(from.labels)) {
-      const name = serviceNames.find((one) => one === target || find(one) !== undefined);
+    for (const { serviceNames } of parseDependencies(from.labels)) {
+      const name = serviceNames.find(
+        (candidate) => candidate === target || find(candidate) !== undefined,
+      );
       if (name === target) return [from.name, spec.name];
       const next = name === undefined ? undefined : find(name);
       if (name === undefined || next === undefined || seen.has(name)) continue;

@@ -1,9 +1,12 @@
-/** Encryption of overlay networks between nodes: who is to have it, and the secrets that its keys are derived from. */
+/**
+ * Overlay network encryption: which networks and nodes use it, and the secrets from which keys are
+ * derived.
+ */
 import type { InstantMs } from "../lib/clock.ts";
 import type { NetworkSpec } from "./network.ts";
 import type { Node } from "./node.ts";
 
-/** docker's option; its value means nothing. */
+/** Docker's driver option. Its value is ignored. */
 export const encryptedOption = "encrypted";
 
 export function isEncrypted({
@@ -14,28 +17,34 @@ export function isEncrypted({
   return spec.driverOptions[encryptedOption] !== undefined;
 }
 
-/** True for a node whose kernel can encrypt packets to others. */
+/** Returns whether the node's kernel supports overlay encryption. */
 export function canEncrypt({ description }: Pick<Node, "description">): boolean {
   return description?.encryptionProblem === null;
 }
 
-/** A secret of the swarm. Nodes derive a key from it for each direction between two of them. */
+/**
+ * A swarm-wide secret. Nodes derive a separate key from it for each direction between each pair of
+ * nodes.
+ */
 export interface NetworkSecret {
-  /** Counts up by one. */
+  /** The sequence number, which increases by one with each new secret. */
   readonly number: number;
-  /** 32 bytes in hexadecimal digits. */
+  /** 32 bytes, hex-encoded. */
   readonly secret: string;
 }
-/** Secrets as nodes know them: all are good for packets that arrive. */
+/** The secrets that are sent to nodes. All of them are accepted for incoming packets. */
 export interface NetworkSecrets {
-  /** The last one before, the present one and the next one. */
+  /** The previous, current and next secrets. */
   readonly secrets: readonly NetworkSecret[];
-  /** Number of the present one, which packets are sent with. */
+  /** The number of the current secret, which encrypts outgoing packets. */
   readonly sending: number;
 }
-/** The secrets in the cluster's row. */
+/** The secrets as stored in the cluster row. */
 export interface StoredNetworkSecrets extends NetworkSecrets {
   readonly changedAt: InstantMs;
-  /** Count of the nodes that had been removed when each secret was made, by its number: those know no later one. */
+  /**
+   * Maps each secret's number to how many nodes had been removed when it was created. Those nodes
+   * never received the secret.
+   */
   readonly removals: Readonly<Record<number, number>>;
 }

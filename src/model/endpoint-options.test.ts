@@ -8,15 +8,15 @@ test.each([
   [[{}, {}], [], ["eth0", "eth1"]],
   [[{}, named("eth0"), {}], [], ["eth1", "eth0", "eth2"]],
   [[{}, {}], ["eth1"], ["eth0", "eth2"]],
-])("endpoints %j beside %j are named %j", (endpoints, existing, names) => {
+])("endpoints %j with existing interfaces %j are named %j", (endpoints, existing, names) => {
   expect(planInterfaces(endpoints, {}, existing).map((one) => one.interfaceName)).toEqual(names);
 });
 
-test.each(["lo", "eth0"])("the name %s is taken", (name) => {
+test.each(["lo", "eth0"])("rejects the name %s because it is taken", (name) => {
   expect(() => planInterfaces([named(name)], {}, ["eth0"])).toThrow("file exists");
 });
 
-test("a container's sysctl goes to the interface that it names, before the endpoint's own", () => {
+test("a container's sysctl applies to the interface that it names, before the endpoint's sysctls", () => {
   const sysctls = { "net/ipv4/conf/eth1/rp_filter": "2", "net.ipv4.conf.all.rp_filter": "0" };
   expect(planInterfaces([{}, tuned("net.ipv4.conf.ifname.rp_filter=1")], sysctls)).toEqual([
     { interfaceName: "eth0" },

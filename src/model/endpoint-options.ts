@@ -6,9 +6,9 @@ type Options = Readonly<Record<string, string>>;
 /** The settings of a container's interface on one network. */
 export interface InterfaceSettings {
   readonly interfaceName: string;
-  /** Each has the form `net.ipv4.conf.IFNAME.forwarding=1`. Absent: none. */
+  /** The interface's sysctls, if any, in the form `net.ipv4.conf.IFNAME.forwarding=1`. */
   readonly sysctls?: readonly string[];
-  /** A sysctl disables IPv6 on the interface, so it gets no IPv6 address. Absent: false. */
+  /** True if a sysctl disables IPv6 on the interface, which then gets no IPv6 address. */
   readonly ipv6Disabled?: true;
 }
 
@@ -18,12 +18,14 @@ const sysctlsOption = `${dockerPrefix}endpoint.sysctls`;
 
 /** The kernel's rule for interface names, without `%`, which it would expand. */
 const interfaceNamePattern = /^(?!\.{1,2}$)(?!.*[/:%])[!-~]{1,15}$/;
-/** The docker command converts options to lower case, so `ifname` is accepted too. */
+/** The Docker CLI converts options to lower case, so `ifname` is accepted too. */
 const endpointSysctlPattern = /^net\.(ipv4|ipv6|mpls)\.(\w+)\.(?:IFNAME|ifname)\.(\w+=.*)$/;
 /** The key of a container-wide sysctl that belongs to one interface. */
 const interfaceKeyPattern = /^net\.(ipv4|ipv6|mpls)\.(conf|neigh)\.(.+)\.(\w+)$/;
 
-/** Throws for an invalid value, and for an option of Docker's that is not implemented. Other keys are metadata. */
+/**
+ * Throws for an invalid value or an unsupported Docker option. Other keys are treated as metadata.
+ */
 export function validateEndpointOptions(options: Options): void {
   const unknown = Object.keys(options).find(
     (name) => name.startsWith(dockerPrefix) && name !== ifnameOption && name !== sysctlsOption,
@@ -41,11 +43,13 @@ export function validateEndpointOptions(options: Options): void {
       `invalid interface name ${JSON.stringify(name)} in ${ifnameOption}: use 1 to 15 printable characters other than space, '/', ':' and '%'`,
     );
   }
-  const wrong = options[sysctlsOption]?.split(",").find((one) => !endpointSysctlPattern.test(one));
-  if (wrong !== undefined) {
+  const invalidSysctl = options[sysctlsOption]
+    ?.split(",")
+    .find((sysctl) => !endpointSysctlPattern.test(sysctl));
+  if (invalidSysctl !== undefined) {
     throw failure(
       "invalid",
-      `unrecognised network interface sysctl '${wrong}'; represent 'net.X.Y.ethN.Z=V' as 'net.X.Y.IFNAME.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'`,
+      `unrecognised network interface sysctl '${invalidSysctl}'; represent 'net.X.Y.ethN.Z=V' as 'net.X.Y.IFNAME.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'`,
     );
   }
 }
@@ -72,7 +76,10 @@ export function planInterfaces(
   return interfaceSettings(endpoints, containerSysctls, existing);
 }
 
-/** Like `planInterfaces`, but never throws. Managers use it, so that a name that is taken fails only the task, on its node. */
+/**
+ * Like `planInterfaces`, but never throws. Managers use it, so that a name conflict only fails the
+ * task when it starts on its node.
+ */
 export function interfaceSettings(
   endpoints: readonly Options[],
   containerSysctls: Options,
@@ -96,35 +103,44 @@ export function interfaceSettings(
 export function withoutInterfaceSysctls(sysctls: Options, interfaces: readonly string[]): Options {
   return Object.fromEntries(
     Object.entries(sysctls).filter(([key]) => {
-      const name = interfaceKeyPattern.exec(dotted(key))?.[3];
+      const name = interfaceKeyPattern.exec(toDottedKey(key))?.[3];
       return name === undefined || !interfaces.includes(name);
     }),
   );
 }
 
-/** Returns true if IPv6 is disabled on an interface with these sysctls of its own, in a container with `containerSysctls`. */
-export function disablesIpv6(containerSysctls: Options, own: readonly string[] = []): boolean {
+/**
+ * Returns true if IPv6 is disabled on an interface, given the container's sysctls and the
+ * interface's sysctls.
+ */
+export function disablesIpv6(
+  containerSysctls: Options,
+  endpointSysctls: readonly string[] = [],
+): boolean {
   const prefix = "net.ipv6.conf.IFNAME.disable_ipv6=";
-  const value = own.findLast((sysctl) => sysctl.startsWith(prefix))?.slice(prefix.length);
+  const value = endpointSysctls
+    .findLast((sysctl) => sysctl.startsWith(prefix))
+    ?.slice(prefix.length);
   if (value !== undefined) return Number(value) !== 0;
   return Object.entries(containerSysctls).some(
     ([key, text]) =>
-      /^net\.ipv6\.conf\.(?:all|default)\.disable_ipv6$/.test(dotted(key)) && Number(text) !== 0,
+      /^net\.ipv6\.conf\.(?:all|default)\.disable_ipv6$/.test(toDottedKey(key)) &&
+      Number(text) !== 0,
   );
 }
 
 /** The endpoint's own sysctls come last, so they override the container's. */
 function interfaceSysctls(name: string, options: Options, containerSysctls: Options): string[] {
   const inherited = Object.entries(containerSysctls).flatMap(([key, value]) => {
-    const [, family, group, target, setting] = interfaceKeyPattern.exec(dotted(key)) ?? [];
+    const [, family, group, target, setting] = interfaceKeyPattern.exec(toDottedKey(key)) ?? [];
     return target === name ? [`net.${family}.${group}.IFNAME.${setting}=${value}`] : [];
   });
-  const own = (options[sysctlsOption]?.split(",") ?? []).map((sysctl) =>
+  const endpointSysctls = (options[sysctlsOption]?.split(",") ?? []).map((sysctl) =>
     sysctl.replace(endpointSysctlPattern, "net.$1.$2.IFNAME.$3"),
   );
-  return [...inherited, ...own];
+  return [...inherited, ...endpointSysctls];
 }
 
-function dotted(key: string): string {
+function toDottedKey(key: string): string {
   return key.replaceAll("/", ".");
 }

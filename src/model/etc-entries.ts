@@ -2,7 +2,10 @@
 import { failure } from "../lib/errors.ts";
 import type { ContainerSpec } from "./task.ts";
 
-/** Throws if a value would add a line of its own to one of the files, or names a server that cannot be queried. */
+/**
+ * Throws if a value would inject an extra line into one of the files, or names a DNS server that
+ * cannot be queried.
+ */
 export function validateEtcEntries(
   { dns, hosts }: Pick<ContainerSpec, "dns" | "hosts">,
   domainname = "",
@@ -14,11 +17,11 @@ export function validateEtcEntries(
     "DNS option": dns?.options ?? [],
   };
   for (const [field, values] of Object.entries(fields)) {
-    const wrong = values.find((value) => /(?!\t)\p{Cc}/u.test(value));
-    if (wrong === undefined) continue;
+    const invalidValue = values.find((value) => /(?!\t)\p{Cc}/u.test(value));
+    if (invalidValue === undefined) continue;
     throw failure(
       "invalid",
-      `invalid ${field} ${JSON.stringify(wrong)}: it contains a line break or another control character`,
+      `invalid ${field} ${JSON.stringify(invalidValue)}: it contains a line break or another control character`,
     );
   }
   if (/\s/.test(domainname)) {

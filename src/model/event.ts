@@ -1,4 +1,4 @@
-/** One thing that happened, as `docker events` prints it. */
+/** An event, as reported by `docker events`. */
 export interface EngineEvent {
   readonly type:
     | "config"

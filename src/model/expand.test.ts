@@ -1,10 +1,11 @@
-// Goal: templates come out as docker's do, and mistakes are told in its words. Method: tables of texts; what is expected is what dockerd 28 answers.
+// Checks that templates expand as in Docker and that errors use Docker's messages. The expected
+// values come from dockerd 28.
 import { expect, test } from "vitest";
-import { type ExpandedTask, expandContainerSpec, expandFile, expandHostname } from "./expand.ts";
+import { expandContainerSpec, expandFile, expandHostname, type TemplateTask } from "./expand.ts";
 import { aMount, aServiceSpec, aTaskSpec } from "./testing/rows.ts";
 import { validateServiceSpec } from "./validate.ts";
 
-const task: ExpandedTask = {
+const task: TemplateTask = {
   id: "t1",
   serviceId: "s1",
   serviceName: "web",
@@ -27,16 +28,16 @@ test.each([
   ['{{if eq .Task.Slot "3"}}third{{else}}other{{end}}', "third"],
   ['{{.Task.Slot | printf "%s-%s" .Service.Name}}', "web-3"],
   ["{{/* nothing */}}x", "x"],
-])("%s is %s", (template, text) => {
+])("%s expands to %s", (template, text) => {
   expect(expandHostname({ hostname: template }, task, node)).toBe(text);
 });
 
-test("a task whose host name cannot be expanded has none for others", () => {
+test("a host name that cannot be expanded is empty for the task's peers", () => {
   expect(expandHostname({ hostname: "{{.Service.Labels.gone}}" }, task, node)).toBe("");
   expect(expandHostname({ hostname: null }, task, node)).toBe("");
 });
 
-test("slots of a job are counted from 0", () => {
+test("job slots are numbered from 0", () => {
   const hostname = "{{.Task.Slot}} {{.Task.Name}}";
   const first = { ...task, slot: 1, jobIteration: 2 };
   expect(expandHostname({ hostname }, first, node)).toBe("0 web.0.t1");
@@ -47,7 +48,7 @@ test("a global service's slot is its node", () => {
   expect(expandHostname({ hostname }, { ...task, slot: 0 }, node)).toBe("n1 web.n1.t1");
 });
 
-test("env values, and of mounts source, target, labels and driver options, are expanded", () => {
+test("expands env values and the source, target, labels and driver options of mounts", () => {
   const name = "{{.Service.Name}}";
   const volume = {
     noCopy: false,
@@ -91,13 +92,13 @@ test.each([
   ["{{if .Task}}", "unexpected EOF"],
   ["{{end}}", "unexpected {{end}}"],
   ['{{"\\q"}}', "invalid syntax"],
-])("a service with the host name %j is refused: %s", (hostname, words) => {
+])("a service with the host name %j is rejected: %s", (hostname, words) => {
   const spec = aServiceSpec("web", { task: aTaskSpec({ container: { ...container, hostname } }) });
   expect(() => validateServiceSpec(spec)).toThrow("desc = expanding hostname failed: template: ");
   expect(() => validateServiceSpec(spec)).toThrow(words);
 });
 
-test("what a template comes to is checked, and not its text", () => {
+test("validation applies to the expanded value, not to the template text", () => {
   const withHostname = (hostname: string) =>
     aServiceSpec("web", { task: aTaskSpec({ container: { ...container, hostname } }) });
   expect(() => validateServiceSpec(withHostname("{{.Service.Name}}-{{.Task.Slot}}"))).not.toThrow();
@@ -106,7 +107,7 @@ test("what a template comes to is checked, and not its text", () => {
   );
 });
 
-test("a secret or config can read others by their targets, and the environment", () => {
+test("a secret or config template can read other secrets and configs by target, and environment variables", () => {
   const functions = {
     secret: (target: string) => `secret of ${target}`,
     config: (target: string) => `config of ${target}`,

@@ -1,4 +1,7 @@
-/** Templates in a service's spec, expanded for each task: what docker documents for env, hostname, mounts, secrets and configs (swarmkit template/). */
+/**
+ * Expands the templates in a service spec for each task. As in Docker, env, hostname, mounts,
+ * secrets and configs can be templates (swarmkit template/).
+ */
 
 import { abbreviate } from "../lib/abbreviate.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
@@ -8,33 +11,41 @@ import { goFunctions } from "../lib/go-values.ts";
 import type { ServiceSpec } from "./service.ts";
 import { type ContainerSpec, type Mount, placeText, type Task, taskName } from "./task.ts";
 
-/** Longest template of a host name, in characters. The leader expands it for every task. */
+/**
+ * Maximum length of a host name template, in characters. It is small because the leader expands it
+ * for every task.
+ */
 export const hostnameTemplateLengthMax = 1_024;
 /** The share of the template limits that a host name may use. */
 const hostnameBudgetShare = 1 / 250;
 
-/** The part of a task that templates may name. */
-export type ExpandedTask = Pick<
+/** The task fields that templates can reference. */
+export type TemplateTask = Pick<
   Task,
   "id" | "serviceId" | "serviceName" | "serviceLabels" | "slot" | "nodeId" | "jobIteration"
 >;
 /** The node that a task runs on, as templates see it. */
-export interface ExpandedNode {
+export interface TemplateNode {
   readonly hostname: string;
   readonly os: string;
   readonly architecture: string;
 }
 
-/** The container's spec with every template expanded. Throws ShoalError("invalid") in docker's words: "expanding hostname failed: …". */
+/**
+ * Returns the container spec with all templates expanded. Throws ShoalError("invalid") with
+ * Docker's message, such as "expanding hostname failed: …".
+ */
 export function expandContainerSpec(
   spec: ContainerSpec,
-  task: ExpandedTask,
-  node: ExpandedNode,
+  task: TemplateTask,
+  node: TemplateNode,
 ): ContainerSpec {
-  const values = valuesOf(task, node);
+  const values = templateValues(task, node);
   const budget = templateBudget();
-  const expand = (what: string, text: string, detail = "") =>
-    text.includes("{{") ? compileTemplate(text, dialectOf(what, {}, budget, detail))(values) : text;
+  const expand = (subject: string, text: string, detail = "") =>
+    text.includes("{{")
+      ? compileTemplate(text, createDialect(subject, {}, budget, detail))(values)
+      : text;
   return {
     ...spec,
     env: spec.env.map((entry) => {
@@ -42,64 +53,87 @@ export function expandContainerSpec(
       const value = expand("env", entry.slice(valueAt), `expanding env ${quoted(entry)}: `);
       return entry.slice(0, valueAt) + value;
     }),
-    hostname: spec.hostname === null ? null : expandedHostname(spec.hostname, task, node),
+    hostname: spec.hostname === null ? null : expandHostnameOrThrow(spec.hostname, task, node),
     mounts: spec.mounts.map((mount) =>
       expandMount(mount, (part, text) => expand("mounts", text, `expanding ${part}: `)),
     ),
   };
 }
 
-/** The container's host name alone, for its peers on other nodes. Empty: none of its own, or one that its node refuses. */
+/**
+ * Expands only the host name, which peers on other nodes need. Returns an empty string if the host
+ * name is unset or cannot be expanded.
+ */
 export function expandHostname(
   spec: Pick<ContainerSpec, "hostname">,
-  task: ExpandedTask,
-  node: ExpandedNode,
+  task: TemplateTask,
+  node: TemplateNode,
 ): string {
   try {
-    return expandedHostname(spec.hostname ?? "", task, node);
+    return expandHostnameOrThrow(spec.hostname ?? "", task, node);
   } catch (error) {
     if (error instanceof ShoalError) return "";
     throw error;
   }
 }
 
-function expandedHostname(text: string, task: ExpandedTask, node: ExpandedNode): string {
+function expandHostnameOrThrow(text: string, task: TemplateTask, node: TemplateNode): string {
   if (!text.includes("{{")) return text;
-  const dialect = dialectOf("hostname", {}, templateBudget(hostnameBudgetShare));
+  const dialect = createDialect("hostname", {}, templateBudget(hostnameBudgetShare));
   if (text.length > hostnameTemplateLengthMax) {
     throw dialect.createError(`the template has more than ${hostnameTemplateLengthMax} characters`);
   }
-  return compileTemplate(text, dialect)(valuesOf(task, node));
+  return compileTemplate(text, dialect)(templateValues(task, node));
 }
 
-/** Functions that only templates in secrets and configs have; the first two take the name of a target file. */
+/**
+ * Functions that are available only in secret and config templates. `secret` and `config` take the
+ * name of a target file.
+ */
 export interface FileFunctions {
   readonly secret: (target: string) => string;
   readonly config: (target: string) => string;
   readonly env: (name: string) => string;
 }
 
-/** Expands a secret or config that is a template. `what` names it in errors, and a task's files share `budget`. */
+/**
+ * Expands a templated secret or config. `subject` names it in errors. All files of a task share
+ * `budget`.
+ */
 export function expandFile(
-  what: string,
+  subject: string,
   content: string,
-  task: ExpandedTask,
-  node: ExpandedNode,
+  task: TemplateTask,
+  node: TemplateNode,
   functions: FileFunctions,
   budget: TemplateBudget = templateBudget(),
 ): string {
   if (!content.includes("{{")) return content;
-  return compileTemplate(content, dialectOf(what, named(functions), budget))(valuesOf(task, node));
+  return compileTemplate(
+    content,
+    createDialect(subject, toTemplateFunctions(functions), budget),
+  )(templateValues(task, node));
 }
 
-/** Refuses content that is no template. What it names is known only in a task. */
-export function checkFileTemplate(what: string, content: string): void {
-  const nothing = () => "";
-  const functions = named({ secret: nothing, config: nothing, env: nothing });
-  compileTemplate(content, dialectOf(what, functions, templateBudget()));
+/**
+ * Throws if the content is not a valid template. Only the syntax is checked, because references are
+ * resolved for each task.
+ */
+export function checkFileTemplate(subject: string, content: string): void {
+  const returnEmpty = () => "";
+  const functions = toTemplateFunctions({
+    secret: returnEmpty,
+    config: returnEmpty,
+    env: returnEmpty,
+  });
+  compileTemplate(content, createDialect(subject, functions, templateBudget()));
 }
 
-function named({ secret, config, env }: FileFunctions): Readonly<Record<string, TemplateFunction>> {
+function toTemplateFunctions({
+  secret,
+  config,
+  env,
+}: FileFunctions): Readonly<Record<string, TemplateFunction>> {
   return {
     secret: (target) => secret(String(target)),
     config: (target) => config(String(target)),
@@ -107,9 +141,12 @@ function named({ secret, config, env }: FileFunctions): Readonly<Record<string, 
   };
 }
 
-/** A service's container as one of its tasks would have it, to be checked before there is any. Throws as expandContainerSpec. */
+/**
+ * Expands a service's container spec for a sample task, so that it can be validated before any task
+ * exists. Throws like `expandContainerSpec`.
+ */
 export function sampleContainerSpec({ name, labels, task }: ServiceSpec): ContainerSpec {
-  const sample: ExpandedTask = {
+  const sample: TemplateTask = {
     id: "taskid",
     serviceId: "serviceid",
     serviceName: name,
@@ -145,13 +182,16 @@ function expandMount(mount: Mount, expand: (part: string, text: string) => strin
   };
 }
 
-/** Labels are a map, where any key may be asked for; everything else has its fixed fields. */
-function valuesOf(task: ExpandedTask, node: ExpandedNode): object {
+/**
+ * Builds the values that templates can read. Labels are a map with arbitrary keys. Everything else
+ * has fixed fields.
+ */
+function templateValues(task: TemplateTask, node: TemplateNode): object {
   return {
     Service: {
       ID: task.serviceId,
       Name: task.serviceName,
-      Labels: labelMapOf(task.serviceLabels),
+      Labels: cachedLabelMap(task.serviceLabels),
     },
     Node: {
       ID: task.nodeId ?? "",
@@ -169,7 +209,7 @@ function valuesOf(task: ExpandedTask, node: ExpandedNode): object {
 /** A task may have many templated files, and a service many tasks; the map of their labels is built once. */
 const labelMaps = new WeakMap<object, ReadonlyMap<string, string>>();
 
-function labelMapOf(labels: ExpandedTask["serviceLabels"]): ReadonlyMap<string, string> {
+function cachedLabelMap(labels: TemplateTask["serviceLabels"]): ReadonlyMap<string, string> {
   const map = labelMaps.get(labels) ?? new Map(Object.entries(labels));
   labelMaps.set(labels, map);
   return map;
@@ -179,9 +219,12 @@ function quoted(text: string): string {
   return JSON.stringify(abbreviate(text));
 }
 
-/** `detail` is what docker says of the place in `what` that is wrong, before the reason. */
-function dialectOf(
-  what: string,
+/**
+ * `detail` is Docker's description of the invalid part of `subject`. It precedes the reason in
+ * error messages.
+ */
+function createDialect(
+  subject: string,
   functions: Readonly<Record<string, TemplateFunction>>,
   budget: TemplateBudget,
   detail = "",
@@ -189,13 +232,13 @@ function dialectOf(
   return {
     name: "expansion",
     functions: { ...goFunctions, ...functions },
-    getField: fieldOf,
+    getField: getField,
     budget,
-    createError: (why) => failure("invalid", `expanding ${what} failed: ${detail}${why}`),
+    createError: (reason) => failure("invalid", `expanding ${subject} failed: ${detail}${reason}`),
   };
 }
 
-function fieldOf(value: unknown, name: string): unknown {
+function getField(value: unknown, name: string): unknown {
   if (value instanceof Map) {
     const found: unknown = value.get(name);
     if (found !== undefined) return found;
@@ -204,18 +247,19 @@ function fieldOf(value: unknown, name: string): unknown {
   if (typeof value === "object" && value !== null && Object.hasOwn(value, name)) {
     return (value as Readonly<Record<string, unknown>>)[name];
   }
-  const type = typeof value === "object" ? goTypeOf(value) : typeof value;
+  const type = typeof value === "object" ? goTypeName(value) : typeof value;
   throw new TemplateError(`can't evaluate field ${name} in type ${type}`);
 }
 
-/** Go's name of the type, which docker's messages have. */
-function goTypeOf(value: object | null): string {
+/** Returns the Go type name that appears in Docker's error messages. */
+function goTypeName(value: object | null): string {
   const fields = Object.keys(value ?? {});
   if (fields.includes("Service")) return "*template.Context";
   if (fields.includes("OS")) return "template.Platform";
-  const last = { Labels: "map[string]string", Platform: "template.Platform" } as const;
-  const typed = fields.map(
-    (name) => `${name} ${name in last ? last[name as keyof typeof last] : "string"}`,
+  const nonStringTypes = { Labels: "map[string]string", Platform: "template.Platform" } as const;
+  const declarations = fields.map(
+    (name) =>
+      `${name} ${name in nonStringTypes ? nonStringTypes[name as keyof typeof nonStringTypes] : "string"}`,
   );
-  return `struct { ${typed.join("; ")} }`;
+  return `struct { ${declarations.join("; ")} }`;
 }

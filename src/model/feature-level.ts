@@ -1,6 +1,6 @@
 /**
- * Feature levels say what the code of a node supports. They let new tables, messages and labels
- * roll out safely while a swarm runs several releases.
+ * A feature level identifies the features that a node's release supports. Levels let new tables,
+ * messages and labels roll out safely while a swarm runs several releases.
  */
 import type { Node, NodeDescription } from "./node.ts";
 
@@ -10,7 +10,10 @@ export const featureLevels = {
   initial: 1,
   /** Commit 1740eea: secrets, configs, the registry, root rotation, encrypted networks and labels. */
   secrets: 2,
-  /** Silent nodes are given up in stages, and tasks stay with their volumes. */
+  /**
+   * Failover from silent nodes happens in stages, and tasks stay on the node that has their
+   * volumes.
+   */
   stagedFailover: 3,
   /** The MTU of an overlay network can change while containers are connected to it. */
   liveMtu: 4,
@@ -24,9 +27,9 @@ export const currentLevel: FeatureLevel = featureLevels.liveMtu;
 export function describedLevel(description: NodeDescription): number {
   if (description.featureLevel !== undefined) return description.featureLevel;
   // The first two releases report no level. Only the second one reports these fields.
-  const isSecond =
+  const isSecondRelease =
     description.certificate !== undefined || description.encryptionProblem !== undefined;
-  return isSecond ? featureLevels.secrets : featureLevels.initial;
+  return isSecondRelease ? featureLevels.secrets : featureLevels.initial;
 }
 
 /** Returns true if the node has reported this level or a higher one. */

@@ -1,4 +1,7 @@
-/** Paths of /proc and /sys that docker hides from containers, or lets them only read (moby oci/defaults.go). */
+/**
+ * The paths in /proc and /sys that Docker masks or makes read-only in containers (moby
+ * oci/defaults.go).
+ */
 import type { HostConfig } from "./host-config.ts";
 
 export interface HiddenPaths {
@@ -6,7 +9,7 @@ export interface HiddenPaths {
   readonly readonly: readonly string[];
 }
 
-const usual: HiddenPaths = {
+const defaultPaths: HiddenPaths = {
   masked: [
     "/proc/asound",
     "/proc/acpi",
@@ -24,16 +27,19 @@ const usual: HiddenPaths = {
   readonly: ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"],
 };
 
-/** Those of a container with these options; a privileged one has none unless it names them. `heatPaths`: files of this machine that tell its processors' heat. */
-export function hiddenPathsOf(
+/**
+ * Returns the masked and read-only paths of a container. A privileged container has none unless it
+ * lists them. `thermalPaths` are the host's files that expose CPU thermal data.
+ */
+export function resolveHiddenPaths(
   host: Pick<HostConfig, "privileged" | "maskedPaths" | "readonlyPaths"> | undefined,
-  heatPaths: readonly string[],
+  thermalPaths: readonly string[],
 ): HiddenPaths {
-  const own = host?.privileged
+  const defaults = host?.privileged
     ? { masked: [], readonly: [] }
-    : { ...usual, masked: [...usual.masked, ...heatPaths] };
+    : { ...defaultPaths, masked: [...defaultPaths.masked, ...thermalPaths] };
   return {
-    masked: host?.maskedPaths ?? own.masked,
-    readonly: host?.readonlyPaths ?? own.readonly,
+    masked: host?.maskedPaths ?? defaults.masked,
+    readonly: host?.readonlyPaths ?? defaults.readonly,
   };
 }

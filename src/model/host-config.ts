@@ -1,33 +1,36 @@
-/** Options that only a container of a user has (`docker run`); a service's task has none of them. Docker's HostConfig, without what ContainerSpec holds. */
+/**
+ * Options that only standalone containers (`docker run`) have, not service tasks. This is Docker's
+ * HostConfig without the fields that ContainerSpec holds.
+ */
 import type { PublishedPort } from "./port.ts";
 
 export interface ContainerRestart {
   readonly name: "no" | "always" | "unless-stopped" | "on-failure";
-  /** With `on-failure`: starts in a row after failures; 0: no limit. */
+  /** The maximum number of consecutive restarts with `on-failure`. 0 means no limit. */
   readonly maximumRetryCount: number;
 }
-/** A network as a container asks for it. */
+/** A container's requested connection to a network. */
 export interface EndpointConfig {
-  /** Id of the network; empty until the network that `networkName` names has been found. */
+  /** The network ID. It is empty until `networkName` has been resolved. */
   readonly networkId: string;
   readonly networkName: string;
-  /** Names that answer on this network beside the container's own. */
+  /** Additional DNS names of the container on this network. */
   readonly aliases: readonly string[];
-  /** Fixed address; null: a free one each time that it starts. */
+  /** The static IPv4 address. If null, a free address is allocated on each start. */
   readonly address: string | null;
-  /** Fixed IPv6 address. Absent: the one that goes with its IPv4 address. */
+  /** The static IPv6 address. If absent, the address is derived from the IPv4 address. */
   readonly ipv6Address?: string;
-  /** Further addresses of its interface, from 169.254.0.0/16. Absent: none. */
+  /** Additional link-local addresses of the interface, from 169.254.0.0/16. */
   readonly linkLocal?: readonly string[];
   readonly mac: string | null;
-  /** `CONTAINER:ALIAS`. */
+  /** Links in the form `CONTAINER:ALIAS`. */
   readonly links: readonly string[];
   readonly driverOptions: Readonly<Record<string, string>>;
-  /** The way out leads through the network with the highest one. Absent: 0. */
+  /** The network with the highest priority provides the default route. Defaults to 0. */
   readonly gatewayPriority?: number;
 }
 
-/** Endpoints in the order of their priorities; those with the same one stay as they are. */
+/** Sorts endpoints by descending gateway priority. The sort is stable. */
 export function byGatewayPriority(endpoints: readonly EndpointConfig[]): readonly EndpointConfig[] {
   return endpoints.toSorted(({ gatewayPriority: a = 0 }, { gatewayPriority: b = 0 }) => b - a);
 }
@@ -41,11 +44,11 @@ export function inGatewayOrder(
   return byGatewayPriority(byName.toSorted((a, b) => Number(isLocal(b)) - Number(isLocal(a))));
 }
 
-/** A device of the node in the container. */
+/** A host device that is mapped into the container. */
 export interface DeviceMapping {
   readonly pathOnHost: string;
   readonly pathInContainer: string;
-  /** Letters of `rwm`. */
+  /** Any combination of `r` (read), `w` (write) and `m` (mknod). */
   readonly permissions: string;
 }
 /** A limit for one block device. */
@@ -53,21 +56,24 @@ export interface DeviceLimit {
   readonly path: string;
   readonly value: number;
 }
-/** GPUs and the like, as `--gpus` and `--device nvidia.com/gpu=all` ask for them. */
+/** A request for GPUs or similar devices, from `--gpus` or `--device nvidia.com/gpu=all`. */
 export interface DeviceRequest {
   readonly driver: string;
-  /** -1: all. */
+  /** The number of devices, or -1 for all. */
   readonly count: number;
   readonly deviceIds: readonly string[];
   readonly capabilities: readonly (readonly string[])[];
   readonly options: Readonly<Record<string, string>>;
 }
-/** Limits beyond Limits of resources.ts. Sizes in bytes, times in microseconds; 0 and empty: none. */
+/**
+ * Resource limits in addition to `Limits` in resources.ts. Sizes are in bytes and times in
+ * microseconds. Zero or empty means unset.
+ */
 export interface HostResources {
   readonly memoryReservationBytes: number;
-  /** Memory and swap together; -1: no limit; 0: twice the memory. */
+  /** The limit for memory plus swap. -1 means no limit, and 0 means twice the memory limit. */
   readonly memorySwapBytes: number;
-  /** Null: the kernel's. */
+  /** If null, the kernel's default applies. */
   readonly memorySwappiness: number | null;
   readonly oomKillDisable: boolean;
   readonly cpuShares: number;
@@ -86,63 +92,69 @@ export interface HostResources {
 }
 export interface HostConfig {
   readonly restart: ContainerRestart;
-  /** Removed once it has ended. */
+  /** Whether the container is removed when it exits. */
   readonly autoRemove: boolean;
   readonly privileged: boolean;
-  /** As asked for: `bridge`, `host`, `none`, `container:ID` or a network. */
+  /** The requested mode: `bridge`, `host`, `none`, `container:ID` or a network. */
   readonly networkMode: string;
-  /** Empty unless it has network namespace `host`, `none` or another container's. In the order of its interfaces. */
+  /**
+   * The endpoints in interface order. The list is empty in the network modes `host`, `none` and
+   * `container:ID`.
+   */
   readonly endpoints: readonly EndpointConfig[];
-  /** Empty: its own; `host`; `container:ID`. */
+  /** `host`, `container:ID`, or empty for a private namespace. */
   readonly pidMode: string;
-  /** Empty or `private`: its own; `host`; `shareable`; `none`; `container:ID`. */
+  /** `host`, `shareable`, `none`, `container:ID` or `private`. Empty means `private`. */
   readonly ipcMode: string;
-  /** Empty: its own; `host`. */
+  /** `host`, or empty for a private namespace. */
   readonly utsMode: string;
-  /** Empty or `private`: its own; `host`. */
+  /** `host` or `private`. Empty means `private`. */
   readonly cgroupnsMode: string;
   /** Empty, or `host`. */
   readonly usernsMode: string;
-  /** Ports that are asked for; `published` 0: a free one each time that it starts. */
+  /** The requested ports. If `published` is 0, a free port is allocated on each start. */
   readonly ports: readonly PublishedPort[];
-  /** Every exposed port gets a free one. */
+  /** Whether every exposed port is published on a free host port. */
   readonly publishAll: boolean;
-  /** `80/tcp`, of the image and of the request. */
+  /** The exposed ports from the image and the request, such as `80/tcp`. */
   readonly exposedPorts: readonly string[];
-  /** As written: `SOURCE:TARGET:OPTIONS`; what they mean is in the spec's mounts. */
+  /** The original `SOURCE:TARGET:OPTIONS` strings. The parsed form is in the spec's mounts. */
   readonly binds: readonly string[];
-  /** `CONTAINER` or `CONTAINER:ro`. */
+  /** Entries of the form `CONTAINER` or `CONTAINER:ro`. */
   readonly volumesFrom: readonly string[];
   readonly volumeDriver: string;
   readonly resources: HostResources;
   readonly devices: readonly DeviceMapping[];
-  /** `c 42:* rmw`. */
+  /** Rules such as `c 42:* rmw`. */
   readonly deviceCgroupRules: readonly string[];
   readonly deviceRequests: readonly DeviceRequest[];
-  /** Size of /dev/shm in bytes; 0: docker's 64 MiB. */
+  /** The size of /dev/shm in bytes. 0 selects Docker's default of 64 MiB. */
   readonly shmBytes: number;
-  /** Empty: the daemon's. */
+  /** If empty, the daemon's default applies. */
   readonly cgroupParent: string;
-  /** As written; what they mean is in the spec (seccomp, noNewPrivileges) and in maskedPaths. */
+  /**
+   * The original strings. The parsed form is in the spec (seccomp, noNewPrivileges) and in
+   * `maskedPaths`.
+   */
   readonly securityOptions: readonly string[];
-  /** Null: docker's. */
+  /** If null, Docker's default paths apply. */
   readonly maskedPaths: readonly string[] | null;
   readonly readonlyPaths: readonly string[] | null;
   readonly runtime: string;
   readonly domainname: string;
   readonly annotations: Readonly<Record<string, string>>;
   readonly storageOptions: Readonly<Record<string, string>>;
-  /** The streams that its first client has, as `docker inspect` shows them. */
+  /** The streams that the first client attaches to, as shown by `docker inspect`. */
   readonly attachStdin: boolean;
   readonly attachStdout: boolean;
   readonly attachStderr: boolean;
-  /** Its stdin ends with the first client's. */
+  /** Whether the container's stdin is closed when the first client closes its stdin. */
   readonly stdinOnce: boolean;
-  /** Of its terminal when it starts, in characters; absent: the kernel's. */
+  /** The initial terminal size, in characters. If absent, the kernel's default applies. */
   readonly terminalSize?: { readonly rows: number; readonly columns: number };
 }
 
-/** The options of `docker run` without any. */
+/** The host config of `docker run` without any options. */
 export const plainHostConfig: HostConfig = {
   restart: { name: "no", maximumRetryCount: 0 },
   autoRemove: false,

@@ -1,18 +1,24 @@
-/** A manifest in the registries of a swarm's managers: its tags, and the nodes that have all of its image. */
+/**
+ * An image manifest in the swarm's built-in registry, with its tags and the nodes that store the
+ * complete image.
+ */
 import type { Stored } from "./stored.ts";
 
 export interface HostedManifest extends Stored {
-  /** `team/app`, without a registry's address. */
+  /** The repository name without a registry address, such as `team/app`. */
   readonly repository: string;
-  /** `sha256:` and 64 hex digits. */
+  /** `sha256:` followed by 64 hex digits. */
   readonly digest: string;
-  /** Each tag of a repository stands for one manifest. */
+  /** Within a repository, each tag refers to exactly one manifest. */
   readonly tags: readonly string[];
-  /** Ids of nodes, the one that it was pushed to first. */
+  /** The IDs of the nodes that store the image, starting with the node that received the push. */
   readonly nodes: readonly string[];
 }
 
-/** The id of a manifest's row: who pushes the same one again finds it. */
+/**
+ * Returns the ID of a manifest's row. The ID is deterministic, so pushing the same manifest again
+ * finds the existing row.
+ */
 export function hostedManifestId(repository: string, digest: string): string {
   return `${repository}@${digest}`;
 }

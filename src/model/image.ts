@@ -1,9 +1,9 @@
-/** A container image as this node has it. */
+/** Types for the container images that are stored on this node. */
 import type { InstantMs } from "../lib/clock.ts";
 import type { Labels } from "./stored.ts";
 import type { HealthConfig } from "./task.ts";
 
-/** The part of an OCI image config that running needs (image-spec config.md). */
+/** The part of an OCI image config that is needed to run a container (image-spec config.md). */
 export interface ImageConfig {
   readonly env: readonly string[];
   readonly entrypoint: readonly string[];
@@ -14,23 +14,26 @@ export interface ImageConfig {
   readonly stopSignal: string | null;
   readonly exposedPorts: readonly string[];
   readonly volumes: readonly string[];
-  /** Null: the image says nothing of it. */
+  /** Null if the image does not define a health check. */
   readonly health: HealthConfig | null;
-  /** The shell that runs commands given as text; empty: `/bin/sh -c`. */
+  /** The shell for commands in shell form. Empty means `/bin/sh -c`. */
   readonly shell: readonly string[];
-  /** Instructions for images that are built on this one. */
+  /** The ONBUILD instructions, which run when this image is used as a base image. */
   readonly onBuild: readonly string[];
-  /** Windows only; kept, so that the configuration stays what it was. */
+  /** Only used on Windows. It is stored so that the config is preserved unchanged. */
   readonly argsEscaped: boolean;
 }
 export interface Image {
-  /** sha256:… of the config blob. */
+  /** The digest of the config blob, in the form `sha256:…`. */
   readonly id: string;
-  /** `name:tag`, familiar form (busybox:latest). */
+  /** The tags in short form, such as `busybox:latest`. */
   readonly tags: readonly string[];
-  /** `name@sha256:…` of manifests it was known by. */
+  /** The known manifest references of the image, in the form `name@sha256:…`. */
   readonly digests: readonly string[];
-  /** The entries of `digests` that came from an archive or another node, and not from a registry. Absent: none. */
+  /**
+   * The entries of `digests` that came from an archive or another node instead of a registry, if
+   * any.
+   */
   readonly localDigests?: readonly string[];
   readonly createdAt: InstantMs | null;
   readonly author: string;
@@ -38,9 +41,9 @@ export interface Image {
   readonly os: string;
   readonly architecture: string;
   readonly variant: string;
-  /** Unpacked bytes of all layers. */
+  /** The total uncompressed size of all layers. */
   readonly sizeBytes: number;
-  /** Digests of the uncompressed layer tars, lowest first. */
+  /** The digests of the uncompressed layer archives, starting with the base layer. */
   readonly diffIds: readonly string[];
   readonly config: ImageConfig;
   readonly history: readonly {
@@ -49,46 +52,49 @@ export interface Image {
     readonly comment: string;
     readonly emptyLayer: boolean;
   }[];
-  /** Id of the image that it was made from on this node. Absent: it came from elsewhere. */
+  /** The ID of the parent image. It is only set for an image that was created on this node. */
   readonly parentId?: string;
-  /** The container that was committed, with its image's name. Absent: it is no commit. */
+  /**
+   * The committed container and the name of its image. It is only set for an image that a commit
+   * created.
+   */
   readonly container?: { readonly id: string; readonly image: string };
-  /** Steps of its build, for builds on other nodes. */
+  /** The steps that built the image, which builds on other nodes can use as a cache. */
   readonly buildSteps?: readonly SharedStep[];
 }
-/** A step of a build that need not be done again where its layer is. */
+/** A build step that can be skipped on any node that has its layer. */
 export interface SharedStep {
-  /** Stands for all that the step depended on. */
+  /** The cache key, which covers all inputs of the step. */
   readonly key: string;
-  /** Null: it changed no file. */
+  /** Null if the step did not change any file. */
   readonly diffId: string | null;
   readonly createdAt: InstantMs;
   readonly description: string;
 }
-/** The comment of images without name that hold the layers of a build's steps for later builds. */
+/** The comment that marks untagged images whose layers serve as the build cache. */
 export const buildCacheComment = "shoal.build-cache";
 
-/** Whether an image is only there for later builds, and none of its own to a user. */
+/** Returns whether an image exists only as build cache. */
 export function isBuildCache({ tags, comment }: Pick<Image, "tags" | "comment">): boolean {
   return tags.length === 0 && comment === buildCacheComment;
 }
 
 /** A line of `docker history`. */
 export interface ImageStep {
-  /** Of the image that the step made; null when it is not here. */
+  /** The ID of the image that the step created. Null if that image is not on this node. */
   readonly id: string | null;
   readonly tags: readonly string[];
   readonly createdAt: InstantMs | null;
   readonly createdBy: string;
   readonly comment: string;
-  /** Bytes that its layer added. */
+  /** The size of the layer that the step added. */
   readonly sizeBytes: number;
 }
-/** How an image stands to the others on its node. */
+/** How other images and containers on the node use an image. */
 export interface ImageUsage {
-  /** Bytes of its layers that other images have, too. */
+  /** The size of the layers that are shared with other images. */
   readonly sharedBytes: number;
   readonly containers: number;
-  /** Images that were made from it here. */
+  /** The number of child images on this node. */
   readonly children: number;
 }

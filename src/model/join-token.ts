@@ -1,29 +1,32 @@
-/** Join tokens beside the two that docker knows: each with an end, a number of uses, and what the node becomes. */
+/**
+ * Additional join tokens, beyond Docker's worker and manager tokens. Each can have an expiry time,
+ * a usage limit and settings for the joining node.
+ */
 import type { InstantMs } from "../lib/clock.ts";
 import type { Availability, NodeRole } from "./node.ts";
 import type { Labels } from "./stored.ts";
 
 export interface JoinTokenSpec {
   readonly role: NodeRole;
-  /** Null: it has no end. */
+  /** Null if the token never expires. */
   readonly expiresAt: InstantMs | null;
-  /** Null: any number of nodes. */
+  /** Null if any number of nodes can use the token. */
   readonly usesMax: number | null;
-  /** Labels of the nodes that join with it. */
+  /** The labels that are set on nodes that join with the token. */
   readonly labels: Labels;
-  /** Null: as the joining node wishes. */
+  /** If null, the joining node chooses its availability. */
   readonly availability: Availability | null;
 }
 export interface JoinToken extends JoinTokenSpec {
   readonly id: string;
   readonly token: string;
   readonly createdAt: InstantMs;
-  /** Nodes that joined with it. */
+  /** The number of nodes that have joined with the token. */
   readonly uses: number;
 }
 
-/** Why nobody can join with the token any more; null: somebody can. */
-export function endOf(token: JoinToken, now: InstantMs): "expired" | "used up" | null {
+/** Returns the reason why the token can no longer be used, or null if it is still valid. */
+export function tokenInvalidReason(token: JoinToken, now: InstantMs): "expired" | "used up" | null {
   if (token.expiresAt !== null && token.expiresAt <= now) return "expired";
   return token.usesMax !== null && token.uses >= token.usesMax ? "used up" : null;
 }

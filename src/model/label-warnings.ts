@@ -3,7 +3,7 @@ import { editDistance } from "../lib/edit-distance.ts";
 import { allLabels, findLabel, type LabelDefinition, type LabelTarget } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
-/** The most warnings for one set of labels. */
+/** The maximum number of warnings for one set of labels. */
 const warningsMax = 20;
 /** Longer keys are truncated, which also limits the cost of finding a similar key. */
 const keyLengthMax = 64;
@@ -13,7 +13,7 @@ export function labelWarnings(target: LabelTarget, labels: Labels): string[] {
   const warnings: string[] = [];
   for (const key in labels) {
     if (key.slice(0, 6).toLowerCase() !== "shoal.") continue;
-    const reason = whyIgnored(target, key, labels);
+    const reason = findIgnoreReason(target, key, labels);
     if (reason === null) continue;
     if (warnings.length === warningsMax) return [...warnings, "more shoal.* labels have no effect"];
     warnings.push(`${target} label ${quoted(key)} has no effect: ${reason}`);
@@ -21,37 +21,40 @@ export function labelWarnings(target: LabelTarget, labels: Labels): string[] {
   return warnings;
 }
 
-function whyIgnored(target: LabelTarget, key: string, labels: Labels): string | null {
-  const known = findLabel(key);
-  if (known === undefined) {
+function findIgnoreReason(target: LabelTarget, key: string, labels: Labels): string | null {
+  const definition = findLabel(key);
+  if (definition === undefined) {
     const nearest = nearestLabel(key);
-    const place = nearest.targets.includes(target) ? "" : ` ${placeOf(nearest, target)}`;
-    return `Shoal does not know it; the most similar label is "${nearest.key}"${place}`;
+    const targetHint = nearest.targets.includes(target)
+      ? ""
+      : ` ${describeTargets(nearest, target)}`;
+    return `Shoal does not know it; the most similar label is "${nearest.key}"${targetHint}`;
   }
-  if (known.isInternal === true) return null;
-  if (!known.targets.includes(target)) return `set it ${placeOf(known, target)}`;
-  if (!known.spellings.includes(key)) return null;
-  const used = known.spellings.find((spelling) => labels[spelling] !== undefined) ?? key;
+  if (definition.isInternal === true) return null;
+  if (!definition.targets.includes(target)) return `set it ${describeTargets(definition, target)}`;
+  if (!definition.spellings.includes(key)) return null;
+  const used = definition.spellings.find((spelling) => labels[spelling] !== undefined) ?? key;
   return labels[used] === labels[key] ? null : `"${used}" overrides it`;
 }
 
-function placeOf({ targets }: LabelDefinition, given: LabelTarget): string {
-  if (given === "container" && targets.includes("service")) {
+function describeTargets({ targets }: LabelDefinition, actualTarget: LabelTarget): string {
+  if (actualTarget === "container" && targets.includes("service")) {
     return "on a service (service create --label, or deploy.labels in a stack file)";
   }
-  return `on ${targets.map((one) => (one === "swarm" ? "the swarm" : `a ${one}`)).join(" or ")}`;
+  return `on ${targets.map((candidate) => (candidate === "swarm" ? "the swarm" : `a ${candidate}`)).join(" or ")}`;
 }
 
 function nearestLabel(key: string): LabelDefinition {
-  const given = normalized(key.slice(0, keyLengthMax));
+  const input = normalized(key.slice(0, keyLengthMax));
   const scored = allLabels
     .filter(({ isInternal }) => isInternal !== true)
     .map((definition) => {
       const known = normalized(definition.key);
-      // A key that stops early, such as shoal.restart, means the label that it begins.
-      return { definition, distance: known.startsWith(given) ? 0 : editDistance(given, known) };
+      // A truncated key, such as shoal.restart, matches the label that starts with it.
+      return { definition, distance: known.startsWith(input) ? 0 : editDistance(input, known) };
     });
-  return scored.reduce((best, one) => (one.distance < best.distance ? one : best)).definition;
+  return scored.reduce((best, candidate) => (candidate.distance < best.distance ? candidate : best))
+    .definition;
 }
 
 function normalized(key: string): string {
@@ -60,6 +63,6 @@ function normalized(key: string): string {
 
 /** Warnings are printed on terminals, so control characters are replaced. */
 function quoted(key: string): string {
-  const shown = key.length > keyLengthMax ? `${key.slice(0, keyLengthMax)}...` : key;
-  return `"${shown.replace(/\p{C}/gu, "?")}"`;
+  const truncated = key.length > keyLengthMax ? `${key.slice(0, keyLengthMax)}...` : key;
+  return `"${truncated.replace(/\p{C}/gu, "?")}"`;
 }

@@ -40,7 +40,7 @@ test.each([
   ["service", "shoal.priority", "1001", "expected an integer from -1000 to 1000"],
   ["swarm", "shoal.rebalance", "yes", "expected auto or off"],
   ["config", "shoal.renew", "yes", "expected auto or off"],
-] as const)("the %s label %s=%s is refused", (target, key, value, reason) => {
+] as const)("the %s label %s=%s is rejected", (target, key, value, reason) => {
   expect(() => validateLabelValues(target, { [key]: value })).toThrow(
     `invalid label ${key}=${value}: ${reason}`,
   );
@@ -70,7 +70,7 @@ test.each([
   expect(labelWarnings(target, labels)).toEqual([]);
 });
 
-test("the spelling that loses causes a warning", () => {
+test("an overridden spelling causes a warning", () => {
   expect(labelWarnings("service", { "shoal.depends-on": "a", "shoal.depends_on": "b" })).toEqual([
     'service label "shoal.depends-on" has no effect: "shoal.depends_on" overrides it',
   ]);

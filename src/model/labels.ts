@@ -25,7 +25,7 @@ interface LabelRow<T> {
   readonly parser: parse.LabelParser<NonNullable<T>>;
   /** The value of an absent label. Null means that the code that reads the label decides. */
   readonly fallback: T;
-  /** The level that managers need to act on the label. */
+  /** The feature level that managers need to support the label. */
   readonly level: FeatureLevel;
   /** The key can also be followed by a dot and a port number. */
   readonly hasPortSuffix?: true;
@@ -245,7 +245,7 @@ export function invalidLabel(key: string, text: string, reason: string): ShoalEr
 function label<T>(row: LabelRow<NoInfer<T>>): LabelDefinition<T> {
   const [first = "", ...rest] = row.key.split(/[-_]/);
   const variants = rest.reduce(
-    (starts, word) => starts.flatMap((start) => [`${start}-${word}`, `${start}_${word}`]),
+    (prefixes, word) => prefixes.flatMap((prefix) => [`${prefix}-${word}`, `${prefix}_${word}`]),
     [first],
   );
   return {

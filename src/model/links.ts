@@ -5,11 +5,11 @@ import type { HostConfig } from "./host-config.ts";
 const defaultNetwork = "bridge";
 
 /** Returns the alias of a link that is written as `CONTAINER:ALIAS`. */
-export function aliasOf(link: string): string {
+export function linkAlias(link: string): string {
   return link.slice(link.indexOf(":") + 1);
 }
 
-function targetOf(link: string): string {
+function linkTarget(link: string): string {
   return link.slice(0, link.indexOf(":"));
 }
 
@@ -18,7 +18,7 @@ export function legacyLinks({
   host,
 }: Pick<Container, "host">): readonly { readonly target: string; readonly alias: string }[] {
   const links = host?.endpoints.find(({ networkName }) => networkName === defaultNetwork)?.links;
-  return (links ?? []).map((link) => ({ target: targetOf(link), alias: aliasOf(link) }));
+  return (links ?? []).map((link) => ({ target: linkTarget(link), alias: linkAlias(link) }));
 }
 
 /** Returns the configuration with the target of each legacy link replaced. */
@@ -27,23 +27,25 @@ export function withLinkTargets(host: HostConfig, replace: (target: string) => s
     endpoint.networkName === defaultNetwork
       ? {
           ...endpoint,
-          links: endpoint.links.map((link) => `${replace(targetOf(link))}:${aliasOf(link)}`),
+          links: endpoint.links.map((link) => `${replace(linkTarget(link))}:${linkAlias(link)}`),
         }
       : endpoint,
   );
   return { ...host, endpoints };
 }
 
-/** Returns the names `/PARENT/ALIAS` of every linked container, by its own name. */
+/**
+ * Maps the name of each linked container to its link names, which have the form `/PARENT/ALIAS`.
+ */
 export function linkNames(
   containers: readonly Container[],
 ): ReadonlyMap<string, readonly string[]> {
   const names = new Map<string, string[]>();
   for (const parent of containers) {
     for (const { target, alias } of legacyLinks(parent)) {
-      const known = names.get(target) ?? [];
-      known.push(`/${parent.name}/${alias}`);
-      names.set(target, known);
+      const existing = names.get(target) ?? [];
+      existing.push(`/${parent.name}/${alias}`);
+      names.set(target, existing);
     }
   }
   return names;

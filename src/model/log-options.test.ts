@@ -1,4 +1,7 @@
-/** Goal: docker's log options mean what they mean there, and wrong ones are refused in its words. How: a row for each. */
+/**
+ * Checks that log options behave as in Docker, and that invalid options are rejected with Docker's
+ * messages.
+ */
 import { expect, test } from "vitest";
 import { logDetailsOf, logOptionsOf } from "./log-options.ts";
 
@@ -22,7 +25,7 @@ test.each([
     { name: "local", options: {} },
     { maxSizeBytes: 20_000_000, maxFiles: 5, compress: true },
   ],
-])("log driver %j", (driver, want) => {
+])("parses the log driver %j", (driver, want) => {
   const usual = {
     maxSizeBytes: null,
     maxFiles: 1,
@@ -44,11 +47,11 @@ test.each([
   [{ name: "", options: { "max-buffer-size": "1m" } }, "only supported with 'mode=non-blocking'"],
   [{ name: "", options: { compress: "true" } }, "compress cannot be true"],
   [{ name: "", options: { compress: "maybe" } }, 'strconv.ParseBool: parsing "maybe"'],
-])("log driver %j is refused", (driver, message) => {
+])("rejects the log driver %j", (driver, message) => {
   expect(() => logOptionsOf(driver)).toThrow(message);
 });
 
-test("details are the labels and variables that were asked for, and the tag", () => {
+test("log details contain the requested labels and variables, and the tag", () => {
   const container = {
     id: "a".repeat(64),
     name: "web.1",

@@ -1,5 +1,5 @@
 /** A node while one group is placed: its counts grow with every task it is given. */
-import { claim, without } from "../model/generic-resources.ts";
+import { claimResources, subtractResources } from "../model/generic-resources.ts";
 import type { Node } from "../model/node.ts";
 import { type GenericResource, noResources, type Resources } from "../model/resources.ts";
 import type { NodeView } from "./node-view.ts";
@@ -50,11 +50,11 @@ export function candidateOf(
 
 /** The node with one more task of the group. */
 export function withTask(candidate: Candidate, requirements: TaskRequirements): Candidate {
-  const given = claim(candidate.freeGeneric, requirements.genericReservations) ?? [];
+  const given = claimResources(candidate.freeGeneric, requirements.genericReservations) ?? [];
   return {
     ...candidate,
     given,
-    freeGeneric: without(candidate.freeGeneric, given),
+    freeGeneric: subtractResources(candidate.freeGeneric, given),
     free: {
       nanoCpus: candidate.free.nanoCpus - requirements.reservations.nanoCpus,
       memoryBytes: candidate.free.memoryBytes - requirements.reservations.memoryBytes,

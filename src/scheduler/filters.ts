@@ -2,7 +2,13 @@
 
 import { formatConstraint } from "../model/constraint.ts";
 import { canEncrypt } from "../model/encryption.ts";
-import { claim, countOf, holds, namedIn, without } from "../model/generic-resources.ts";
+import {
+  claimResources,
+  countResources,
+  includesResources,
+  namedReservations,
+  subtractResources,
+} from "../model/generic-resources.ts";
 import type { Candidate } from "./candidate.ts";
 import { firstUnmet, nodeValue } from "./constraint.ts";
 import type { Platform, TaskRequirements } from "./task-requirements.ts";
@@ -32,7 +38,7 @@ const resources: NodeFilter = {
   admits: ({ reservations, genericReservations }, { free, freeGeneric }) =>
     fits(reservations.nanoCpus, free.nanoCpus) &&
     fits(reservations.memoryBytes, free.memoryBytes) &&
-    (genericReservations.length === 0 || claim(freeGeneric, genericReservations) !== null),
+    (genericReservations.length === 0 || claimResources(freeGeneric, genericReservations) !== null),
   explain: (nodeCount) => `insufficient resources on ${nodes(nodeCount)}`,
   refusal: ({ reservations, genericReservations }, { free, freeGeneric }) => {
     const lacking: string[] = [];
@@ -46,14 +52,14 @@ const resources: NodeFilter = {
         `it reserves ${mebibytes(reservations.memoryBytes)} of memory, ${mebibytes(free.memoryBytes)} are free`,
       );
     }
-    const named = namedIn(genericReservations);
+    const named = namedReservations(genericReservations);
     for (const one of named) {
-      if (!holds(freeGeneric, [one]))
+      if (!includesResources(freeGeneric, [one]))
         lacking.push(`it reserves ${one.kind} ${one.name}, which is not free here`);
     }
     for (const { kind, value, name } of genericReservations) {
       if (name !== undefined) continue;
-      const left = Math.max(0, countOf(without(freeGeneric, named), kind));
+      const left = Math.max(0, countResources(subtractResources(freeGeneric, named), kind));
       if (!fits(value, left)) lacking.push(`it reserves ${value} ${kind}, ${left} are free`);
     }
     return lacking.join("; ");

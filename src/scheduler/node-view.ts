@@ -1,6 +1,6 @@
 /** A node as placement sees it: its free resources and its tasks. */
 import { after, type InstantMs } from "../lib/clock.ts";
-import { without } from "../model/generic-resources.ts";
+import { subtractResources } from "../model/generic-resources.ts";
 import type { Node } from "../model/node.ts";
 import { companyOf } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
@@ -92,7 +92,7 @@ export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): N
   return {
     node,
     free: { nanoCpus, memoryBytes },
-    freeGeneric: without(node.description?.genericResources ?? [], taken),
+    freeGeneric: subtractResources(node.description?.genericResources ?? [], taken),
     activeTasks,
     tasksOf,
     services,

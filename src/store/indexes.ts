@@ -1,7 +1,7 @@
 /** The indexes of each table, and which of them are unique. */
 import type { Cluster } from "../model/cluster.ts";
-import { dependenciesOf } from "../model/depends-on.ts";
-import { lacksEndpoint } from "../model/endpoint.ts";
+import { parseDependencies } from "../model/depends-on.ts";
+import { needsEndpointAllocation } from "../model/endpoint.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
@@ -55,13 +55,13 @@ export const tableIndexes: TableIndexes = {
     dependency: {
       unique: null,
       valuesOf: (row: Service) => [
-        ...new Set(dependenciesOf(row.spec.labels).flatMap(({ serviceNames }) => serviceNames)),
+        ...new Set(parseDependencies(row.spec.labels).flatMap(({ serviceNames }) => serviceNames)),
       ],
     },
     // One value, "yes": who gives endpoints must not look at every service.
     "lacks-endpoint": {
       unique: null,
-      valuesOf: (row: Service) => (lacksEndpoint(row) ? ["yes"] : []),
+      valuesOf: (row: Service) => (needsEndpointAllocation(row) ? ["yes"] : []),
     },
     // One value, "yes": asked for by a user, or always by a label.
     rebalances: {

@@ -2,7 +2,7 @@
 import type { ContainerFile } from "../engine/containers/records.ts";
 import { failure } from "../lib/errors.ts";
 import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
-import { type ExpandedNode, expandContainerSpec, expandFile } from "../model/expand.ts";
+import { expandContainerSpec, expandFile, type TemplateNode } from "../model/expand.ts";
 import type { Secret } from "../model/secret.ts";
 import type { FileReference } from "../model/task.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -26,7 +26,7 @@ const directories: Readonly<Record<FileNoun, string>> = { secret: "/run/secrets"
 export function contentOf(
   task: AssignedTask,
   held: () => HeldFiles,
-  node: ExpandedNode,
+  node: TemplateNode,
 ): TaskContent {
   const container = expandContainerSpec(task.spec.container, task, node);
   const expanded = { ...task, spec: { ...task.spec, container } };
@@ -36,7 +36,7 @@ export function contentOf(
 function filesOf(
   task: AssignedTask,
   held: HeldFiles,
-  node: ExpandedNode,
+  node: TemplateNode,
 ): readonly ContainerFile[] {
   const { secrets, configs, env } = task.spec.container;
   const references = { secret: secrets, config: configs };

@@ -2,7 +2,7 @@
 
 import type { Container } from "../../model/container.ts";
 import { isVolumesEntry } from "../../model/declared-volumes.ts";
-import { hiddenPathsOf } from "../../model/hidden-paths.ts";
+import { resolveHiddenPaths } from "../../model/hidden-paths.ts";
 import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
 import { memorySwapOf, swappinessOf } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
@@ -19,7 +19,7 @@ const shmBytesDefault: number = 64 * 1024 * 1024;
 export function writeHostConfig(container: Container): object {
   const { spec } = container;
   const host = container.host ?? taskHost;
-  const hidden = hiddenPathsOf(host, []);
+  const hidden = resolveHiddenPaths(host, []);
   const written = {
     Binds: orNull(host.binds),
     ContainerIDFile: "",

@@ -2,7 +2,7 @@
 
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import { endOf, type JoinToken } from "../../model/join-token.ts";
+import { type JoinToken, tokenInvalidReason } from "../../model/join-token.ts";
 import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { readAvailability } from "../convert/node.ts";
@@ -68,6 +68,6 @@ function writeToken(token: JoinToken, now: InstantMs): object {
     UsesMax: token.usesMax,
     Labels: token.labels,
     Availability: token.availability,
-    State: endOf(token, now) ?? "usable",
+    State: tokenInvalidReason(token, now) ?? "usable",
   };
 }

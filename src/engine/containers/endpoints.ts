@@ -7,7 +7,7 @@ import {
   type EndpointConfig,
   type HostConfig,
 } from "../../model/host-config.ts";
-import { aliasOf, legacyLinks, withLinkTargets } from "../../model/links.ts";
+import { legacyLinks, linkAlias, withLinkTargets } from "../../model/links.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { updateEtcFiles } from "./etc-writer.ts";
 import { withLinks } from "./links.ts";
@@ -95,7 +95,7 @@ export class ContainerEndpoints {
       let isFound = false;
       const endpoints = host.endpoints.map((endpoint) => {
         if (endpoint.networkName !== "bridge") return endpoint;
-        const links = endpoint.links.filter((link) => aliasOf(link) !== alias);
+        const links = endpoint.links.filter((link) => linkAlias(link) !== alias);
         isFound ||= links.length < endpoint.links.length;
         return { ...endpoint, links };
       });

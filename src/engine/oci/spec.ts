@@ -1,6 +1,6 @@
 /** From an image and a container's spec to the OCI configuration that docker would make of them. */
 import { failure } from "../../lib/errors.ts";
-import { hiddenPathsOf } from "../../model/hidden-paths.ts";
+import { resolveHiddenPaths } from "../../model/hidden-paths.ts";
 import type { ImageConfig } from "../../model/image.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import type { OciHook, OciSpec } from "../../wire/oci.ts";
@@ -53,7 +53,7 @@ export function ociSpec(input: OciInput): OciSpec {
     input.joins?.pid === undefined;
   const propagation = rootPropagationOf(spec.mounts);
   const requested = parts?.requested ?? null;
-  const hidden = hiddenPathsOf(host, input.heatPaths);
+  const hidden = resolveHiddenPaths(host, input.heatPaths);
   const devices = host === undefined || parts === null ? null : devicesOf(host, parts);
   return {
     ociVersion: "1.2.0",

@@ -1,7 +1,7 @@
 /** The allocator: gives services their endpoints and new tasks their addresses, and makes those pending that have all they need. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import { lacksEndpoint, publishesIngress } from "../../model/endpoint.ts";
+import { needsEndpointAllocation, publishesIngress } from "../../model/endpoint.ts";
 import type { Service } from "../../model/service.ts";
 import type { NetworkAttachmentSpec, Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -37,7 +37,7 @@ function matters(change: Change, view: View): boolean {
   }
   if (change.table === "services") {
     const { before, after } = change;
-    if (after !== null && lacksEndpoint(after)) return true;
+    if (after !== null && needsEndpointAllocation(after)) return true;
     return before?.endpoint !== after?.endpoint && someWait(view);
   }
   if (change.table === "nodes") {
@@ -78,7 +78,7 @@ function decide(view: View, now: InstantMs): Decision {
     const service = view.table("services").get(task.serviceId);
     const reason = services.waiting.get(task.serviceId);
     // Its endpoint is being written: the task is looked at once that is there.
-    if (reason === undefined && service !== undefined && lacksEndpoint(service)) continue;
+    if (reason === undefined && service !== undefined && needsEndpointAllocation(service)) continue;
     const result =
       reason === undefined ? addresses.attach(networksOf(task, service, view)) : { reason };
     if ("reason" in result) {

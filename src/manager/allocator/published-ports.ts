@@ -1,5 +1,5 @@
 /** Which ports a service has on the nodes: those that it asked for, or free ones. */
-import { isPortGiven } from "../../model/endpoint.ts";
+import { isPortAllocated } from "../../model/endpoint.ts";
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
@@ -41,7 +41,7 @@ export class PublishedPorts {
     const keptPort = (port: PublishedPort) => {
       const candidates = earlier.get(identityOf(port)) ?? [];
       for (let old = candidates.pop(); old !== undefined; old = candidates.pop()) {
-        if (isPortGiven(port, old) && isFree(old)) return old;
+        if (isPortAllocated(port, old) && isFree(old)) return old;
       }
       return null;
     };

@@ -3,7 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
-import { endOf, type JoinToken } from "../../model/join-token.ts";
+import { type JoinToken, tokenInvalidReason } from "../../model/join-token.ts";
 import type { NodeRole } from "../../model/node.ts";
 
 const pattern = /^SWMTKN-1-([0-9a-z]{50})-([0-9a-z]{25})$/;
@@ -45,7 +45,7 @@ export function admissionOf(cluster: Cluster, token: string, now: InstantMs): Ad
   const made = (cluster.madeTokens ?? []).filter((one) => equal(given, one.token))[0] ?? null;
   if (manager) return { role: "manager", made: null };
   if (worker) return { role: "worker", made: null };
-  const end = made === null ? null : endOf(made, now);
+  const end = made === null ? null : tokenInvalidReason(made, now);
   if (end !== null) {
     throw failure(
       "unauthorized",

@@ -3,7 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
-import { endOf, type JoinToken, type JoinTokenSpec } from "../../model/join-token.ts";
+import { type JoinToken, type JoinTokenSpec, tokenInvalidReason } from "../../model/join-token.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { createToken } from "../ca/join-token.ts";
@@ -27,7 +27,9 @@ export function createJoinToken(
   const cluster = theCluster(view);
   const present = cluster.madeTokens ?? [];
   const kept =
-    present.length < tokensMax ? present : present.filter((one) => endOf(one, now) === null);
+    present.length < tokensMax
+      ? present
+      : present.filter((one) => tokenInvalidReason(one, now) === null);
   if (kept.length >= tokensMax) {
     throw failure(
       "invalid",

@@ -3,7 +3,7 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { dependencyCircle, dependsOnLabel } from "../../model/depends-on.ts";
+import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
   isJob,
@@ -105,7 +105,7 @@ function previousOf(
 
 /** Services that wait for each other would never start. */
 function checkDependencies(view: View, spec: ServiceSpec): void {
-  const circle = dependencyCircle(spec, (name) => {
+  const circle = findDependencyCycle(spec, (name) => {
     for (const service of view.table("services").by("name", name)) return service.spec;
     return undefined;
   });

@@ -1,6 +1,6 @@
 /** Whether the services that a service depends on have come as far as it wants. */
 
-import { type Dependency, dependenciesOf } from "../../model/depends-on.ts";
+import { type Dependency, parseDependencies } from "../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
@@ -22,7 +22,7 @@ export function dependencyWait(service: Service, view: View): string | null {
 const waits = new WeakMap<View, Map<Service, string | null>>();
 
 function findWait(service: Service, view: View): string | null {
-  for (const dependency of dependenciesOf(service.spec.labels)) {
+  for (const dependency of parseDependencies(service.spec.labels)) {
     const found = serviceOf(dependency, view);
     if (found === null) return `waits for service ${dependency.name}, which does not exist`;
     const { name } = found.spec;

@@ -1,7 +1,7 @@
 /** Constraint enforcer: rejects tasks whose constraints or reservations no longer hold on their node. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import { holds, without } from "../../model/generic-resources.ts";
+import { includesResources, subtractResources } from "../../model/generic-resources.ts";
 import type { Node } from "../../model/node.ts";
 import { noResources, type Resources } from "../../model/resources.ts";
 import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
@@ -44,10 +44,10 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
     const wants = task.spec.reservations ?? noResources;
     const fits =
       node.description === null ||
-      (isWithin(wants, free) && holds(freeGeneric, task.genericResources));
+      (isWithin(wants, free) && includesResources(freeGeneric, task.genericResources));
     if (meetsConstraints(placement, node) && fits) {
       free = minus(free, wants);
-      freeGeneric = without(freeGeneric, task.genericResources);
+      freeGeneric = subtractResources(freeGeneric, task.genericResources);
       continue;
     }
     const status: TaskStatus = {
