@@ -57,8 +57,13 @@ test("broken archives leave nothing", async () => {
   const tar = { headers: { "Content-Type": "application/x-tar" } };
   const wrong: string[] = [];
   for (const [what, path, bytes, words] of [
-    ["truncated", "/images/load", good.subarray(0, good.length / 2), "Tar archive is truncated"],
-    ["cut in the header", "/images/load", good.subarray(0, 700), "Tar archive is truncated"],
+    [
+      "truncated",
+      "/images/load",
+      good.subarray(0, good.length / 2),
+      "the tar archive is truncated",
+    ],
+    ["cut in the header", "/images/load", good.subarray(0, 700), "the tar archive is truncated"],
     ["no tar", "/images/load", Buffer.from("this is no archive ".repeat(100)), "archive"],
     ["empty", "/images/load", Buffer.alloc(0), "archive"],
     ["a tar that is no image", "/images/load", await readFile(busybox), "manifest.json"],

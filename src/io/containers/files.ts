@@ -1,13 +1,11 @@
 /** Files of containers from outside: copied out and in, exported whole, and compared with the image. */
 import { stat } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
-import { createTarDecoder } from "modern-tar";
 import type { ContainerFiles, CopiedFile } from "../../backend/containers.ts";
 import type { ContainerRecords } from "../../engine/containers/records.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { findUser } from "../../engine/oci/user.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
-import { webStream } from "../../image/store/content/archive-spool.ts";
 import { computeChanges, type LayerEntry } from "../../image/store/layers/layer-changes.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -16,6 +14,7 @@ import { followWithin, resolveWithin } from "../files/link-free-path.ts";
 import { packed, unpackStream } from "../native/archives.ts";
 import { rootedPath } from "../tar/tar-filter.ts";
 import { firstEntry } from "../tar/tar-header.ts";
+import { readTar } from "../tar/tar-reader.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
 import { readSmallFile } from "./small-file.ts";
 import { writeRefusal } from "./write-refusal.ts";
@@ -144,11 +143,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       if (upper === null) return [];
       const { archive } = await packed(native, "diff", { upper, compression: "none" });
       const names: LayerEntry[] = [];
-      const entries = webStream(archive).pipeThrough(createTarDecoder());
-      for await (const { header, body } of entries) {
-        await body.cancel();
-        const { name, type, mode = 0, uid = 0, gid = 0 } = header;
-        names.push({ path: rootedPath(name), isDirectory: type === "directory", mode, uid, gid });
+      for await (const { path, kind, mode, uid, gid } of readTar(archive)) {
+        names.push({ path: rootedPath(path), isDirectory: kind === "5", mode, uid, gid });
       }
       return await computeChanges(names, layers, engineMountPoints);
     },

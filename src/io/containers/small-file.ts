@@ -1,9 +1,8 @@
 /** A small file of a container, as its programs see it now. */
 import { text } from "node:stream/consumers";
-import { createTarDecoder } from "modern-tar";
 import type { ContainerFiles } from "../../backend/containers.ts";
-import { webStream } from "../../image/store/content/archive-spool.ts";
 import { ShoalError } from "../../lib/errors.ts";
+import { isRegularFile, readTar } from "../tar/tar-reader.ts";
 
 /** Longest file that is read; what is longer is no list of users. */
 const bytesMax: number = 1024 * 1024;
@@ -18,9 +17,8 @@ export async function readSmallFile(
     const copy = await files.read(containerId, path);
     try {
       if (copy.status.size > bytesMax) return null;
-      const entries = webStream(copy.archive).pipeThrough(createTarDecoder());
-      for await (const { header, body } of entries) {
-        return header.type === "file" ? await text(body) : null;
+      for await (const entry of readTar(copy.archive)) {
+        return isRegularFile(entry) ? await text(entry.body) : null;
       }
       return null;
     } finally {

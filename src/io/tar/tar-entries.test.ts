@@ -72,5 +72,5 @@ test("the padding behind the last entry and the end mark may be missing", async 
 test("an archive that ends in an entry is broken", async () => {
   const cut = packed().subarray(0, -10_240 + 100);
   const read = whole(changedArchive(inPieces(cut.subarray(0, 700), 100), (entry) => entry));
-  await expect(read).rejects.toThrow("it ends in an entry");
+  await expect(read).rejects.toThrow("the tar archive is truncated");
 });

@@ -1,7 +1,8 @@
 /** Writing a tar archive entry by entry, as bytes come (POSIX ustar). */
 import { failure } from "../../lib/errors.ts";
+import { withChecksum } from "./tar-entries.ts";
+import { blockBytes, paddingBytes } from "./tar-reader.ts";
 
-const blockBytes = 512;
 /** Sizes from here on do not fit into eleven octal digits. */
 const octalSizeMax: number = 8 ** 11;
 
@@ -25,7 +26,7 @@ export async function* tarFile(
       `writing ${name} to an archive: it has not the ${size} bytes it should have`,
     );
   }
-  yield Buffer.alloc((blockBytes - (size % blockBytes)) % blockBytes);
+  yield Buffer.alloc(paddingBytes(size));
 }
 
 /** The end mark of an archive. */
@@ -47,11 +48,7 @@ function header(name: string, size: number, modifiedMs: number): Uint8Array {
   }
   const seconds = Math.min(Math.max(Math.floor(modifiedMs / 1000), 0), octalSizeMax - 1);
   block.write(`${seconds.toString(8).padStart(11, "0")}\0`, 136);
-  // The checksum counts its own field as blanks.
-  block.write("        ", 148);
   block.write("0", 156);
   block.write("ustar\x0000", 257);
-  const sum = block.reduce((total, byte) => total + byte, 0);
-  block.write(`${sum.toString(8).padStart(6, "0")}\0 `, 148);
-  return block;
+  return withChecksum(block);
 }

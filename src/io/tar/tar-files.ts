@@ -3,8 +3,8 @@ import type { BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { recordBlocks, withChecksum } from "./tar-entries.ts";
 import { tarEnd } from "./tar-entry.ts";
+import { blockBytes, paddingBytes } from "./tar-reader.ts";
 
-const blockBytes = 512;
 /** Longest name that a header has room for, in bytes. */
 const nameBytesMax = 100;
 /** Numbers from here on do not fit into a header's field. */
@@ -37,7 +37,7 @@ export async function* fileArchive(files: AsyncIterable<BuildFile>): AsyncGenera
       }
     }
     if (left > 0) throw failure("invalid", `${file.path} became shorter while it was read`);
-    yield Buffer.alloc((blockBytes - (size % blockBytes)) % blockBytes);
+    yield Buffer.alloc(paddingBytes(size));
   }
   yield tarEnd();
 }

@@ -41,5 +41,5 @@ test.each([1, 100, 512, 5_000, 100_000])("in pieces of %i bytes", async (length)
 test("an archive that is cut is no archive", async () => {
   const archive = await packTar([file("a", "x".repeat(2_000))]);
   const cut = tarWith(inPieces(archive.subarray(0, 1_000), 100), () => true);
-  await expect(whole(cut)).rejects.toThrow("it ends in an entry");
+  await expect(whole(cut)).rejects.toThrow("the tar archive is truncated");
 });

@@ -8,7 +8,7 @@ import { open, opendir, readFile, readlink } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
-import { createTarDecoder } from "modern-tar";
+import { isRegularFile, readTar } from "../../../io/tar/tar-reader.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import {
   type Compression,
@@ -92,25 +92,21 @@ async function readEntries(tar: Readable, directory: string): Promise<Contents> 
   const contents: Contents = { files: new Map(), links: new Map() };
   let bytes = 0;
   let entries = 0;
-  for await (const entry of webStream(tar).pipeThrough(createTarDecoder({ strict: true }))) {
-    const { header } = entry;
+  for await (const entry of readTar(tar, { strict: true })) {
     if (++entries > entriesMax) throw failure("invalid", `more than ${entriesMax} entries`);
-    const kind = header.type ?? "file";
-    if (kind === "file") {
-      bytes += header.size;
+    // Directories (5) and global pax headers (g) carry nothing that a load needs.
+    if (["5", "g"].includes(entry.kind) || entry.path.endsWith("/")) continue;
+    const name = archivePath(entry.path);
+    if (isRegularFile(entry)) {
+      bytes += entry.size;
       if (bytes > archiveBytesMax) {
         throw failure("invalid", `more than ${archiveBytesMax} bytes unpacked`);
       }
-      const name = archivePath(header.name);
       contents.files.set(name, await spoolFile(join(directory, String(entries)), entry.body));
-    } else {
-      await entry.body.cancel();
-      if (kind === "directory") continue;
-      const name = archivePath(header.name);
-      const target = header.linkname ?? "";
-      if (kind === "symlink")
-        contents.links.set(name, resolveLinkTarget(posix.dirname(name), target));
-      else if (kind === "link") contents.links.set(name, archivePath(target));
+    } else if (entry.kind === "2") {
+      contents.links.set(name, resolveLinkTarget(posix.dirname(name), entry.linkTarget));
+    } else if (entry.kind === "1") {
+      contents.links.set(name, archivePath(entry.linkTarget));
     }
   }
   if (entries === 0) throw failure("invalid", "the archive is empty");
@@ -221,25 +217,6 @@ export async function measureStream(
     await onChunk(chunk);
   }
   return { size, head, digest: `sha256:${hash.digest("hex")}` };
-}
-
-/**
- * Creates a web stream that reads one chunk at a time. Readable.toWeb is unsuitable: if its reader
- * cancels between two chunks, the next chunk raises an uncatchable exception ("Controller is
- * already closed").
- */
-export function webStream(source: AsyncIterable<Uint8Array>): ReadableStream<Uint8Array> {
-  const iterator = source[Symbol.asyncIterator]();
-  return new ReadableStream({
-    async pull(controller) {
-      const next = await iterator.next();
-      if (next.done === true) controller.close();
-      else controller.enqueue(next.value);
-    },
-    async cancel() {
-      await iterator.return?.();
-    },
-  });
 }
 
 /** Returns the first bytes of a stream, and a stream that still yields all of its bytes. */
